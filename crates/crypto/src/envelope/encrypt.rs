@@ -17,7 +17,7 @@ use cresset_protocol::{codec, domain};
 use super::cipher::SegmentCipher;
 use super::error::EncryptError;
 use super::keys::{AudienceKey, ObjectKey};
-use super::payload::{Payload, Plaintext};
+use super::payload::{Payload, Plaintext, SegmentCallback};
 use crate::kem::encrypt_stanza;
 use crate::random::random_secret;
 
@@ -99,22 +99,32 @@ pub fn encrypt_grant(
     let serial = audience.serial();
     let addressing = Addressing::Grant { audience: *audience.id(), serial, stanzas };
 
-    // Recipients refuse a grant that has a payload, or whose record contradicts its header.
-    let share: KeyGrantShare = codec::decode(&draft.opening.share, KeyGrantShare::BYTES_MAX)?;
-    let members = recipients.iter().filter(|recipient| recipient.member).map(|recipient| recipient.hub);
-    if draft.payload.payload_bytes() != 0 {
-        return Err(EncryptError::GrantPayload);
-    }
-    if !grant_share_matches_header(&share, &addressing, Suite::Hybrid2026.code())
-        || !share.members.iter().copied().eq(members)
-    {
-        return Err(EncryptError::GrantShare);
-    }
+    check_grant_draft(draft, &addressing, recipients)?;
 
     encrypt(draft, addressing, audience.secret_bytes(), &*random_secret::<32>()?, body, |params| {
         let context = |recipient: &Recipient<'_>| grant_context(params, &stanzas, serial, &recipient.hub);
         encrypt_padded_stanzas(recipients, audience.secret_bytes(), context)
     })
+}
+
+/// Refuses a grant that its recipients would refuse: one with a payload, or whose record contradicts its header.
+fn check_grant_draft(
+    draft: &EnvelopeDraft<'_>,
+    addressing: &Addressing,
+    recipients: &[Recipient<'_>],
+) -> Result<(), EncryptError> {
+    let share: KeyGrantShare = codec::decode(&draft.opening.share, KeyGrantShare::BYTES_MAX)?;
+    if draft.payload.payload_bytes() != 0 {
+        return Err(EncryptError::GrantPayload);
+    }
+
+    let members = recipients.iter().filter(|recipient| recipient.member).map(|recipient| recipient.hub);
+    if !grant_share_matches_header(&share, addressing, Suite::Hybrid2026.code())
+        || !share.members.iter().copied().eq(members)
+    {
+        return Err(EncryptError::GrantShare);
+    }
+    Ok(())
 }
 
 /// Encrypts a view to the recipients under a fresh single-use key, and writes the body.
@@ -176,17 +186,10 @@ pub(super) fn encrypt(
     // The first pass only hashes the content, because the salt depends on it.
     let mut plaintext = Plaintext::new(draft.opening, draft.payload)?;
     let content_digest = plaintext.write_segments(&mut |_| Ok(()))?;
-    let params = HeaderParams {
-        consortium: *draft.consortium,
-        log: *draft.log,
-        suite: Suite::Hybrid2026.code(),
-        relay: draft.relay,
-        addressing,
-        // The salt also covers the key and content, so different contents get different keys even if the random generator repeats
-        // (as in a virtual machine restored from a snapshot).
-        salt: domain::SALT.digest(&[random, key, content_digest.as_ref()]),
-        padded_bytes: plaintext.padded_bytes(),
-    };
+    // The salt also covers the key and content, so different contents get different keys even if the random generator
+    // repeats (as in a virtual machine restored from a snapshot).
+    let salt = domain::SALT.digest(&[random, key, content_digest.as_ref()]);
+    let params = build_header_params(draft, addressing, salt, plaintext.padded_bytes());
 
     let prefix = params.prefix();
     let keys = ObjectKey::derive(key, &params.salt, &prefix)?.derive_envelope_keys()?;
@@ -200,23 +203,53 @@ pub(super) fn encrypt(
         write(stanza.as_bytes())?;
     }
 
-    // The second pass encrypts all segments but the last, and must see the same content as the first.
+    // The second pass encrypts the content.
     let mut write_segment = |segment: &mut [u8]| {
         cipher.encrypt(segment).ok_or_else(|| io::Error::other(EncryptError::Cipher))?;
         write(segment)
     };
-    // A single-segment plaintext is still buffered and needs no second pass.
-    if layout.segments() > 1 && plaintext.write_segments(&mut write_segment)?.as_ref() != content_digest.as_ref() {
+    let is_buffered = layout.segments() <= 1;
+    replay_segments(plaintext, is_buffered, content_digest.as_ref(), &mut write_segment)?;
+
+    let root = digester.finish()?.root();
+    Ok(params.complete(keys.commitment, root)?)
+}
+
+fn build_header_params(
+    draft: &EnvelopeDraft<'_>,
+    addressing: Addressing,
+    salt: [u8; 32],
+    padded_bytes: u64,
+) -> HeaderParams {
+    HeaderParams {
+        consortium: *draft.consortium,
+        log: *draft.log,
+        suite: Suite::Hybrid2026.code(),
+        relay: draft.relay,
+        addressing,
+        salt,
+        padded_bytes,
+    }
+}
+
+/// Passes every segment to `encrypt_segment`, which encrypts in place. Fails before the last one if the content no
+/// longer has `content_digest`.
+fn replay_segments(
+    mut plaintext: Plaintext<'_>,
+    is_buffered: bool,
+    content_digest: &[u8],
+    encrypt_segment: &mut SegmentCallback<'_>,
+) -> Result<(), EncryptError> {
+    // A single-segment plaintext is still buffered, and is not read again.
+    if !is_buffered && plaintext.write_segments(encrypt_segment)?.as_ref() != content_digest {
         return Err(EncryptError::Payload);
     }
 
     let mut last_segment = plaintext.into_last_segment();
-    write_segment(&mut last_segment)?;
+    encrypt_segment(&mut last_segment)?;
     // The buffer now holds only ciphertext. Skip zeroizing, which is a large part of the cost of a small envelope.
     drop(mem::take(&mut *last_segment));
-
-    let root = digester.finish()?.root();
-    Ok(params.complete(keys.commitment, root)?)
+    Ok(())
 }
 
 /// Encrypts `key` to the audience's members and zeros to all other hubs, so that the stanzas hide the audience.
