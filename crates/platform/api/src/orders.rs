@@ -141,41 +141,59 @@ impl OperatorActionLog {
             EmergencyStopRequest::Block { .. } | EmergencyStopRequest::Stop { .. } => Vec::new(),
         };
 
+        // Apply the request, then record who made it and why.
         let (description, reason) = match request {
             EmergencyStopRequest::Block { hub, reason } => {
-                let hub = self.find_other_hub(&hub)?;
-                let decision = OperatorDecision { uid, at, reason: validate_operator_reason(reason)? };
-                self.update_restrictions(|restrictions| restrictions.block(hub.id, decision.clone()))?;
-                (format!("block {}", format_hub_name(&hub)), decision.reason)
+                self.block_hub(&hub, OperatorDecision { uid, at, reason })?
             }
-            EmergencyStopRequest::Unblock { hub, reason } => {
-                let hub = self.find_other_hub(&hub)?;
-                let reason = validate_operator_reason(reason)?;
-                let was_blocked = self.update_restrictions(|restrictions| restrictions.unblock(&hub.id))?;
-                if !was_blocked {
-                    return Err(ServiceError::usage(format!("{} is not blocked here", format_hub_name(&hub)))
-                        .hint("`cresset peers` shows the status of every hub"));
-                }
-                (format!("unblock {}", format_hub_name(&hub)), reason)
-            }
-            EmergencyStopRequest::Stop { reason } => {
-                let decision = OperatorDecision { uid, at, reason: validate_operator_reason(reason)? };
-                self.update_restrictions(|restrictions| restrictions.releases = Some(decision.clone()))?;
-                ("stop releases".to_owned(), decision.reason)
-            }
-            EmergencyStopRequest::Start { reason } => {
-                let reason = validate_operator_reason(reason)?;
-                let lifted_stop = self.update_restrictions(|restrictions| restrictions.releases.take())?;
-                if lifted_stop.is_none() {
-                    return Err(ServiceError::usage("releases are not stopped"));
-                }
-                ("start releases".to_owned(), reason)
-            }
+            EmergencyStopRequest::Unblock { hub, reason } => self.unblock_hub(&hub, reason)?,
+            EmergencyStopRequest::Stop { reason } => self.stop_releases(OperatorDecision { uid, at, reason })?,
+            EmergencyStopRequest::Start { reason } => self.start_releases(reason)?,
         };
         self.record(OperatorActionRecord { order: description, by: OperatorAttribution { uid, reason, at: at.0 } });
 
         self.missed.refresh_states(&mut missed);
         Ok(self.describe_restrictions(missed))
+    }
+
+    /// Blocks the named hub. Returns the action's description and the validated reason.
+    fn block_hub(&self, name: &str, mut decision: OperatorDecision) -> Result<(String, String), ServiceError> {
+        let hub = self.find_other_hub(name)?;
+        decision.reason = validate_operator_reason(decision.reason)?;
+
+        self.update_restrictions(|restrictions| restrictions.block(hub.id, decision.clone()))?;
+        Ok((format!("block {}", format_hub_name(&hub)), decision.reason))
+    }
+
+    /// Unblocks the named hub. Returns the action's description and the validated reason.
+    fn unblock_hub(&self, name: &str, reason: String) -> Result<(String, String), ServiceError> {
+        let hub = self.find_other_hub(name)?;
+        let reason = validate_operator_reason(reason)?;
+
+        let was_blocked = self.update_restrictions(|restrictions| restrictions.unblock(&hub.id))?;
+        if !was_blocked {
+            return Err(ServiceError::usage(format!("{} is not blocked here", format_hub_name(&hub)))
+                .hint("`cresset peers` shows the status of every hub"));
+        }
+        Ok((format!("unblock {}", format_hub_name(&hub)), reason))
+    }
+
+    /// Stops all releases. Returns the action's description and the validated reason.
+    fn stop_releases(&self, mut decision: OperatorDecision) -> Result<(String, String), ServiceError> {
+        decision.reason = validate_operator_reason(decision.reason)?;
+        self.update_restrictions(|restrictions| restrictions.releases = Some(decision.clone()))?;
+        Ok(("stop releases".to_owned(), decision.reason))
+    }
+
+    /// Resumes releases. Returns the action's description and the validated reason.
+    fn start_releases(&self, reason: String) -> Result<(String, String), ServiceError> {
+        let reason = validate_operator_reason(reason)?;
+
+        let lifted_stop = self.update_restrictions(|restrictions| restrictions.releases.take())?;
+        if lifted_stop.is_none() {
+            return Err(ServiceError::usage("releases are not stopped"));
+        }
+        Ok(("start releases".to_owned(), reason))
     }
 
     /// A failure is only logged, so that it cannot keep a hub blocked.

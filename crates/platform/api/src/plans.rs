@@ -16,6 +16,7 @@ use cresset_policy::plan::approval::Approver;
 use cresset_policy::plan::file::PlanFile;
 use cresset_protocol::codec;
 use cresset_protocol::diagnostic::Diagnostic;
+use cresset_protocol::ids::PlanDigest;
 use cresset_provenance::Store;
 use serde::{Deserialize, Serialize};
 
@@ -150,28 +151,35 @@ impl PlanApprovalService {
     ) -> Result<PlanResponse, ServiceError> {
         let reason = if reason.trim().is_empty() { String::new() } else { validate_operator_reason(reason)? };
         let plan = self.publisher.read_plan(file)?;
-        let digest = plan.digest();
-        let until = plan_expiry(&plan);
-        let at = self.log.now();
+        let approval = PlanApproval { by: Approver { user, at: self.log.now() }, reason, until: plan_expiry(&plan) };
 
         // Check the plan as it would be with this approval, before anything is stored.
+        let digest = plan.digest();
         let mut approvals = self.publisher.load_approvals(&digest)?;
         let is_new = approvals.iter().all(|approval| approval.by.user != user);
         if is_new {
-            approvals.push(PlanApproval { by: Approver { user, at }, reason: reason.clone(), until });
+            approvals.push(approval.clone());
             approvals.sort_by_key(|approval| approval.by.user);
         }
         let approved = ApprovedPlan { file: plan, publisher: None, approvers: collect_approvers(&approvals) };
         check_plan(&approved)?;
 
-        if is_new && let Some(approval) = approvals.iter().find(|approval| approval.by.user == user) {
-            let is_expired = |row: &[u8]| read_approval(row).is_none_or(|approval| approval.until <= at);
-            self.store.policies.put_approval(&digest, user, &codec::encode(approval), is_expired)?;
-            let by = OperatorAttribution { uid: user, reason, at: at.0 };
-            self.orders.record(OperatorActionRecord { order: format!("approve plan {digest}"), by });
+        if is_new {
+            self.store_approval(digest, approval)?;
         }
 
         Ok(PlanResponse { fits: true, ..self.build_response(&approved.file, &approvals) })
+    }
+
+    /// Stores a new approval of the plan with `digest`, and records it as an operator's action.
+    fn store_approval(&self, digest: PlanDigest, approval: PlanApproval) -> Result<(), ServiceError> {
+        let Approver { user, at } = approval.by;
+        let is_expired = |row: &[u8]| read_approval(row).is_none_or(|stored| stored.until <= at);
+        self.store.policies.put_approval(&digest, user, &codec::encode(&approval), is_expired)?;
+
+        let by = OperatorAttribution { uid: user, reason: approval.reason, at: at.0 };
+        self.orders.record(OperatorActionRecord { order: format!("approve plan {digest}"), by });
+        Ok(())
     }
 
     /// Checks that a file would be released exactly as planned.

@@ -83,14 +83,7 @@ fn complete_document(mut document: OpenApi) -> OpenApi {
 
 /// Gives each operation of a path its id and the common error responses.
 fn complete_operations(item: &mut PathItem, path: &str, components: &Components) {
-    // A `POST` that shares its handler with `GET` is a read-only query.
-    if let Some(get) = &item.get
-        && let Some(post) = &mut item.post
-        && get.operation_id == post.operation_id
-        && get.summary == post.summary
-    {
-        post.extensions.get_or_insert_default().insert(ONLY_READS.to_owned(), true.into());
-    }
+    mark_read_only_post(item);
 
     let methods = [
         ("get", &mut item.get),
@@ -106,13 +99,24 @@ fn complete_operations(item: &mut PathItem, path: &str, components: &Components)
         if method == "get" {
             move_body_to_query(operation, components);
         }
+        add_common_errors(operation);
+    }
+}
 
-        // A `default` response already describes the common errors, in the protocol's own format.
-        let responses = &mut operation.responses.responses;
-        if !responses.contains_key("default") {
-            for (status, text) in COMMON_ERRORS {
-                responses.entry(status.to_owned()).or_insert_with(|| error_response(text).into());
-            }
+/// Marks a `POST` that shares its handler with `GET` as a read-only query.
+fn mark_read_only_post(item: &mut PathItem) {
+    let (Some(get), Some(post)) = (&item.get, &mut item.post) else { return };
+    if get.operation_id == post.operation_id && get.summary == post.summary {
+        post.extensions.get_or_insert_default().insert(ONLY_READS.to_owned(), true.into());
+    }
+}
+
+/// Adds the common errors, unless a `default` response already describes them in the protocol's own format.
+fn add_common_errors(operation: &mut Operation) {
+    let responses = &mut operation.responses.responses;
+    if !responses.contains_key("default") {
+        for (status, text) in COMMON_ERRORS {
+            responses.entry(status.to_owned()).or_insert_with(|| error_response(text).into());
         }
     }
 }

@@ -47,12 +47,7 @@ pub fn router(context: &GatewayContext, tokens: Option<TokenVerifier>, gateways:
     let scopes = RouteScopes::from_openapi(&description);
     let authenticator = Authenticator::new(accounts.clone(), tokens, hub.clone(), scopes, errors.clone());
 
-    // Public routes are limited by the client's address.
-    let anonymous = public
-        .into_iter()
-        .fold(Router::new(), Router::merge)
-        .layer(from_fn_with_state(Arc::new(AnonymousLimits::new()), limit_anonymous))
-        .layer(from_fn_with_state(errors.clone(), render_errors));
+    let anonymous = merge_anonymous_routes(public, &errors);
 
     // Everything else needs an account, even a route that does not exist.
     let state = Arc::new(BuiltInRouteState::new(context, gateways.to_vec(), description));
@@ -65,13 +60,27 @@ pub fn router(context: &GatewayContext, tokens: Option<TokenVerifier>, gateways:
         .layer(from_fn_with_state(access.clone(), routes::flag_incomplete))
         .layer(from_fn_with_state(Arc::new(authenticator), authenticate));
 
-    // A layer wraps all that stands before it, so a request passes through the layers from the bottom up.
-    let is_compressible = DefaultPredicate::new().and(has_no_ranges);
-    Router::from(routes::public_routes())
+    let routes = Router::from(routes::public_routes())
         .with_state(access.clone())
         .merge(anonymous)
         .layer(map_response(close_connection))
-        .merge(authenticated)
+        .merge(authenticated);
+    add_transport_layers(routes, errors)
+}
+
+/// Merges the routes that need no account, and limits them by the client's address.
+fn merge_anonymous_routes(routes: Vec<Router>, errors: &ErrorFormats) -> Router {
+    routes
+        .into_iter()
+        .fold(Router::new(), Router::merge)
+        .layer(from_fn_with_state(Arc::new(AnonymousLimits::new()), limit_anonymous))
+        .layer(from_fn_with_state(errors.clone(), render_errors))
+}
+
+/// Adds the layers that all routes share. A request passes through them from the bottom up.
+fn add_transport_layers(routes: Router, errors: ErrorFormats) -> Router {
+    let is_compressible = DefaultPredicate::new().and(has_no_ranges);
+    routes
         .layer(CompressionLayer::new().quality(CompressionLevel::Fastest).compress_when(is_compressible))
         // Handlers limit the size of a body after decompression.
         .layer(RequestDecompressionLayer::new())

@@ -82,6 +82,11 @@ pub struct Submission {
 }
 
 impl Submission {
+    /// Whether both are the same organisation's submissions of one version of an object.
+    fn replaces(&self, other: &Self) -> bool {
+        self.object == other.object && self.version == other.version && self.organisation == other.organisation
+    }
+
     fn to_ownership_claim(&self) -> OwnershipClaim<'_> {
         let Self { organisation, object, ref media_type, version, .. } = *self;
         OwnershipClaim { organisation, object, media_type, version: Some(version) }
@@ -135,29 +140,44 @@ impl SubmissionQueue {
         };
         submission.is_contested = self.is_contested(&submission, &document);
 
-        self.with_index(|index| {
-            // The submissions that this one replaces do not count against the quota.
-            let key = |entry: &Submission| (entry.object, entry.version, entry.organisation);
-            let mut replaced = Vec::new();
-            let mut others = Vec::new();
-            for (number, entry) in index.iter() {
-                if key(entry) == key(&submission) {
-                    replaced.push(*number);
-                } else {
-                    others.push(entry);
-                }
-            }
-            check_quota(others.into_iter(), &submission)?;
+        self.with_index(|index| self.insert_or_replace(index, submission, document))
+    }
 
-            // Store the new document first, so that a failure cannot lose both.
-            let number = self.stored.push(codec::encode(&submission), document)?;
-            index.insert(number, submission);
-            if !replaced.is_empty() {
-                self.stored.remove(&replaced)?;
-                index.retain(|number, _| !replaced.contains(number));
-            }
-            Ok(number)
-        })
+    /// Queues a submission within the quota, and removes the organisation's earlier ones for the same version.
+    fn insert_or_replace(
+        &self,
+        index: &mut SubmissionIndex,
+        submission: Submission,
+        document: Vec<u8>,
+    ) -> Result<QueueNumber, ServiceError> {
+        // The submissions that this one replaces do not count against the quota.
+        let replaced: Vec<_> =
+            index.iter().filter(|(_, entry)| submission.replaces(entry)).map(|(number, _)| *number).collect();
+        check_quota(index.values().filter(|entry| !submission.replaces(entry)), &submission)?;
+
+        // Store the new document first, so that a failure cannot lose both.
+        let number = self.stored.push(codec::encode(&submission), document)?;
+        index.insert(number, submission);
+        if !replaced.is_empty() {
+            self.stored.remove(&replaced)?;
+            index.retain(|number, _| !replaced.contains(number));
+        }
+        Ok(number)
+    }
+
+    /// Removes a submission. Its redacted `rest`, if any, is queued under a new number, so that an operator publishes
+    /// exactly what they reviewed.
+    fn replace_with_redacted(
+        &self,
+        number: QueueNumber,
+        submission: Submission,
+        rest: Option<Vec<u8>>,
+    ) -> Result<(), ServiceError> {
+        if let Some(rest) = rest {
+            let redacted = Submission { bytes: rest.len() as u64, ..submission };
+            self.with_index(|index| Ok(index.insert(self.stored.push(codec::encode(&redacted), rest)?, redacted)))?;
+        }
+        self.remove(number)
     }
 
     /// Returns all pending submissions, oldest first.
@@ -332,16 +352,9 @@ impl GatewayData for SubmissionQueue {
             };
             let item = SubjectDataItem::new("contribution", number.0, Some(&submission.object));
             let must_erase = visit(item.with_rest_kept(rest.is_some()))?;
-            if !must_erase {
-                continue;
+            if must_erase {
+                self.replace_with_redacted(number, submission, rest)?;
             }
-
-            if let Some(rest) = rest {
-                // Requeue the redacted document under a new number, so that an operator publishes exactly what they reviewed.
-                let redacted = Submission { bytes: rest.len() as u64, ..submission };
-                self.with_index(|index| Ok(index.insert(self.stored.push(codec::encode(&redacted), rest)?, redacted)))?;
-            }
-            self.remove(number)?;
         }
         Ok(())
     }

@@ -16,14 +16,7 @@ pub fn format_plan_response(response: &PlanResponse) -> String {
     ]);
     facts.add_row(["usable until", &format_utc_time(response.until)]);
 
-    for approval in &response.approved_by {
-        let reason = if approval.reason.is_empty() { String::new() } else { format!(": {}", approval.reason) };
-        facts.add_row(["approved", &format!("by user {} at {}{reason}", approval.uid, format_utc_time(approval.at))]);
-    }
-    let needs_second = response.objects.iter().any(|object| !object.second_person.is_empty());
-    if needs_second && response.approved_by.is_empty() {
-        facts.add_row(["to approve", "a user other than the publisher must run `cresset plan approve PLAN FILE`"]);
-    }
+    add_approval_rows(&mut facts, response);
 
     if response.fits {
         facts.add_row(["document", "matches the plan, and would be released as shown"]);
@@ -32,9 +25,19 @@ pub fn format_plan_response(response: &PlanResponse) -> String {
         facts.add_row(["OUTDATED", outdated]);
     }
 
-    format!(
-        "{}\n{}",
-        facts.render(),
-        response.objects.iter().map(publish::format_published_object).collect::<Vec<_>>().join("\n")
-    )
+    let objects: Vec<_> = response.objects.iter().map(publish::format_published_object).collect();
+    format!("{}\n{}", facts.render(), objects.join("\n"))
+}
+
+/// Adds who has approved the plan, or how to get the approval that it still needs.
+fn add_approval_rows(facts: &mut Table, response: &PlanResponse) {
+    for approval in &response.approved_by {
+        let reason = if approval.reason.is_empty() { String::new() } else { format!(": {}", approval.reason) };
+        facts.add_row(["approved", &format!("by user {} at {}{reason}", approval.uid, format_utc_time(approval.at))]);
+    }
+
+    let needs_second = response.objects.iter().any(|object| !object.second_person.is_empty());
+    if needs_second && response.approved_by.is_empty() {
+        facts.add_row(["to approve", "a user other than the publisher must run `cresset plan approve PLAN FILE`"]);
+    }
 }

@@ -118,29 +118,27 @@ pub fn format_published_object(object: &PublishedObject) -> String {
         return format!("{title}  NOT PUBLISHED\n  {}\n", escape_untrusted(&reason.replace('\n', "; ")));
     }
 
-    let outcome = match (&object.release, object.views.is_empty()) {
+    let outcome = describe_outcome(object);
+    format!("{title}  {outcome}\n{}", format_object_details(object))
+}
+
+/// Says in a few words whether the object was released to other hubs.
+fn describe_outcome(object: &PublishedObject) -> &'static str {
+    match (&object.release, object.views.is_empty()) {
         (Some(_), false) => "released",
         (Some(_), true) if object.not_released.is_some() => "stored at this hub only",
         (Some(_), true) => "released before",
         (None, _) if object.not_released.is_some() => "not released",
         (None, _) => "not released: this is the plan",
-    };
-    let mut out = format!("{title}  {outcome}\n{}", format_consequences(object));
+    }
+}
+
+/// Formats the sections under an object's title.
+fn format_object_details(object: &PublishedObject) -> String {
+    let mut out = format_consequences(object);
     out.push_str(&affected::format_affected_objects(&object.affected));
-
-    let mut warnings = Table::new(2);
-    for warning in &object.warnings {
-        warnings.add_row(["warning", warning]);
-    }
-    out.push_str(&warnings.render());
-
-    // Hubs that get the same result share one section.
-    for (_, hubs) in group_in_order(object.hubs.iter().map(|hub| (grouping_key(hub), hub))) {
-        let Some(first) = hubs.first() else { continue };
-        out.push('\n');
-        out.push_str(&format_recipient_heading(&hubs, first.released.len(), object.units, first.carrier));
-        out.push_str(&format_unit_outcomes(first));
-    }
+    out.push_str(&format_warnings(object));
+    out.push_str(&format_recipient_sections(object));
 
     out.push_str(&format_withholding_rules(object));
     out.push_str(&format_pending_reviews(object));
@@ -149,6 +147,26 @@ pub fn format_published_object(object: &PublishedObject) -> String {
     if object.release.is_some() {
         out.push('\n');
         out.push_str(&format_leaf_table(object));
+    }
+    out
+}
+
+fn format_warnings(object: &PublishedObject) -> String {
+    let mut warnings = Table::new(2);
+    for warning in &object.warnings {
+        warnings.add_row(["warning", warning]);
+    }
+    warnings.render()
+}
+
+/// Formats what each hub receives. Hubs that get the same result share one section.
+fn format_recipient_sections(object: &PublishedObject) -> String {
+    let mut out = String::new();
+    for (_, hubs) in group_in_order(object.hubs.iter().map(|hub| (grouping_key(hub), hub))) {
+        let Some(first) = hubs.first() else { continue };
+        out.push('\n');
+        out.push_str(&format_recipient_heading(&hubs, first.released.len(), object.units, first.carrier));
+        out.push_str(&format_unit_outcomes(first));
     }
     out
 }
@@ -177,13 +195,7 @@ fn format_consequences(object: &PublishedObject) -> String {
 
     if let Some(unreleased) = &object.not_released {
         lines.push(format!("No other hub gets it: {}.", unreleased.reason));
-        if let Some(command) = &unreleased.command {
-            if command.starts_with("cresset policy ") {
-                lines.push(format!("To see what would release it: {command}"));
-            } else {
-                lines.push(format!("To release it: {command}"));
-            }
-        }
+        lines.extend(unreleased.command.as_deref().map(format_release_hint));
     }
 
     lines.extend(object.overridden.iter().map(|overridden| format!("For the auditor: {overridden}.")));
@@ -191,14 +203,31 @@ fn format_consequences(object: &PublishedObject) -> String {
         lines.push(format!("Derived from {}.", pluralise_count(count, "object")));
     }
 
+    lines.extend(describe_earlier_versions(object));
+
+    lines.iter().map(|line| format!("  {}\n", escape_untrusted(line))).collect()
+}
+
+/// Introduces the command that releases an object, or that explains why policy withholds it.
+fn format_release_hint(command: &str) -> String {
+    if command.starts_with("cresset policy ") {
+        format!("To see what would release it: {command}")
+    } else {
+        format!("To release it: {command}")
+    }
+}
+
+/// Describes what happens to the earlier versions that other hubs hold.
+fn describe_earlier_versions(object: &PublishedObject) -> Vec<String> {
+    let mut lines = Vec::new();
     if !object.superseded_at.is_empty() {
         let stop = if object.release.is_some() { "will stop" } else { "would stop" };
         let hubs = object.superseded_at.join(", ");
         lines.push(format!("It restricts earlier versions: {hubs} {stop} serving them on reading this hub's log."));
     }
-    lines.extend(object.earlier.iter().map(|earlier| format!("{}.", earlier.format_summary(object))));
 
-    lines.iter().map(|line| format!("  {}\n", escape_untrusted(line))).collect()
+    lines.extend(object.earlier.iter().map(|earlier| format!("{}.", earlier.format_summary(object))));
+    lines
 }
 
 /// Renders the units that await review, and the rules that require a second person.

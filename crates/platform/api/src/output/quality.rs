@@ -8,9 +8,12 @@ use super::table::{Table, format_position_ranges};
 const GUARDED_SHOWN_MAX: usize = 50;
 
 pub(super) fn format_findings(quality: &QualityFindings) -> String {
+    format_listed_values(quality) + &format_benign_values(quality) + &format_missing_context(quality)
+}
+
+/// Formats the values that are on warning lists.
+fn format_listed_values(quality: &QualityFindings) -> String {
     let mut on_lists = Table::new(4);
-    let mut benign = Table::new(4);
-    let mut lacks = Table::new(4);
 
     for listed in &quality.listed {
         on_lists.add_row([
@@ -19,20 +22,30 @@ pub(super) fn format_findings(quality: &QualityFindings) -> String {
             &format!("{}: {}", listed.list, listed.entry),
         ]);
     }
+    on_lists.render_section("Likely false positives: these values are on warning lists")
+}
+
+/// Formats the first values that are known to be benign.
+fn format_benign_values(quality: &QualityFindings) -> String {
+    let mut benign = Table::new(4);
     for guarded in quality.guarded.iter().take(GUARDED_SHOWN_MAX) {
         benign.add_row([&format!("#{}", guarded.position), &guarded.value, &guarded.reason]);
     }
+
+    let more = if quality.guarded.len() > GUARDED_SHOWN_MAX { "    and more, which `--json` shows\n" } else { "" };
+    benign.render_section("Benign values: shared as context, but left out of block lists and detection streams") + more
+}
+
+/// Formats the context that the object lacks, with advice.
+fn format_missing_context(quality: &QualityFindings) -> String {
+    let mut lacks = Table::new(4);
     for lack in &quality.lacks {
         let units =
             if lack.units.is_empty() { String::new() } else { format!(" ({})", format_position_ranges(&lack.units)) };
         lacks.add_row([&lack.what, &format!("{}{units}", lack.advice)]);
     }
 
-    let more = if quality.guarded.len() > GUARDED_SHOWN_MAX { "    and more, which `--json` shows\n" } else { "" };
-    on_lists.render_section("Likely false positives: these values are on warning lists")
-        + &benign.render_section("Benign values: shared as context, but left out of block lists and detection streams")
-        + more
-        + &lacks.render_section("Missing context ([publish.quality])")
+    lacks.render_section("Missing context ([publish.quality])")
 }
 
 #[cfg(test)]

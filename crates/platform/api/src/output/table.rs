@@ -41,24 +41,28 @@ impl Table {
 
         let mut out = String::new();
         for row in &self.rows {
-            let mut line = " ".repeat(self.indent);
-            for (cell, width) in row.iter().zip(&widths) {
-                line.push_str(cell);
-                line.push_str(&" ".repeat(width + GAP - cell.chars().count().min(*width)));
-            }
+            let mut line = self.pad_leading_cells(row, &widths);
 
             // The last cell wraps, and its further lines are indented to its column.
             let last_cell = row.get(widths.len()).map(String::as_str).unwrap_or_default();
-            for (number, piece) in wrap(last_cell, last_column_width).iter().enumerate() {
-                if number > 0 {
-                    line = " ".repeat(last_column_start);
-                }
-                line.push_str(piece);
+            for piece in wrap(last_cell, last_column_width) {
+                line.push_str(&piece);
                 out.push_str(line.trim_end());
                 out.push('\n');
+                line = " ".repeat(last_column_start);
             }
         }
         out
+    }
+
+    /// Starts a line with the indentation and one padded cell for each of `widths`.
+    fn pad_leading_cells(&self, row: &[String], widths: &[usize]) -> String {
+        let mut line = " ".repeat(self.indent);
+        for (cell, width) in row.iter().zip(widths) {
+            line.push_str(cell);
+            line.push_str(&" ".repeat(width + GAP - cell.chars().count().min(*width)));
+        }
+        line
     }
 
     fn column_width(&self, column: usize) -> usize {

@@ -86,12 +86,7 @@ impl AccountAdmin {
                 ("added", accounts.add(account)?, Some(key))
             }
             AccountRequest::Key { account, days, at_once, read_only } => {
-                let id = parse_account_id(&account)?;
-                let officer = accounts.snapshot().get(&id).is_some_and(|account| account.officer);
-                let expires = compute_expiry(now, days, key_days_max(officer))?;
-                let (key, entry) = generate_key(now, expires, to_key_scope(read_only))?;
-
-                let changed = accounts.change(&id, |account| replace_keys(account, entry, now, at_once))?;
+                let (changed, key) = self.issue_key(&account, now, days, to_key_scope(read_only), at_once)?;
                 ("given a new key", changed, Some(key))
             }
             AccountRequest::Grant { account, role: AccountRole::Alerts } => {
@@ -118,6 +113,24 @@ impl AccountAdmin {
         tracing::info!(account = %account.id, uid, "an account was {action}");
         let accounts = vec![summarise_account(&account, &self.hub.membership())];
         Ok(AccountList { accounts, key: key.map(|key| key.reveal().to_owned()), total: None })
+    }
+
+    /// Gives an account a new key that lasts `days`. With `at_once`, its old keys end without an overlap.
+    fn issue_key(
+        &self,
+        account: &str,
+        now: UnixSeconds,
+        days: u64,
+        scope: KeyScope,
+        at_once: bool,
+    ) -> Result<(Account, ApiKey)> {
+        let id = parse_account_id(account)?;
+        let officer = self.accounts.snapshot().get(&id).is_some_and(|account| account.officer);
+        let expires = compute_expiry(now, days, key_days_max(officer))?;
+        let (key, entry) = generate_key(now, expires, scope)?;
+
+        let changed = self.accounts.change(&id, |account| replace_keys(account, entry, now, at_once))?;
+        Ok((changed, key))
     }
 
     fn set_alert_role(&self, account: &str, is_granted: bool) -> Result<Account> {

@@ -87,12 +87,7 @@ fn apply_asset_change(
         AssetChange::Add => existing.chain(given).collect(),
         AssetChange::Replace => given.into_iter().collect(),
         AssetChange::Remove => {
-            if let Some(unknown) = given.iter().find(|asset| !old.is_some_and(|old| old.has(asset))) {
-                let kind = unknown.kind().name();
-                return Err(AccountError::invalid(format!(
-                    "the {kind} `{unknown}` is not registered: name an entry as it is listed"
-                )));
-            }
+            check_registered(old, &given)?;
             existing.filter(|asset| !given.contains(asset)).collect()
         }
     };
@@ -103,6 +98,15 @@ fn apply_asset_change(
         ));
     }
     Ok(assets)
+}
+
+/// Fails unless all `given` assets are among the `registered` ones.
+fn check_registered(registered: Option<&Assets>, given: &BTreeSet<Asset>) -> Result<(), AccountError> {
+    let is_registered = |asset: &Asset| registered.is_some_and(|assets| assets.has(asset));
+    let Some(unknown) = given.iter().find(|asset| !is_registered(asset)) else { return Ok(()) };
+
+    let kind = unknown.kind().name();
+    Err(AccountError::invalid(format!("the {kind} `{unknown}` is not registered: name an entry as it is listed")))
 }
 
 fn find_constituent<'i>(index: &'i AccountIndex, name_or_id: &str) -> Result<&'i Account, AccountError> {

@@ -9,7 +9,7 @@ use parking_lot::{Mutex, RwLock};
 
 use super::error::Result;
 use super::files::AccountFiles;
-use super::revocations::RevocationFiles;
+use super::revocations::{AccountRevocationList, RevocationFiles};
 use super::transaction::AccountTransaction;
 use super::{Account, AccountError, AccountIndex};
 
@@ -38,8 +38,22 @@ impl Accounts {
         let accounts = Self::open(files.accounts.clone())?;
         let mut revocations = files.read()?;
 
-        // Find the accounts that differ from what the revocations allow. `allowed` is `None` for a removed one.
-        let stored = accounts.snapshot();
+        let revived = accounts.find_revived(&mut revocations);
+        if let Err(error) = files.write(&revocations) {
+            tracing::warn!(%error, "cannot update the list of revoked accounts");
+        }
+
+        if !revived.is_empty() {
+            tracing::warn!("a restore brought back accounts or keys that were revoked; they are revoked again");
+            accounts.revoke_again(revived)?;
+        }
+
+        Ok(Self { revocations: Some(files), ..accounts })
+    }
+
+    /// Finds the accounts that differ from what `revocations` allows, each with its allowed state (`None` if removed).
+    fn find_revived(&self, revocations: &mut AccountRevocationList) -> Vec<(AccountId, Option<Account>)> {
+        let stored = self.snapshot();
         let mut revived = Vec::new();
         for account in stored.all() {
             let allowed = revocations.apply_to(Account::clone(account));
@@ -51,25 +65,21 @@ impl Accounts {
                 revived.push((account.id, allowed));
             }
         }
-        if let Err(error) = files.write(&revocations) {
-            tracing::warn!(%error, "cannot update the list of revoked accounts");
-        }
+        revived
+    }
 
-        if !revived.is_empty() {
-            tracing::warn!("a restore brought back accounts or keys that were revoked; they are revoked again");
-            accounts.run_transaction(|transaction| {
-                for (id, allowed) in revived {
-                    if let Some(account) = allowed {
-                        transaction.put(account)?;
-                    } else {
-                        transaction.remove(&id)?;
-                    }
+    /// Resets each account to its allowed state, or removes it, in one transaction.
+    fn revoke_again(&self, revived: Vec<(AccountId, Option<Account>)>) -> Result<()> {
+        self.run_transaction(|transaction| {
+            for (id, allowed) in revived {
+                if let Some(account) = allowed {
+                    transaction.put(account)?;
+                } else {
+                    transaction.remove(&id)?;
                 }
-                Ok(())
-            })?;
-        }
-
-        Ok(Self { revocations: Some(files), ..accounts })
+            }
+            Ok(())
+        })
     }
 
     /// Reads the files again, after another process has changed them.

@@ -52,21 +52,7 @@ impl AccountRevocationList {
         let mut entry = self.0.remove(&before.id).unwrap_or_default();
         match after {
             None => entry = AccountRevocation { removed: true, ..AccountRevocation::default() },
-            Some(after) => {
-                if entry.disabled != after.disabled {
-                    entry.changes = entry.changes.saturating_add(1);
-                    entry.disabled = after.disabled;
-                }
-
-                // A key is revoked if it was removed, or if it now expires earlier.
-                for key in &before.keys {
-                    let remaining = after.keys.iter().find(|remaining| remaining.digest == key.digest);
-                    let end = remaining.map_or(key.created, |remaining| remaining.expires);
-                    if end < key.expires {
-                        entry.expire_key(key.digest, end);
-                    }
-                }
-            }
+            Some(after) => entry.record_change(before, after),
         }
 
         if entry != AccountRevocation::default() {
@@ -116,6 +102,23 @@ impl AccountRevocationList {
 }
 
 impl AccountRevocation {
+    /// Records whether the account is now disabled, and which of its keys the change revokes.
+    fn record_change(&mut self, before: &Account, after: &Account) {
+        if self.disabled != after.disabled {
+            self.changes = self.changes.saturating_add(1);
+            self.disabled = after.disabled;
+        }
+
+        // A key is revoked if it was removed, or if it now expires earlier.
+        for key in &before.keys {
+            let remaining = after.keys.iter().find(|remaining| remaining.digest == key.digest);
+            let end = remaining.map_or(key.created, |remaining| remaining.expires);
+            if end < key.expires {
+                self.expire_key(key.digest, end);
+            }
+        }
+    }
+
     fn expire_key(&mut self, digest: KeyDigest, end: UnixSeconds) {
         match self.keys.iter_mut().find(|(known, _)| *known == digest) {
             Some((_, known)) => *known = end.min(*known),

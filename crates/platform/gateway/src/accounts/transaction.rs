@@ -50,13 +50,7 @@ impl AccountTransaction {
 
         match self.index.get(&account.id) {
             Some(old) if **old == account => return Ok(()),
-            Some(old) => {
-                // Personal data that is replaced must be erased from the files too.
-                let is_replaced = |old: &Option<String>, new: &Option<String>| old.is_some() && old != new;
-                self.changed.erases |= old.name != account.name
-                    || is_replaced(&old.email, &account.email)
-                    || is_replaced(&old.subject, &account.subject);
-            }
+            Some(old) => self.changed.erases |= replaces_personal_data(old, &account),
             None if self.index.count() >= ACCOUNTS_MAX => {
                 return Err(AccountError::invalid(format!("this hub has {ACCOUNTS_MAX} accounts already")));
             }
@@ -92,6 +86,12 @@ impl AccountTransaction {
     pub(super) fn into_parts(self) -> (AccountIndex, AccountChangeSet) {
         (self.index, self.changed)
     }
+}
+
+/// Whether `new` overwrites personal data of `old`, which must then be erased from the files too.
+fn replaces_personal_data(old: &Account, new: &Account) -> bool {
+    let is_replaced = |old: &Option<String>, new: &Option<String>| old.is_some() && old != new;
+    old.name != new.name || is_replaced(&old.email, &new.email) || is_replaced(&old.subject, &new.subject)
 }
 
 fn validate_account(account: &Account) -> Result<(), AccountError> {

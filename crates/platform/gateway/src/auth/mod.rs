@@ -100,21 +100,12 @@ impl Authenticator {
 
     /// Identifies the caller, applies the rate limits, and checks that the caller may use the route.
     async fn authorise_request(&self, info: &RequestInfo) -> Result<(Arc<Account>, KeyScope), HttpError> {
-        let rate_limit_error =
-            || HttpError::new(StatusCode::TOO_MANY_REQUESTS, "Too many calls: try again in a minute.");
         let identified = match &info.credential {
             Some(credential) => self.identify(credential).await,
             None => Ok(None),
         };
-
         let Ok(Some(identity)) = identified else {
-            // Only failures are limited by address, so that key guessing from a shared address does not lock out valid keys.
-            let is_within_limit = info.client.is_none_or(|client| self.failures.try_acquire(&client_prefix(client)));
-            // Log under the same rate limit, so that anonymous clients cannot flood the log.
-            if is_within_limit && let Err(reason) = identified {
-                tracing::info!(%reason, "a bearer token was rejected");
-            }
-            return Err(if is_within_limit { HttpError::unauthenticated() } else { rate_limit_error() });
+            return Err(self.reject_unidentified(info.client, identified.err()));
         };
 
         if !self.requests.try_acquire(&identity.account.id) {
@@ -124,6 +115,22 @@ impl Authenticator {
             self.check_route_access(&identity, &info.method, route)?;
         }
         Ok((identity.account, identity.scope))
+    }
+
+    /// Counts a failed authentication against the client's address, and returns the error to respond with.
+    fn reject_unidentified(&self, client: Option<IpAddr>, token_error: Option<TokenError>) -> HttpError {
+        // Only failures are limited by address, so that key guessing from a shared address does not lock out valid keys.
+        if let Some(client) = client
+            && !self.failures.try_acquire(&client_prefix(client))
+        {
+            return rate_limit_error();
+        }
+
+        // Log under the same rate limit, so that anonymous clients cannot flood the log.
+        if let Some(reason) = token_error {
+            tracing::info!(%reason, "a bearer token was rejected");
+        }
+        HttpError::unauthenticated()
     }
 
     /// Checks that the caller's kind of account and the scope of its key allow this route.
@@ -243,16 +250,25 @@ pub(crate) async fn authenticate(State(auth): State<Arc<Authenticator>>, mut req
             (id.to_string(), response.unwrap_or_else(|| auth.errors.render(&unread_responses_error(), &path)))
         }
         Err(error) => {
-            // Some firewalls send their password only after a Basic challenge.
-            let is_challenged = error.is_unauthenticated() && needs_challenge(request.headers(), &path);
-            let error = if is_challenged { HttpError::basic_challenge() } else { error };
-            let error = error.with_base_url(BaseUrl::resolve(request.extensions(), request.uri(), request.headers()));
+            let error = add_challenge(error, &request, &path);
             ("-".to_owned(), close_connection(auth.errors.render(&error, &path)).await)
         }
     };
 
     log_request(info, &account, started, &mut response);
     response
+}
+
+/// Completes a rejection with what the client needs to authenticate.
+fn add_challenge(error: HttpError, request: &Request, path: &str) -> HttpError {
+    // Some firewalls send their password only after a Basic challenge.
+    let is_challenged = error.is_unauthenticated() && needs_challenge(request.headers(), path);
+    let error = if is_challenged { HttpError::basic_challenge() } else { error };
+    error.with_base_url(BaseUrl::resolve(request.extensions(), request.uri(), request.headers()))
+}
+
+fn rate_limit_error() -> HttpError {
+    HttpError::new(StatusCode::TOO_MANY_REQUESTS, "Too many calls: try again in a minute.")
 }
 
 /// Logs a finished request under a new id, and adds that id to the response.

@@ -102,11 +102,7 @@ impl ForwardingState {
         let body = Bytes::from(read_body(body, READ_BODY_BYTES_MAX).await?);
         let copy_request = || Request::from_parts(parts.clone(), Body::from(body.clone()));
 
-        if !self.view.is_current() {
-            let message = "This server's view of the database is out of date, and could include withdrawn content. Try again shortly.";
-            return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, message));
-        }
-
+        self.ensure_view_is_current()?;
         let refused_before = self.view.refused_writes();
         let local = next.run(copy_request()).await;
 
@@ -123,9 +119,24 @@ impl ForwardingState {
         }
 
         // The handler succeeded without its write, so the local response is a valid fallback. TLP:RED reads never succeed that way.
-        match tokio::time::timeout(RECORD_TIMEOUT, self.writer.send(copy_request())).await {
-            Ok(Ok(response)) if !response.status().is_server_error() => Ok(response),
-            _ => Ok(local),
+        Ok(self.try_writer(copy_request()).await.unwrap_or(local))
+    }
+
+    /// Refuses to serve from a view that lags behind the database.
+    fn ensure_view_is_current(&self) -> Result<(), HttpError> {
+        if self.view.is_current() {
+            return Ok(());
+        }
+
+        let message = "This server's view of the database is out of date, and could include withdrawn content. Try again shortly.";
+        Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, message))
+    }
+
+    /// Returns the writer's response, unless the writer fails or takes too long.
+    async fn try_writer(&self, request: Request) -> Option<Response> {
+        match tokio::time::timeout(RECORD_TIMEOUT, self.writer.send(request)).await {
+            Ok(Ok(response)) if !response.status().is_server_error() => Some(response),
+            _ => None,
         }
     }
 }

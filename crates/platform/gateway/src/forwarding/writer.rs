@@ -49,36 +49,10 @@ impl WriterClient {
     }
 
     /// Forwards a client's request to the writer process, without retrying, and streams the response.
-    pub(super) async fn send(&self, mut request: Request) -> Result<Response, HttpError> {
+    pub(super) async fn send(&self, request: Request) -> Result<Response, HttpError> {
         let connection = cresset_tasks::block_in_place(|| self.get_or_create_connection())?;
-
-        let mut headers = std::mem::take(request.headers_mut());
-        for name in HOP_BY_HOP {
-            headers.remove(name);
-        }
-        connection.announcement.set_client_headers(&request, &mut headers);
-
-        // Require a leading slash, because any other request target could change the host.
-        let target = request.uri().path_and_query().map(|target| target.as_str()).filter(|path| path.starts_with('/'));
-        let url = format!("{}{}", connection.announcement.url, target.unwrap_or("/"));
-
-        // Without either header, the body of a GET would be dropped, and with it the filters of a search.
-        if !request.body().is_end_stream() && !headers.contains_key(header::CONTENT_LENGTH) {
-            headers.insert(header::TRANSFER_ENCODING, header::HeaderValue::from_static("chunked"));
-        }
-
-        let client = if is_upload(request.uri().path()) { &connection.uploader } else { &connection.client };
-        let mut outgoing = client.request(request.method().clone(), url).headers(headers);
-        if !request.body().is_end_stream() {
-            outgoing = outgoing.body(reqwest::Body::wrap_stream(request.into_body().into_data_stream()));
-        }
-
-        let response = outgoing.send().await.map_err(|error| {
-            let is_unsent = error.is_connect();
-            // Do not log the URL, because paths contain values that people searched for.
-            tracing::warn!(writer = connection.announcement.url, error = ?error.without_url(), "no response from the writer");
-            if is_unsent { no_writer_error() } else { unknown_outcome_error() }
-        })?;
+        let outgoing = connection.build_request(request);
+        let response = outgoing.send().await.map_err(|error| connection.report_failure(error))?;
 
         let mut response = Response::from(response).map(Body::new);
         response.headers_mut().remove(header::TRANSFER_ENCODING);
@@ -105,6 +79,47 @@ impl WriterClient {
         let client = client.map_err(|error| HttpError::internal(&error))?;
         let uploader = pinned_client_builder(&announcement)?.build().map_err(|error| HttpError::internal(&error))?;
         Ok(current.insert(Arc::new(WriterHttpConnection { row, announcement, client, uploader })).clone())
+    }
+}
+
+impl WriterHttpConnection {
+    /// Converts a client's request into the same request to the writer process.
+    fn build_request(&self, mut request: Request) -> reqwest::RequestBuilder {
+        let headers = self.take_forwarded_headers(&mut request);
+
+        // Require a leading slash, because any other request target could change the host.
+        let target = request.uri().path_and_query().map(|target| target.as_str()).filter(|path| path.starts_with('/'));
+        let url = format!("{}{}", self.announcement.url, target.unwrap_or("/"));
+
+        let client = if is_upload(request.uri().path()) { &self.uploader } else { &self.client };
+        let outgoing = client.request(request.method().clone(), url).headers(headers);
+        if request.body().is_end_stream() {
+            return outgoing;
+        }
+        outgoing.body(reqwest::Body::wrap_stream(request.into_body().into_data_stream()))
+    }
+
+    /// Takes the request's end-to-end headers, and adds those that describe the client.
+    fn take_forwarded_headers(&self, request: &mut Request) -> header::HeaderMap {
+        let mut headers = std::mem::take(request.headers_mut());
+        for name in HOP_BY_HOP {
+            headers.remove(name);
+        }
+        self.announcement.set_client_headers(request, &mut headers);
+
+        // Without either header, the body of a GET would be dropped, and with it the filters of a search.
+        if !request.body().is_end_stream() && !headers.contains_key(header::CONTENT_LENGTH) {
+            headers.insert(header::TRANSFER_ENCODING, header::HeaderValue::from_static("chunked"));
+        }
+        headers
+    }
+
+    /// Logs a failed request. The returned error tells the client whether the request may have taken effect.
+    fn report_failure(&self, error: reqwest::Error) -> HttpError {
+        let is_unsent = error.is_connect();
+        // Do not log the URL, because paths contain values that people searched for.
+        tracing::warn!(writer = self.announcement.url, error = ?error.without_url(), "no response from the writer");
+        if is_unsent { no_writer_error() } else { unknown_outcome_error() }
     }
 }
 

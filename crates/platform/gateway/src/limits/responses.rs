@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::{Bytes, HttpBody, to_bytes};
+use axum::body::{Body, Bytes, HttpBody, to_bytes};
 use axum::http::Extensions;
 use axum::http::header::CONTENT_LENGTH;
 use axum::response::Response;
@@ -49,20 +49,10 @@ impl ResponseLimit {
     /// Sends a response as the client reads it, and holds the caller's permit meanwhile. `None` if too much is unread already.
     pub(crate) async fn send(&self, response: Response, caller: Caller) -> Option<Response> {
         let (mut parts, content) = response.into_parts();
-        let Self { throughput, pause_max, .. } = *self;
-        let (sender, receiver) = mpsc::channel(1);
-
-        // Sent from a task of its own: a body is not polled while the connection waits for its client, so it could not time out.
         if let Some(bytes) = streaming_memory_bytes(&parts.extensions)
             && !content.is_end_stream()
         {
-            let permits = (self.reserve(bytes, &caller)?, caller);
-            cresset_tasks::spawn(async move {
-                forward_chunks(content.into_data_stream(), sender, pause_max, |sent| throughput.allowed_time(sent))
-                    .await;
-                drop(permits);
-            });
-            return Some(Response::from_parts(parts, body_from_chunks(receiver, ())));
+            return Some(Response::from_parts(parts, self.limit_stream(content, bytes, caller)?));
         }
 
         // The body is complete in memory. A small one needs no limit.
@@ -71,16 +61,38 @@ impl ResponseLimit {
             return Some(Response::from_parts(parts, content.into()));
         }
 
+        parts.headers.insert(CONTENT_LENGTH, content.len().into());
+        Some(Response::from_parts(parts, self.limit_buffer(content, caller)?))
+    }
+
+    /// Reserves `bytes` of memory for a streamed body, and sends it under the time limits.
+    fn limit_stream(&self, content: Body, bytes: usize, caller: Caller) -> Option<Body> {
+        let Self { throughput, pause_max, .. } = *self;
+        let permits = (self.reserve(bytes, &caller)?, caller);
+
+        // Sent from a task of its own: a body is not polled while the connection waits for its client, so it could not time out.
+        let (sender, receiver) = mpsc::channel(1);
+        cresset_tasks::spawn(async move {
+            forward_chunks(content.into_data_stream(), sender, pause_max, |sent| throughput.allowed_time(sent)).await;
+            drop(permits);
+        });
+        Some(body_from_chunks(receiver, ()))
+    }
+
+    /// Like [`Self::limit_stream`], for a body that is complete in memory.
+    fn limit_buffer(&self, content: Bytes, caller: Caller) -> Option<Body> {
+        let Self { throughput, pause_max, .. } = *self;
         let length = content.len();
         let permits = (self.reserve(length, &caller)?, caller);
-        parts.headers.insert(CONTENT_LENGTH, length.into());
+
+        let (sender, receiver) = mpsc::channel(1);
         cresset_tasks::spawn(async move {
             // Copied, because a slice would keep the whole body in memory.
             let chunks = content.chunks(CHUNK_BYTES).map(|chunk| Ok(Bytes::copy_from_slice(chunk)));
             forward_chunks(stream::iter(chunks), sender, pause_max, |_| throughput.allowed_time(length)).await;
             drop(permits);
         });
-        Some(Response::from_parts(parts, body_from_chunks(receiver, ())))
+        Some(body_from_chunks(receiver, ()))
     }
 
     fn reserve(&self, bytes: usize, caller: &Caller) -> Option<[OwnedSemaphorePermit; 2]> {

@@ -44,11 +44,7 @@ impl ServerTlsIdentity {
             (true, None) if !folder.is_shared() => return Err(DataDirError::Missing { path: folder.path(KEY) }.into()),
             // On PostgreSQL, losing the data keys also loses this key for good, so generate a new one.
             _ => {
-                let (certificate_pem, key_pair) = generate_self_signed(domain, now)?;
-                let key = key_pair.serialize_pem().into_bytes();
-                folder.remove(CERTIFICATE)?;
-                folder.write_secret(KEY, &key)?;
-                folder.write(CERTIFICATE, certificate_pem.as_bytes())?;
+                let key = store_new_certificate(folder, domain, now)?;
                 tracing::info!(path = %client_copy.display(), "generated a self-signed HTTPS certificate");
                 key
             }
@@ -67,6 +63,17 @@ impl ServerTlsIdentity {
             .map_err(|_| ListenerError::Pem { path: key_path.to_owned(), what: "private key" })?;
         Ok(Self { chain, key })
     }
+}
+
+/// Generates and stores a self-signed certificate and its key. Returns the key in PEM.
+fn store_new_certificate(folder: &StateDirectory, domain: &str, now: UnixSeconds) -> Result<Vec<u8>, ListenerError> {
+    let (certificate_pem, key_pair) = generate_self_signed(domain, now)?;
+    let key = key_pair.serialize_pem().into_bytes();
+
+    folder.remove(CERTIFICATE)?;
+    folder.write_secret(KEY, &key)?;
+    folder.write(CERTIFICATE, certificate_pem.as_bytes())?;
+    Ok(key)
 }
 
 /// Writes the certificate to a file for clients to pin. An existing file is kept: it may belong to another listener.

@@ -78,11 +78,7 @@ impl TokenVerifier {
         let claims =
             self.verify_and_decode_claims(token, &self.settings.issuer).await.map_err(|error| error.to_string())?;
 
-        // The token must have been issued to this hub, for this sign-in (OpenID Connect Core 1.0 section 3.1.3.7).
-        let is_for_another_client =
-            claims.get("azp").is_some_and(|party| party.as_str() != Some(self.settings.audience.as_str()));
-        let has_nonce = claims.get("nonce").and_then(Value::as_str) == Some(nonce);
-        if is_for_another_client || !has_nonce {
+        if !self.is_for_sign_in(&claims, nonce) {
             return Err("the token's `nonce` or `azp` claim belongs to another sign-in".to_owned());
         }
 
@@ -95,6 +91,13 @@ impl TokenVerifier {
             }
             subject => subject.map_err(|error| error.to_string()),
         }
+    }
+
+    /// Whether a token was issued to this hub, for the sign-in with `nonce` (OpenID Connect Core 1.0 section 3.1.3.7).
+    fn is_for_sign_in(&self, claims: &Map<String, Value>, nonce: &str) -> bool {
+        let is_for_this_hub =
+            claims.get("azp").is_none_or(|party| party.as_str() == Some(self.settings.audience.as_str()));
+        is_for_this_hub && claims.get("nonce").and_then(Value::as_str) == Some(nonce)
     }
 
     fn extract_user_info_subject(

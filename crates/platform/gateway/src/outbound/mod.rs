@@ -117,15 +117,9 @@ impl OutboundClient {
         Self::with_schemes(address, egress, schemes)
     }
 
-    /// Creates a client for the server at `address`, which must use one of `schemes` and have no user, query or
-    /// fragment.
+    /// Creates a client that can reach only the server at `address`, and only if the allow list permits it.
     fn with_schemes(address: &str, egress: &EgressSettings, schemes: &[&str]) -> Result<Self, OutboundError> {
-        let address_error = || OutboundError::Address(redact_url(address));
-        let base = Url::parse(address).map_err(|_| address_error())?;
-        let has_user = !base.username().is_empty() || base.password().is_some();
-        if !schemes.contains(&base.scheme()) || has_user || base.query().is_some() || base.fragment().is_some() {
-            return Err(address_error());
-        }
+        let base = parse_base_url(address, schemes)?;
 
         let allow_list = Arc::new(egress.allow_list.clone());
         // Names are checked by the resolver, which never sees a literal address.
@@ -196,13 +190,19 @@ impl OutboundClient {
         request: RequestBuilder,
         bytes_max: usize,
     ) -> Result<OutboundResponse, OutboundError> {
-        let mut response = self.send_request(request).await?;
+        let response = self.send_request(request).await?;
         let status = response.status();
         let headers = response.headers().clone();
         if is_redirect(status) {
             return Ok(OutboundResponse { status, headers, body: Vec::new() });
         }
 
+        let body = self.read_body(response, bytes_max).await?;
+        Ok(OutboundResponse { status, headers, body })
+    }
+
+    /// Reads a response's body. Fails if it exceeds `bytes_max`, or if the server pauses for too long.
+    async fn read_body(&self, mut response: reqwest::Response, bytes_max: usize) -> Result<Vec<u8>, OutboundError> {
         if response.content_length().is_some_and(|length| length > bytes_max as u64) {
             return Err(OutboundError::TooLarge(bytes_max));
         }
@@ -218,7 +218,7 @@ impl OutboundClient {
                 Err(_) => return Err(OutboundError::Timeout),
             }
         }
-        Ok(OutboundResponse { status, headers, body: body.into_bytes() })
+        Ok(body.into_bytes())
     }
 
     /// Sends a request and returns the status and headers, also of a redirect. The body is not read, so it may be cut off.
@@ -234,6 +234,18 @@ impl OutboundClient {
         }
         request.send().await.map_err(OutboundError::from_reqwest)
     }
+}
+
+/// Parses a server's URL, which must use one of `schemes` and have no user, query or fragment.
+fn parse_base_url(address: &str, schemes: &[&str]) -> Result<Url, OutboundError> {
+    let address_error = || OutboundError::Address(redact_url(address));
+    let base = Url::parse(address).map_err(|_| address_error())?;
+
+    let has_user = !base.username().is_empty() || base.password().is_some();
+    if !schemes.contains(&base.scheme()) || has_user || base.query().is_some() || base.fragment().is_some() {
+        return Err(address_error());
+    }
+    Ok(base)
 }
 
 /// Whether a URL's host is `localhost` or a loopback address.

@@ -1,5 +1,7 @@
 //! An account withdraws an object that its organisation published, whatever the format.
 
+use std::sync::Arc;
+
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
@@ -65,6 +67,20 @@ pub(super) async fn add(State(state): RouteState, caller: Caller, body: Body) ->
     let body = body.map_err(|_| HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, "The request is too long."))?;
     let request = parse_request(&body, &caller)?;
 
+    let Some(withdrawal) = withdraw_if_owner(state, caller, request).await? else {
+        // Respond identically whether the object is absent, hidden or owned by somebody else.
+        pad_latency(started).await;
+        return Err(HttpError::new(StatusCode::NOT_FOUND, "Your organisation has published no such object here."));
+    };
+    Ok(Json(withdrawal))
+}
+
+/// Withdraws the object on a blocking thread; `None` if the caller may not withdraw it.
+async fn withdraw_if_owner(
+    state: Arc<BuiltInRouteState>,
+    caller: Caller,
+    request: LocalWithdrawalRequest,
+) -> Result<Option<Withdrawal>, HttpError> {
     // The read permit is needed only to check who owns the object.
     let permit = state.context.access.acquire_lookup_permit().await.map_err(|error| HttpError::internal(&error))?;
     let withdraw = move || {
@@ -75,14 +91,8 @@ pub(super) async fn add(State(state): RouteState, caller: Caller, body: Body) ->
         }
         withdraw_object(&state.context, &request).map(Some)
     };
-    let withdrawal = cresset_tasks::spawn_blocking(withdraw).await.map_err(|error| HttpError::internal(&error))??;
 
-    let Some(withdrawal) = withdrawal else {
-        // Respond identically whether the object is absent, hidden or owned by somebody else.
-        pad_latency(started).await;
-        return Err(HttpError::new(StatusCode::NOT_FOUND, "Your organisation has published no such object here."));
-    };
-    Ok(Json(withdrawal))
+    cresset_tasks::spawn_blocking(withdraw).await.map_err(|error| HttpError::internal(&error))?
 }
 
 fn parse_request(body: &[u8], caller: &Caller) -> Result<LocalWithdrawalRequest, HttpError> {

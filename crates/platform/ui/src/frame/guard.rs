@@ -57,7 +57,7 @@ pub fn router(site: &Arc<ConsoleSite>, pages: Router, public: Router) -> Router 
 }
 
 /// Middleware that lets only signed-in people through, and adds their [`Viewer`] to the request. Logs each request.
-async fn require_session(State(site): State<Arc<ConsoleSite>>, mut request: Request, next: Next) -> Response {
+async fn require_session(State(site): State<Arc<ConsoleSite>>, request: Request, next: Next) -> Response {
     let started = Instant::now();
     let Some(session) = site.read_session_cookie(request.headers()) else { return redirect_to_sign_in(&request) };
     let viewer = match Viewer::from_session(site, session).await {
@@ -68,15 +68,7 @@ async fn require_session(State(site): State<Arc<ConsoleSite>>, mut request: Requ
 
     let method = request.method().clone();
     let route = request.extensions().get::<MatchedPath>().cloned();
-    let response = if viewer.role == Role::Auditor && request.uri().path() == "/" {
-        // The log is all that an auditor may see, so it is their home page.
-        Redirect::to("/log").into_response()
-    } else if let Err(error) = authorise_request(&viewer, &request) {
-        error.into_response()
-    } else {
-        request.extensions_mut().insert(viewer.clone());
-        next.run(request).await
-    };
+    let response = run_if_authorised(&viewer, request, next).await;
 
     // Log the route's pattern and not the path, which may contain an object's id.
     let route = route.as_ref().map_or("-", MatchedPath::as_str);
@@ -90,6 +82,20 @@ async fn require_session(State(site): State<Arc<ConsoleSite>>, mut request: Requ
         Some(error) => render_error(error, &viewer),
         None => response,
     }
+}
+
+/// Passes a request to its handler, if the viewer may make it.
+async fn run_if_authorised(viewer: &Viewer, mut request: Request, next: Next) -> Response {
+    // The log is all that an auditor may see, so it is their home page.
+    if viewer.role == Role::Auditor && request.uri().path() == "/" {
+        return Redirect::to("/log").into_response();
+    }
+    if let Err(error) = authorise_request(viewer, &request) {
+        return error.into_response();
+    }
+
+    request.extensions_mut().insert(viewer.clone());
+    next.run(request).await
 }
 
 async fn add_security_headers(mut response: Response) -> Response {

@@ -108,15 +108,10 @@ fn escape_bidi_controls(html: String) -> String {
     let mut escaped = String::with_capacity(html.len());
     // Escaped text has no `<`, so each part but the first begins with the name of a tag.
     for part in html.split_inclusive('<') {
-        let is_input = part.starts_with("input");
-        let mut is_form_field = is_input || part.starts_with("textarea");
-        for character in part.chars() {
-            // An input has no content, so the text after its tag is ordinary, such as a checkbox's label.
-            if is_input && character == '>' {
-                is_form_field = false;
-            }
-
-            if is_override(character) && !is_form_field {
+        let (form_field, text) = part.split_at(measure_form_field(part));
+        escaped.push_str(form_field);
+        for character in text.chars() {
+            if is_override(character) {
                 escaped.extend(character.escape_unicode());
             } else {
                 escaped.push(character);
@@ -124,6 +119,18 @@ fn escape_bidi_controls(html: String) -> String {
         }
     }
     escaped
+}
+
+/// Returns how many leading bytes of `part`, which begins with a tag's name, belong to a form field.
+fn measure_form_field(part: &str) -> usize {
+    if part.starts_with("input") {
+        // An input has no content, so the text after its tag is ordinary, such as a checkbox's label.
+        part.find('>').unwrap_or(part.len())
+    } else if part.starts_with("textarea") {
+        part.len()
+    } else {
+        0
+    }
 }
 
 #[cfg(test)]

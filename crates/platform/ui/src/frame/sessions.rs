@@ -112,21 +112,28 @@ impl Sessions {
         let account = account.to_string();
 
         // Make room within the account's limit, by evicting the secrets that expire first.
-        let mut existing = Vec::new();
-        for (name, bytes) in self.entries.read_range(purpose.prefix(), "", ENTRIES_MAX)? {
-            if let Ok(entry) = serde_json::from_slice::<StoredSession>(&bytes)
-                && entry.account == account
-            {
-                existing.push((entry.expires, format!("{}{name}", purpose.prefix())));
-            }
-        }
-        existing.sort_unstable();
+        let existing = self.list_by_expiry(purpose, &account)?;
         let deletions = existing.into_iter().rev().skip(PER_ACCOUNT_MAX - 1).map(|(_, name)| (name, None));
 
         let entry = StoredSession { account, method, expires: self.hub.now().0.saturating_add(purpose.lifetime_s()) };
         let insertion = (derive_storage_key(purpose, &secret), serde_json::to_vec(&entry).ok());
         self.entries.apply(deletions.chain([insertion]))?;
         Ok(secret)
+    }
+
+    /// Lists the expiry and storage key of each of an account's secrets, earliest first.
+    fn list_by_expiry(&self, purpose: SecretPurpose, account: &str) -> Result<Vec<(u64, String)>, ServiceError> {
+        let mut secrets = Vec::new();
+        for (name, bytes) in self.entries.read_range(purpose.prefix(), "", ENTRIES_MAX)? {
+            if let Ok(entry) = serde_json::from_slice::<StoredSession>(&bytes)
+                && entry.account == account
+            {
+                secrets.push((entry.expires, format!("{}{name}", purpose.prefix())));
+            }
+        }
+
+        secrets.sort_unstable();
+        Ok(secrets)
     }
 
     /// Looks up whose secret this is, and how they signed in. An expired secret, or one of a disabled account, is deleted.

@@ -150,22 +150,32 @@ impl<'a> AccountImporter<'a> {
         };
         let uuid = self.resolve_organisation_uuid(row, organisation)?;
 
+        if let Some(account) = self.find_account_by_name(index, uuid, name)? {
+            return Ok(account);
+        }
+        let id = AccountId::generate().map_err(|error| RowError::new(row.line, AccountError::from(error)))?;
+        let organisation = Organisation::new(uuid, organisation.text);
+        Ok(Account::new(id, name.text, organisation, ClientKind::Constituent, self.now))
+    }
+
+    /// Finds the organisation's account with this name. Fails if there are several.
+    fn find_account_by_name(
+        &self,
+        index: &AccountIndex,
+        organisation: ObjectUuid,
+        name: AccountImportCell<'_>,
+    ) -> Result<Option<Account>, RowError> {
+        let Some(ids) = self.names.get(&(organisation, name_key(name.text))) else { return Ok(None) };
+
         // Check the name again, because an earlier row may have renamed the account.
-        let ids = self.names.get(&(uuid, name_key(name.text))).into_iter().flatten();
-        let candidates = ids.filter_map(|id| find_constituent(index, id));
+        let candidates = ids.iter().filter_map(|id| find_constituent(index, id));
         let mut matches = candidates.filter(|account| name_key(&account.name) == name_key(name.text));
 
-        match (matches.next(), matches.next()) {
-            (Some(account), None) => Ok(account),
-            (Some(_), Some(_)) => {
-                Err(name.to_row_error("several accounts of the organisation have this name: give the `id`"))
-            }
-            (None, _) => {
-                let id = AccountId::generate().map_err(|error| RowError::new(row.line, AccountError::from(error)))?;
-                let organisation = Organisation::new(uuid, organisation.text);
-                Ok(Account::new(id, name.text, organisation, ClientKind::Constituent, self.now))
-            }
+        let account = matches.next();
+        if matches.next().is_some() {
+            return Err(name.to_row_error("several accounts of the organisation have this name: give the `id`"));
         }
+        Ok(account)
     }
 
     /// Returns the UUID that the row states, or else that of the organisation with this name, or else a new one.
@@ -252,16 +262,19 @@ impl<'a> AccountImporter<'a> {
                 errors.push(RowError::new(other.line, reason));
             }
 
-            // Keep the kinds of asset for which the table has no column.
-            let old = self.before.assets_of(&first.organisation).into_iter().flat_map(|old| old.entries());
-            let retained = old.filter(|asset| !self.table.has_column(CsvColumn::Assets(asset.kind())));
-            let assets: Assets = retained.chain(&first.assets).cloned().collect();
-            if let Err(error) = edit.set_assets(first.organisation, assets) {
+            if let Err(error) = edit.set_assets(first.organisation, self.merge_assets(first)) {
                 errors.push(RowError::new(first.line, error));
             }
         }
 
         errors
+    }
+
+    /// Returns the listed assets, and the organisation's old ones of the kinds for which the table has no column.
+    fn merge_assets(&self, listed: &ImportedAccountState) -> Assets {
+        let old = self.before.assets_of(&listed.organisation).into_iter().flat_map(|old| old.entries());
+        let retained = old.filter(|asset| !self.table.has_column(CsvColumn::Assets(asset.kind())));
+        retained.chain(&listed.assets).cloned().collect()
     }
 
     /// Reports what the import changes, by comparing each listed account with its state before.
@@ -272,14 +285,14 @@ impl<'a> AccountImporter<'a> {
 
         for (id, listed) in &self.listed {
             let Some(account) = after.get(id) else { continue };
-            let old = self.before.get(&account.id);
             if listed.key.is_some() {
                 report.keys += 1;
             }
             if account.need_to_know && account.assets.is_none() && account.is_enabled() {
                 report.without_assets += 1;
             }
-            match old {
+
+            match self.before.get(&account.id) {
                 Some(old) if old == account => {
                     report.unchanged += 1;
                     continue;
@@ -288,34 +301,52 @@ impl<'a> AccountImporter<'a> {
                 None => report.created += 1,
             }
 
-            // Count how many accounts gain each product.
-            let known = self.before.assets_of(&listed.organisation);
-            for asset in listed.assets.iter().filter(|asset| !known.is_some_and(|known| known.has(asset))) {
-                if let Asset::Product(text) = asset {
-                    *new_products.entry(text.as_str()).or_default() += 1;
-                }
-            }
-
-            // A dry run stores nothing, so it must not show new ids or keys.
-            let id = if dry_run && old.is_none() { None } else { Some(account.id.to_string()) };
-            let key = if dry_run { None } else { listed.key.as_ref().map(|key| key.reveal().to_owned()) };
-            report.accounts.push(ImportedAccount {
-                line: listed.line,
-                created: old.is_none(),
-                id,
-                name: account.name.clone(),
-                organisation: account.organisation.name.clone(),
-                email: account.email.clone(),
-                key,
-            });
+            // Only new and changed accounts are reported one by one.
+            self.count_new_products(listed, &mut new_products);
+            report.accounts.push(self.describe_account(account, listed));
         }
 
         report.accounts.sort_unstable_by_key(|account| account.line);
-        let mut new_products = Vec::from_iter(new_products);
-        new_products.sort_by_key(|(_, accounts)| std::cmp::Reverse(*accounts));
-        report.products = new_products.into_iter().map(|(text, _)| text.to_owned()).collect();
+        report.products = rank_products(new_products);
         report
     }
+
+    /// Counts each listed product that the account's organisation did not have before.
+    fn count_new_products<'l>(&self, listed: &'l ImportedAccountState, counts: &mut BTreeMap<&'l str, usize>) {
+        let known = self.before.assets_of(&listed.organisation);
+        for asset in listed.assets.iter().filter(|asset| !known.is_some_and(|known| known.has(asset))) {
+            if let Asset::Product(text) = asset {
+                *counts.entry(text.as_str()).or_default() += 1;
+            }
+        }
+    }
+
+    /// Describes a new or changed account for the report.
+    fn describe_account(&self, account: &Account, listed: &ImportedAccountState) -> ImportedAccount {
+        let created = self.before.get(&account.id).is_none();
+
+        // A dry run stores nothing, so it must not show new ids or keys.
+        let dry_run = self.options.dry_run;
+        let id = if dry_run && created { None } else { Some(account.id.to_string()) };
+        let key = if dry_run { None } else { listed.key.as_ref().map(|key| key.reveal().to_owned()) };
+
+        ImportedAccount {
+            line: listed.line,
+            created,
+            id,
+            name: account.name.clone(),
+            organisation: account.organisation.name.clone(),
+            email: account.email.clone(),
+            key,
+        }
+    }
+}
+
+/// Lists the products by their number of accounts, highest first.
+fn rank_products(counts: BTreeMap<&str, usize>) -> Vec<String> {
+    let mut products = Vec::from_iter(counts);
+    products.sort_by_key(|(_, accounts)| std::cmp::Reverse(*accounts));
+    products.into_iter().map(|(text, _)| text.to_owned()).collect()
 }
 
 fn find_constituent(index: &AccountIndex, id: &AccountId) -> Option<Account> {

@@ -93,18 +93,13 @@ fn parse_header(header: &Row, rows: &[Row], ignored: &str) -> Result<Vec<Option<
         let is_ignored = ignored.contains(&heading_key(heading));
         let column = if is_ignored { None } else { CsvColumn::from_heading(heading) };
 
-        let quoted = heading.escape_debug();
         let problem = match column {
             // Assets of one kind may be spread over several columns.
             Some(CsvColumn::Assets(_)) => None,
-            Some(_) if columns.contains(&column) => Some(format!("duplicate column `{quoted}`")),
+            Some(_) if columns.contains(&column) => Some(format!("duplicate column `{}`", heading.escape_debug())),
             Some(_) => None,
             None if is_ignored || is_column_empty(rows, index) => None,
-            None if heading_key(heading).is_empty() => Some("unnamed column: name or delete it".to_owned()),
-            None => Some(format!(
-                "unknown column `{quoted}`: leave it out with --ignore-column, or name it one of {}",
-                COLUMNS.map(|(_, name)| name).join(", ")
-            )),
+            None => Some(describe_unknown_column(heading)),
         };
         if let Some(reason) = problem {
             errors.push(RowError { line: header.line, column: Some(index + 1), reason });
@@ -114,6 +109,19 @@ fn parse_header(header: &Row, rows: &[Row], ignored: &str) -> Result<Vec<Option<
 
     fail_on_row_errors(errors)?;
     Ok(columns)
+}
+
+/// Tells the operator what to do about a column with an unknown or empty heading.
+fn describe_unknown_column(heading: &str) -> String {
+    if heading_key(heading).is_empty() {
+        return "unnamed column: name or delete it".to_owned();
+    }
+
+    let quoted = heading.escape_debug();
+    format!(
+        "unknown column `{quoted}`: leave it out with --ignore-column, or name it one of {}",
+        COLUMNS.map(|(_, name)| name).join(", ")
+    )
 }
 
 fn is_column_empty(rows: &[Row], index: usize) -> bool {
