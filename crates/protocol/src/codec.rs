@@ -371,13 +371,7 @@ impl<'a> CborValidator<'a> {
         let mut last_key = None;
         for _ in 0..entries {
             let key_start = self.offset;
-            let (major, key) = self.read_head()?;
-            if major != MAJOR_UNSIGNED {
-                return Err(self.violation_error(CanonicalViolation::KeyType));
-            }
-            if last_key.is_some_and(|last| last >= key) {
-                return Err(self.violation_error(CanonicalViolation::KeyOrder));
-            }
+            let key = self.read_map_key(last_key)?;
             last_key = Some(key);
 
             // Extensions are validated like any other entry, but not copied.
@@ -399,6 +393,18 @@ impl<'a> CborValidator<'a> {
         Ok(())
     }
 
+    /// Reads a map key, which must be an unsigned integer above `last_key`.
+    fn read_map_key(&mut self, last_key: Option<u64>) -> Result<u64, CodecError> {
+        let (major, key) = self.read_head()?;
+        if major != MAJOR_UNSIGNED {
+            return Err(self.violation_error(CanonicalViolation::KeyType));
+        }
+        if last_key.is_some_and(|last| last >= key) {
+            return Err(self.violation_error(CanonicalViolation::KeyOrder));
+        }
+        Ok(key)
+    }
+
     /// Reads the head of a CBOR item (RFC 8949 section 3), and returns its major type and argument. The argument of
     /// a simple value is that value.
     fn read_head(&mut self) -> Result<(u8, u64), CodecError> {
@@ -406,17 +412,25 @@ impl<'a> CborValidator<'a> {
         let major = first >> 5;
         let info = first & 0x1f;
 
-        // Of the simple values and floats, only `false`, `true` and `null` are allowed.
-        if major == MAJOR_SIMPLE {
-            if SIMPLE_FALSE_TRUE_NULL.contains(&info) {
-                self.offset += 1;
-                return Ok((major, u64::from(info)));
-            }
-            let fault =
-                if info == INFO_INDEFINITE { CanonicalViolation::Indefinite } else { CanonicalViolation::Simple };
-            return Err(self.violation_error(fault));
+        let argument = if major == MAJOR_SIMPLE { self.read_simple_value(info)? } else { self.read_argument(info)? };
+        Ok((major, argument))
+    }
+
+    /// Reads a simple value. Only `false`, `true` and `null` are allowed, and no floats.
+    fn read_simple_value(&mut self, info: u8) -> Result<u64, CodecError> {
+        if info == INFO_INDEFINITE {
+            return Err(self.violation_error(CanonicalViolation::Indefinite));
+        }
+        if !SIMPLE_FALSE_TRUE_NULL.contains(&info) {
+            return Err(self.violation_error(CanonicalViolation::Simple));
         }
 
+        self.offset += 1;
+        Ok(u64::from(info))
+    }
+
+    /// Reads the integer or length in the head of a CBOR item. `info` is the low five bits of the head's first byte.
+    fn read_argument(&mut self, info: u8) -> Result<u64, CodecError> {
         // A small argument is part of the first byte. A larger one follows in 1, 2, 4 or 8 big-endian bytes.
         let width = match info {
             0..=23 => 0,
@@ -439,7 +453,7 @@ impl<'a> CborValidator<'a> {
         }
 
         self.offset += 1 + width;
-        Ok((major, argument))
+        Ok(argument)
     }
 
     fn read_bytes(&mut self, len: u64) -> Result<&[u8], CodecError> {

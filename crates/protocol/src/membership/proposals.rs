@@ -107,13 +107,7 @@ impl ProposalMessage {
         let mut budget = ContentBudget::default();
 
         if let Some(chain) = chain {
-            for roster in chain.iter() {
-                message.known_rosters.insert(roster.digest());
-                let is_missing = !other.known_rosters.contains(&roster.digest());
-                if is_missing && budget.try_spend(codec::encode(roster.signed()).len()) {
-                    message.rosters.push(roster.signed().clone());
-                }
-            }
+            message.add_rosters(chain, &other.known_rosters, &mut budget);
         }
 
         let mut parts: Vec<_> = parts.into_iter().filter(|(_, part)| CARRIED_KINDS.contains(&part.kind)).collect();
@@ -128,6 +122,16 @@ impl ProposalMessage {
         }
 
         message
+    }
+
+    /// Lists every roster of `chain`, and includes those that are not `known` to the other side and fit the budget.
+    fn add_rosters(&mut self, chain: &RosterChain, known: &BTreeSet<RosterDigest>, budget: &mut ContentBudget) {
+        for roster in chain.iter() {
+            self.known_rosters.insert(roster.digest());
+            if !known.contains(&roster.digest()) && budget.try_spend(codec::encode(roster.signed()).len()) {
+                self.rosters.push(roster.signed().clone());
+            }
+        }
     }
 }
 

@@ -225,17 +225,7 @@ impl VerifiedRoster {
             if !countries.insert(hub.country) {
                 warnings.push(RosterWarning::CountryTwice(hub.country));
             }
-
-            // The hub has rotated to the last of its listed keys, and has none left to rotate to.
-            if let [_, .., last_key] = hub.encryption_keys.as_slice()
-                && last_key.active_from < now
-            {
-                warnings.push(RosterWarning::LastEncryptionKey(hub.id, last_key.active_from));
-            }
-
-            if hub.vet_again.is_some_and(|due| due <= now) {
-                warnings.push(RosterWarning::VettingDue(hub.domain.clone()));
-            }
+            warnings.extend(hub.list_warnings(now));
         }
 
         for associate in &self.body.associates {
@@ -265,6 +255,23 @@ impl LogEntry {
 }
 
 impl HubEntry {
+    /// Warns if this hub is running out of encryption keys, or is due to be vetted again.
+    fn list_warnings(&self, now: UnixSeconds) -> Vec<RosterWarning> {
+        let mut warnings = Vec::new();
+
+        // The hub has rotated to the last of its listed keys, and has none left to rotate to.
+        if let [_, .., last_key] = self.encryption_keys.as_slice()
+            && last_key.active_from < now
+        {
+            warnings.push(RosterWarning::LastEncryptionKey(self.id, last_key.active_from));
+        }
+
+        if self.vet_again.is_some_and(|due| due <= now) {
+            warnings.push(RosterWarning::VettingDue(self.domain.clone()));
+        }
+        warnings
+    }
+
     /// The log that the hub writes: its newest generation.
     pub fn current_log(&self) -> Option<&LogEntry> {
         self.logs.last()

@@ -59,19 +59,9 @@ impl<'a> AttributeTree<'a> {
         let layout = TreeLayout::from_units(units)?;
         let salts = Salts::new(&seed, layout.leaves);
 
-        let hash_frame = || hash_system_and_padding(&layout, salts.clone(), &native_digest);
-        let (nodes, frame_nodes) = thread::scope(|scope| {
-            // With flat salts every padding leaf is hashed, which in a large tree is worth a second thread.
-            let is_large = !seed.is_tree() && layout.leaves >= TWO_THREADS_LEAVES_MIN;
-            let worker = if is_large { thread::Builder::new().spawn_scoped(scope, hash_frame).ok() } else { None };
-
-            let nodes = hash_unit_leaves(units, &layout, &salts, &mut || true);
-            let frame_nodes = match worker {
-                Some(worker) => worker.join().unwrap_or_else(|cause| panic::resume_unwind(cause)),
-                None => hash_frame(),
-            };
-            (nodes, frame_nodes)
-        });
+        // With flat salts every padding leaf is hashed, which in a large tree is worth a second thread.
+        let is_parallel = !seed.is_tree() && layout.leaves >= TWO_THREADS_LEAVES_MIN;
+        let (nodes, frame_nodes) = hash_all_leaves(units, &layout, &salts, &native_digest, is_parallel);
 
         let root = merge_with_frame(nodes, &frame_nodes)
             .as_slice()
@@ -108,6 +98,27 @@ impl<'a> AttributeTree<'a> {
     }
 }
 
+/// Hashes the units' leaves and the frame (system and padding leaves), and returns their subtrees in that order.
+fn hash_all_leaves(
+    units: &Units,
+    layout: &TreeLayout,
+    salts: &Salts,
+    native_digest: &[u8; 32],
+    is_parallel: bool,
+) -> (Vec<SubtreeNode>, Vec<SubtreeNode>) {
+    let hash_frame = || hash_system_and_padding(layout, salts.clone(), native_digest);
+    thread::scope(|scope| {
+        let worker = if is_parallel { thread::Builder::new().spawn_scoped(scope, hash_frame).ok() } else { None };
+
+        let nodes = hash_unit_leaves(units, layout, salts, &mut || true);
+        let frame_nodes = match worker {
+            Some(worker) => worker.join().unwrap_or_else(|cause| panic::resume_unwind(cause)),
+            None => hash_frame(),
+        };
+        (nodes, frame_nodes)
+    })
+}
+
 /// The progress of hashing one marking's region of the tree.
 struct RegionProgress {
     nodes: Subtrees,
@@ -116,6 +127,21 @@ struct RegionProgress {
 }
 
 impl RegionProgress {
+    /// Advances over a unit's own leaf and those of its attributes, and hashes the wanted ones.
+    fn hash_unit(&mut self, hasher: &mut LeafHasher, unit: &Unit, marking: &[u8], is_wanted: &mut dyn FnMut() -> bool) {
+        if is_wanted() {
+            self.hash_next_leaf(hasher, &build_unit_leaf(unit, marking));
+        }
+        self.next_leaf += 1;
+
+        for Attribute { path, value } in &unit.attributes {
+            if is_wanted() {
+                self.hash_next_leaf(hasher, &LeafContent::Attribute { marking, prefix: path, tail: &[], value });
+            }
+            self.next_leaf += 1;
+        }
+    }
+
     fn hash_next_leaf(&mut self, hasher: &mut LeafHasher, content: &LeafContent<'_>) {
         let index = self.next_leaf;
         self.nodes.push_leaf(index, hasher.hash(&self.salts.derive_salt(index), index, content));
@@ -143,20 +169,7 @@ fn hash_unit_leaves(
     for (unit, &region_index) in units.iter().zip(&layout.unit_regions) {
         let Some(region) = layout.regions.get(region_index as usize) else { continue };
         let Some(progress) = progress_by_region.get_mut(region_index as usize) else { continue };
-        let marking = region.encoded.as_slice();
-
-        if is_wanted() {
-            progress.hash_next_leaf(&mut hasher, &build_unit_leaf(&unit, marking));
-        }
-        progress.next_leaf += 1;
-
-        for Attribute { path, value } in &unit.attributes {
-            if is_wanted() {
-                let content = LeafContent::Attribute { marking, prefix: path, tail: &[], value };
-                progress.hash_next_leaf(&mut hasher, &content);
-            }
-            progress.next_leaf += 1;
-        }
+        progress.hash_unit(&mut hasher, &unit, &region.encoded, is_wanted);
     }
 
     progress_by_region.into_iter().flat_map(|progress| progress.nodes.into_nodes()).collect()

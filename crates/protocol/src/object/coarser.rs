@@ -82,9 +82,7 @@ pub(crate) fn are_consistent(unit: &Unit, value_needed: ValueNeeded) -> bool {
     let mut previous: Option<(&[PathStep], CoarserForm)> = None;
 
     for attribute in &unit.attributes {
-        // Only the last step of a path may select a generalised form.
-        let mut inner_steps = attribute.path.iter().rev().skip(1);
-        if inner_steps.any(|step| matches!(step, PathStep::Coarser(_))) {
+        if has_misplaced_coarser_step(&attribute.path) {
             return false;
         }
 
@@ -95,10 +93,8 @@ pub(crate) fn are_consistent(unit: &Unit, value_needed: ValueNeeded) -> bool {
             continue;
         };
 
-        if let Some((previous_path, previous_form)) = previous
-            && previous_path == path
-            && previous_form >= form
-        {
+        // The forms of one value must strictly ascend.
+        if previous.is_some_and(|(previous_path, previous_form)| previous_path == path && previous_form >= form) {
             return false;
         }
         previous = Some((path, form));
@@ -114,6 +110,11 @@ pub(crate) fn are_consistent(unit: &Unit, value_needed: ValueNeeded) -> bool {
     }
 
     true
+}
+
+/// Whether a step other than the last selects a generalised form.
+fn has_misplaced_coarser_step(path: &[PathStep]) -> bool {
+    path.iter().rev().skip(1).any(|step| matches!(step, PathStep::Coarser(_)))
 }
 
 /// Whether a generalised value, such as an address's /24, is valid only together with the exact value.

@@ -150,21 +150,7 @@ fn check_unit(unit: &Unit) -> Result<(), ObjectError> {
 
 /// Rejects duplicate attribute paths. Compares hashes first, to avoid holding millions of paths in memory.
 pub(crate) fn check_distinct_paths(units: &Units) -> Result<(), ObjectError> {
-    let mut digests = Vec::with_capacity(units.values());
-    for unit in units.iter() {
-        digests.extend(hash_paths(&unit));
-    }
-
-    // Sorting puts equal hashes next to each other.
-    digests.sort_unstable();
-    let mut repeated = BTreeSet::new();
-    for pair in digests.windows(2) {
-        if let [first, second] = pair
-            && first == second
-        {
-            repeated.insert(*first);
-        }
-    }
+    let repeated = find_repeated_path_hashes(units);
     if repeated.is_empty() {
         return Ok(());
     }
@@ -180,6 +166,18 @@ pub(crate) fn check_distinct_paths(units: &Units) -> Result<(), ObjectError> {
     }
 
     Ok(())
+}
+
+/// Returns the path hashes that occur more than once.
+fn find_repeated_path_hashes(units: &Units) -> BTreeSet<u64> {
+    let mut digests = Vec::with_capacity(units.values());
+    for unit in units.iter() {
+        digests.extend(hash_paths(&unit));
+    }
+
+    // Sorting puts equal hashes into one run, so a run with a second member is a repetition.
+    digests.sort_unstable();
+    digests.chunk_by(|a, b| a == b).filter_map(|run| run.get(1).copied()).collect()
 }
 
 /// Hashes each path of a unit. The common prefix is hashed only once.

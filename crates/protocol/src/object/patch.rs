@@ -7,6 +7,7 @@ mod split;
 mod tests;
 
 use std::collections::HashMap;
+use std::ops::Range;
 
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
@@ -179,23 +180,35 @@ fn build_steps(old: &[EncodedUnit<'_>], new: &[EncodedUnit<'_>]) -> Option<Vec<P
                 steps.push(PatchStep::Insert(bytes.into()));
             }
             Step::Copy(range) => {
-                for position in range.clone() {
-                    let old_marking = old.get(position)?.marking;
-                    let marking = new_units.next()?.marking;
-
-                    // Begin a new step wherever the reader would otherwise assume the wrong number.
-                    let assumed_marking = new_marking_numbers.insert(old_marking, marking).unwrap_or(old_marking);
-                    let extends_step = assumed_marking == marking && position > range.start;
-                    match steps.last_mut() {
-                        Some(PatchStep::Copy { count, .. }) if extends_step => *count += 1,
-                        _ => steps.push(PatchStep::Copy { start: u32::try_from(position).ok()?, count: 1, marking }),
-                    }
-                }
+                push_copy_steps(&mut steps, old, range, &mut new_units, &mut new_marking_numbers)?;
             }
         }
     }
 
     Some(steps)
+}
+
+/// Adds the steps that copy `range` of the `old` units, with the marking numbers of the next `new_units`.
+fn push_copy_steps(
+    steps: &mut Vec<PatchStep>,
+    old: &[EncodedUnit<'_>],
+    range: Range<usize>,
+    new_units: &mut std::slice::Iter<'_, EncodedUnit<'_>>,
+    new_marking_numbers: &mut HashMap<u32, u32>,
+) -> Option<()> {
+    for position in range.clone() {
+        let old_marking = old.get(position)?.marking;
+        let marking = new_units.next()?.marking;
+
+        // Begin a new step wherever the reader would otherwise assume the wrong number.
+        let assumed_marking = new_marking_numbers.insert(old_marking, marking).unwrap_or(old_marking);
+        let extends_step = assumed_marking == marking && position > range.start;
+        match steps.last_mut() {
+            Some(PatchStep::Copy { count, .. }) if extends_step => *count += 1,
+            _ => steps.push(PatchStep::Copy { start: u32::try_from(position).ok()?, count: 1, marking }),
+        }
+    }
+    Some(())
 }
 
 /// Moves `units` into `payload` under their new marking numbers. `None` if there are none, or one was already copied.

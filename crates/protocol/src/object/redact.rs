@@ -81,20 +81,31 @@ fn verify_and_redact(
             // A seed would also reveal the salts of removed leaves. Expand the seeds to one salt per leaf, redact,
             // and then derive seeds that cover only what remains.
             let leaves = view.locate_seeded_leaves(part, share)?;
-            let mut attribute_counts = leaves.attributes.iter();
-            let mut salts = leaves.derive_salts();
-            let mut supply_salts = |unit: &mut ViewUnit| {
-                let count = attribute_counts.next().ok_or(ViewError::SeedCount)?;
-                add_salts(unit, *count, &mut salts).ok_or(ViewError::SeedCount)
-            };
-
-            let mut redacted = redact_further(payload, share, &part.rest, &mut supply_salts, keep)?;
+            let mut redacted = redact_seeded(payload, share, &part.rest, &leaves, keep)?;
             if seed_tree == SeedTreeUse::Allowed {
                 replace_salts_with_seeds(&mut redacted, &leaves)?;
             }
             Ok(encode(&redacted))
         }
     }
+}
+
+/// Redacts a copy whose salts come from the seeds in `leaves`. The result has one explicit salt per leaf.
+fn redact_seeded(
+    payload: &[u8],
+    share: &PublishShare,
+    hidden: &[NodeHash],
+    leaves: &SeededLeaves,
+    keep: &dyn Fn(&Unit, Option<&Attribute>) -> bool,
+) -> Result<ViewPayload, ViewError> {
+    let mut attribute_counts = leaves.attributes.iter();
+    let mut salts = leaves.derive_salts();
+    let mut supply_salts = |unit: &mut ViewUnit| {
+        let count = attribute_counts.next().ok_or(ViewError::SeedCount)?;
+        add_salts(unit, *count, &mut salts).ok_or(ViewError::SeedCount)
+    };
+
+    redact_further(payload, share, hidden, &mut supply_salts, keep)
 }
 
 /// Gives a unit the next indices and salts. `attributes` counts its withheld attributes too.

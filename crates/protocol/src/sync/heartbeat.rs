@@ -51,28 +51,35 @@ impl Heartbeat {
     /// Returns the due leaves and marks them as written. Setting the clock back neither repeats a slot nor delays HEADS.
     pub fn tick(&mut self, now: UnixSeconds) -> Vec<DueLeaf> {
         let mut due = Vec::new();
+        due.extend(self.take_due_heads(now));
+        due.extend(self.take_due_slot(now));
+        due
+    }
 
+    /// A HEADS leaf is due soon after a change, and at a longer interval without one.
+    fn take_due_heads(&mut self, now: UnixSeconds) -> Option<DueLeaf> {
         let steady = self.clock.read(now);
         let changed = self.change_since.is_some_and(|since| steady.0.saturating_sub(since.0) >= HEADS_DUE_S);
         let silent = self.last_heads.is_none_or(|last| steady.0.saturating_sub(last.0) >= HEADS_INTERVAL_S);
-        if changed || silent {
-            self.last_heads = Some(steady);
-            self.change_since = None;
-            due.push(DueLeaf::Heads);
+        if !changed && !silent {
+            return None;
         }
 
-        // A slot's leaf is written once that slot has ended.
-        let finished = (now.0 / SLOT_S).checked_sub(1);
-        match (self.last_slot, finished) {
-            (None, Some(slot)) => self.last_slot = Some(slot),
-            (Some(last), Some(slot)) if slot > last => {
-                self.last_slot = Some(slot);
-                due.push(DueLeaf::Slot { start: UnixSeconds(slot * SLOT_S) });
-            }
-            _ => {}
+        self.last_heads = Some(steady);
+        self.change_since = None;
+        Some(DueLeaf::Heads)
+    }
+
+    /// A slot's leaf is due once that slot has ended.
+    fn take_due_slot(&mut self, now: UnixSeconds) -> Option<DueLeaf> {
+        let finished = (now.0 / SLOT_S).checked_sub(1)?;
+        let last = self.last_slot.get_or_insert(finished);
+        if finished <= *last {
+            return None;
         }
 
-        due
+        *last = finished;
+        Some(DueLeaf::Slot { start: UnixSeconds(finished * SLOT_S) })
     }
 }
 

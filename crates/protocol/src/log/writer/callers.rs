@@ -24,11 +24,7 @@ impl Writer {
         }
 
         // The limit applies only to volatile appends, because durable ones were already acknowledged in an earlier run.
-        let limit = match append.lane {
-            Lane::Urgent | Lane::Barrier => WRITER_OUTSTANDING_MAX,
-            Lane::Normal => WRITER_OUTSTANDING_MAX - WRITER_URGENT_RESERVE,
-        };
-        if durability == Durability::Volatile && self.outstanding + leaves > limit {
+        if durability == Durability::Volatile && self.outstanding + leaves > outstanding_leaves_max(append.lane) {
             return out.push(LogWriterOutput::Answer { ticket, answer: AppendOutcome::Busy });
         }
 
@@ -42,16 +38,21 @@ impl Writer {
             }
         };
 
-        // Remember the oldest caller without an answer, so that the writer wakes up in time to give one.
         let answered = durability == Durability::Queued;
-        self.waiting.insert(ticket, PendingAppend { since: now.millis, leaves, state, answered });
-        if !answered {
-            let oldest = self.unanswered_since.unwrap_or(now.millis);
-            self.unanswered_since = Some(oldest.min(now.millis));
+        self.track_pending(ticket, PendingAppend { since: now.millis, leaves, state, answered });
+        self.lanes.push(now, append);
+    }
+
+    /// Registers an append that awaits its signature.
+    fn track_pending(&mut self, ticket: AppendTicket, pending: PendingAppend) {
+        // Remember the oldest caller without an answer, so that the writer wakes up in time to give one.
+        if !pending.answered {
+            let oldest = self.unanswered_since.unwrap_or(pending.since);
+            self.unanswered_since = Some(oldest.min(pending.since));
         }
 
-        self.outstanding += leaves;
-        self.lanes.push(now, append);
+        self.outstanding += pending.leaves;
+        self.waiting.insert(ticket, pending);
     }
 
     /// Reports whether queueing succeeded. After a failure, the leaves stay in the lane and may still be written.
@@ -101,5 +102,13 @@ impl Writer {
         {
             out.push(LogWriterOutput::Answer { ticket, answer: AppendOutcome::Signed { first, size } });
         }
+    }
+}
+
+/// How many leaves may await a signature. The normal lane leaves a reserve for urgent appends.
+const fn outstanding_leaves_max(lane: Lane) -> usize {
+    match lane {
+        Lane::Urgent | Lane::Barrier => WRITER_OUTSTANDING_MAX,
+        Lane::Normal => WRITER_OUTSTANDING_MAX - WRITER_URGENT_RESERVE,
     }
 }

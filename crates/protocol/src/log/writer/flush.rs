@@ -1,5 +1,6 @@
 //! The steps of a flush: persist the leaves, update the anti-rollback fence, sign, then persist the signed checkpoint.
 
+use super::lanes::QueuedAppend;
 use super::start::{FenceValue, Head, WriterTime};
 use super::{AppendState, Flush, FlushStage, InFlightFlush, LogWriterOutput, PendingAppend, Writer, WriterStep};
 use crate::ids::LeafIndex;
@@ -14,6 +15,13 @@ impl Writer {
         }
         let Some(appends) = self.lanes.take_if_due(now) else { return };
 
+        let flush = self.sequence_appends(appends);
+        out.push(LogWriterOutput::Persist(flush.clone()));
+        self.stage = FlushStage::Persisting(InFlightFlush { flush, retry_at: None });
+    }
+
+    /// Gives the leaves of `appends` their positions in the log, and computes the resulting head.
+    fn sequence_appends(&mut self, appends: Vec<QueuedAppend>) -> Flush {
         // Extend a copy of the tree's frontier. The writer adopts it only after the leaves are on disk.
         let before = self.frontier.clone();
         let first = LeafIndex(before.size().0);
@@ -31,9 +39,7 @@ impl Writer {
         }
 
         let head = Head { size: after.size(), root: after.root() };
-        let flush = Flush { first, tickets, head, before, after };
-        out.push(LogWriterOutput::Persist(flush.clone()));
-        self.stage = FlushStage::Persisting(InFlightFlush { flush, retry_at: None });
+        Flush { first, tickets, head, before, after }
     }
 
     pub(super) fn handle_persisted(&mut self, head: Head, out: &mut Vec<LogWriterOutput>) {

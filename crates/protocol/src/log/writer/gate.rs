@@ -72,6 +72,26 @@ enum StartupGateState {
     ClosedForGood,
 }
 
+/// Returns whether the fence agrees with the database, and any fenced head that the database cannot account for.
+fn compare_fence(config: &WriterConfig, resume: &WriterResumeState) -> (bool, Option<Head>) {
+    // A missing fence is normal only if the log has never been signed.
+    let Some(fence) = resume.fence else { return (resume.signed.is_none(), None) };
+    if fence.generation != config.origin.generation() {
+        return (false, None);
+    }
+
+    let is_pending = resume.pending.as_ref().is_some_and(|pending| pending.head == fence.head);
+    if is_pending || resume.signed == Some(fence.head) {
+        return (true, None);
+    }
+
+    match resume.signed {
+        Some(signed) if fence.head.size < signed.size => (false, None),
+        // A fenced head that is missing from the database may have been signed and sent to peers.
+        _ => (false, Some(fence.head)),
+    }
+}
+
 impl StartupGate {
     /// Creates the gate that blocks signing until the database is known to be current.
     ///
@@ -79,29 +99,9 @@ impl StartupGate {
     /// it may have been restored from a backup.
     pub(super) fn new(config: &WriterConfig, resume: &WriterResumeState, now: WriterTime) -> Self {
         let pending = resume.pending.as_ref().map(|pending| pending.head);
-        let fenced_head = match resume.fence {
-            Some(fence) if fence.generation == config.origin.generation() => Some(fence.head),
-            _ => None,
-        };
-        let matches_database = match resume.fence {
-            // A missing fence is normal only if the log has never been signed.
-            None => resume.signed.is_none(),
-            Some(_) => fenced_head.is_some() && (fenced_head == resume.signed || fenced_head == pending),
-        };
+        let (matches_database, unaccounted) = compare_fence(config, resume);
 
-        // A fenced head that is missing from the database may have been signed and sent to peers.
-        let unaccounted = match (fenced_head, resume.signed) {
-            _ if matches_database => None,
-            (Some(fenced), Some(signed)) if fenced.size < signed.size => None,
-            _ => fenced_head,
-        };
-
-        let age_s = match resume.signed_at {
-            Some(signed_at) => now.wall.0.saturating_sub(signed_at.0),
-            None => 0,
-        };
-        // An operator who disables the wait takes responsibility for the database being current.
-        let is_recent = age_s <= NOTE_AGE_S_MAX || config.pace.gate_wait_ms == 0;
+        let is_recent = is_checkpoint_recent(config, resume, now);
 
         let is_only_hub = config.active_hubs <= 1;
         Self {
@@ -159,6 +159,11 @@ impl StartupGate {
             return GateVerdict::Wait;
         }
 
+        self.record_confirmation(hub)
+    }
+
+    /// Records that `hub` agrees with the database, and decides whether enough peers now do.
+    fn record_confirmation(&mut self, hub: HubId) -> GateVerdict {
         let is_new = self.confirmed.insert(hub, ()).is_none();
         if self.contradicted || self.fence_matches {
             // The fence may have been restored with the database and this peer may be stale, so wait for the other peers.
@@ -211,6 +216,15 @@ impl StartupGate {
             _ => GateVerdict::Restored(head),
         }
     }
+}
+
+/// Whether the log's last checkpoint, if any, counts as recent.
+fn is_checkpoint_recent(config: &WriterConfig, resume: &WriterResumeState, now: WriterTime) -> bool {
+    let Some(signed_at) = resume.signed_at else { return true };
+    let age_s = now.wall.0.saturating_sub(signed_at.0);
+
+    // An operator who disables the wait takes responsibility for the database being current.
+    age_s <= NOTE_AGE_S_MAX || config.pace.gate_wait_ms == 0
 }
 
 /// Peer confirmations needed without a matching anti-rollback fence: max(2, floor(n/2)+1) of n active hubs, at most n-1.

@@ -80,12 +80,9 @@ impl LaneQueues {
 
     /// Removes and returns the appends for one flush, urgent ones first. Returns `None` while neither lane is due.
     pub(super) fn take_if_due(&mut self, now: WriterTime) -> Option<Vec<QueuedAppend>> {
-        // Urgent flushes are rate-limited. The normal lane is due when it is full, or its oldest append has waited
-        // an interval.
+        // Urgent flushes are rate-limited.
         let urgent_due = self.has_urgent_work() && self.bucket.try_take_token(now.millis);
-        let is_overdue = |since: &u64| since.saturating_add(self.normal_interval_ms) <= now.millis;
-        let normal_due = self.normal_is_full() || self.normal.front().is_some_and(|(since, _)| is_overdue(since));
-        if !urgent_due && !normal_due {
+        if !urgent_due && !self.is_normal_lane_due(now) {
             return None;
         }
 
@@ -101,17 +98,26 @@ impl LaneQueues {
             !self.skipped_normal_lane && !batch.is_empty() && self.normal_leaves > TAKEN_ALONG_MAX;
 
         // Never overtake a remaining urgent append, because it may be a barrier.
-        while !self.skipped_normal_lane
-            && self.urgent.is_empty()
-            && let Some((_, append)) = self.normal.pop_front_if(|(_, append)| capacity.try_reserve(append))
-        {
+        if !self.skipped_normal_lane && self.urgent.is_empty() {
+            self.drain_normal_lane(capacity, &mut batch);
+        }
+        Some(batch)
+    }
+
+    /// Whether the normal lane is full, or its oldest append has waited a whole interval.
+    fn is_normal_lane_due(&self, now: WriterTime) -> bool {
+        let is_overdue = |since: &u64| since.saturating_add(self.normal_interval_ms) <= now.millis;
+        self.normal_is_full() || self.normal.front().is_some_and(|(since, _)| is_overdue(since))
+    }
+
+    /// Moves as many appends from the normal lane to `batch` as fit in `capacity`.
+    fn drain_normal_lane(&mut self, mut capacity: FlushCapacity, batch: &mut Vec<QueuedAppend>) {
+        while let Some((_, append)) = self.normal.pop_front_if(|(_, append)| capacity.try_reserve(append)) {
             self.expedited = self.expedited.saturating_sub(1);
             self.normal_leaves -= append.leaves.len();
             self.normal_bytes -= append.announced_bytes;
             batch.push(append);
         }
-
-        Some(batch)
     }
 
     fn has_urgent_work(&self) -> bool {

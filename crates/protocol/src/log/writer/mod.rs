@@ -50,6 +50,15 @@ struct InFlightFlush {
     retry_at: Option<u64>,
 }
 
+impl InFlightFlush {
+    /// Rebuilds a flush that a crash interrupted. No caller waits for it any more.
+    fn from_unsigned_head(pending: UnsignedHead, after: Frontier) -> Self {
+        let first = LeafIndex(pending.before.size().0);
+        let flush = Flush { first, tickets: Vec::new(), head: pending.head, before: pending.before, after };
+        Self { flush, retry_at: None }
+    }
+}
+
 /// An append that has been accepted but not yet signed.
 struct PendingAppend {
     since: u64,
@@ -89,16 +98,7 @@ impl Writer {
         // A head that was persisted before a crash may already have been signed. Resume with exactly that head, so
         // that the log never has two roots for one size.
         let stage = match resume.pending {
-            Some(pending) => {
-                let flush = Flush {
-                    first: LeafIndex(pending.before.size().0),
-                    tickets: Vec::new(),
-                    head: pending.head,
-                    before: pending.before,
-                    after: resume.frontier.clone(),
-                };
-                FlushStage::Fencing(InFlightFlush { flush, retry_at: None })
-            }
+            Some(pending) => FlushStage::Fencing(InFlightFlush::from_unsigned_head(pending, resume.frontier.clone())),
             None => FlushStage::Idle,
         };
 

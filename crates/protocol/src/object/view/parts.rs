@@ -110,27 +110,14 @@ pub fn split(payload: impl Read, mut visit: impl FnMut(&[u8]) -> io::Result<()>)
     // The payload is a CBOR map: the marking table, the units, and then the entries of the proof.
     let mut payload = CborItemReader::new(payload);
     let proof_entries = payload.read_map_len()?.checked_sub(2).ok_or(ViewError::Form)?;
-    let mut proof = ViewProof { markings: Vec::new(), units: 0, entries: Vec::new(), salts: Vec::new() };
-
-    ensure(payload.decode_item::<u64>()? == MARKINGS, ViewError::Form)?;
-    let marking_count = payload.read_array_len()?;
-    ensure(marking_count <= OBJECT_MARKINGS_MAX as u64, ViewError::MarkingTable)?;
-    for _ in 0..marking_count {
-        proof.markings.push(payload.read_raw_item()?.to_vec().into());
-    }
+    let markings = read_raw_markings(&mut payload)?;
+    let mut proof = ViewProof { markings, units: 0, entries: Vec::new(), salts: Vec::new() };
 
     ensure(payload.decode_item::<u64>()? == UNITS, ViewError::Form)?;
     proof.units = payload.read_array_len()?;
     let mut detached = Vec::new();
     for number in 0..proof.units {
-        // Detach the unit from this payload: move its salts to the proof, and replace its marking's number with the
-        // marking.
-        let encoded = payload.read_raw_item()?;
-        let stripped = take_salts(encoded, number, &mut proof.salts)?;
-        let unit = UnitBytes::parse(stripped.as_deref().unwrap_or(encoded))?;
-        let marking_number: u32 = minicbor::decode(unit.marking()).map_err(shape_error)?;
-        let marking = proof.markings.get(marking_number as usize).ok_or(ViewError::MarkingTable)?;
-        unit.write_with_marking(marking, &mut detached);
+        detach_unit(payload.read_raw_item()?, number, &mut proof, &mut detached)?;
         visit(&detached).map_err(ReadError::Source)?;
     }
 
@@ -140,6 +127,30 @@ pub fn split(payload: impl Read, mut visit: impl FnMut(&[u8]) -> io::Result<()>)
     payload.expect_end()?;
 
     Ok(proof)
+}
+
+/// Reads the map entry with a payload's marking table, and leaves each marking encoded.
+fn read_raw_markings(payload: &mut CborItemReader<impl Read>) -> Result<Vec<ByteVec>, ReadError> {
+    ensure(payload.decode_item::<u64>()? == MARKINGS, ViewError::Form)?;
+    let count = payload.read_array_len()?;
+    ensure(count <= OBJECT_MARKINGS_MAX as u64, ViewError::MarkingTable)?;
+
+    let mut markings = Vec::new();
+    for _ in 0..count {
+        markings.push(payload.read_raw_item()?.to_vec().into());
+    }
+    Ok(markings)
+}
+
+/// Moves a unit's salts to `proof`, and writes the unit to `out` with its marking in place of the marking's number.
+fn detach_unit(encoded: &[u8], number: u64, proof: &mut ViewProof, out: &mut Vec<u8>) -> Result<(), ViewError> {
+    let stripped = take_salts(encoded, number, &mut proof.salts)?;
+    let unit = UnitBytes::parse(stripped.as_deref().unwrap_or(encoded))?;
+
+    let marking_number: u32 = minicbor::decode(unit.marking()).map_err(shape_error)?;
+    let marking = proof.markings.get(marking_number as usize).ok_or(ViewError::MarkingTable)?;
+    unit.write_with_marking(marking, out);
+    Ok(())
 }
 
 /// Appends a unit's explicit salts to `salts`, and returns the unit without them. `None` leaves it as it is: it has no salts, or has

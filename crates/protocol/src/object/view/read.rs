@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io::Read;
+use std::ops::Range;
 
 use super::items::CborItemReader;
 use super::seeded::SeededLeaves;
@@ -130,13 +131,7 @@ impl ParsedView {
 
         // An explicit proof needs salts on every unit. The other two derive them from seeds, and allow none.
         let root = match &self.proof {
-            ProofPart::Full(full) if salted_units == 0 => {
-                let tree = AttributeTree::from_units(&self.units, full.native_digest, full.seed.clone())?;
-                if tree.padded_count() != share.padded_count {
-                    return Err(ViewError::PaddedCount { found: tree.padded_count(), expected: share.padded_count });
-                }
-                tree.object_root()
-            }
+            ProofPart::Full(full) if salted_units == 0 => self.compute_full_root(share, full)?,
             ProofPart::Explicit(part) if salted_units == self.units.len() => {
                 self.compute_redacted_root(share, disclosed, &part.rest)?
             }
@@ -148,6 +143,15 @@ impl ParsedView {
         };
 
         if root == share.object_root { Ok(()) } else { Err(ViewError::Root) }
+    }
+
+    /// Rebuilds the tree of an unredacted copy, checks its size against `share`, and returns its root.
+    fn compute_full_root(&self, share: &PublishShare, full: &FullPart) -> Result<ObjectRoot, ViewError> {
+        let tree = AttributeTree::from_units(&self.units, full.native_digest, full.seed.clone())?;
+        if tree.padded_count() != share.padded_count {
+            return Err(ViewError::PaddedCount { found: tree.padded_count(), expected: share.padded_count });
+        }
+        Ok(tree.object_root())
     }
 
     fn compute_redacted_root(
@@ -351,26 +355,34 @@ impl DisclosedLeafHasher {
         let ViewUnit { kind, ref type_name, uuid, .. } = *unit;
         let own = LeafContent::Unit { marking, kind, type_name, uuid, attributes: opening.attributes };
         put(opening.index, self.hasher.hash(&opening.salt, opening.index, &own));
-
-        // Withheld attributes leave gaps, but the disclosed ones must ascend and stay within the unit.
-        let mut lowest = opening.index + 1;
-        for leaf in &unit.leaves {
-            let (offset, salt) = leaf.opened.as_ref().ok_or(ViewError::Form)?;
-            let index = opening.index + 1 + u64::from(*offset);
-            if index < lowest || index >= end {
-                return Err(ViewError::Index);
-            }
-            lowest = index + 1;
-
-            let content =
-                LeafContent::Attribute { marking, prefix: &unit.prefix, tail: &leaf.tail, value: &leaf.value };
-            put(index, self.hasher.hash(salt, index, &content));
-        }
+        hash_disclosed_attributes(&mut self.hasher, unit, marking, opening.index + 1..end, put)?;
 
         self.next_leaf = end;
         self.hashed_units += 1;
         Ok(())
     }
+}
+
+/// Calls `put` with the leaf hash of each disclosed attribute of a unit whose attributes occupy `leaves`.
+fn hash_disclosed_attributes(
+    hasher: &mut LeafHasher,
+    unit: &ViewUnit,
+    marking: &[u8],
+    leaves: Range<u64>,
+    put: &mut dyn FnMut(u64, NodeHash),
+) -> Result<(), ViewError> {
+    // Withheld attributes leave gaps, but the disclosed ones must ascend and stay within the unit.
+    let mut allowed = leaves.clone();
+    for leaf in &unit.leaves {
+        let (offset, salt) = leaf.opened.as_ref().ok_or(ViewError::Form)?;
+        let index = leaves.start + u64::from(*offset);
+        ensure(allowed.contains(&index), ViewError::Index)?;
+        allowed.start = index + 1;
+
+        let content = LeafContent::Attribute { marking, prefix: &unit.prefix, tail: &leaf.tail, value: &leaf.value };
+        put(index, hasher.hash(salt, index, &content));
+    }
+    Ok(())
 }
 
 /// Computes the root from the disclosed nodes. `rest(level, index)` supplies the hash of each hidden subtree, left to right.

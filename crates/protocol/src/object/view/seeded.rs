@@ -102,17 +102,10 @@ impl SeededLeaves {
         let mut next_leaf = SYSTEM_LEAVES;
 
         for (unit_number, shown_count) in (0u32..).zip(shown) {
-            // A gap counts the hidden leaves before a unit, and lists its withheld attributes. It must not be empty.
-            let (skipped, withheld) = match gaps.next_if(|gap| gap.unit == unit_number) {
-                Some(gap) if gap.skipped == 0 && gap.withheld.is_empty() => return Err(ViewError::Index),
-                Some(gap) => (gap.skipped, gap.withheld.as_slice()),
-                None => (0, [].as_slice()),
-            };
+            let (skipped, withheld) = read_gap(gaps.next_if(|gap| gap.unit == unit_number))?;
+            let count = count_attributes(shown_count, withheld)?;
 
-            // The withheld offsets must ascend, and stay below the number of attributes.
-            let count = u32::try_from(shown_count as usize + withheld.len()).map_err(|_| ViewError::Index)?;
-            ensure(withheld.iter().chain([&count]).is_sorted_by(|a, b| a < b), ViewError::Index)?;
-
+            // A unit takes one leaf for itself and one per attribute.
             let start = next_leaf.saturating_add(skipped);
             let end = start.checked_add(1 + u64::from(count)).ok_or(ViewError::Index)?;
             ensure(end <= total, ViewError::Index)?;
@@ -123,12 +116,7 @@ impl SeededLeaves {
         }
         ensure(gaps.next().is_none(), ViewError::Index)?;
 
-        // There must be exactly one seed for each subtree.
-        let mut nodes = disclosed.into_nodes();
-        let seeds: Vec<_> = part.seeds.iter().zip(nodes.by_ref()).map(|(seed, node)| (node, **seed)).collect();
-        ensure(seeds.len() == part.seeds.len() && nodes.next().is_none(), ViewError::SeedCount)?;
-
-        Ok(Self { seeds, attributes })
+        Ok(Self { seeds: assign_seeds(part, disclosed)?, attributes })
     }
 
     /// The index and salt of each disclosed leaf, in the order of the payload.
@@ -138,4 +126,28 @@ impl SeededLeaves {
             top.leaves().filter_map(move |index| Some((index, tree.derive_seed(NodePosition::leaf(index))?)))
         })
     }
+}
+
+/// Returns the number of hidden leaves before a unit, and the offsets of its withheld attributes. Refuses an empty gap.
+fn read_gap(gap: Option<&Gap>) -> Result<(u64, &[u32]), ViewError> {
+    match gap {
+        Some(gap) if gap.skipped == 0 && gap.withheld.is_empty() => Err(ViewError::Index),
+        Some(gap) => Ok((gap.skipped, &gap.withheld)),
+        None => Ok((0, &[])),
+    }
+}
+
+/// Counts all attributes of a unit. The `withheld` offsets must ascend, and stay below that count.
+fn count_attributes(shown_count: u32, withheld: &[u32]) -> Result<u32, ViewError> {
+    let count = u32::try_from(shown_count as usize + withheld.len()).map_err(|_| ViewError::Index)?;
+    ensure(withheld.iter().chain([&count]).is_sorted_by(|a, b| a < b), ViewError::Index)?;
+    Ok(count)
+}
+
+/// Pairs the subtrees that cover `disclosed` with the seeds of `part`. There must be exactly one seed for each.
+fn assign_seeds(part: &SeededPart, disclosed: LeafRanges) -> Result<Vec<(NodePosition, NodeSeed)>, ViewError> {
+    let mut nodes = disclosed.into_nodes();
+    let seeds: Vec<_> = part.seeds.iter().zip(nodes.by_ref()).map(|(seed, node)| (node, **seed)).collect();
+    ensure(seeds.len() == part.seeds.len() && nodes.next().is_none(), ViewError::SeedCount)?;
+    Ok(seeds)
 }

@@ -101,18 +101,27 @@ impl SyncEngine {
             return;
         }
 
-        let source = match self.find_peer_with_size(&log, target.checkpoint.size) {
-            Some(peer) => Some((peer, target)),
-            // No connected peer has the whole target, so fetch as much as one of them has.
-            None => self.find_largest_peer_head(&log, local_size),
-        };
-        let Some((peer, head)) = source else { return };
+        let Some((peer, head)) = self.choose_fetch_source(&log, target, local_size) else { return };
 
         let Some(mirror) = self.mirrors.get_mut(&log) else { return };
         let fetch = ActiveLogFetch::new(peer, head, step.now);
         step.out.push(fetch.build_request(log, local_size, end));
         mirror.fetch = Some(fetch);
         self.busy.insert(log);
+    }
+
+    /// Chooses a peer to fetch from, and the checkpoint to fetch up to.
+    fn choose_fetch_source(
+        &self,
+        log: &LogId,
+        target: Arc<SignedCheckpoint>,
+        local_size: TreeSize,
+    ) -> Option<(HubId, Arc<SignedCheckpoint>)> {
+        match self.find_peer_with_size(log, target.checkpoint.size) {
+            Some(peer) => Some((peer, target)),
+            // No connected peer has the whole target, so fetch as much as one of them has.
+            None => self.find_largest_peer_head(log, local_size),
+        }
     }
 
     /// Finds a connected peer with at least `size` leaves of `log`, preferring the log's owner.

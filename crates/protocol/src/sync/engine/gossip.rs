@@ -55,16 +55,26 @@ impl SyncEngine {
     ) {
         let report = |verdict| SyncEngineOutput::Report { id, from, verdict };
 
-        let verified = match result {
-            Ok(verified) => verified,
+        match result {
+            Ok(verified) => self.handle_valid_announcement(step, from, id, verified),
             Err(error) if error.is_invalid_for_anybody() => {
                 step.out.push(report(GossipVerdict::Reject));
                 step.out.push(SyncEngineOutput::Misbehaviour { peer: from, what: ProtocolViolation::Announcement });
-                return;
             }
             // The peer may simply have another roster version.
-            Err(_) => return step.out.push(report(GossipVerdict::Ignore)),
-        };
+            Err(_) => step.out.push(report(GossipVerdict::Ignore)),
+        }
+    }
+
+    /// Applies a valid announcement of new log entries from peer `from`, and tells gossip whether to forward it.
+    fn handle_valid_announcement(
+        &mut self,
+        step: &mut StepContext<'_>,
+        from: HubId,
+        id: MessageId,
+        verified: VerifiedAnnouncement,
+    ) {
+        let report = |verdict| SyncEngineOutput::Report { id, from, verdict };
 
         // Charge the origin's rate limit only after verification, so that forged messages cannot exhaust it.
         let mirror = self.mirrors.entry(verified.log).or_insert_with(Mirror::empty);

@@ -18,6 +18,30 @@ use crate::suite::Suite;
 /// Seconds after which an unanswered proof request is sent to another peer.
 pub const INQUIRY_STALL_S: u64 = 3;
 
+/// Creates the state of a search that knows no common leaf yet, and starts at the time of its first `request`.
+fn create_fork_search(
+    local: Arc<SignedCheckpoint>,
+    other: Arc<SignedCheckpoint>,
+    request: PendingProofRequest,
+    accused: Option<HubId>,
+) -> ForkSearch {
+    // A longer history may just extend the local one, so no size is known to differ yet.
+    let other_size = other.checkpoint.size;
+    let differing = if other_size > local.checkpoint.size { None } else { Some(other_size.0) };
+
+    ForkSearch {
+        local,
+        other,
+        common: 0,
+        differing,
+        path: None,
+        accused,
+        started_at: request.at,
+        request,
+        failed_peers: BTreeSet::new(),
+    }
+}
+
 impl SyncEngine {
     /// Starts a binary search for the first leaf in which checkpoint `other` differs from the local copy of `log`.
     /// Returns false if it cannot start yet.
@@ -46,20 +70,8 @@ impl SyncEngine {
             return false;
         }
 
-        // A longer history may just extend the local one, so no size is known to differ yet.
-        let is_longer = other_size > local_head.checkpoint.size;
-        let search = ForkSearch {
-            local: local_head,
-            other,
-            common: 0,
-            differing: if is_longer { None } else { Some(other_size.0) },
-            path: None,
-            accused,
-            request: PendingProofRequest { to: informer, at: step.now, index: LeafIndex(0) },
-            started_at: step.now,
-            failed_peers: BTreeSet::new(),
-        };
-
+        let request = PendingProofRequest { to: informer, at: step.now, index: LeafIndex(0) };
+        let search = create_fork_search(local_head, other, request, accused);
         let Some(mirror) = self.mirrors.get_mut(&log) else { return false };
         mirror.fork_search = Some(Box::new(search));
         self.busy.insert(log);
@@ -128,10 +140,7 @@ impl SyncEngine {
                     return self.prove_fork_locally(step, log, &search);
                 };
 
-                search.request = PendingProofRequest { to, at: step.now, index };
-                let size = search.other.checkpoint.size;
-                let root = search.other.checkpoint.root;
-                step.out.push(SyncEngineOutput::AskPath { peer: to, log, index, size, root });
+                request_inclusion_proof(step, &mut search, to, log, index);
                 mirror.fork_search = Some(search);
             }
             ForkSearchStep::Found(index, other) => match search.build_fork_point(step.history, &log, index, other) {
@@ -139,12 +148,7 @@ impl SyncEngine {
                 None => self.prove_fork_locally(step, log, &search),
             },
             ForkSearchStep::NoFork => {
-                // No fork explains the invalid package that began the search, so its sender is at fault.
-                if let Some(peer) = search.accused
-                    && !search.failed_peers.contains(&peer)
-                {
-                    step.out.push(SyncEngineOutput::Misbehaviour { peer, what: ProtocolViolation::Package });
-                }
+                report_accused_peer(step, &search);
                 self.start_fetch(step, log);
             }
         }
@@ -189,5 +193,28 @@ impl SyncEngine {
             // Count this search towards the back-off of the newly frozen log.
             self.try_spend_search_attempt(step, &log);
         }
+    }
+}
+
+/// Asks `peer` to prove the leaf at `index` of the conflicting history, and remembers the request.
+fn request_inclusion_proof(
+    step: &mut StepContext<'_>,
+    search: &mut ForkSearch,
+    peer: HubId,
+    log: LogId,
+    index: LeafIndex,
+) {
+    search.request = PendingProofRequest { to: peer, at: step.now, index };
+
+    let checkpoint = &search.other.checkpoint;
+    step.out.push(SyncEngineOutput::AskPath { peer, log, index, size: checkpoint.size, root: checkpoint.root });
+}
+
+/// Blames the sender of the invalid package that began a search, once it is clear that no fork explains it.
+fn report_accused_peer(step: &mut StepContext<'_>, search: &ForkSearch) {
+    if let Some(peer) = search.accused
+        && !search.failed_peers.contains(&peer)
+    {
+        step.out.push(SyncEngineOutput::Misbehaviour { peer, what: ProtocolViolation::Package });
     }
 }

@@ -110,7 +110,8 @@ impl Mirror {
         }
     }
 
-    /// Appends an announcement's entries if they continue the mirror.
+    /// Appends the entries that another hub announced to this copy of its log, if they continue it. Otherwise
+    /// reports how the two differ.
     pub(super) fn append_announcement(&mut self, announcement: VerifiedAnnouncement) -> MirrorJoinOutcome {
         let local_size = self.frontier.size();
         let first = announcement.frontier.size();
@@ -135,7 +136,12 @@ impl Mirror {
             return MirrorJoinOutcome::Known;
         }
 
-        // Only the entries beyond the local copy are new.
+        MirrorJoinOutcome::Commit(Box::new(self.append_new_entries(announcement, overlap)))
+    }
+
+    /// Advances to the announcement's checkpoint, and returns what to store. Its first `overlap` entries are known.
+    fn append_new_entries(&mut self, announcement: VerifiedAnnouncement, overlap: usize) -> MirrorCommit {
+        let local_size = self.frontier.size();
         let mut entries = announcement.entries;
         entries.drain(..overlap);
         self.frontier = announcement.after;
@@ -145,8 +151,7 @@ impl Mirror {
         let inline = announcement.inline.into_iter().filter(|envelope| envelope.index.0 >= local_size.0).collect();
         let VerifiedAnnouncement { log, checkpoint, .. } = announcement;
         let frontier = self.frontier.clone();
-        let commit = MirrorCommit { log, first: LeafIndex(local_size.0), entries, frontier, checkpoint, inline };
-        MirrorJoinOutcome::Commit(Box::new(commit))
+        MirrorCommit { log, first: LeafIndex(local_size.0), entries, frontier, checkpoint, inline }
     }
 
     /// Moves the mirror on to `frontier`, which was verified to be consistent with `head`.

@@ -64,9 +64,7 @@ impl SyncEngine {
                 continue;
             }
 
-            // Charge the reporting log, so that a flood affects only its sender.
-            let budget = self.mirrors.get_mut(witness).map(|mirror| &mut mirror.evidence_budget);
-            if !evidence.awaits_roster && budget.is_some_and(|budget| budget.try_take_token(step.now)) {
+            if !evidence.awaits_roster && self.try_take_evidence_token(witness, step.now) {
                 match self.verify_and_apply_evidence(step, &evidence.share) {
                     EvidenceOutcome::Final => continue,
                     EvidenceOutcome::AwaitsRoster => evidence.awaits_roster = true,
@@ -79,6 +77,11 @@ impl SyncEngine {
             mirror.pending_evidence = still_pending;
         }
         self.search_earlier_fork_points(step);
+    }
+
+    /// Charges one verification to the reporting log, so that a flood affects only its sender.
+    fn try_take_evidence_token(&mut self, witness: &LogId, now: UnixSeconds) -> bool {
+        self.mirrors.get_mut(witness).is_some_and(|mirror| mirror.evidence_budget.try_take_token(now))
     }
 
     /// Requests signed checkpoints for reported heads that contradict the local copies.
