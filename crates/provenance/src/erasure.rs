@@ -219,20 +219,25 @@ impl DataKeys {
         let mut ids: Vec<u64> = ids.iter().map(|id| id.0).collect();
         ids.sort_unstable();
         for segment in ids.chunk_by(|a, b| a / SLOTS_PER_SEGMENT == b / SLOTS_PER_SEGMENT) {
-            let Some(first) = segment.first() else { continue };
-            let path = segments::path(&self.dir, first / SLOTS_PER_SEGMENT);
-            // If the segment is missing, its keys are already gone.
-            let Some(mut bytes) = read_if_present(&path)?.map(Zeroizing::new) else { continue };
-
-            for id in segment {
-                let start = usize::try_from(slot_offset(*id)).unwrap_or(usize::MAX);
-                if let Some(slot) = start.checked_add(SLOT_BYTES).and_then(|end| bytes.get_mut(start..end)) {
-                    slot.fill(ERASED);
-                }
-            }
-            write_atomically(&path, &bytes)?;
+            self.erase_slots(segment)?;
         }
         Ok(())
+    }
+
+    /// Rewrites one segment file without the keys `ids`, which all belong to it.
+    fn erase_slots(&self, ids: &[u64]) -> Result<()> {
+        let Some(first) = ids.first() else { return Ok(()) };
+        let path = segments::path(&self.dir, first / SLOTS_PER_SEGMENT);
+        // If the segment is missing, its keys are already gone.
+        let Some(mut bytes) = read_if_present(&path)?.map(Zeroizing::new) else { return Ok(()) };
+
+        for id in ids {
+            let start = usize::try_from(slot_offset(*id)).unwrap_or(usize::MAX);
+            if let Some(slot) = start.checked_add(SLOT_BYTES).and_then(|end| bytes.get_mut(start..end)) {
+                slot.fill(ERASED);
+            }
+        }
+        write_atomically(&path, &bytes)
     }
 
     /// Encrypts a small secret of the database (an audience key) under the key-encryption key.

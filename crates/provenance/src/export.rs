@@ -142,12 +142,7 @@ impl Store {
         scope: &BundleScope,
         logs: Vec<BundledLog>,
     ) -> Result<UnfinishedBundle> {
-        for same_version in scope.rosters.chunk_by(|(a, _), (b, _)| a == b) {
-            for (number, (version, roster)) in same_version.iter().enumerate() {
-                let path = if number == 0 { roster_path(*version) } else { twin_path(*version, number) };
-                writer.add(&path, roster)?;
-            }
-        }
+        export_rosters(&mut writer, &scope.rosters)?;
         if !scope.suspensions.is_empty() {
             writer.add(SUSPENSIONS_PATH, &scope.suspensions)?;
         }
@@ -175,32 +170,45 @@ impl Store {
         scope: &BundleScope,
         selection: &mut RecordSelection<'_>,
     ) -> Result<Option<BundledLog>> {
-        let mut selector = CheckpointSelector::new(stored, key_period_bounds(&scope.rosters, &record.id));
-        self.visit_checkpoints(&record.id, TreeSize(0), stored, |head| selector.push(head))?;
-        let heads = selector.finish();
-        let Some(newest) = heads.last() else { return Ok(None) };
-
-        let size = newest.head.size;
-        let is_own = record.id == scope.own;
-        let paths = LogPaths(record.id);
-        for head in &heads {
-            writer.add(&paths.checkpoint_at(head.head.size), head.note.as_bytes())?;
-        }
-        writer.add(&paths.checkpoint(), newest.note.as_bytes())?;
+        let Some(size) = self.export_checkpoints(writer, record, stored, scope)? else { return Ok(None) };
         self.export_tiles(writer, record, size)?;
 
         // Private records are exported only from this hub's own log, and only if the scope asks for them.
-        let shows_private = is_own && scope.openings == OpeningSelection::Private;
-        let private_selection = if shows_private { Some(selection) } else { None };
-        let withheld = self.export_leaves(writer, record, size, 0..size.0, private_selection)?;
-        if shows_private {
+        let is_own = record.id == scope.own;
+        if is_own && scope.openings == OpeningSelection::Private {
+            let withheld = self.export_leaves(writer, record, size, 0..size.0, Some(selection))?;
             self.export_audit_parts(writer, record, 0..size.0, &withheld)?;
+        } else {
+            self.export_leaves(writer, record, size, 0..size.0, None)?;
         }
+
+        // Add the backups that this hub keeps for the log's owner.
         if scope.backups == BackupSelection::Kept && !is_own {
             self.export_kept_backups(writer, record, size)?;
         }
 
         self.finish_log(writer, record, size, is_own).map(Some)
+    }
+
+    /// Writes a selection of the checkpoints within the `stored` leaves, and returns the size of the newest.
+    fn export_checkpoints(
+        &self,
+        writer: &mut BundleWriter,
+        record: &LogRecord,
+        stored: TreeSize,
+        scope: &BundleScope,
+    ) -> Result<Option<TreeSize>> {
+        let mut selector = CheckpointSelector::new(stored, key_period_bounds(&scope.rosters, &record.id));
+        self.visit_checkpoints(&record.id, TreeSize(0), stored, |head| selector.push(head))?;
+        let heads = selector.finish();
+        let Some(newest) = heads.last() else { return Ok(None) };
+
+        let paths = LogPaths(record.id);
+        for head in &heads {
+            writer.add(&paths.checkpoint_at(head.head.size), head.note.as_bytes())?;
+        }
+        writer.add(&paths.checkpoint(), newest.note.as_bytes())?;
+        Ok(Some(newest.head.size))
     }
 
     /// Adds the fork evidence against a log, and returns its entry for the manifest.
@@ -265,7 +273,6 @@ impl Store {
         range: Range<u64>,
         selection: Option<&mut RecordSelection<'_>>,
     ) -> Result<BTreeSet<u64>> {
-        let paths = LogPaths(record.id);
         let mut private_filter = None;
         if let Some(selection) = selection {
             let period = self.find_leaves_in_period(&selection.period, &record.id, size)?;
@@ -274,25 +281,41 @@ impl Store {
 
         // Each file holds one tile's worth of leaves.
         for number in range.start / TILE_WIDTH..range.end.div_ceil(TILE_WIDTH) {
-            let start = number * TILE_WIDTH;
-            let width = (size.0 - start).min(TILE_WIDTH);
-            let mut entries = self.logs.entries(&record.id, start..start + width)?;
-            let leaves: Vec<Leaf> = entries.iter().map(|entry| entry.leaf).collect();
-            writer.add(&paths.leaves(number, width), &encode_leaves(&leaves))?;
-
-            // So far, the entries have only their public openings.
-            if let Some(filter) = &mut private_filter {
-                let openings = self.logs.openings(&record.id, LeafIndex(start), leaves.len())?;
-                filter.attach_openings(start, &mut entries, openings.into_iter().collect())?;
-            }
-
-            let sidecar = build_sidecar(entries);
-            if !sidecar.items.is_empty() {
-                writer.add(&paths.sidecar(number, width), &sidecar.to_bytes())?;
-            }
+            self.export_leaf_tile(writer, record, size, number, private_filter.as_mut())?;
         }
 
         Ok(private_filter.map(|filter| filter.withheld).unwrap_or_default())
+    }
+
+    /// Writes the log leaves of tile `number` to one file, and their headers and records (openings) to a sidecar file.
+    fn export_leaf_tile(
+        &self,
+        writer: &mut BundleWriter,
+        record: &LogRecord,
+        size: TreeSize,
+        number: u64,
+        private_filter: Option<&mut PrivateRecordFilter<'_, '_>>,
+    ) -> Result<()> {
+        let paths = LogPaths(record.id);
+        let start = number * TILE_WIDTH;
+        // The last tile may be partial.
+        let width = (size.0 - start).min(TILE_WIDTH);
+
+        let mut entries = self.logs.entries(&record.id, start..start + width)?;
+        let leaves: Vec<Leaf> = entries.iter().map(|entry| entry.leaf).collect();
+        writer.add(&paths.leaves(number, width), &encode_leaves(&leaves))?;
+
+        // So far, the entries have only their public openings.
+        if let Some(filter) = private_filter {
+            let openings = self.logs.openings(&record.id, LeafIndex(start), leaves.len())?;
+            filter.attach_openings(start, &mut entries, openings.into_iter().collect())?;
+        }
+
+        let sidecar = build_sidecar(entries);
+        if !sidecar.items.is_empty() {
+            writer.add(&paths.sidecar(number, width), &sidecar.to_bytes())?;
+        }
+        Ok(())
     }
 
     fn export_kept_backups(&self, writer: &mut BundleWriter, record: &LogRecord, size: TreeSize) -> Result<()> {
@@ -331,6 +354,17 @@ impl Store {
     }
 }
 
+/// Writes each roster. Further rosters of the same version (twins) get numbered paths.
+fn export_rosters(writer: &mut BundleWriter, rosters: &[(RosterVersion, Vec<u8>)]) -> Result<()> {
+    for same_version in rosters.chunk_by(|(a, _), (b, _)| a == b) {
+        for (number, (version, roster)) in same_version.iter().enumerate() {
+            let path = if number == 0 { roster_path(*version) } else { twin_path(*version, number) };
+            writer.add(&path, roster)?;
+        }
+    }
+    Ok(())
+}
+
 /// Applies a [`RecordSelection`] to the private records of this hub's log.
 struct PrivateRecordFilter<'s, 'f> {
     selection: &'s mut RecordSelection<'f>,
@@ -360,16 +394,21 @@ impl PrivateRecordFilter<'_, '_> {
             }
             let Some(opening) = openings.remove(&LeafIndex(index)) else { continue };
 
-            // Key grants are always included, because a view may use a key that was granted long before.
-            let is_selected = entry.leaf.kind == LeafKind::KeyGrant
-                || (self.period.contains(&index) && (self.selection.filter)(LeafIndex(index), &entry.leaf, &opening)?);
-            if is_selected {
+            if self.is_selected(index, &entry.leaf, &opening)? {
                 entry.opening = Some(opening);
             } else {
                 self.withheld.insert(index);
             }
         }
         Ok(())
+    }
+
+    /// Whether a private record is exported. Key grants always are, because a view may use a key granted long before.
+    fn is_selected(&mut self, index: u64, leaf: &Leaf, opening: &Opening) -> Result<bool> {
+        if leaf.kind == LeafKind::KeyGrant {
+            return Ok(true);
+        }
+        Ok(self.period.contains(&index) && (self.selection.filter)(LeafIndex(index), leaf, opening)?)
     }
 }
 

@@ -111,16 +111,16 @@ impl Fence {
             return Ok(tables.put(FENCES, self.name(), &encode_slot(&slot).repeat(2))?);
         }
 
-        // The file's two slots are written in turn, so a torn write leaves the previous value intact.
-        let offset = (sequence % 2) * SLOT_BYTES as u64;
-        let result = match newest {
-            Some(_) => private_write_options().open(&self.file).and_then(|file| {
-                file.write_all_at(&encode_slot(&slot), offset)?;
-                file.sync_data()
-            }),
-            None => self.create(&slot),
-        };
+        let result = if newest.is_some() { self.overwrite_older_slot(&slot) } else { self.create(&slot) };
         result.map_err(StoreError::from_io(&self.file))
+    }
+
+    /// Writes and syncs a slot. The file's two slots take turns, so a torn write leaves the previous value intact.
+    fn overwrite_older_slot(&self, slot: &FenceSlot) -> std::io::Result<()> {
+        let offset = (slot.sequence % 2) * SLOT_BYTES as u64;
+        let file = private_write_options().open(&self.file)?;
+        file.write_all_at(&encode_slot(slot), offset)?;
+        file.sync_data()
     }
 
     /// Creates the file atomically, because a partial file would prevent the next start.

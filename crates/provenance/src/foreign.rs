@@ -93,7 +93,12 @@ impl Store {
             destroyed += self.apply_dispositions(decisions)?;
         }
 
-        // Deleted rows stay in the database's files until these are rewritten.
+        self.purge_deleted_object_rows();
+        Ok(destroyed)
+    }
+
+    /// Rewrites the database's files, which still hold the deleted rows of objects.
+    fn purge_deleted_object_rows(&self) {
         for cf in [Cf::Object, Cf::Payload, Cf::Chunk] {
             self.db.compact(cf, &[]);
         }
@@ -101,7 +106,6 @@ impl Store {
         for cf in [Cf::Summary, Cf::Index] {
             self.db.rewrite_files(cf);
         }
-        Ok(destroyed)
     }
 
     /// Destroys or keeps each object as decided, and queues the receipts for the log. Returns the number destroyed.
@@ -109,13 +113,7 @@ impl Store {
         let _commit = self.db.lock_commit();
 
         // The keys go first, so that no receipt claims the destruction of an object that can still be read.
-        let mut data_keys: Vec<DataKeyId> = Vec::new();
-        for ObjectDecision { key, disposition, record } in &decisions {
-            if matches!(disposition, ObjectDisposition::Destroyed(_)) {
-                data_keys.extend(self.objects.find_verified_data_key(key, record)?);
-            }
-        }
-        self.keys.data_keys()?.destroy(&data_keys)?;
+        self.destroy_data_keys(&decisions)?;
 
         let mut batch = self.db.batch();
         let mut destroyed = 0;
@@ -136,6 +134,17 @@ impl Store {
         statements::add(&mut batch, receipts)?;
         batch.commit()?;
         Ok(destroyed)
+    }
+
+    /// Destroys the data keys of the objects that are to be destroyed.
+    fn destroy_data_keys(&self, decisions: &[ObjectDecision]) -> Result<()> {
+        let mut data_keys: Vec<DataKeyId> = Vec::new();
+        for ObjectDecision { key, disposition, record } in decisions {
+            if matches!(disposition, ObjectDisposition::Destroyed(_)) {
+                data_keys.extend(self.objects.find_verified_data_key(key, record)?);
+            }
+        }
+        self.keys.data_keys()?.destroy(&data_keys)
     }
 
     /// Destroys other hubs' envelopes, backups, audience keys and private openings, and the queue entries for them. A kept object

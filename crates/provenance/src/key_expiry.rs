@@ -91,14 +91,7 @@ impl Store {
         audience: &AudienceId,
         index: LeafIndex,
     ) -> Result<()> {
-        // Fail if no data keys are attached: every audience key would look lost.
-        self.keys.data_keys()?;
-        let is_gone = match self.keys.audience_key(log, audience) {
-            Ok(key) => key.is_none() && self.has_audience_expired(log, audience)?,
-            Err(StoreError::DataKeys { .. }) => true,
-            Err(error) => return Err(error),
-        };
-        if !is_gone {
+        if !self.is_audience_key_gone(log, audience)? {
             return Ok(());
         }
 
@@ -113,6 +106,19 @@ impl Store {
             inbox::requeue(&mut batch, Key::from_leaf(self.logs.log_number(log)?, grant));
         }
         batch.commit()
+    }
+
+    /// Whether this hub had the audience key, but it has expired or can no longer be decrypted.
+    fn is_audience_key_gone(&self, log: &LogId, audience: &AudienceId) -> Result<bool> {
+        // Fail if no data keys are attached: every audience key would look lost.
+        self.keys.data_keys()?;
+
+        match self.keys.audience_key(log, audience) {
+            Ok(Some(_)) => Ok(false),
+            Ok(None) => self.has_audience_expired(log, audience),
+            Err(StoreError::DataKeys { .. }) => Ok(true),
+            Err(error) => Err(error),
+        }
     }
 
     /// Finds the leaf that granted an audience key. Searches backwards, as a grant is at most a day older than its envelopes.

@@ -227,17 +227,24 @@ impl Logs {
 
         let mut entries = Vec::with_capacity(indexes.len());
         for bundle_indexes in indexes.chunk_by(|a, b| a.0 / BUNDLE_LEAVES == b.0 / BUNDLE_LEAVES) {
-            let (Some(first), Some(last)) = (bundle_indexes.first(), bundle_indexes.last()) else { continue };
-            if *last >= LeafIndex(size.0) {
-                return Err(StoreError::OutOfRange { index: *last, size });
-            }
+            entries.extend(self.read_entries_in_bundle(number, bundle_indexes, size)?);
+        }
+        Ok(entries)
+    }
 
-            let rows = self.read_leaf_rows(number, first.0..last.0 + 1)?;
-            let mut wanted = bundle_indexes.iter().peekable();
-            for (index, row) in (first.0..).map(LeafIndex).zip(rows) {
-                if wanted.next_if_eq(&&index).is_some() {
-                    entries.push(self.complete_entry(number, index, row)?);
-                }
+    /// Reads the entries at ascending `indexes`, which lie in one bundle of a log of `size` leaves.
+    fn read_entries_in_bundle(&self, number: LogNumber, indexes: &[LeafIndex], size: TreeSize) -> Result<Vec<Entry>> {
+        let (Some(first), Some(last)) = (indexes.first(), indexes.last()) else { return Ok(Vec::new()) };
+        if *last >= LeafIndex(size.0) {
+            return Err(StoreError::OutOfRange { index: *last, size });
+        }
+
+        let rows = self.read_leaf_rows(number, first.0..last.0 + 1)?;
+        let mut wanted = indexes.iter().peekable();
+        let mut entries = Vec::with_capacity(indexes.len());
+        for (index, row) in (first.0..).map(LeafIndex).zip(rows) {
+            if wanted.next_if_eq(&&index).is_some() {
+                entries.push(self.complete_entry(number, index, row)?);
             }
         }
         Ok(entries)

@@ -41,25 +41,29 @@ pub(crate) fn upgrade_schema(db: &Db) -> Result<()> {
 
     // Each step ends by committing its version number, so an interrupted upgrade repeats only that step.
     for version in found..SCHEMA_VERSION {
-        let mut batch = db.batch();
-        match version {
-            1 => crate::logs::leaf_index::shorten_index_keys(db)?,
-            // Review entries of schema 2 cannot be acted on. Their objects stay held until their next version.
-            2 if found > 0 => batch.delete_from(Cf::Review, &[], &[]),
-            // Version 6 adds the catalog. The marker has titles and values encrypted once the keys are attached.
-            5 if found > 0 || db.last_key(Cf::Object, &[])?.is_some() => {
-                rebuild::rebuild_indexes(db)?;
-                rebuild::clear_feed(&mut batch);
-                batch.put(Cf::Meta, PLAINTEXT_KEY, []);
-            }
-            // Versions 4, 5, 7 and 8 only add row formats. Raising the version keeps older programs from opening the database.
-            _ => {}
-        }
-        batch.put(Cf::Meta, SCHEMA_KEY, (version + 1).to_be_bytes());
-        batch.commit()?;
+        upgrade_one_version(db, version, found)?;
     }
-
     rebuild::resume_feed(db)
+}
+
+/// Migrates from `version` to the next. `found` is the version at which the upgrade began, or 0 for a new database.
+fn upgrade_one_version(db: &Db, version: u32, found: u32) -> Result<()> {
+    let mut batch = db.batch();
+    match version {
+        1 => crate::logs::leaf_index::shorten_index_keys(db)?,
+        // Review entries of schema 2 cannot be acted on. Their objects stay held until their next version.
+        2 if found > 0 => batch.delete_from(Cf::Review, &[], &[]),
+        // Version 6 adds the catalog. The marker has titles and values encrypted once the keys are attached.
+        5 if found > 0 || db.last_key(Cf::Object, &[])?.is_some() => {
+            rebuild::rebuild_indexes(db)?;
+            rebuild::clear_feed(&mut batch);
+            batch.put(Cf::Meta, PLAINTEXT_KEY, []);
+        }
+        // Versions 4, 5, 7 and 8 only add row formats. Raising the version keeps older programs from opening the database.
+        _ => {}
+    }
+    batch.put(Cf::Meta, SCHEMA_KEY, (version + 1).to_be_bytes());
+    batch.commit()
 }
 
 impl Store {
@@ -76,8 +80,21 @@ impl Store {
         }
 
         let _commit = self.db.lock_commit();
+        self.encrypt_rows_in_place()?;
+        self.purge_plaintext_from_files()?;
+
+        self.db.write(|batch| batch.delete(Cf::Meta, PLAINTEXT_KEY))?;
+        tracing::info!(
+            "database: titles and values are encrypted; backups made before now still hold them in the clear"
+        );
+        Ok(())
+    }
+
+    /// Replaces the plaintext in object records, queued appends and private rows.
+    fn encrypt_rows_in_place(&self) -> Result<()> {
         self.rewrite_rows(Cf::Object, &[], |batch, key, value| self.encrypt_record(batch, key, value))?;
         self.rewrite_rows(Cf::Intake, &[], |batch, key, value| self.encrypt_intake(batch, key, value))?;
+
         for (cf, prefix) in PRIVATE_ROWS {
             self.rewrite_rows(cf, prefix, |batch, key, value| {
                 if !is_sealed(value) {
@@ -86,19 +103,17 @@ impl Store {
                 Ok(())
             })?;
         }
+        Ok(())
+    }
 
+    /// Rewrites or removes the files that still hold the replaced rows.
+    fn purge_plaintext_from_files(&self) -> Result<()> {
         // Flushing every family retires the write-ahead log.
         self.db.flush()?;
         for cf in [Cf::Object, Cf::Intake].into_iter().chain(PRIVATE_ROWS.map(|(cf, _)| cf)) {
             self.db.rewrite_files(cf);
         }
-        self.db.remove_old_info_logs()?;
-
-        self.db.write(|batch| batch.delete(Cf::Meta, PLAINTEXT_KEY))?;
-        tracing::info!(
-            "database: titles and values are encrypted; backups made before now still hold them in the clear"
-        );
-        Ok(())
+        self.db.remove_old_info_logs()
     }
 
     /// If no data key decrypts, the key-encryption key is probably new. Data encrypted with it would be lost once the old one

@@ -140,12 +140,10 @@ impl Objects {
         entry::delete(batch, &key)?;
         batch.delete_stored_bytes(Cf::Payload, &key)?;
         VersionDetails::take(&mut record);
-        put_record_and_change(
-            batch,
-            &key,
-            before,
-            &ObjectRecord { data_key: None, marking: Vec::new(), standing, ..record },
-        )
+
+        // The record stays, without its key and marking, to show what became of the object.
+        let cleared = ObjectRecord { data_key: None, marking: Vec::new(), standing, ..record };
+        put_record_and_change(batch, &key, before, &cleared)
     }
 
     pub(crate) fn encrypt_objects(&self, objects: Vec<NewObject>) -> Result<Vec<EncryptedObject>> {

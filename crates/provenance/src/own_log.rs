@@ -113,6 +113,18 @@ pub(crate) struct PendingRow {
     pub(crate) taken: Option<Vec<LeafUndoRecord>>,
 }
 
+impl PendingRow {
+    /// Describes an unsigned flush of `leaves`, with what is needed to undo it.
+    fn for_flush(head: Head, first: LeafIndex, leaves: &[&PreparedLeaf]) -> Self {
+        let undo_records: Vec<LeafUndoRecord> = (first.0..)
+            .zip(leaves)
+            .filter_map(|(index, leaf)| LeafUndoRecord::from_leaf(LeafIndex(index), leaf))
+            .collect();
+        let taken = if undo_records.is_empty() { None } else { Some(undo_records) };
+        Self { head, first, taken }
+    }
+}
+
 /// The idempotency key and object stored with a pending leaf, recorded so that the flush can be undone.
 #[derive(Encode, Decode)]
 #[cbor(map)]
@@ -220,12 +232,7 @@ impl Store {
         }
 
         // Until the head is signed, a recovery may have to undo this flush.
-        let undo_records: Vec<LeafUndoRecord> = (first.0..)
-            .zip(leaves)
-            .filter_map(|(index, leaf)| LeafUndoRecord::from_leaf(LeafIndex(index), leaf))
-            .collect();
-        let taken = if undo_records.is_empty() { None } else { Some(undo_records) };
-        batch.put_row(Cf::Head, pending_key(number), &PendingRow { head, first, taken });
+        batch.put_row(Cf::Head, pending_key(number), &PendingRow::for_flush(head, first, leaves));
 
         batch.commit()?;
         self.logs.set_edges(number, edges);

@@ -111,9 +111,13 @@ impl Store {
         let receipts = receptions.iter_mut().filter_map(|reception| reception.statement.take());
         statements::add(&mut batch, receipts.collect())?;
         self.put_receptions(&mut batch, &receptions)?;
+        self.commit_and_destroy_envelopes(batch, &destroyed)
+    }
 
+    /// Commits `batch` together with the destruction of these envelopes, and removes their bytes from the disk.
+    fn commit_and_destroy_envelopes(&self, mut batch: Batch<'_>, destroyed: &BTreeSet<HeaderDigest>) -> Result<()> {
         let mut to_compact = Vec::new();
-        for digest in &destroyed {
+        for digest in destroyed {
             let had_bytes = self.envelopes.destroy_envelope(&mut batch, digest)?;
             if had_bytes {
                 to_compact.push(digest);
@@ -172,24 +176,33 @@ impl Store {
                 continue;
             }
 
-            // An envelope that can be recreated from its object need not be stored. That takes the consortium id, and the
-            // leaf's header and commitment opening.
-            let log = self.logs.log_number(&reception.log)?.0;
-            let index = reception.index;
-            let can_recreate =
-                has_identity && reception.opening.is_some() && index.0 < self.logs.log_size(&reception.log)?.0;
-            let source = match &mut reception.object {
-                // A held object may be dropped, and this hub's decision must not affect what it relays.
-                Some(object) if can_recreate && object.record.standing == ObjectStatus::Admitted => {
-                    object.payload.take_envelope_key().map(|key| EnvelopeSourceLeaf { log, index, key })
-                }
-                _ => None,
-            };
-
+            // An envelope that can be recreated from its object need not be stored.
+            let source = self.take_envelope_source(reception, has_identity)?;
             let bytes = if source.is_some() { bytes.0 } else { self.envelopes.spool_if_large(bytes)? };
             envelopes.push(RelayedEnvelope { digest, expires, bytes, source });
         }
         Ok(envelopes)
+    }
+
+    /// Takes what is needed to recreate a leaf's envelope from its object; `None` if that is not possible.
+    fn take_envelope_source(
+        &self,
+        reception: &mut ProcessedLeaf,
+        has_identity: bool,
+    ) -> Result<Option<EnvelopeSourceLeaf>> {
+        let log = self.logs.log_number(&reception.log)?.0;
+        let index = reception.index;
+
+        // It takes the consortium id, and the leaf's header and commitment opening.
+        let can_recreate =
+            has_identity && reception.opening.is_some() && index.0 < self.logs.log_size(&reception.log)?.0;
+        let Some(object) = &mut reception.object else { return Ok(None) };
+
+        // A held object may be dropped, and this hub's decision must not affect what it relays.
+        if !can_recreate || object.record.standing != ObjectStatus::Admitted {
+            return Ok(None);
+        }
+        Ok(object.payload.take_envelope_key().map(|key| EnvelopeSourceLeaf { log, index, key }))
     }
 
     fn put_reception(&self, batch: &mut Batch<'_>, log: LogNumber, reception: &ProcessedLeaf) -> Result<()> {

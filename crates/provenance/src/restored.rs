@@ -116,8 +116,7 @@ impl PublishCanceller {
         // The leaves that a decision permitted follow it, so its verdict applies until the next decision.
         let mut is_cancelled = false;
         for leaf in leaves {
-            let is_history = is_history_release(&leaf);
-            let is_decision = leaf.object.is_some() || is_history;
+            let is_decision = leaf.object.is_some() || is_history_release(&leaf);
             if is_decision {
                 is_cancelled = !is_valid(&leaf.entry, leaf.audit.as_ref());
             } else if leaf.entry.opening.is_some() {
@@ -125,21 +124,31 @@ impl PublishCanceller {
                 is_valid(&leaf.entry, leaf.audit.as_ref());
             }
 
-            if is_cancelled && leaf.object.is_some() {
-                // Keep the object in a row that the writer ignores, so that it can be published again.
-                put_queue_row(batch, CLOSED | self.next_row, false, vec![leaf]);
-                self.next_row += 1;
-                self.cancelled += 1;
-            } else if is_cancelled && let Some(key) = leaf.publish_key {
-                // A history release is not kept, because the hub repeats it by itself.
-                self.cancelled += usize::from(is_history);
-                batch.delete(Cf::PublishKey, key.0);
-                leaf.delete_large_values(batch);
+            if is_cancelled {
+                remaining.extend(self.cancel_leaf(batch, leaf));
             } else {
                 remaining.push(leaf);
             }
         }
         remaining
+    }
+
+    /// Cancels a leaf of an invalid publish. Returns it if it belongs to no publish, and so stays queued.
+    fn cancel_leaf(&mut self, batch: &mut Batch<'_>, leaf: PreparedLeaf) -> Option<PreparedLeaf> {
+        if leaf.object.is_some() {
+            // Keep the object in a row that the writer ignores, so that it can be published again.
+            put_queue_row(batch, CLOSED | self.next_row, false, vec![leaf]);
+            self.next_row += 1;
+            self.cancelled += 1;
+            return None;
+        }
+        let Some(key) = leaf.publish_key else { return Some(leaf) };
+
+        // A history release is not kept, because the hub repeats it by itself.
+        self.cancelled += usize::from(is_history_release(&leaf));
+        batch.delete(Cf::PublishKey, key.0);
+        leaf.delete_large_values(batch);
+        None
     }
 }
 
@@ -293,22 +302,7 @@ impl Store {
             // A requeued row combines several appends, and another node may have written only some of them.
             let _commit = self.db.lock_commit();
             let mut batch = self.db.batch();
-            let mut waiting = Vec::new();
-            let mut logged_statements = BTreeSet::new();
-            for leaf in append.leaves {
-                if let Some(index) = self.logs.index_of(log, &leaf.entry.leaf.hash())? {
-                    put_recovered_leaf(&mut batch, number, index, &leaf)?;
-                    logged_statements.extend(leaf.statements);
-                } else if repeats_genesis && leaf.entry.leaf.kind.opening_is_public() {
-                    // The log already has a genesis, so report a retry of this leaf as a duplicate.
-                    if let Some(key) = leaf.publish_key {
-                        batch.put_row(Cf::PublishKey, key.0, &PublishState::from_leaf(number, LeafIndex(0)));
-                    }
-                } else {
-                    waiting.push(leaf);
-                }
-            }
-            statements::remove(&mut batch, &logged_statements)?;
+            let waiting = self.dequeue_logged_leaves(&mut batch, log, number, append.leaves, repeats_genesis)?;
 
             if !waiting.is_empty() {
                 outcome.waiting += 1;
@@ -320,6 +314,38 @@ impl Store {
             }
         }
         Ok(outcome)
+    }
+
+    /// Stores the data of the queued `leaves` that the log already has, and returns those that must still be appended.
+    ///
+    /// With `repeats_genesis`, the leaves would start the log a second time, so the public ones are dropped.
+    fn dequeue_logged_leaves(
+        &self,
+        batch: &mut Batch<'_>,
+        log: &LogId,
+        number: LogNumber,
+        leaves: Vec<PreparedLeaf>,
+        repeats_genesis: bool,
+    ) -> Result<Vec<PreparedLeaf>> {
+        let mut waiting = Vec::new();
+        let mut logged_statements = BTreeSet::new();
+
+        for leaf in leaves {
+            if let Some(index) = self.logs.index_of(log, &leaf.entry.leaf.hash())? {
+                put_recovered_leaf(batch, number, index, &leaf)?;
+                logged_statements.extend(leaf.statements);
+            } else if repeats_genesis && leaf.entry.leaf.kind.opening_is_public() {
+                // The log already has a genesis, so report a retry of this leaf as a duplicate.
+                if let Some(key) = leaf.publish_key {
+                    batch.put_row(Cf::PublishKey, key.0, &PublishState::from_leaf(number, LeafIndex(0)));
+                }
+            } else {
+                waiting.push(leaf);
+            }
+        }
+
+        statements::remove(batch, &logged_statements)?;
+        Ok(waiting)
     }
 
     /// Turns each queued publish whose policy decision is no longer valid into a [`ClosedPublish`], frees its idempotency keys, and
@@ -394,28 +420,34 @@ impl Store {
         number: LogNumber,
         first: LeafIndex,
     ) -> Result<BTreeMap<LeafIndex, LeafUndoRecord>> {
-        let mut undo_records: BTreeMap<LeafIndex, LeafUndoRecord> = BTreeMap::new();
-        let empty_record = |index| LeafUndoRecord { index, publish_key: None, object: None };
-
-        for row in self.db.scan(Cf::PublishKey, &[], None) {
-            let (key, value) = row?;
-            let state: PublishState = decode_row(Cf::PublishKey, &value)?;
-            let Some(index) = state.index else { continue };
-            let Ok(key_bytes) = <[u8; 32]>::try_from(&*key) else { continue };
-            if index >= first && state.log == Some(number.0) {
-                undo_records.entry(index).or_insert_with(|| empty_record(index)).publish_key =
-                    Some(PublishKey(key_bytes));
-            }
-        }
+        let mut undo_records = self.find_publish_keys(number, first)?;
 
         for row in self.db.scan(Cf::Object, &[], None) {
             let record: ObjectRecord = decode_row(Cf::Object, &row?.1)?;
             let index = record.object.index;
             if index >= first && self.logs.log_number(&record.object.log).is_ok_and(|object_log| object_log == number) {
-                undo_records.entry(index).or_insert_with(|| empty_record(index)).object = Some(record.object);
+                let empty = LeafUndoRecord { index, publish_key: None, object: None };
+                undo_records.entry(index).or_insert(empty).object = Some(record.object);
             }
         }
 
+        Ok(undo_records)
+    }
+
+    /// Starts an undo record for each leaf from `first` on that has an idempotency key.
+    fn find_publish_keys(&self, number: LogNumber, first: LeafIndex) -> Result<BTreeMap<LeafIndex, LeafUndoRecord>> {
+        let mut undo_records = BTreeMap::new();
+        for row in self.db.scan(Cf::PublishKey, &[], None) {
+            let (key, value) = row?;
+            let state: PublishState = decode_row(Cf::PublishKey, &value)?;
+            let Some(index) = state.index else { continue };
+            let Ok(key_bytes) = <[u8; 32]>::try_from(&*key) else { continue };
+
+            if index >= first && state.log == Some(number.0) {
+                let publish_key = Some(PublishKey(key_bytes));
+                undo_records.insert(index, LeafUndoRecord { index, publish_key, object: None });
+            }
+        }
         Ok(undo_records)
     }
 

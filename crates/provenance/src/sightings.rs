@@ -65,6 +65,11 @@ impl RowKind {
 }
 
 impl NewSighting {
+    /// The key of the row that finds this sighting by its UUID.
+    fn lookup_key(&self) -> Key {
+        RowKind::Place.key(self.name.uuid.as_bytes())
+    }
+
     fn row_key(&self) -> SightingRowKey {
         let Self { name, reporter, seen, .. } = self;
         [name.event.as_bytes().as_slice(), reporter, &seen.0.to_be_bytes(), name.uuid.as_bytes()].concat()
@@ -87,32 +92,18 @@ impl Sightings {
 
         for sighting in new {
             let name = &sighting.name;
-            let row_key = sighting.row_key();
-            let lookup_key = RowKind::Place.key(name.uuid.as_bytes());
-            if added.contains_key(&name.uuid) || self.db.contains(Cf::Sighting, &lookup_key)? {
+            if added.contains_key(&name.uuid) || self.db.contains(Cf::Sighting, sighting.lookup_key())? {
                 continue;
             }
 
-            // Only a reporter's newest sightings of an event are kept. Their keys sort by time.
+            // Each reporter has a quota per event, so load what it has reported before.
             let row_keys = match keys_by_reporter.entry((name.event, sighting.reporter)) {
                 Entry::Occupied(entry) => entry.into_mut(),
                 Entry::Vacant(entry) => entry.insert(self.load_row_keys(&name.event, &sighting.reporter)?),
             };
-            row_keys.insert(row_key.clone());
-            if row_keys.len() > SIGHTINGS_PER_REPORTER_MAX
-                && let Some(oldest) = row_keys.pop_first()
-            {
-                // Skip a sighting older than all kept ones, or resent sightings would keep evicting each other.
-                if oldest == row_key {
-                    continue;
-                }
-                delete_sighting_rows(&mut batch, &oldest);
+            if put_within_quota(&mut batch, sighting, row_keys) {
+                added.insert(name.uuid, *name);
             }
-
-            added.insert(name.uuid, *name);
-            batch.put(Cf::Sighting, RowKind::Sighting.key(&row_key), &sighting.sighting);
-            batch.put(Cf::Sighting, lookup_key, &row_key);
-            batch.put(Cf::Sighting, RowKind::due_key(name), []);
         }
 
         if !added.is_empty() {
@@ -236,6 +227,29 @@ impl Sightings {
     fn lock_recent_changes(&self) -> MutexGuard<'_, RecentChanges> {
         self.sighting_changes.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Writes a sighting, and evicts the oldest of its reporter's `row_keys` if they exceed the quota. Returns whether it
+/// was written.
+fn put_within_quota(batch: &mut Batch<'_>, sighting: &NewSighting, row_keys: &mut BTreeSet<SightingRowKey>) -> bool {
+    let row_key = sighting.row_key();
+    row_keys.insert(row_key.clone());
+
+    // The keys sort by time.
+    if row_keys.len() > SIGHTINGS_PER_REPORTER_MAX
+        && let Some(oldest) = row_keys.pop_first()
+    {
+        // Skip a sighting older than all kept ones, or resent sightings would keep evicting each other.
+        if oldest == row_key {
+            return false;
+        }
+        delete_sighting_rows(batch, &oldest);
+    }
+
+    batch.put(Cf::Sighting, RowKind::Sighting.key(&row_key), &sighting.sighting);
+    batch.put(Cf::Sighting, sighting.lookup_key(), &row_key);
+    batch.put(Cf::Sighting, RowKind::due_key(&sighting.name), []);
+    true
 }
 
 fn delete_sighting_rows(batch: &mut Batch<'_>, row_key: &[u8]) {

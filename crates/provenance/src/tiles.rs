@@ -49,12 +49,8 @@ impl Store {
         // The content of a file is only computed if an earlier export has not written it.
         let mut files = TileFileWriter { directory, written: 0, kept: 0, folders: BTreeSet::new() };
         for (number, width) in leaf_bundles(size) {
-            files.write_if_missing(&format!("tile/entries/{}", number_path(number, width)), width, || {
-                let start = number * TILE_WIDTH;
-                let leaves: Vec<Leaf> =
-                    self.logs.entries(log, start..start + width)?.iter().map(|entry| entry.leaf).collect();
-                Ok(encode_leaves(&leaves))
-            })?;
+            let path = format!("tile/entries/{}", number_path(number, width));
+            files.write_if_missing(&path, width, || self.encode_entry_bundle(log, number, width))?;
         }
         for (tile, width) in tiles_of(size) {
             files.write_if_missing(&tile.path(width), width, || {
@@ -70,6 +66,13 @@ impl Store {
         write_atomically(&directory.join(CHECKPOINT), head.note.as_bytes())?;
         sync_folder(directory)?;
         Ok(TileExport { size, written: files.written, kept: files.kept })
+    }
+
+    /// Encodes the first `width` leaves of the entry bundle `number`.
+    fn encode_entry_bundle(&self, log: &LogId, number: u64, width: u64) -> Result<Vec<u8>> {
+        let start = number * TILE_WIDTH;
+        let leaves: Vec<Leaf> = self.logs.entries(log, start..start + width)?.iter().map(|entry| entry.leaf).collect();
+        Ok(encode_leaves(&leaves))
     }
 
     /// The largest signed head whose leaves are all here. A mirror may hold a newer one.

@@ -237,32 +237,45 @@ fn verify_copy(
     progress: &mut dyn FnMut(MigrationProgress),
 ) -> Result<MigrationTotals, MigrateError> {
     let mut done = MigrationTotals::default();
-    let mut reported_bytes = 0;
     for part in MigrationPart::all() {
-        let mut originals = source.read_rows(part)?;
-        let mut copies = target.read_rows(part)?;
-        loop {
-            // Both sides are sorted, and must also end together.
-            let original = originals.next().transpose()?;
-            if original != copies.next().transpose()? {
-                return Err(MigrateError::Differs { part: part.name() });
-            }
-            if let Some(row) = &original {
-                done.add(row);
-            }
-
-            let is_part_done = original.is_none();
-            let unreported_bytes = done.bytes - reported_bytes;
-            if unreported_bytes >= STEP_BYTES as u64 || (is_part_done && unreported_bytes > 0) {
-                progress(MigrationProgress { phase: MigrationPhase::Verifying, part: part.name(), done });
-                reported_bytes = done.bytes;
-            }
-            if is_part_done {
-                break;
-            }
-        }
+        verify_part(source, target, part, &mut done, progress)?;
     }
     Ok(done)
+}
+
+/// Checks that one part of a migrated store has the same rows as its source, and adds them to the totals in `done`.
+fn verify_part(
+    source: &MigrationSide<'_>,
+    target: &MigrationSide<'_>,
+    part: MigrationPart,
+    done: &mut MigrationTotals,
+    progress: &mut dyn FnMut(MigrationProgress),
+) -> Result<(), MigrateError> {
+    let mut originals = source.read_rows(part)?;
+    let mut copies = target.read_rows(part)?;
+    let mut reported_bytes = done.bytes;
+
+    loop {
+        // Both sides are sorted, and must also end together.
+        let original = originals.next().transpose()?;
+        if original != copies.next().transpose()? {
+            return Err(MigrateError::Differs { part: part.name() });
+        }
+        let Some(row) = original else { break };
+
+        // Report progress at regular steps.
+        done.add(&row);
+        if done.bytes - reported_bytes >= STEP_BYTES as u64 {
+            progress(MigrationProgress { phase: MigrationPhase::Verifying, part: part.name(), done: *done });
+            reported_bytes = done.bytes;
+        }
+    }
+
+    // Report the last, partial step.
+    if done.bytes > reported_bytes {
+        progress(MigrationProgress { phase: MigrationPhase::Verifying, part: part.name(), done: *done });
+    }
+    Ok(())
 }
 
 impl MigrationTotals {

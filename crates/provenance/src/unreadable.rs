@@ -110,13 +110,20 @@ impl Store {
         let counts = self.unreadable();
         let is_verified = counts == UnreadableCounts::default();
         if is_verified != was_verified {
-            let marker = if is_verified { keys.wrap(VERIFIED.as_bytes(), &[])? } else { Vec::new() };
-            // If this fails, as on a full disk, the next start decrypts everything again.
-            if let Err(error) = self.cursors.set_cursor(VERIFIED, &marker) {
-                tracing::warn!(%error, "cannot record the result of the data key check");
-            }
+            self.record_key_check(keys, is_verified)?;
         }
         Ok(counts)
+    }
+
+    /// Remembers for the next start whether every item could be decrypted.
+    fn record_key_check(&self, keys: &DataKeys, is_verified: bool) -> Result<()> {
+        let marker = if is_verified { keys.wrap(VERIFIED.as_bytes(), &[])? } else { Vec::new() };
+
+        // If this fails, as on a full disk, the next start decrypts everything again.
+        if let Err(error) = self.cursors.set_cursor(VERIFIED, &marker) {
+            tracing::warn!(%error, "cannot record the result of the data key check");
+        }
+        Ok(())
     }
 
     /// Tries everything unreadable again: it may have been received again or deleted.

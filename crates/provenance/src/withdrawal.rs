@@ -34,22 +34,12 @@ impl Store {
     pub fn update(&self, update: WithdrawalBatch) -> Result<()> {
         let commit = self.db.lock_commit();
         let mut batch = self.db.batch();
-        for (object, status) in update.standings {
-            let key = self.logs.object_key(&object)?;
-            if let Some(record) = self.db.get_row(Cf::Object, &key)? {
-                put_status(&mut batch, &key, record, status)?;
-            }
-        }
+        self.put_statuses(&mut batch, update.standings)?;
 
         // This destroys the keys at once, so no receipt is stored for an object that can still be read.
         let erased = self.erase_objects(&mut batch, &update.erased)?;
 
-        for (name, value) in &update.cursors {
-            match value {
-                Some(value) => batch.put(Cf::Cursor, name, self.keys.seal_row(Cf::Cursor, name, value)?),
-                None => batch.delete(Cf::Cursor, name),
-            }
-        }
+        self.put_sealed_cursors(&mut batch, &update.cursors)?;
         statements::add(&mut batch, update.statements)?;
         batch.commit()?;
 
@@ -59,14 +49,41 @@ impl Store {
             self.cursors.notify_observer(name);
         }
 
-        // Many objects are left to the background compaction: without their keys, the rows are unreadable anyway.
+        self.compact_erased_rows(&erased);
+        Ok(())
+    }
+
+    /// Sets the status of each object that exists.
+    fn put_statuses(&self, batch: &mut Batch<'_>, statuses: Vec<(ObjectRef, ObjectStatus)>) -> Result<()> {
+        for (object, status) in statuses {
+            let key = self.logs.object_key(&object)?;
+            if let Some(record) = self.db.get_row(Cf::Object, &key)? {
+                put_status(batch, &key, record, status)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes each cursor that has a value, and deletes the others.
+    fn put_sealed_cursors(&self, batch: &mut Batch<'_>, cursors: &[(String, Option<Vec<u8>>)]) -> Result<()> {
+        for (name, value) in cursors {
+            match value {
+                Some(value) => batch.put(Cf::Cursor, name, self.keys.seal_row(Cf::Cursor, name, value)?),
+                None => batch.delete(Cf::Cursor, name),
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes a few erased objects from the disk at once. Many are left to the background compaction: without their
+    /// keys, the rows are unreadable anyway.
+    fn compact_erased_rows(&self, erased: &[Key]) {
         if erased.len() <= COMPACTED_AT_ONCE_MAX {
-            for key in &erased {
+            for key in erased {
                 self.db.compact(Cf::Payload, key.as_ref());
                 self.db.compact(Cf::Object, key.as_ref());
             }
         }
-        Ok(())
     }
 
     /// Destroys the objects' data keys, and adds the deletion of their content to `batch`. Returns the row keys of

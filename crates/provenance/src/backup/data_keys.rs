@@ -89,6 +89,11 @@ pub(super) fn stage_segments(directory: &Path, staged: &Path) -> Result<Vec<Path
         segment_paths.insert(number, segments::path(&copy, number));
     }
 
+    copy_segments(segment_paths, staged)
+}
+
+/// Copies the numbered segments into `staged`, and returns the paths of those that are missing or damaged.
+fn copy_segments(segment_paths: BTreeMap<u64, PathBuf>, staged: &Path) -> Result<Vec<PathBuf>> {
     let mut faulty = Vec::new();
     for (number, path) in segment_paths {
         let file = read_checksummed(&path)?;

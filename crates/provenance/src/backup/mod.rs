@@ -78,14 +78,7 @@ impl Store {
         create_private_folder(&directory.join(POOL))?;
         create_private_folder(&writer.folder)?;
 
-        // The snapshot holds copies of the data keys, so it is removed even if writing fails.
-        self.remove_snapshot()?;
-        let (layout, written) = match self.db.databases() {
-            None => (LAYOUT, self.snapshot_with_keys().and_then(|snapshot| writer.add_snapshot(&snapshot))),
-            Some(databases) => (LAYOUT_OF_ROWS, self.export_postgres(databases, &mut writer)),
-        };
-        let written = written.and_then(|()| writer.add_data_keys(&self.snapshot_path().join("erase"), name));
-        written.and(self.remove_snapshot())?;
+        let layout = self.back_up_database_and_keys(&mut writer, name)?;
         sync_folder(&directory.join(POOL))?;
 
         for (folder_name, folder) in beside {
@@ -100,6 +93,20 @@ impl Store {
         manifest.write(&writer.folder)?;
         sync_folder(directory)?;
         Ok(BackupOutcome { manifest, new_bytes: writer.new_bytes })
+    }
+
+    /// Adds a snapshot of the database and its data keys to the backup `name`, and returns the backup's layout.
+    fn back_up_database_and_keys(&self, writer: &mut BackupWriter<'_>, name: &str) -> Result<u16> {
+        self.remove_snapshot()?;
+        let (layout, written) = match self.db.databases() {
+            None => (LAYOUT, self.snapshot_with_keys().and_then(|snapshot| writer.add_snapshot(&snapshot))),
+            Some(databases) => (LAYOUT_OF_ROWS, self.export_postgres(databases, writer)),
+        };
+        let written = written.and_then(|()| writer.add_data_keys(&self.snapshot_path().join("erase"), name));
+
+        // The snapshot holds copies of the data keys, so it is removed even if writing fails.
+        written.and(self.remove_snapshot())?;
+        Ok(layout)
     }
 
     /// Snapshots the database and data keys together. A draft replaced between two separate snapshots would be lost.

@@ -111,6 +111,34 @@ pub struct RestoreOutcome {
     pub faulty_key_files: Vec<PathBuf>,
 }
 
+/// Returns the name and manifest of the named backup, or else of the newest.
+fn find_backup(directory: &Path, name: Option<&str>) -> Result<(String, BackupManifest), RestoreError> {
+    if directory.join("fence").exists() {
+        return Err(RestoreError::Fence { directory: directory.to_owned() });
+    }
+    let Some(name) = name else { return latest(directory) };
+
+    let folder = directory.join(name);
+    let manifest = BackupManifest::read(&folder).ok_or(RestoreError::Absent { directory: folder })?;
+    Ok((name.to_owned(), manifest))
+}
+
+/// Refuses a backup of another consortium or a newer schema, and a data directory that has a database.
+fn check_restorable(manifest: &BackupManifest, data_dir: &Path, consortium: &ConsortiumId) -> Result<(), RestoreError> {
+    if manifest.identity.consortium != *consortium {
+        return Err(RestoreError::OtherConsortium { found: manifest.identity.consortium });
+    }
+    if manifest.schema > SCHEMA_VERSION {
+        return Err(StoreError::NewerSchema { found: manifest.schema, known: SCHEMA_VERSION }.into());
+    }
+
+    let db = data_dir.join("db");
+    if db.exists() {
+        return Err(RestoreError::Occupied { path: db });
+    }
+    Ok(())
+}
+
 impl StagedRestore {
     /// Copies a backup, the newest unless one is named, into the data directory and verifies every file.
     ///
@@ -122,28 +150,8 @@ impl StagedRestore {
         data_dir: &Path,
         consortium: &ConsortiumId,
     ) -> Result<Self, RestoreError> {
-        if directory.join("fence").exists() {
-            return Err(RestoreError::Fence { directory: directory.to_owned() });
-        }
-
-        let (name, manifest) = match name {
-            Some(name) => {
-                let manifest = BackupManifest::read(&directory.join(name));
-                (name.to_owned(), manifest.ok_or_else(|| RestoreError::Absent { directory: directory.join(name) })?)
-            }
-            None => latest(directory)?,
-        };
-
-        if manifest.identity.consortium != *consortium {
-            return Err(RestoreError::OtherConsortium { found: manifest.identity.consortium });
-        }
-        if manifest.schema > SCHEMA_VERSION {
-            return Err(StoreError::NewerSchema { found: manifest.schema, known: SCHEMA_VERSION }.into());
-        }
-        let db = data_dir.join("db");
-        if db.exists() {
-            return Err(RestoreError::Occupied { path: db });
-        }
+        let (name, manifest) = find_backup(directory, name)?;
+        check_restorable(&manifest, data_dir, consortium)?;
 
         // From here on, an error drops `staged`, which deletes the staging directory.
         let staging = data_dir.join("restoring");
@@ -238,10 +246,7 @@ impl StagedRestore {
 
         // The existing directory may hold keys that exist nowhere else, so rename it instead of deleting it.
         if !list_files(&live)?.is_empty() {
-            let mut names = (1..).map(|number: u32| live.with_extension(format!("replaced-{number}")));
-            let unused_path = names.find(|path| !path.exists()).unwrap_or_default();
-            fs::rename(&live, &unused_path).map_err(StoreError::from_io(&unused_path))?;
-            outcome.replaced_keys = Some(unused_path);
+            outcome.replaced_keys = Some(rename_as_replaced(&live)?);
         }
 
         remove_folder(&live)?;
@@ -286,6 +291,14 @@ impl Drop for StagedRestore {
             tracing::warn!(%error, "cannot remove the temporary files of the restore");
         }
     }
+}
+
+/// Renames a directory with the first unused extension `replaced-N`, and returns its new path.
+fn rename_as_replaced(folder: &Path) -> Result<PathBuf, StoreError> {
+    let mut names = (1..).map(|number: u32| folder.with_extension(format!("replaced-{number}")));
+    let unused_path = names.find(|path| !path.exists()).unwrap_or_default();
+    fs::rename(folder, &unused_path).map_err(StoreError::from_io(&unused_path))?;
+    Ok(unused_path)
 }
 
 fn is_allowed_path(name: &str) -> bool {

@@ -141,6 +141,16 @@ impl Catalog {
             objects.push(self.logs.object_key(object)?);
         }
 
+        self.commit_extracts(sealed, &objects, obsolete)
+    }
+
+    /// Deletes the `obsolete` extracts, and stores each encrypted one whose record, at its key in `objects`, still fits.
+    fn commit_extracts(
+        &self,
+        sealed: Vec<(ExtractId, Vec<u8>)>,
+        objects: &[Key],
+        obsolete: &[ExtractId],
+    ) -> Result<()> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         for id in obsolete {
@@ -148,7 +158,7 @@ impl Catalog {
         }
 
         // Read the records again under the lock: erasing or replacing a version changes the id of its extract.
-        let rows = self.db.get_many(Cf::Object, &objects)?;
+        let rows = self.db.get_many(Cf::Object, objects)?;
         for ((id, ciphertext), row) in sealed.into_iter().zip(rows) {
             let Some(row) = row else { continue };
             let record: ObjectRecord = decode_row(Cf::Object, &row)?;

@@ -87,28 +87,32 @@ impl PostingGroup {
         for chunk in terms.chunks(TERMS_AT_ONCE) {
             for (term, Postings { uuids, rest, .. }) in chunk.iter().zip(catalog.read_terms(chunk, FIRST_ROWS)?) {
                 group.collected.extend(uuids);
-                let Some((from, end)) = rest else { continue };
-
-                // The postings of a range of terms are not in UUID order, so all must be read before any is used.
-                if term.first < term.last {
-                    has_range = true;
-                    group.unread.push((from, end));
-                    continue;
+                if let Some(rest) = rest {
+                    has_range |= term.first < term.last;
+                    group.add_remaining_rows(*term, rest);
                 }
-
-                // The same holds for a term's multi-object rows (runs). The rows after them are ordered, and are
-                // read on demand.
-                let end_of_runs = posting_key(term.first, AFTER_RUNS.as_bytes()).to_vec();
-                if from < end_of_runs {
-                    group.unread.push((from, end_of_runs));
-                }
-                group.add_list(PostingList { buffer: VecDeque::new(), term: Some(*term) });
             }
         }
 
         group.terms = terms;
         group.read_within_budget(catalog, if has_range { RANGE_ROWS } else { 0 })?;
         Ok(group)
+    }
+
+    /// Registers the rows of a term that the first read did not reach.
+    fn add_remaining_rows(&mut self, term: Term, (from, end): KeyRange) {
+        // The postings of a range of terms are not in UUID order, so all must be read before any is used.
+        if term.first < term.last {
+            self.unread.push((from, end));
+            return;
+        }
+
+        // The same holds for a term's multi-object rows (runs). The rows after them are ordered, and are read on demand.
+        let end_of_runs = posting_key(term.first, AFTER_RUNS.as_bytes()).to_vec();
+        if from < end_of_runs {
+            self.unread.push((from, end_of_runs));
+        }
+        self.add_list(PostingList { buffer: VecDeque::new(), term: Some(term) });
     }
 
     /// A group for a scan that is not in uuid order, and so needs all postings before using any. See [`Self::into_uuids`].
@@ -196,6 +200,31 @@ impl PostingGroup {
     }
 }
 
+/// The objects that each group of terms matches, within one memory limit.
+struct CandidateSets {
+    /// `None` for a group whose matches did not fit.
+    sets: Vec<Option<BTreeSet<ObjectUuid>>>,
+    /// How many more UUIDs the sets may hold together.
+    capacity: usize,
+}
+
+impl CandidateSets {
+    /// Copies `uuids` into the set of each group. If the copies do not fit, gives those sets up.
+    fn add_to_groups(&mut self, uuids: &[ObjectUuid], group_numbers: &[usize]) {
+        let needed = uuids.len() * group_numbers.len();
+        let fits = needed <= self.capacity;
+        self.capacity = self.capacity.saturating_sub(needed);
+
+        for number in group_numbers {
+            match self.sets.get_mut(*number) {
+                Some(Some(set)) if fits => set.extend(uuids),
+                Some(set) => *set = None,
+                None => {}
+            }
+        }
+    }
+}
+
 /// Terms and the markers that match every query, in the order of the index, so that reading only moves forward.
 fn add_wildcard_markers(terms: &[Term]) -> Vec<Term> {
     let markers = [UNINDEXED, OVERFLOW].map(|key| Term { first: key, last: key });
@@ -232,28 +261,16 @@ impl Catalog {
     pub fn candidates(&self, groups: &[Vec<Term>]) -> Result<Vec<Option<BTreeSet<ObjectUuid>>>> {
         // A term is read once, however many groups have it.
         let (terms, groups_by_term): (Vec<_>, Vec<_>) = index_groups_by_term(groups).into_iter().unzip();
-        let mut candidates = vec![Some(BTreeSet::new()); groups.len()];
-        let mut capacity = COLLECTED_MAX;
+        let mut candidates = CandidateSets { sets: vec![Some(BTreeSet::new()); groups.len()], capacity: COLLECTED_MAX };
 
         for (term_chunk, groups_chunk) in terms.chunks(TERMS_AT_ONCE).zip(groups_by_term.chunks(TERMS_AT_ONCE)) {
             let first_postings = self.read_terms(term_chunk, FIRST_ROWS)?;
             for (postings, group_numbers) in first_postings.into_iter().zip(groups_chunk) {
-                // Each group gets its own copy of the UUIDs.
-                let uuids = self.read_remaining_uuids(postings, group_numbers.len(), capacity)?;
-                let needed = uuids.len() * group_numbers.len();
-                let fits = needed <= capacity;
-                capacity = capacity.saturating_sub(needed);
-
-                for number in group_numbers {
-                    match candidates.get_mut(*number) {
-                        Some(Some(set)) if fits => set.extend(&uuids),
-                        Some(set) => *set = None,
-                        None => {}
-                    }
-                }
+                let uuids = self.read_remaining_uuids(postings, group_numbers.len(), candidates.capacity)?;
+                candidates.add_to_groups(&uuids, group_numbers);
             }
         }
-        Ok(candidates)
+        Ok(candidates.sets)
     }
 
     /// Reads the rest of a term's postings. Stops early once `copies` copies of them exceed `capacity`.

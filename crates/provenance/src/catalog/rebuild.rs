@@ -36,13 +36,7 @@ pub(crate) fn rebuild_indexes(db: &Db) -> Result<()> {
         let key = Key::from_bytes(&key);
         // `fsck` reports a record that cannot be read.
         let Ok(record) = decode_row::<ObjectRecord>(Cf::Object, &value) else { continue };
-
-        batch.put(Cf::ObjectByTime, time_key(&key, &record), []);
-        // An erased version has no data key, and no entry.
-        if record.data_key.is_some() {
-            let entry = read_complete_entry(db, &key)?;
-            entry.unwrap_or_else(|| StoredEntry::unindexed(Vec::new())).put(&mut batch, &key);
-        }
+        index_record(db, &mut batch, &key, &record)?;
 
         progress.count_row();
         if batch.bytes() >= BATCH_BYTES {
@@ -50,14 +44,31 @@ pub(crate) fn rebuild_indexes(db: &Db) -> Result<()> {
         }
     }
 
-    // Remove the rows of the time index whose object no longer exists.
+    delete_orphaned_time_rows(db, &mut batch)?;
+    batch.commit()
+}
+
+/// Writes one version's row in the time index, and its catalog entry.
+fn index_record(db: &Db, batch: &mut Batch<'_>, key: &Key, record: &ObjectRecord) -> Result<()> {
+    batch.put(Cf::ObjectByTime, time_key(key, record), []);
+
+    // An erased version has no data key, and no entry.
+    if record.data_key.is_some() {
+        let entry = read_complete_entry(db, key)?;
+        entry.unwrap_or_else(|| StoredEntry::unindexed(Vec::new())).put(batch, key);
+    }
+    Ok(())
+}
+
+/// Removes the rows of the time index whose object no longer exists.
+fn delete_orphaned_time_rows(db: &Db, batch: &mut Batch<'_>) -> Result<()> {
     for row in db.scan(Cf::ObjectByTime, &[], None) {
         let (key, _) = row?;
         if !db.contains(Cf::Object, object_key(&key))? {
             batch.delete(Cf::ObjectByTime, key);
         }
     }
-    batch.commit()
+    Ok(())
 }
 
 /// Empties the feed, and notes that [`resume_feed`] has to fill it.
@@ -76,13 +87,7 @@ pub(crate) fn resume_feed(db: &Db) -> Result<()> {
     let resume_at = [last_key.as_slice(), &[0]].concat();
     for row in db.scan(Cf::ObjectByTime, &[], Some(&resume_at)) {
         let (time_key, _) = row?;
-        let key = Key::from_bytes(object_key(&time_key));
-        let record = db.get(Cf::Object, &key)?.and_then(|row| decode_row::<ObjectRecord>(Cf::Object, &row).ok());
-        if let Some(record) = record
-            && let Some(kind) = ChangeKind::from_record(&record)
-        {
-            feed::append(&mut batch, &[(kind, &key, record.stored)])?;
-        }
+        append_state_to_feed(db, &mut batch, &Key::from_bytes(object_key(&time_key)))?;
 
         progress.count_row();
         if batch.bytes() >= BATCH_BYTES {
@@ -93,6 +98,17 @@ pub(crate) fn resume_feed(db: &Db) -> Result<()> {
 
     batch.delete(Cf::Meta, FEED_PROGRESS);
     batch.commit()
+}
+
+/// Adds the state of the version at `key` to the feed. Skips a missing or unreadable record.
+fn append_state_to_feed(db: &Db, batch: &mut Batch<'_>, key: &Key) -> Result<()> {
+    let Some(row) = db.get(Cf::Object, key)? else { return Ok(()) };
+    let Ok(record) = decode_row::<ObjectRecord>(Cf::Object, &row) else { return Ok(()) };
+
+    if let Some(kind) = ChangeKind::from_record(&record) {
+        feed::append(batch, &[(kind, key, record.stored)])?;
+    }
+    Ok(())
 }
 
 fn object_key(time_key: &[u8]) -> &[u8] {

@@ -152,14 +152,7 @@ impl TimeScan<'_> {
 
     /// Switches from walking the time index to sorting the candidates, once that is the cheaper way to go on.
     fn choose_plan(&mut self) -> Result<()> {
-        // Each group whose postings have all been read narrows the candidates.
-        for group in self.open.extract_if(.., |group| !group.has_unread_postings()) {
-            let mut uuids = group.into_uuids();
-            if let Some(known) = &self.candidates {
-                uuids.retain(|uuid| known.binary_search(uuid).is_ok());
-            }
-            self.candidates = Some(uuids);
-        }
+        self.narrow_candidates();
 
         // Keep walking until the walk has cost as much as loading every candidate would.
         let (ScanPlan::Walk(_), Some(candidates)) = (&self.plan, &self.candidates) else { return Ok(()) };
@@ -167,11 +160,29 @@ impl TimeScan<'_> {
             return Ok(());
         }
 
+        self.plan = ScanPlan::Sorted(self.sort_remaining_candidates(candidates)?.into_iter());
+        Ok(())
+    }
+
+    /// Intersects the candidates with each group whose postings have all been read.
+    fn narrow_candidates(&mut self) {
+        for group in self.open.extract_if(.., |group| !group.has_unread_postings()) {
+            let mut uuids = group.into_uuids();
+            if let Some(known) = &self.candidates {
+                uuids.retain(|uuid| known.binary_search(uuid).is_ok());
+            }
+            self.candidates = Some(uuids);
+        }
+    }
+
+    /// Returns the positions of the live candidates that the scan has yet to reach, in the scan's order.
+    fn sort_remaining_candidates(&self, candidates: &[ObjectUuid]) -> Result<Vec<TimePosition>> {
         let mut positions = Vec::new();
         for uuids in candidates.chunks(RECORDS_AT_ONCE) {
             let live = self.read_current_versions(uuids.iter().copied())?.into_iter().filter_map(CurrentVersion::live);
             positions.extend(live.map(|record| TimePosition::from_record(&record)));
         }
+
         positions.retain(|position| {
             self.query.stored.contains(&position.stored.0) && self.direction.is_after(*position, self.last)
         });
@@ -179,8 +190,7 @@ impl TimeScan<'_> {
         if self.direction == ScanDirection::NewestFirst {
             positions.reverse();
         }
-        self.plan = ScanPlan::Sorted(positions.into_iter());
-        Ok(())
+        Ok(positions)
     }
 
     /// Returns up to `limit` further positions of objects that may match; `None` at the end of the scan.

@@ -44,13 +44,7 @@ pub(super) struct Plan {
 impl Plan {
     /// Shares the elements that `base` has too, unless writing the version whole is cheaper by now.
     pub(super) fn from_base(base: &ChunkedView, units: &[UnitSummary], elements: &[Element]) -> Result<Self> {
-        let mut stored = Vec::new();
-        let mut digests = Vec::new();
-        for unit in base.read_units(base.manifest.unit_ranges()) {
-            let (unit, bytes) = unit?;
-            stored.push(unit);
-            digests.push(sha256(&[&bytes]));
-        }
+        let (stored, digests) = read_and_hash_units(base)?;
 
         // An element is shared only if all of its units are unchanged.
         let equal = match_stored_units(units, &stored, digests);
@@ -66,6 +60,11 @@ impl Plan {
             return Ok(Self::default());
         }
 
+        Self::from_shared_units(base, shared, overhead)
+    }
+
+    /// Builds a plan that reuses the `shared` units of `base`, each at its position in the new version.
+    fn from_shared_units(base: &ChunkedView, shared: Vec<(usize, &StoredUnit)>, overhead: usize) -> Result<Self> {
         // Take over only the compression templates and keys that the shared units need.
         let used = BTreeSet::from_iter(shared.iter().filter_map(|(_, unit)| unit.template));
         let templates = base.manifest.templates.copy_used(|number| used.contains(&number));
@@ -111,19 +110,8 @@ impl Plan {
         let container_units = chunk_ends.last().copied().unwrap_or(0);
         split_into_chunks(&others, units, &mut chunk_ends);
 
-        let mut new_units = vec![None; units.len()];
-        let mut location = Location { segment: self.manifest.segments.len(), leaf: 0 };
-        for element in container.into_iter().chain(others) {
-            // Only the first unit of an element records the element's size. The others get 0.
-            let mut element_units = element.positions.len();
-            for position in &element.positions {
-                if let Some(unit) = new_units.get_mut(*position) {
-                    *unit = Some(NewUnit { location, element_units: std::mem::take(&mut element_units) });
-                }
-                location = location.offset_by(1);
-            }
-        }
-
+        let start = Location { segment: self.manifest.segments.len(), leaf: 0 };
+        let new_units = assign_locations(&[container, others].concat(), start, units.len());
         self.manifest.segments.push(Segment::new(chunk_ends, container_units)?);
         self.record_runs(&new_units);
         Ok(new_units)
@@ -143,6 +131,34 @@ impl Plan {
             self.manifest.runs.extend(run.first().map(|first| (first.segment, first.leaf, run.len())));
         }
     }
+}
+
+/// Returns every unit of a stored view, and the digest of each.
+fn read_and_hash_units(view: &ChunkedView) -> Result<(Vec<StoredUnit>, Vec<[u8; 32]>)> {
+    let mut units = Vec::new();
+    let mut digests = Vec::new();
+    for unit in view.read_units(view.manifest.unit_ranges()) {
+        let (unit, bytes) = unit?;
+        units.push(unit);
+        digests.push(sha256(&[&bytes]));
+    }
+    Ok((units, digests))
+}
+
+/// Gives the units of `elements` consecutive locations. The result is indexed by position in the view.
+fn assign_locations(elements: &[&Element], mut location: Location, unit_count: usize) -> Vec<Option<NewUnit>> {
+    let mut new_units = vec![None; unit_count];
+    for element in elements {
+        // Only the first unit of an element records the element's size. The others get 0.
+        let mut element_units = element.positions.len();
+        for position in &element.positions {
+            if let Some(unit) = new_units.get_mut(*position) {
+                *unit = Some(NewUnit { location, element_units: std::mem::take(&mut element_units) });
+            }
+            location = location.offset_by(1);
+        }
+    }
+    new_units
 }
 
 /// Finds, for each unit of the new version, the equal unit of the base. `digests` are those of `stored`.

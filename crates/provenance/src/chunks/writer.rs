@@ -60,10 +60,7 @@ impl ViewSurvey {
         let proof = split(payload, |bytes| {
             let unit = decoded.next().ok_or_else(|| io::Error::other(wrong_units_error()))?;
             grouper.add(units.len(), &unit);
-            let unit_shape = hash_shape(&unit);
-            let can_use_template = templates.add(unit_shape, bytes);
-            let shape = if can_use_template { Some(unit_shape) } else { None };
-            units.push(UnitSummary { digest: sha256(&[bytes]), len: bytes.len(), shape });
+            units.push(summarise_unit(bytes, hash_shape(&unit), &mut templates));
             Ok(())
         });
         let proof = match proof {
@@ -106,9 +103,7 @@ impl ViewSurvey {
         };
 
         // Register the chunks first, so that erasing the base cannot delete the shared ones.
-        let proof_pieces = manifest.proof_piece_count();
-        let usage =
-            ChunkUsage::new(1 + proof_pieces, manifest.unit_ranges().iter().map(|(_, range)| range.chunk.0).collect());
+        let usage = list_chunk_usage(&manifest);
         let reference = PiecesRef::for_chunks(db, uuid, self.len)?;
         let id = ChunkedId { uuid, id: reference.id };
         if !db.register_chunk_usage(id, &usage, plan.base)? {
@@ -118,11 +113,7 @@ impl ViewSurvey {
 
         let mut batch = db.batch();
         self.write_units(&mut batch, id, &mut manifest, &new_units, stored)?;
-        // Piece 0 would have the manifest's nonce.
-        for (number, piece) in (1..).zip(self.proof.chunks(PIECE_BYTES)) {
-            put_chunk_row(&mut batch, id.own_key(number), &cipher.seal(number, number == proof_pieces, piece)?)?;
-        }
-        batch.put(Cf::Chunk, id.own_key(0), cipher.seal_whole(&Zeroizing::new(codec::encode(&manifest)))?);
+        self.write_proof_and_manifest(&mut batch, id, &manifest, cipher)?;
         batch.commit_unsynced()?;
 
         // Free the memory of a large write before the index terms need it.
@@ -130,6 +121,24 @@ impl ViewSurvey {
             db.flush_memtable(Cf::Chunk)?;
         }
         Ok(reference)
+    }
+
+    /// Encrypts the proof in pieces, and then the manifest, into the rows that belong to this version alone.
+    fn write_proof_and_manifest(
+        &self,
+        batch: &mut Batch<'_>,
+        id: ChunkedId,
+        manifest: &Manifest,
+        cipher: PieceCipher,
+    ) -> Result<()> {
+        // Piece 0 would have the manifest's nonce.
+        let last_piece = manifest.proof_piece_count();
+        for (number, piece) in (1..).zip(self.proof.chunks(PIECE_BYTES)) {
+            put_chunk_row(batch, id.own_key(number), &cipher.seal(number, number == last_piece, piece)?)?;
+        }
+
+        batch.put(Cf::Chunk, id.own_key(0), cipher.seal_whole(&Zeroizing::new(codec::encode(manifest)))?);
+        Ok(())
     }
 
     /// Reads the view once more, and writes the units that are not shared with an earlier version.
@@ -167,6 +176,19 @@ impl ViewSurvey {
             Err(ReadError::Source(error)) => Err(StoreError::of_stream(error)),
         }
     }
+}
+
+/// Describes an encoded unit, and offers it to the compression template of its shape.
+fn summarise_unit(bytes: &[u8], shape: u64, templates: &mut TemplateBuilder) -> UnitSummary {
+    let can_use_template = templates.add(shape, bytes);
+    let shape = if can_use_template { Some(shape) } else { None };
+    UnitSummary { digest: sha256(&[bytes]), len: bytes.len(), shape }
+}
+
+/// Lists the rows that a version needs: its manifest, the pieces of its proof, and the chunks of its units.
+fn list_chunk_usage(manifest: &Manifest) -> ChunkUsage {
+    let chunks = manifest.unit_ranges().iter().map(|(_, range)| range.chunk.0).collect();
+    ChunkUsage::new(1 + manifest.proof_piece_count(), chunks)
 }
 
 /// Collects new units into their chunks.

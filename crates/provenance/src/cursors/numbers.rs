@@ -57,25 +57,30 @@ impl Cursors {
         let first_rows = self.db.get_many(Cf::Cursor, &first_keys)?;
 
         let mut claims = NumericIdClaims::default();
-        for (uuid, mut first_row) in uuids.iter().zip(first_rows) {
-            for attempt in 0..ATTEMPTS_MAX {
-                let number = candidate(uuid, attempt);
-                let row = if attempt == 0 { first_row.take() } else { self.db.get(Cf::Cursor, number_key(number))? };
-                let claimant = match row {
-                    Some(row) => decode_owner(row)?,
-                    // An earlier UUID of this call may have claimed the id.
-                    None => *claims.new.entry(number).or_insert(*uuid),
-                };
-
-                if claimant == *uuid {
-                    if attempt > 0 {
-                        claims.displaced.push((*uuid, number));
-                    }
-                    break;
-                }
+        for (uuid, first_row) in uuids.iter().zip(first_rows) {
+            if !claims.try_claim(uuid, candidate(uuid, 0), first_row)? {
+                self.claim_later_candidate(&mut claims, uuid, candidate)?;
             }
         }
         Ok(claims)
+    }
+
+    /// Tries the further candidates of a UUID whose first one belongs to another.
+    fn claim_later_candidate(
+        &self,
+        claims: &mut NumericIdClaims,
+        uuid: &ObjectUuid,
+        candidate: &dyn Fn(&ObjectUuid, u32) -> u32,
+    ) -> Result<()> {
+        for attempt in 1..ATTEMPTS_MAX {
+            let number = candidate(uuid, attempt);
+            let row = self.db.get(Cf::Cursor, number_key(number))?;
+            if claims.try_claim(uuid, number, row)? {
+                claims.displaced.push((*uuid, number));
+                break;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -84,6 +89,18 @@ struct NumericIdClaims {
     /// Ids that are not stored yet.
     new: HashMap<u32, ObjectUuid>,
     displaced: Vec<(ObjectUuid, u32)>,
+}
+
+impl NumericIdClaims {
+    /// Claims `number`, whose stored row is `row`, if it is free. Returns whether it now belongs to `uuid`.
+    fn try_claim(&mut self, uuid: &ObjectUuid, number: u32, row: Option<Vec<u8>>) -> Result<bool> {
+        let owner = match row {
+            Some(row) => decode_owner(row)?,
+            // An earlier UUID of this call may have claimed the id.
+            None => *self.new.entry(number).or_insert(*uuid),
+        };
+        Ok(owner == *uuid)
+    }
 }
 
 fn decode_owner(row: Vec<u8>) -> Result<ObjectUuid> {

@@ -48,6 +48,26 @@ enum BackendBatch<'a> {
     Postgres(&'a PgTables, PostgresBatch),
 }
 
+impl BackendBatch<'_> {
+    /// Writes the batch. A write that fails may still reach the disk, so the pieces that it refers to are kept from the
+    /// moment it is tried.
+    fn commit(self, mode: CommitMode, piece_guards: &[Arc<PiecesGuard>]) -> Result<()> {
+        let keep_pieces = || piece_guards.iter().for_each(|pieces| pieces.keep_on_drop());
+        match self {
+            Self::Embedded(rocks, writes) => {
+                rocks.ensure_disk_space(mode)?;
+                keep_pieces();
+                rocks.write(writes, mode)
+            }
+            Self::Postgres(tables, writes) => {
+                keep_pieces();
+                let durability = if mode == CommitMode::Synced { Durability::Replicated } else { Durability::Deferred };
+                Ok(tables.commit(writes, durability)?)
+            }
+        }
+    }
+}
+
 impl Db {
     pub(crate) fn batch(&self) -> Batch<'_> {
         Batch {
@@ -163,22 +183,9 @@ impl<'a> Batch<'a> {
     /// Commits the batch to the back end, and then frees the large values that it no longer refers to.
     fn write(self, mode: CommitMode) -> Result<()> {
         let bytes = self.bytes();
-        let Self { db, writes, rows, piece_guards: named, deletes_pieces, released, last_change, .. } = self;
+        let Self { db, writes, rows, piece_guards, deletes_pieces, released, last_change, .. } = self;
 
-        // A write that fails may still reach the disk, so the pieces that it refers to are kept from the moment it
-        // is tried.
-        let keep_pieces = || named.iter().for_each(|pieces| pieces.keep_on_drop());
-        let outcome = match writes {
-            BackendBatch::Embedded(rocks, writes) => rocks.ensure_disk_space(mode).and_then(|()| {
-                keep_pieces();
-                rocks.write(writes, mode)
-            }),
-            BackendBatch::Postgres(tables, writes) => {
-                keep_pieces();
-                let durability = if mode == CommitMode::Synced { Durability::Replicated } else { Durability::Deferred };
-                tables.commit(writes, durability).map_err(Into::into)
-            }
-        };
+        let outcome = writes.commit(mode, &piece_guards);
         db.problems.record_write_result(&outcome);
         outcome?;
 

@@ -89,13 +89,7 @@ fn correct_bytes(path: &Path, options: &StoreOptions) -> Result<FileRepairOutcom
         }
 
         // Then correct the blocks and blobs that could not be read.
-        for hole in &outcome.holes {
-            corrected.extend(rot::correct_block(path, &hole.detail)?);
-        }
-        if outcome.holes.iter().any(|hole| hole.family.has_blob_files()) {
-            corrected.extend(rot::correct_blob_files(path)?);
-        }
-
+        corrected.extend(correct_unreadable_ranges(path, &outcome.holes)?);
         if corrected.is_empty() {
             break;
         }
@@ -104,6 +98,19 @@ fn correct_bytes(path: &Path, options: &StoreOptions) -> Result<FileRepairOutcom
 
     outcome.skipped = manifest_rebuilt;
     Ok(outcome)
+}
+
+/// Corrects the table blocks and blob files behind `holes`, as far as possible.
+fn correct_unreadable_ranges(path: &Path, holes: &[UnreadableRange]) -> Result<Vec<CorrectedByte>> {
+    let mut corrected = Vec::new();
+    for hole in holes {
+        corrected.extend(rot::correct_block(path, &hole.detail)?);
+    }
+
+    if holes.iter().any(|hole| hole.family.has_blob_files()) {
+        corrected.extend(rot::correct_blob_files(path)?);
+    }
+    Ok(corrected)
 }
 
 /// Replaces the database with a copy of its readable rows. Returns the new path of the damaged database.
@@ -179,14 +186,14 @@ impl DamagedDb {
         loop {
             while let Some((key, value)) = rows.item() {
                 visit(key, value)?;
-                let buffer = last_key.get_or_insert_default();
-                buffer.clear();
-                buffer.extend_from_slice(key);
+                key.clone_into(last_key.get_or_insert_default());
                 rows.next();
             }
 
             // The iterator stops both at the end and at damage. Only its status tells them apart.
             let Err(error) = rows.status() else { return Ok(holes) };
+
+            // Skip the damage, and record the readable keys on both sides of it.
             let detail = error.into_string();
             seek_past_damage(&mut rows, last_key.as_deref());
             let before = rows.key().map(<[u8]>::to_vec);

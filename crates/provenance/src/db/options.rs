@@ -118,19 +118,11 @@ fn table_options(cf: Cf, cache: &Cache) -> BlockBasedOptions {
 
 /// Builds the options of one column family, tuned to how it is read and to the size of its values.
 fn family_options(cf: Cf, options: &StoreOptions, cache: &Cache) -> Options {
-    let prefix_bytes = cf.filtered_prefix_bytes();
     let mut family = Options::default();
     family.set_block_based_table_factory(&table_options(cf, cache));
     family.set_write_buffer_size(options.memtable_bytes / 4);
     family.set_arena_block_size(ARENA_BLOCK_BYTES);
-
-    if !cf.is_only_scanned() {
-        family.set_memtable_whole_key_filtering(prefix_bytes.is_none());
-        family.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_RATIO);
-    }
-    if let Some(bytes) = prefix_bytes {
-        family.set_prefix_extractor(SliceTransform::create_fixed_prefix(bytes));
-    }
+    configure_filters(&mut family, cf);
 
     // Most keys are random, so each compaction of level 0 rewrites the whole next level: that must not be much larger than level 0.
     family.set_max_bytes_for_level_base(options.memtable_bytes as u64);
@@ -143,14 +135,33 @@ fn family_options(cf: Cf, options: &StoreOptions, cache: &Cache) -> Options {
 
     family.set_compression_type(if cf.is_incompressible() { DBCompressionType::None } else { DBCompressionType::Lz4 });
     if cf.has_blob_files() {
-        family.set_enable_blob_files(true);
-        family.set_min_blob_size(BLOB_BYTES_MIN);
-        family.set_blob_file_size(BLOB_FILE_BYTES);
-        // A value's pieces have their own blob files and are deleted together, so no garbage collection is needed.
-        family.set_enable_blob_gc(cf != Cf::Piece);
-        family.set_blob_gc_age_cutoff(BLOB_GC_AGE_CUTOFF);
-        let compression = if cf == Cf::Audit { DBCompressionType::Zstd } else { DBCompressionType::None };
-        family.set_blob_compression_type(compression);
+        configure_blob_files(&mut family, cf);
     }
     family
+}
+
+/// Sets up the Bloom filters for look-ups by whole key or by prefix.
+fn configure_filters(family: &mut Options, cf: Cf) {
+    let prefix_bytes = cf.filtered_prefix_bytes();
+    if !cf.is_only_scanned() {
+        family.set_memtable_whole_key_filtering(prefix_bytes.is_none());
+        family.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_RATIO);
+    }
+    if let Some(bytes) = prefix_bytes {
+        family.set_prefix_extractor(SliceTransform::create_fixed_prefix(bytes));
+    }
+}
+
+/// Keeps large values in blob files, outside the tables.
+fn configure_blob_files(family: &mut Options, cf: Cf) {
+    family.set_enable_blob_files(true);
+    family.set_min_blob_size(BLOB_BYTES_MIN);
+    family.set_blob_file_size(BLOB_FILE_BYTES);
+
+    // A value's pieces have their own blob files and are deleted together, so no garbage collection is needed.
+    family.set_enable_blob_gc(cf != Cf::Piece);
+    family.set_blob_gc_age_cutoff(BLOB_GC_AGE_CUTOFF);
+
+    let compression = if cf == Cf::Audit { DBCompressionType::Zstd } else { DBCompressionType::None };
+    family.set_blob_compression_type(compression);
 }

@@ -2,7 +2,7 @@
 //!
 //! RocksDB reads a range from one snapshot, PostgreSQL each page of it.
 
-use rocksdb::DBIterator;
+use rocksdb::{DBIterator, DBRawIterator};
 
 use super::{Backend, Db, Row};
 use crate::error::Result;
@@ -48,19 +48,7 @@ impl Db {
             let cursor = if is_prefix { &mut filtered } else { &mut unfiltered };
             let cursor = cursor.get_or_insert_with(|| rocks.raw_iterator(cf, is_prefix));
 
-            cursor.seek(from);
-            let mut rows: Vec<Row> = Vec::new();
-            while rows.len() < limit
-                && let Some((key, value)) = cursor.item().filter(|(key, _)| *key < end.as_slice())
-            {
-                rows.push((key.into(), value.into()));
-                // Moving on reads the next value, which may be a large blob.
-                if rows.len() < limit {
-                    cursor.next();
-                }
-            }
-            cursor.status().map_err(|e| self.record_read_error(&e))?;
-            found.push(rows);
+            found.push(read_range(cursor, from, end, limit).map_err(|error| self.record_read_error(&error))?);
         }
         Ok(found)
     }
@@ -97,4 +85,28 @@ impl Db {
     pub(crate) fn last_key(&self, cf: Cf, prefix: &[u8]) -> Result<Option<Box<[u8]>>> {
         Ok(self.scan_back(cf, prefix, None).next().transpose()?.map(|(key, _)| key))
     }
+}
+
+/// Reads up to `limit` rows with keys in `from..end`.
+fn read_range(
+    cursor: &mut DBRawIterator<'_>,
+    from: &[u8],
+    end: &[u8],
+    limit: usize,
+) -> Result<Vec<Row>, rocksdb::Error> {
+    cursor.seek(from);
+    let mut rows: Vec<Row> = Vec::new();
+    while rows.len() < limit
+        && let Some((key, value)) = cursor.item()
+        && key < end
+    {
+        rows.push((key.into(), value.into()));
+        // Moving on reads the next value, which may be a large blob.
+        if rows.len() < limit {
+            cursor.next();
+        }
+    }
+
+    cursor.status()?;
+    Ok(rows)
 }

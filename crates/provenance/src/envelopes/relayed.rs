@@ -6,6 +6,7 @@
 use cresset_crypto::envelope::reencrypt;
 use cresset_protocol::envelope::EnvelopeHeader;
 use cresset_protocol::ids::{HeaderDigest, UnixSeconds};
+use cresset_protocol::log::record::Opening;
 use cresset_protocol::object::publish_share::PublishShare;
 
 use super::{EnvelopeRetention, EnvelopeSourceLeaf, Envelopes, StatusRow};
@@ -27,6 +28,28 @@ pub(crate) struct RelayedEnvelope {
     pub(crate) source: Option<EnvelopeSourceLeaf>,
 }
 
+/// The one expiry row that the derived envelopes of a batch share.
+#[derive(Default)]
+struct DerivedExpiry {
+    digests: Vec<u8>,
+    latest: u64,
+}
+
+impl DerivedExpiry {
+    fn add(&mut self, digest: &HeaderDigest, expires: UnixSeconds) {
+        self.digests.extend_from_slice(digest.as_bytes());
+        self.latest = self.latest.max(expires.0);
+    }
+
+    /// Adds the row to `batch`, unless it lists no envelope.
+    fn write_row(&self, batch: &mut Batch<'_>) {
+        if let Some(first) = self.digests.get(..HeaderDigest::LEN) {
+            let key = Key::from_bytes(&[RUN]).append_number(self.latest).append(first);
+            batch.put(Cf::EnvelopeExpiry, key, &self.digests);
+        }
+    }
+}
+
 impl Envelopes {
     /// Adds other hubs' envelopes to `batch`, unless they are already stored or were erased. The caller holds the
     /// commit lock.
@@ -35,8 +58,7 @@ impl Envelopes {
         let with_bytes = envelopes.iter().filter(|envelope| envelope.source.is_none());
         batch.prefetch_piece_refs(Cf::Envelope, with_bytes.map(|envelope| envelope.digest))?;
 
-        let mut derived_digests = Vec::new();
-        let mut latest_expiry = 0;
+        let mut derived = DerivedExpiry::default();
         for (envelope, row) in envelopes.into_iter().zip(self.db.get_many(Cf::EnvelopeMeta, &digests)?) {
             let RelayedEnvelope { digest, expires, bytes, source } = envelope;
             if let Some(row) = row
@@ -47,26 +69,16 @@ impl Envelopes {
 
             // An envelope with a source is derived from its object on demand, so its bytes are not stored.
             if source.is_some() {
-                derived_digests.extend_from_slice(digest.as_bytes());
-                latest_expiry = expires.0.max(latest_expiry);
+                derived.add(&digest, expires);
             } else {
-                batch.put_stored_bytes(Cf::Envelope, digest, &bytes)?;
-                let key = Key::from_number(expires.0).append(digest.as_bytes());
-                batch.put(Cf::EnvelopeExpiry, key, bytes.len().to_be_bytes());
+                put_expiring_bytes(batch, digest, &bytes, expires)?;
             }
             let status =
                 StatusRow { holding: EnvelopeRetention::Foreign, len: bytes.len(), expires: Some(expires), source };
             batch.put_row(Cf::EnvelopeMeta, digest, &status);
         }
 
-        // The derived envelopes of one batch share one expiry row.
-        if let Some(first) = derived_digests.get(..HeaderDigest::LEN) {
-            batch.put(
-                Cf::EnvelopeExpiry,
-                Key::from_bytes(&[RUN]).append_number(latest_expiry).append(first),
-                &derived_digests,
-            );
-        }
+        derived.write_row(batch);
         Ok(())
     }
 
@@ -111,27 +123,46 @@ impl Envelopes {
         let Ok(share) = PublishShare::from_bytes(&opening.share) else { return Ok(None) };
 
         let object = ObjectRef { uuid: share.uuid, version: share.version, log, index: source.index };
-        let row_key = self.logs.object_key(&object)?;
+        self.reencrypt_object(&object, source, &header, &opening)
+    }
+
+    /// Encrypts the stored payload of `object` into the envelope that carried it. `None` if the object is gone.
+    fn reencrypt_object(
+        &self,
+        object: &ObjectRef,
+        source: &EnvelopeSourceLeaf,
+        header: &EnvelopeHeader,
+        opening: &Opening,
+    ) -> Result<Option<Vec<u8>>> {
+        let row_key = self.logs.object_key(object)?;
         let id = self.db.get_row::<ObjectRecord>(Cf::Object, &row_key)?.and_then(|record| record.data_key);
         let ciphertext = self.db.get_stored_bytes(Cf::Payload, &row_key)?;
         let (Some(id), Some(ciphertext)) = (id, ciphertext) else { return Ok(None) };
 
         // The object's data key decrypts both the envelope's key and the stored view, which ends with the payload.
-        let cipher = self.keys.data_keys()?.load_piece_cipher(id, &payload_context(&object))?;
+        let cipher = self.keys.data_keys()?.load_piece_cipher(id, &payload_context(object))?;
         let key = cipher.open_envelope_key(&source.key.sealed)?;
         let stored = PayloadReader::open(&self.db, ciphertext, cipher)?.into_bytes()?;
         let payload = stored.len().checked_sub(source.key.payload_bytes as usize).and_then(|start| stored.get(start..));
-        Ok(payload.and_then(|payload| reencrypt(&header, &key, &opening, payload)))
+        Ok(payload.and_then(|payload| reencrypt(header, &key, opening, payload)))
     }
 
     /// Deletes other hubs' expired envelopes, then their oldest ones until at most `bytes_max` remain, and returns the count. Stops
     /// at `limit`, but finishes a batch of derived envelopes. Deleted envelopes may be received again.
     pub fn expire_envelopes(&self, now: UnixSeconds, bytes_max: u64, limit: usize) -> Result<usize> {
         // `bytes()` also counts this hub's envelopes, so it is a cheap upper bound.
-        let mut surplus = if self.bytes() > bytes_max { self.relayed_bytes()?.saturating_sub(bytes_max) } else { 0 };
+        let surplus = if self.bytes() > bytes_max { self.relayed_bytes()?.saturating_sub(bytes_max) } else { 0 };
 
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
+        let dropped = self.expire_stored(&mut batch, now, surplus, limit)?;
+        let dropped = self.expire_derived_batches(&mut batch, now, dropped, limit)?;
+        batch.commit_unsynced()?;
+        Ok(dropped)
+    }
+
+    /// Deletes up to `limit` stored envelopes: the expired ones, and more until `surplus` bytes are freed. Returns the count.
+    fn expire_stored(&self, batch: &mut Batch<'_>, now: UnixSeconds, mut surplus: u64, limit: usize) -> Result<usize> {
         let mut dropped = 0;
         for row in self.expiry_rows().take(limit) {
             let (key, len) = row?;
@@ -146,8 +177,18 @@ impl Envelopes {
             batch.delete(Cf::EnvelopeExpiry, &key);
             dropped += 1;
         }
+        Ok(dropped)
+    }
 
-        // Derived envelopes take no space, so only their age counts. Each of these rows lists one batch of them.
+    /// Deletes expired batches of derived envelopes until `dropped` reaches `limit`, and returns the new count. They take
+    /// no space, so only their age matters.
+    fn expire_derived_batches(
+        &self,
+        batch: &mut Batch<'_>,
+        now: UnixSeconds,
+        mut dropped: usize,
+        limit: usize,
+    ) -> Result<usize> {
         for row in self.db.scan(Cf::EnvelopeExpiry, &[RUN], None).take(limit) {
             let (key, digests) = row?;
             if dropped >= limit {
@@ -158,11 +199,9 @@ impl Envelopes {
                 break;
             }
 
-            dropped += self.expire_derived(&mut batch, &digests, now)?;
+            dropped += self.expire_derived(batch, &digests, now)?;
             batch.delete(Cf::EnvelopeExpiry, &key);
         }
-
-        batch.commit_unsynced()?;
         Ok(dropped)
     }
 
@@ -191,6 +230,19 @@ impl Envelopes {
         let rows = self.db.scan(Cf::EnvelopeExpiry, &[], None);
         rows.take_while(|row| !matches!(row, Ok((key, _)) if key.first() == Some(&RUN)))
     }
+}
+
+/// Stores an envelope's bytes, and the row that schedules their deletion.
+fn put_expiring_bytes(
+    batch: &mut Batch<'_>,
+    digest: HeaderDigest,
+    bytes: &StoredBytes,
+    expires: UnixSeconds,
+) -> Result<()> {
+    batch.put_stored_bytes(Cf::Envelope, digest, bytes)?;
+    let key = Key::from_number(expires.0).append(digest.as_bytes());
+    batch.put(Cf::EnvelopeExpiry, key, bytes.len().to_be_bytes());
+    Ok(())
 }
 
 fn split_expiry(key: &[u8]) -> Result<(UnixSeconds, &[u8])> {

@@ -31,16 +31,7 @@ impl Store {
         let mut writer = BundleWriter::create(destination, scope.created, 0o640)?;
 
         // All sizes are fixed first, so that the logs and the rosters are of the same moment.
-        let mut heads = Vec::new();
-        for record in self.logs.logs()? {
-            if matches!(&scope.logs, LogSelection::Only(ids) if !ids.contains(&record.id)) {
-                continue;
-            }
-            let from = exported.get(&record.id).copied().unwrap_or(0);
-            if let Some(newest) = self.newest_stored_head(&record.id, TreeSize(from))? {
-                heads.push((record, from, newest));
-            }
-        }
+        let heads = self.list_selected_heads(scope, exported)?;
 
         let mut logs = Vec::new();
         for (record, from, newest) in heads {
@@ -63,6 +54,26 @@ impl Store {
         }
 
         self.export_common_files(writer, scope, logs)
+    }
+
+    /// Lists each selected log with its size in `exported` and its newest stored head.
+    fn list_selected_heads(
+        &self,
+        scope: &BundleScope,
+        exported: &BTreeMap<LogId, u64>,
+    ) -> Result<Vec<(LogRecord, u64, StoredHead)>> {
+        let mut heads = Vec::new();
+        for record in self.logs.logs()? {
+            if matches!(&scope.logs, LogSelection::Only(ids) if !ids.contains(&record.id)) {
+                continue;
+            }
+
+            let from = exported.get(&record.id).copied().unwrap_or(0);
+            if let Some(newest) = self.newest_stored_head(&record.id, TreeSize(from))? {
+                heads.push((record, from, newest));
+            }
+        }
+        Ok(heads)
     }
 
     /// Writes the files that hold `new_leaves`, in a log of `size` leaves.

@@ -130,14 +130,19 @@ fn check_envelopes(store: &Store, options: &FsckOptions<'_>, report: &mut FsckRe
         if status.source.is_some() {
             continue;
         }
-        let Some(fault) = find_envelope_damage(store, options, &digest) else { continue };
-
-        // Peers can supply the envelope again only if a leaf announced it.
-        let leaf = store.logs.locate_header(&digest).ok().flatten();
-        let remedy = if leaf.is_some() { RepairAction::Receive } else { RepairAction::Backup };
-        let range = leaf.map(|(_, index)| index.0..index.0 + 1);
-        report.add(StoreFinding { log: leaf.map(|(log, _)| log), part: StorePart::Envelopes, range, fault, remedy });
+        if let Some(fault) = find_envelope_damage(store, options, &digest) {
+            report.add(describe_damaged_envelope(store, &digest, fault));
+        }
     }
+}
+
+/// Builds the finding for a damaged envelope, with its leaf and the way to repair it.
+fn describe_damaged_envelope(store: &Store, digest: &HeaderDigest, fault: DamageKind) -> StoreFinding {
+    // Peers can supply the envelope again only if a leaf announced it.
+    let leaf = store.logs.locate_header(digest).ok().flatten();
+    let remedy = if leaf.is_some() { RepairAction::Receive } else { RepairAction::Backup };
+    let range = leaf.map(|(_, index)| index.0..index.0 + 1);
+    StoreFinding { log: leaf.map(|(log, _)| log), part: StorePart::Envelopes, range, fault, remedy }
 }
 
 fn decode_envelope_status((key, value): Row) -> Result<(HeaderDigest, StatusRow)> {
@@ -204,7 +209,6 @@ fn check_objects(store: &Store, options: &FsckOptions<'_>, report: &mut FsckRepo
         report.objects += 1;
         (options.progress)(FsckProgress { part: "objects", done: report.objects, total: None });
 
-        let object = record.object;
         let Some(id) = record.data_key else { continue };
         // A repair rebuilds the whole catalog, so one finding is enough.
         if is_catalog_sound && lacks_entry(store, &key) {
@@ -212,19 +216,32 @@ fn check_objects(store: &Store, options: &FsckOptions<'_>, report: &mut FsckRepo
             report.add(WRONG_INDEX);
         }
 
-        let checked = check_payload(store, &object, &key, id);
-        store.keys.record_read_outcome(EncryptedItem::Object(object), &checked);
-        let fault = match checked {
-            // Erased after the backup that this database came from: a repair must not bring it back.
-            Ok(()) | Err(StoreError::Erased) => continue,
-            Err(StoreError::PayloadLost) => DamageKind::Missing,
-            Err(fault) => DamageKind::from_error(&fault),
-        };
-
-        let remedy = choose_repair_for_lost_object(store, options, &object.log, object.index);
-        let range = Some(object.index.0..object.index.0 + 1);
-        report.add(StoreFinding { log: Some(object.log), part: StorePart::Objects, range, fault, remedy });
+        if let Some(finding) = find_payload_damage(store, options, record.object, &key, id) {
+            report.add(finding);
+        }
     }
+}
+
+/// Reads an object's payload, and returns a finding if it is lost or damaged.
+fn find_payload_damage(
+    store: &Store,
+    options: &FsckOptions<'_>,
+    object: ObjectRef,
+    row_key: &[u8],
+    data_key: DataKeyId,
+) -> Option<StoreFinding> {
+    let checked = check_payload(store, &object, row_key, data_key);
+    store.keys.record_read_outcome(EncryptedItem::Object(object), &checked);
+    let fault = match checked {
+        // Erased after the backup that this database came from: a repair must not bring it back.
+        Ok(()) | Err(StoreError::Erased) => return None,
+        Err(StoreError::PayloadLost) => DamageKind::Missing,
+        Err(fault) => DamageKind::from_error(&fault),
+    };
+
+    let remedy = choose_repair_for_lost_object(store, options, &object.log, object.index);
+    let range = Some(object.index.0..object.index.0 + 1);
+    Some(StoreFinding { log: Some(object.log), part: StorePart::Objects, range, fault, remedy })
 }
 
 /// Decrypts a payload if data keys are attached. Otherwise only checks that the payload and its key exist.

@@ -118,17 +118,20 @@ impl LogChecker<'_> {
 
     /// Checks up to 256 leaves. Returns `false` if later leaves cannot be checked.
     fn check_bundle(&mut self, range: Range<u64>) -> bool {
-        let fault = match self.store.logs.read_leaf_rows(self.number, range.clone()) {
-            Ok(rows) => {
-                let hashes = rows.iter().map(|row| row.leaf.hash()).collect();
-                self.check_entries(&range, rows);
-                return self.extend_and_check_tree(hashes, HashSource::Leaves);
-            }
-            Err(fault) => DamageKind::from_error(&fault),
+        let rows = match self.store.logs.read_leaf_rows(self.number, range.clone()) {
+            Ok(rows) => rows,
+            Err(error) => return self.report_damaged_bundle(range, DamageKind::from_error(&error)),
         };
 
-        // The leaves are damaged. A full bundle can be fetched again, provided that the tree still has the hashes to verify
-        // it against. Of this hub's own log, peers have only the leaves that it has signed.
+        let hashes = rows.iter().map(|row| row.leaf.hash()).collect();
+        self.check_entries(&range, rows);
+        self.extend_and_check_tree(hashes, HashSource::Leaves)
+    }
+
+    /// Reports unreadable leaves, and goes on with their stored hashes. Returns `false` if that is not possible.
+    fn report_damaged_bundle(&mut self, range: Range<u64>, fault: DamageKind) -> bool {
+        // A full bundle can be fetched again, provided that the tree still has the hashes to verify it against. Of this
+        // hub's own log, peers have only the leaves that it has signed.
         let is_full = range.end - range.start == BUNDLE_LEAVES;
         let signed_size = self.largest_signed_size();
         let can_fetch = is_full && (!self.is_own || range.end <= signed_size);
@@ -180,22 +183,30 @@ impl LogChecker<'_> {
     fn check_entry(&mut self, index: u64, row: StoredRow, opening: Option<&Opening>) {
         self.report.leaves += 1;
         self.report.openings += u64::from(opening.is_some());
-        let leaf = row.leaf;
-        let is_public = leaf.kind.opening_is_public();
 
-        // A private opening can be recovered only from the envelope that carried it, or from a backup.
-        if !is_public
+        if !row.leaf.kind.opening_is_public()
             && let Some(opening) = opening
-            && opening.check(&self.options.consortium, &self.record.id, &leaf).is_err()
         {
+            self.check_private_opening(index, &row, opening);
+        }
+        self.expected.indexes.add(self.number, LeafIndex(index), &row.leaf, row.header.is_some());
+        self.check_replicated_parts(index, row, opening);
+    }
+
+    /// Checks a private opening. It can be recovered only from the envelope that carried it, or from a backup.
+    fn check_private_opening(&mut self, index: u64, row: &StoredRow, opening: &Opening) {
+        if opening.check(&self.options.consortium, &self.record.id, &row.leaf).is_err() {
             let remedy = if row.header.is_none() { RepairAction::Backup } else { RepairAction::Receive };
             self.add_finding(StorePart::Openings, Some(index..index + 1), DamageKind::Wrong, remedy);
         }
-        self.expected.indexes.add(self.number, LeafIndex(index), &leaf, row.header.is_some());
+    }
 
-        // The header and a public opening are replicated with the leaf, so peers have them.
+    /// Checks the header and any public opening. They are replicated with the leaf, so peers have them.
+    fn check_replicated_parts(&mut self, index: u64, row: StoredRow, opening: Option<&Opening>) {
+        let is_public = row.leaf.kind.opening_is_public();
         let public_opening = if is_public { opening.cloned() } else { None };
-        let entry = Entry { leaf, header: row.header, opening: public_opening };
+        let entry = Entry { leaf: row.leaf, header: row.header, opening: public_opening };
+
         if entry.check(&self.options.consortium, &self.record.id).is_err() {
             let lacks_opening = is_public && opening.is_none();
             let part = if lacks_opening { StorePart::Openings } else { StorePart::Leaves };
@@ -223,36 +234,27 @@ impl LogChecker<'_> {
         let mut from = LeafIndex(range.start);
         loop {
             // Read one at a time, because a release's decision table can take megabytes.
-            let (index, audit) = match self.store.logs.audit_parts(&self.record.id, from, 1).map(|mut page| page.pop())
-            {
+            let next = self.store.logs.audit_parts(&self.record.id, from, 1).map(|mut page| page.pop());
+            let (index, audit) = match next {
                 Ok(Some((index, audit))) if index.0 < range.end => (index.0, audit),
                 Ok(_) => return,
-                Err(error) => {
-                    let unread = from.0..range.end;
-                    self.add_finding(
-                        StorePart::AuditParts,
-                        Some(unread),
-                        DamageKind::from_error(&error),
-                        RepairAction::Backup,
-                    );
-                    return;
-                }
+                Err(error) => return self.report_audit_damage(from.0..range.end, DamageKind::from_error(&error)),
             };
             from = LeafIndex(index + 1);
 
             let matches_opening = openings.get(&index).is_some_and(|opening| audit.check(opening).is_ok());
             if !matches_opening {
-                self.add_finding(
-                    StorePart::AuditParts,
-                    Some(index..index + 1),
-                    DamageKind::Wrong,
-                    RepairAction::Backup,
-                );
+                self.report_audit_damage(index..index + 1, DamageKind::Wrong);
                 if from.0 == range.end {
                     return;
                 }
             }
         }
+    }
+
+    /// Reports damaged auditor-only data, which only a backup can restore.
+    fn report_audit_damage(&mut self, leaves: Range<u64>, fault: DamageKind) {
+        self.add_finding(StorePart::AuditParts, Some(leaves), fault, RepairAction::Backup);
     }
 
     /// Appends hashes and compares the tree with stored tiles and heads. Returns `false` if a signed root does not match.
@@ -266,21 +268,8 @@ impl LogChecker<'_> {
                 wrong_tiles |= !matches!(stored, Ok(Some(stored)) if stored == tile_hashes);
             });
 
-            let size = self.frontier.size();
-            let Some(head) = self.heads.get(&size.0) else { continue };
-            self.report.heads += 1;
-            if head.head.root == self.frontier.root() {
-                // The log cannot be truncated inside a bundle whose leaves are damaged.
-                if source == HashSource::Leaves || size.0.is_multiple_of(BUNDLE_LEAVES) {
-                    self.verified_size = size;
-                }
-            } else if (self.options.is_signed)(&self.record.id, head) {
-                // The head is authentic, so the leaves since the last matching head are wrong.
-                let remedy = self.truncation_action(self.verified_size.0);
-                self.add_finding(StorePart::Leaves, Some(self.verified_size.0..size.0), DamageKind::Wrong, remedy);
+            if !self.check_head_at_current_size(source) {
                 return false;
-            } else {
-                self.add_finding(StorePart::Heads, Some(size.0..size.0), DamageKind::Wrong, RepairAction::Compute);
             }
         }
 
@@ -288,6 +277,35 @@ impl LogChecker<'_> {
             self.add_finding(StorePart::Tiles, None, DamageKind::Wrong, RepairAction::Compute);
         }
         true
+    }
+
+    /// Compares the rebuilt tree with the stored head of its size, if any. Returns `false` if a signed root differs.
+    fn check_head_at_current_size(&mut self, source: HashSource) -> bool {
+        let size = self.frontier.size();
+        let Some(head) = self.heads.get(&size.0) else { return true };
+        self.report.heads += 1;
+
+        if head.head.root == self.frontier.root() {
+            // The log cannot be truncated inside a bundle whose leaves are damaged.
+            if source == HashSource::Leaves || size.0.is_multiple_of(BUNDLE_LEAVES) {
+                self.verified_size = size;
+            }
+            return true;
+        }
+
+        if !(self.options.is_signed)(&self.record.id, head) {
+            self.report_wrong_head(size);
+            return true;
+        }
+
+        // The head is authentic, so the leaves since the last matching head are wrong.
+        let remedy = self.truncation_action(self.verified_size.0);
+        self.add_finding(StorePart::Leaves, Some(self.verified_size.0..size.0), DamageKind::Wrong, remedy);
+        false
+    }
+
+    fn report_wrong_head(&mut self, size: TreeSize) {
+        self.add_finding(StorePart::Heads, Some(size.0..size.0), DamageKind::Wrong, RepairAction::Compute);
     }
 
     /// A mirror can be truncated anywhere, but this hub's log only at a signed size. It is then treated as restored from a backup.
@@ -302,33 +320,30 @@ impl LogChecker<'_> {
         }
 
         // The head must be the largest of the checkpoints, and must be validly signed.
-        let newest = self.store.logs.head(&self.record.id);
         let largest = self.heads.last_key_value().map(|(_, head)| head.clone());
-        let size = self.frontier.size();
-        let size_of_head = |head: &Option<StoredHead>| head.as_ref().map(|head| head.head.size);
-        match &newest {
-            // A larger head may have been stored during the check.
-            Ok(head) if size_of_head(head) > size_of_head(&largest) || *head == largest => {}
-            Ok(_) => self.add_finding(StorePart::Heads, None, DamageKind::Wrong, RepairAction::Compute),
-            Err(fault) => {
-                self.add_finding(StorePart::Heads, None, DamageKind::from_error(fault), RepairAction::Compute)
-            }
-        }
-        let signed_size = size_of_head(&largest).unwrap_or(TreeSize(0));
+        self.check_newest_head(&largest);
         if let Some(head) = &largest
             && !(self.options.is_signed)(&self.record.id, head)
         {
-            self.add_finding(
-                StorePart::Heads,
-                Some(signed_size.0..signed_size.0),
-                DamageKind::Wrong,
-                RepairAction::Compute,
-            );
+            self.report_wrong_head(head.head.size);
         }
 
         if self.is_own {
-            self.check_own_log_is_complete(size, signed_size);
+            let signed_size = largest.map_or(TreeSize(0), |head| head.head.size);
+            self.check_own_log_is_complete(self.frontier.size(), signed_size);
         }
+    }
+
+    /// Checks that the log's stored head is its `largest` checkpoint.
+    fn check_newest_head(&mut self, largest: &Option<StoredHead>) {
+        let size_of_head = |head: &Option<StoredHead>| head.as_ref().map(|head| head.head.size);
+        let fault = match self.store.logs.head(&self.record.id) {
+            // A larger head may have been stored during the check.
+            Ok(head) if size_of_head(&head) > size_of_head(largest) || head == *largest => return,
+            Ok(_) => DamageKind::Wrong,
+            Err(error) => DamageKind::from_error(&error),
+        };
+        self.add_finding(StorePart::Heads, None, fault, RepairAction::Compute);
     }
 
     /// A mirror may lag behind its head, but this hub must have every leaf that it has signed.

@@ -104,26 +104,9 @@ impl Store {
 
     /// Deletes damaged checkpoints and makes the largest signed one the head, even if its leaves are missing. Returns its size.
     pub(super) fn rebuild_signed_head(&self, log: LogNumber, options: &FsckOptions<'_>) -> Result<TreeSize> {
-        let prefix = Key::from_log(log);
         let Some(id) = self.logs.find_log_id(log) else { return Ok(TreeSize(0)) };
-        let newest =
-            self.db.get_row::<StoredHead>(Cf::Head, Key::from_log(log).append_byte(HEAD_SIGNED)).ok().flatten();
-
-        let mut heads: Vec<StoredHead> = Vec::new();
         let mut batch = self.db.batch();
-        for row in self.db.scan(Cf::Checkpoint, prefix.as_ref(), None) {
-            let (key, value) = row?;
-            match decode_row::<StoredHead>(Cf::Checkpoint, &value) {
-                Ok(head) if note_matches_head(&head) => heads.push(head),
-                _ => batch.delete(Cf::Checkpoint, key),
-            }
-        }
-
-        // The newest head's row in `Cf::Checkpoint` may have been lost.
-        let is_larger = |head: &StoredHead| heads.last().is_none_or(|last| last.head.size < head.head.size);
-        if let Some(newest) = newest.filter(|head| note_matches_head(head) && is_larger(head)) {
-            heads.push(newest);
-        }
+        let mut heads = self.salvage_checkpoints(&mut batch, log)?;
 
         // Drop checkpoints from the end until one has a valid signature.
         while let Some(head) = heads.pop_if(|head| !(options.is_signed)(&id, head)) {
@@ -136,6 +119,30 @@ impl Store {
         }
         batch.commit()?;
         Ok(heads.last().map_or(TreeSize(0), |head| head.head.size))
+    }
+
+    /// Returns a log's intact checkpoints in ascending size, and deletes the damaged ones.
+    fn salvage_checkpoints(&self, batch: &mut Batch<'_>, log: LogNumber) -> Result<Vec<StoredHead>> {
+        let prefix = Key::from_log(log);
+        let newest = self.db.get_row::<StoredHead>(Cf::Head, Key::from_log(log).append_byte(HEAD_SIGNED));
+
+        let mut heads: Vec<StoredHead> = Vec::new();
+        for row in self.db.scan(Cf::Checkpoint, prefix.as_ref(), None) {
+            let (key, value) = row?;
+            match decode_row::<StoredHead>(Cf::Checkpoint, &value) {
+                Ok(head) if note_matches_head(&head) => heads.push(head),
+                _ => batch.delete(Cf::Checkpoint, key),
+            }
+        }
+
+        // The newest head's row in `Cf::Checkpoint` may have been lost.
+        if let Ok(Some(newest)) = newest
+            && note_matches_head(&newest)
+            && heads.last().is_none_or(|last| last.head.size < newest.head.size)
+        {
+            heads.push(newest);
+        }
+        Ok(heads)
     }
 
     /// Recomputes the pending head of this hub's log, unless the stored one matches the tree.

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use cresset_protocol::ids::LeafIndex;
+use cresset_protocol::ids::{LeafIndex, TreeSize};
 use cresset_protocol::log::leaf::LeafKind;
 
 use super::report::{FsckReport, RepairAction, StoreFinding, StorePart};
@@ -89,21 +89,15 @@ impl Store {
         // be missing.
         let FileRepairOutcome { corrected, mut holes, skipped, set_aside } = db::repair_db_files(path, options)?;
         let dropped = holes.iter().map(|hole| hole.family.name()).collect();
-        let irreplaceable = holes.iter().filter(|hole| !hole.family.is_repairable());
-        let mut lost = Vec::from_iter(irreplaceable.map(|hole| StoreFinding::for_lost_rows(hole.family.name())));
+        let mut lost = list_irreplaceable_losses(&holes);
 
         // Restore what the check itself depends on.
         let mut store = Self::open_locked(path, options, lock)?;
         if let Some(keys) = keys {
             store.attach_key_access(keys);
         }
-        if skipped || holes.iter().any(|hole| hole.family == Cf::Meta) {
-            store.restart_lost_counters()?;
-        }
-        store.recreate_lost_log_records(&plan.consortium)?;
-        if store.delete_incomplete_values()? {
-            lost.push(StoreFinding::for_lost_rows(Cf::Intake.name()));
-        }
+        let may_lack_counters = skipped || has_hole_in(&holes, Cf::Meta);
+        lost.extend(store.restore_metadata(plan, may_lack_counters)?);
 
         // Then find the damage in the data, and repair it.
         let found = store.fsck(plan)?;
@@ -122,6 +116,19 @@ impl Store {
         let mut left = store.repair_until_stable(plan, &found, &mut lost)?;
         left.findings.append(&mut lost);
         Ok((store, RepairOutcome { corrected, dropped, set_aside, found, left }))
+    }
+
+    /// Recreates lost counters and log records, and deletes incomplete values. Returns a finding if that loses queued data.
+    fn restore_metadata(&mut self, plan: &FsckOptions<'_>, may_lack_counters: bool) -> Result<Option<StoreFinding>> {
+        if may_lack_counters {
+            self.restart_lost_counters()?;
+        }
+        self.recreate_lost_log_records(&plan.consortium)?;
+
+        if self.delete_incomplete_values()? {
+            return Ok(Some(StoreFinding::for_lost_rows(Cf::Intake.name())));
+        }
+        Ok(None)
     }
 
     /// Checks and repairs again while that changes the findings, and returns the last report. Adds what turns out to be
@@ -167,11 +174,7 @@ impl Store {
         }
 
         for log in &round.changed_logs {
-            self.rebuild_tree(*log)?;
-            let signed = self.rebuild_signed_head(*log, plan)?;
-            if self.logs.find_log_id(*log) == Some(plan.own) {
-                self.rebuild_pending_head(*log, signed)?;
-            }
+            self.rebuild_tree_and_heads(*log, plan)?;
         }
         self.requeue_in_inbox(&round.leaves_to_receive)?;
 
@@ -180,11 +183,21 @@ impl Store {
             self.rebuild_leaf_indexes()?;
             rebuild::rebuild_indexes(&self.db)?;
         }
-        if holes.iter().any(|hole| hole.family == Cf::Change) {
+        if has_hole_in(holes, Cf::Change) {
             self.db.write(rebuild::clear_feed)?;
             rebuild::resume_feed(&self.db)?;
         }
         Ok(round.lost)
+    }
+
+    /// Recomputes a log's Merkle tree from its leaves, and then its heads.
+    fn rebuild_tree_and_heads(&self, log: LogNumber, plan: &FsckOptions<'_>) -> Result<()> {
+        self.rebuild_tree(log)?;
+        let signed = self.rebuild_signed_head(log, plan)?;
+        if self.logs.find_log_id(log) == Some(plan.own) {
+            self.rebuild_pending_head(log, signed)?;
+        }
+        Ok(())
     }
 
     /// Applies the remedy of one finding about a log, and records in `round` what has to follow.
@@ -206,13 +219,7 @@ impl Store {
                 round.changed_logs.insert(log);
             }
             RepairAction::CutBack(size) => {
-                if is_own {
-                    let lost_leaves = self.prepare_own_truncation(log, plan)?;
-                    if !lost_leaves.is_empty() {
-                        round.lost.push(StoreFinding::for_lost_unsigned_leaves(plan.own, lost_leaves));
-                    }
-                }
-                self.truncate_log(log, size)?;
+                round.lost.extend(self.truncate_and_report_loss(plan, log, size, is_own)?);
                 round.changed_logs.insert(log);
             }
             // The node recovers its own envelopes (see `RepairOutcome::lost_something`), and decrypts those that lack an opening.
@@ -228,6 +235,23 @@ impl Store {
         Ok(())
     }
 
+    /// Truncates a log to `size`. Returns a finding if that loses unsigned leaves of this hub's own log.
+    fn truncate_and_report_loss(
+        &self,
+        plan: &FsckOptions<'_>,
+        log: LogNumber,
+        size: TreeSize,
+        is_own: bool,
+    ) -> Result<Option<StoreFinding>> {
+        let lost_leaves = if is_own { self.prepare_own_truncation(log, plan)? } else { Range::default() };
+        self.truncate_log(log, size)?;
+
+        if lost_leaves.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(StoreFinding::for_lost_unsigned_leaves(plan.own, lost_leaves)))
+    }
+
     fn delete_openings(&self, log: LogNumber, leaves: Range<u64>) -> Result<()> {
         self.db.write(|batch| leaves.for_each(|index| batch.delete(Cf::Opening, Key::from_leaf(log, LeafIndex(index)))))
     }
@@ -238,8 +262,8 @@ impl Store {
         plan: &FsckOptions<'_>,
         holes: &[UnreadableRange],
     ) -> Result<BTreeSet<(LogNumber, LeafIndex)>> {
-        let has_lost_keys = holes.iter().any(|hole| hole.family == Cf::AudienceKey);
-        let has_lost_objects = holes.iter().any(|hole| hole.family == Cf::Object);
+        let has_lost_keys = has_hole_in(holes, Cf::AudienceKey);
+        let has_lost_objects = has_hole_in(holes, Cf::Object);
         let leaf_holes = Vec::from_iter(holes.iter().filter(|hole| matches!(hole.family, Cf::Opening | Cf::Inbox)));
         if !has_lost_keys && !has_lost_objects && leaf_holes.is_empty() {
             return Ok(BTreeSet::new());
@@ -250,17 +274,26 @@ impl Store {
 
         let mut affected = BTreeSet::new();
         for record in self.logs.logs()?.into_iter().filter(|record| record.id != plan.own) {
-            let log = LogNumber(record.number);
-            let extent = leaves::apparent_log_size(self, log);
-            for first in (0..extent).step_by(usize::try_from(BUNDLE_LEAVES).unwrap_or(usize::MAX)) {
-                let Ok(rows) = self.logs.read_leaf_rows(log, first..extent.min(first + BUNDLE_LEAVES)) else {
-                    continue;
-                };
-                for (index, row) in (first..).zip(rows) {
-                    // Only a leaf with a header has an envelope that can be received again.
-                    if row.header.is_some() && self.is_reception_lost(&losses, log, LeafIndex(index), row.leaf.kind)? {
-                        affected.insert((log, LeafIndex(index)));
-                    }
+            affected.extend(self.find_lost_receptions(&losses, LogNumber(record.number))?);
+        }
+        Ok(affected)
+    }
+
+    /// Lists the readable leaves of one log that `losses` affects.
+    fn find_lost_receptions(
+        &self,
+        losses: &ReceptionLosses<'_>,
+        log: LogNumber,
+    ) -> Result<Vec<(LogNumber, LeafIndex)>> {
+        let extent = leaves::apparent_log_size(self, log);
+
+        let mut affected = Vec::new();
+        for first in (0..extent).step_by(usize::try_from(BUNDLE_LEAVES).unwrap_or(usize::MAX)) {
+            let Ok(rows) = self.logs.read_leaf_rows(log, first..extent.min(first + BUNDLE_LEAVES)) else { continue };
+            for (index, row) in (first..).map(LeafIndex).zip(rows) {
+                // Only a leaf with a header has an envelope that can be received again.
+                if row.header.is_some() && self.is_reception_lost(losses, log, index, row.leaf.kind)? {
+                    affected.push((log, index));
                 }
             }
         }
@@ -301,6 +334,16 @@ impl Store {
         self.db
             .write(|batch| leaves.iter().for_each(|(log, index)| inbox::requeue(batch, Key::from_leaf(*log, *index))))
     }
+}
+
+fn has_hole_in(holes: &[UnreadableRange], family: Cf) -> bool {
+    holes.iter().any(|hole| hole.family == family)
+}
+
+/// Reports each unreadable range whose rows no repair can bring back.
+fn list_irreplaceable_losses(holes: &[UnreadableRange]) -> Vec<StoreFinding> {
+    let irreplaceable = holes.iter().filter(|hole| !hole.family.is_repairable());
+    irreplaceable.map(|hole| StoreFinding::for_lost_rows(hole.family.name())).collect()
 }
 
 /// Log and index at the end of an object's key.

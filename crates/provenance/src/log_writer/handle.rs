@@ -19,6 +19,7 @@ use super::{
     WriterEventHandler, WriterStatus,
 };
 use crate::error::{Result, StoreError};
+use crate::objects::NewObject;
 use crate::own_log::{DurableAppend, PreparedLeaf, PublishKey};
 use crate::store::Store;
 
@@ -124,24 +125,10 @@ impl LogWriter {
             appends.into_iter().map(|append| (append.leaves, append.reply)).unzip();
         let prepared = match self.prepare_leaves(leaves) {
             Ok(prepared) => prepared,
-            Err(error) => {
-                let error = Arc::new(error);
-                for reply in replies {
-                    reply(AppendResponse::Refused(Arc::clone(&error)));
-                }
-                return;
-            }
+            Err(error) => return refuse_all(replies, error),
         };
 
-        // The writer thread looks up these keys one by one, so keep them prefetched until the last append completes.
-        let prefetch =
-            self.store.prefetch_publish_states(prepared.iter().flatten().filter_map(|leaf| leaf.publish_key));
-        if let Some(reply) = replies.pop() {
-            replies.push(Box::new(move |response| {
-                drop(prefetch);
-                reply(response);
-            }));
-        }
+        self.prefetch_publish_keys(&prepared, &mut replies);
 
         if prepared.iter().any(|leaves| has_close_leaf(leaves)) {
             // Lock exclusively, so that a concurrent append either precedes the CLOSE leaf or is rejected.
@@ -155,6 +142,19 @@ impl LogWriter {
 
         let running = self.running.read().unwrap_or_else(PoisonError::into_inner);
         self.dispatch_appends(running.as_ref(), prepared, replies, lane);
+    }
+
+    /// Prefetches the idempotency keys, which the writer thread looks up one by one, until the last append completes.
+    fn prefetch_publish_keys(&self, appends: &[Vec<PreparedLeaf>], replies: &mut Vec<AppendCallback>) {
+        let keys = appends.iter().flatten().filter_map(|leaf| leaf.publish_key);
+        let prefetch = self.store.prefetch_publish_states(keys);
+
+        if let Some(reply) = replies.pop() {
+            replies.push(Box::new(move |response| {
+                drop(prefetch);
+                reply(response);
+            }));
+        }
     }
 
     /// Wraps `reply` to reopen the log if the CLOSE leaf is rejected, so that other leaves can still be appended.
@@ -189,17 +189,8 @@ impl LogWriter {
             }
         }
 
-        // Never wait for the channel. A failed send returns the appends, so that their callers can be answered.
-        let Some(running) = running else { return };
-        let (refused, response) = match running.messages.try_send(WriterMessage::Append { appends: accepted, lane }) {
-            Err(TrySendError::Full(WriterMessage::Append { appends, .. })) => (appends, AppendResponse::Busy),
-            Err(TrySendError::Disconnected(WriterMessage::Append { appends, .. })) => {
-                (appends, AppendResponse::Unavailable)
-            }
-            _ => return,
-        };
-        for (_, reply) in refused {
-            reply(response.clone());
+        if let Some(running) = running {
+            running.send_or_refuse(accepted, lane);
         }
     }
 
@@ -302,46 +293,62 @@ impl LogWriter {
     fn prepare_leaves(&self, appends: Vec<Vec<NewLeaf>>) -> Result<Vec<Vec<PreparedLeaf>>> {
         let mut prepared_appends = Vec::with_capacity(appends.len());
         let mut objects = Vec::new();
-        let mut object_positions = Vec::new();
-        for (append_number, leaves) in appends.into_iter().enumerate() {
+        for leaves in appends {
             let mut prepared = Vec::with_capacity(leaves.len());
-            for (leaf_number, leaf) in leaves.into_iter().enumerate() {
-                if let Some(object) = leaf.object {
-                    object_positions.push((append_number, leaf_number));
-                    objects.push(object);
-                }
-
-                let envelope = match leaf.envelope {
-                    Some(bytes) => Some(self.store.envelopes.spool_if_large(bytes)?),
-                    None => None,
-                };
-                prepared.push(PreparedLeaf {
-                    entry: leaf.entry,
-                    opening: leaf.opening,
-                    audit: leaf.audit,
-                    envelope,
-                    object: None,
-                    deliveries: leaf.deliveries,
-                    publish_key: leaf.publish_key,
-                    statements: leaf.statements.iter().map(|number| number.0).collect(),
-                });
+            for mut leaf in leaves {
+                objects.push(leaf.object.take());
+                prepared.push(self.prepare_leaf(leaf)?);
             }
             prepared_appends.push(prepared);
         }
 
-        // All objects are encrypted together, so that their keys share one disk sync. Each then goes back to its
-        // leaf.
-        if !objects.is_empty() {
-            let encrypted = self.store.objects.encrypt_objects(objects)?;
-            for ((append_number, leaf_number), object) in object_positions.into_iter().zip(encrypted) {
-                if let Some(leaf) =
-                    prepared_appends.get_mut(append_number).and_then(|leaves| leaves.get_mut(leaf_number))
-                {
-                    leaf.object = Some(object);
-                }
-            }
-        }
+        self.encrypt_and_attach_objects(&mut prepared_appends, objects)?;
         Ok(prepared_appends)
+    }
+
+    /// Converts a leaf without its object, and writes its envelope to disk if that is large.
+    fn prepare_leaf(&self, leaf: NewLeaf) -> Result<PreparedLeaf> {
+        let envelope = match leaf.envelope {
+            Some(bytes) => Some(self.store.envelopes.spool_if_large(bytes)?),
+            None => None,
+        };
+
+        Ok(PreparedLeaf {
+            entry: leaf.entry,
+            opening: leaf.opening,
+            audit: leaf.audit,
+            envelope,
+            object: None,
+            deliveries: leaf.deliveries,
+            publish_key: leaf.publish_key,
+            statements: leaf.statements.iter().map(|number| number.0).collect(),
+        })
+    }
+
+    /// Encrypts all objects together, so that their keys share one disk sync. `objects` has one entry for each leaf.
+    fn encrypt_and_attach_objects(
+        &self,
+        appends: &mut [Vec<PreparedLeaf>],
+        objects: Vec<Option<NewObject>>,
+    ) -> Result<()> {
+        let pairs = appends.iter_mut().flatten().zip(objects);
+        let (leaves, objects): (Vec<_>, Vec<_>) = pairs.filter_map(|(leaf, object)| Some((leaf, object?))).unzip();
+        if objects.is_empty() {
+            return Ok(());
+        }
+
+        for (leaf, encrypted) in leaves.into_iter().zip(self.store.objects.encrypt_objects(objects)?) {
+            leaf.object = Some(encrypted);
+        }
+        Ok(())
+    }
+}
+
+/// Answers every caller with the same error.
+fn refuse_all(replies: Vec<AppendCallback>, error: StoreError) {
+    let error = Arc::new(error);
+    for reply in replies {
+        reply(AppendResponse::Refused(Arc::clone(&error)));
     }
 }
 
@@ -350,6 +357,21 @@ fn has_close_leaf(leaves: &[PreparedLeaf]) -> bool {
 }
 
 impl WriterThread {
+    /// Passes appends to the thread without waiting. If it is busy or gone, answers their callers at once.
+    fn send_or_refuse(&self, appends: Vec<(Vec<PreparedLeaf>, AppendCallback)>, lane: Lane) {
+        let (refused, response) = match self.messages.try_send(WriterMessage::Append { appends, lane }) {
+            Err(TrySendError::Full(WriterMessage::Append { appends, .. })) => (appends, AppendResponse::Busy),
+            Err(TrySendError::Disconnected(WriterMessage::Append { appends, .. })) => {
+                (appends, AppendResponse::Unavailable)
+            }
+            _ => return,
+        };
+
+        for (_, reply) in refused {
+            reply(response.clone());
+        }
+    }
+
     fn stop_and_join(self, message: WriterMessage) {
         let _ = self.messages.send(message);
         // A panic in the thread was reported there; there is nothing left to stop.

@@ -23,43 +23,42 @@ impl Logs {
     ) -> Result<()> {
         let bundle_start = first - first % BUNDLE_LEAVES;
         let end = first + entries.len() as u64;
-        let mut rows = entries.iter().map(|entry| encode_leaf_row(&entry.leaf, entry.header.as_deref()));
+        let rows = entries.iter().map(|entry| encode_leaf_row(&entry.leaf, entry.header.as_deref()));
 
         // If the open bundle does not become full, the leaves only extend the tail of single rows.
         if end - bundle_start < BUNDLE_LEAVES {
-            for (index, row) in (first..).zip(rows) {
-                batch.put(Cf::Tail, Key::from_leaf(number, LeafIndex(index)), row);
-            }
+            put_tail(batch, number, first, rows);
             return Ok(());
         }
 
         // Otherwise the stored tail becomes the start of that bundle.
-        let mut bundle = self.read_tail(number, bundle_start..first)?;
-        if bundle.len() as u64 != first - bundle_start {
-            return Err(StoreError::Inconsistent { what: "tail" });
-        }
-        for index in bundle_start..first {
-            batch.delete(Cf::Tail, Key::from_leaf(number, LeafIndex(index)));
-        }
-
-        for index in first..end {
-            bundle.extend(rows.next());
+        let mut bundle = self.take_tail(batch, number, bundle_start..first)?;
+        for (index, row) in (first..).zip(rows) {
+            bundle.push(row);
             if (index + 1) % BUNDLE_LEAVES == 0 {
-                batch.put(
-                    Cf::Bundle,
-                    Key::from_log(number).append_number(index / BUNDLE_LEAVES),
-                    encode_bundle(&bundle),
-                );
+                let key = Key::from_log(number).append_number(index / BUNDLE_LEAVES);
+                batch.put(Cf::Bundle, key, encode_bundle(&bundle));
                 bundle.clear();
             }
         }
 
         // The leaves that fill no bundle are the new tail.
         let rest_start = end - bundle.len() as u64;
-        for (index, row) in (rest_start..).zip(bundle) {
-            batch.put(Cf::Tail, Key::from_leaf(number, LeafIndex(index)), row);
-        }
+        put_tail(batch, number, rest_start, bundle);
         Ok(())
+    }
+
+    /// Returns the single rows of the leaves in `range`, and deletes them. Fails if one is missing.
+    fn take_tail(&self, batch: &mut Batch<'_>, number: LogNumber, range: Range<u64>) -> Result<Vec<Vec<u8>>> {
+        let rows = self.read_tail(number, range.clone())?;
+        if rows.len() as u64 != range.end - range.start {
+            return Err(StoreError::Inconsistent { what: "tail" });
+        }
+
+        for index in range {
+            batch.delete(Cf::Tail, Key::from_leaf(number, LeafIndex(index)));
+        }
+        Ok(rows)
     }
 
     /// Deletes a range at the end of the log. The remaining rows of a partly deleted bundle move to the tail.
@@ -139,6 +138,13 @@ impl Logs {
             None
         };
         Ok(Entry { leaf: row.leaf, header: row.header, opening })
+    }
+}
+
+/// Writes one row per leaf, beginning at index `first`.
+fn put_tail(batch: &mut Batch<'_>, number: LogNumber, first: u64, rows: impl IntoIterator<Item = Vec<u8>>) {
+    for (index, row) in (first..).zip(rows) {
+        batch.put(Cf::Tail, Key::from_leaf(number, LeafIndex(index)), row);
     }
 }
 

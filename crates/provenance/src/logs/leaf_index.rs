@@ -98,15 +98,7 @@ pub(crate) fn shorten_index_keys(db: &Db) -> Result<()> {
                 continue;
             }
 
-            // The old hash index has the log's number in its keys, and the old header index in its values.
-            let index = LeafIndex(parse_trailing_number(&value).ok_or_else(inconsistent)?);
-            let short_key = if cf == Cf::LeafByHash {
-                let (log, hash) = key.split_first_chunk::<4>().ok_or_else(inconsistent)?;
-                hash_index_key(LogNumber(u32::from_be_bytes(*log)), hash, index)
-            } else {
-                let log = value.first_chunk::<4>().ok_or_else(inconsistent)?;
-                header_index_key(&key, LogNumber(u32::from_be_bytes(*log)), index)
-            };
+            let short_key = convert_old_index_row(cf, &key, &value).ok_or_else(inconsistent)?;
             batch.delete(cf, &key);
             batch.put(cf, short_key, []);
 
@@ -117,6 +109,20 @@ pub(crate) fn shorten_index_keys(db: &Db) -> Result<()> {
         }
     }
     batch.commit()
+}
+
+/// Returns the current key for an index row of schema 1; `None` if the row is malformed.
+fn convert_old_index_row(cf: Cf, key: &[u8], value: &[u8]) -> Option<Key> {
+    let index = LeafIndex(parse_trailing_number(value)?);
+
+    // The old hash index has the log's number in its keys, and the old header index in its values.
+    if cf == Cf::LeafByHash {
+        let (log, hash) = key.split_first_chunk()?;
+        Some(hash_index_key(LogNumber(u32::from_be_bytes(*log)), hash, index))
+    } else {
+        let log = value.first_chunk()?;
+        Some(header_index_key(key, LogNumber(u32::from_be_bytes(*log)), index))
+    }
 }
 
 #[cfg(test)]

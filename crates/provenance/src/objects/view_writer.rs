@@ -29,16 +29,22 @@ impl ViewWriter<'_> {
     ///
     /// `envelope` is as in [`PayloadWriter::finish_with_envelope_key`].
     pub fn finish(self, units: &Units, envelope: Option<(&ObjectKey, u64)>) -> Result<NewPayload> {
-        let Self { objects, object, spool } = self;
+        if units.len() >= UNITS_MIN
+            && let Some(survey) = ViewSurvey::read(self.spool.read_written_bytes(), units)?
+        {
+            return self.finish_in_chunks(&survey, envelope);
+        }
 
         // A view that is small, or cannot be split into chunks, is stored as it was written.
-        let survey = if units.len() >= UNITS_MIN { ViewSurvey::read(spool.read_written_bytes(), units)? } else { None };
-        let Some(survey) = survey else {
-            return match envelope {
-                Some((key, payload_bytes)) => spool.finish_with_envelope_key(key, payload_bytes),
-                None => spool.finish(),
-            };
-        };
+        match envelope {
+            Some((key, payload_bytes)) => self.spool.finish_with_envelope_key(key, payload_bytes),
+            None => self.spool.finish(),
+        }
+    }
+
+    /// Stores the view in chunks that it can share with other versions.
+    fn finish_in_chunks(self, survey: &ViewSurvey, envelope: Option<(&ObjectKey, u64)>) -> Result<NewPayload> {
+        let Self { objects, object, spool } = self;
 
         // The spool's key has used its nonces, so the manifest needs another.
         let keys = objects.keys.data_keys()?;

@@ -65,14 +65,19 @@ fn check_durability_settings(status: &DatabaseStatus, fsync: &str, single_server
         let reason = format!("synchronous_commit is `{commit}`, so commits return before they are safe");
         return refuse(reason, "set synchronous_commit = on");
     }
+    check_standbys(status, single_server)
+}
 
+/// Requires a synchronous standby unless `single_server` is set. A configured standby must also be connected.
+fn check_standbys(status: &DatabaseStatus, single_server: bool) -> Result<(), PostgresError> {
     let has_standby_configured = !status.synchronous_standby_names.trim().is_empty();
     if !single_server && !has_standby_configured {
-        return refuse(
-            "there is no synchronous standby (synchronous_standby_names is empty), so a failover loses commits".into(),
-            "add one (Patroni: synchronous_mode and synchronous_mode_strict), or accept the risk with single_server = true",
-        );
+        let reason =
+            "there is no synchronous standby (synchronous_standby_names is empty), so a failover loses commits";
+        let remedy = "add one (Patroni: synchronous_mode and synchronous_mode_strict), or accept the risk with single_server = true";
+        return Err(PostgresError::Unsafe { host: status.primary.clone(), reason: reason.into(), remedy });
     }
+
     if has_standby_configured && status.standbys == 0 {
         let detail = format!("{}: no synchronous standby is connected, so commits would wait", status.primary);
         return Err(PostgresError::Unavailable { detail });

@@ -49,7 +49,7 @@ pub(super) struct PgSessionError {
 impl Connection {
     /// Connects on a new thread, which holds `permit` until it exits.
     pub(super) fn open(
-        mut config: Config,
+        config: Config,
         tls: MakeRustlsConnect,
         server: usize,
         permit: Arc<()>,
@@ -59,15 +59,8 @@ impl Connection {
 
         std::thread::Builder::new().name("postgres".into()).spawn(move || {
             let _permit = permit;
-
-            // The server's warnings arrive through a callback. A commit checks for them afterwards.
-            let warning = Arc::new(Mutex::new(None));
-            let last_warning = Arc::clone(&warning);
-            config.notice_callback(move |notice| *lock(&last_warning) = Some(notice.message().to_owned()));
-
-            match connect_directly(&config, tls) {
-                Ok(client) => {
-                    let mut session = PgSession { client, statements: HashMap::new(), warning };
+            match PgSession::connect(config, tls) {
+                Ok(mut session) => {
                     drop(report.send(Ok(())));
                     // This ends when the `Connection` is dropped.
                     for job in inbox {
@@ -107,6 +100,16 @@ fn connect_directly(config: &Config, tls: MakeRustlsConnect) -> Result<Client, P
 }
 
 impl PgSession {
+    /// Connects, and keeps the server's latest warning so that a commit can check for it.
+    fn connect(mut config: Config, tls: MakeRustlsConnect) -> Result<Self, PgSessionError> {
+        let warning = Arc::new(Mutex::new(None));
+        let last_warning = Arc::clone(&warning);
+        config.notice_callback(move |notice| *lock(&last_warning) = Some(notice.message().to_owned()));
+
+        let client = connect_directly(&config, tls)?;
+        Ok(Self { client, statements: HashMap::new(), warning })
+    }
+
     /// Prepares the statement at its first use.
     pub(super) fn query(&mut self, sql: &str, parameters: &[&(dyn ToSql + Sync)]) -> Result<Vec<Row>, PgSessionError> {
         let statement = match self.statements.get(sql) {

@@ -52,11 +52,7 @@ const TABLES: &str = "
 
 /// Creates what is missing, in one transaction. Returns the layout that the tables have.
 pub(super) fn create_missing_tables(session: &mut PgSession, schema: &str) -> Result<i32, PgSessionError> {
-    // A missing schema yields no row, and an empty one a single NULL.
-    let sql =
-        "SELECT relname::text FROM pg_namespace n LEFT JOIN pg_class ON relnamespace = n.oid WHERE nspname::text = $1";
-    let rows = session.query(sql, &[&schema])?;
-    let present: Vec<Option<String>> = rows.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?;
+    let present = list_relations(session, schema)?;
     let is_missing = |table: &str| !present.iter().flatten().any(|name| name == table);
 
     let mut script = if present.is_empty() { format!("CREATE SCHEMA \"{schema}\";") } else { String::new() };
@@ -70,7 +66,22 @@ pub(super) fn create_missing_tables(session: &mut PgSession, schema: &str) -> Re
         }
     }
 
-    // Each column family is one partition of the table `rows`.
+    script += &build_partition_script(&is_missing);
+    session.client.batch_execute(&script)?;
+    Ok(LAYOUT)
+}
+
+/// Lists the names in a schema. A missing schema yields no entry, and an empty one a single `None`.
+fn list_relations(session: &mut PgSession, schema: &str) -> Result<Vec<Option<String>>, PgSessionError> {
+    let sql =
+        "SELECT relname::text FROM pg_namespace n LEFT JOIN pg_class ON relnamespace = n.oid WHERE nspname::text = $1";
+    let rows = session.query(sql, &[&schema])?;
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
+/// Builds the SQL that creates the missing partitions of the table `rows`, one for each column family.
+fn build_partition_script(is_missing: &dyn Fn(&str) -> bool) -> String {
+    let mut script = String::new();
     let families = Cf::ALL.iter().map(|cf| cf.name()).chain([FILES, FENCES, STATE]).chain(KEY_SLOTS);
     for family in families.filter(|family| is_missing(&format!("rows_{family}"))) {
         // Statistics would keep samples of erased rows.
@@ -79,7 +90,5 @@ pub(super) fn create_missing_tables(session: &mut PgSession, schema: &str) -> Re
              ALTER TABLE rows_{family} ALTER key SET STATISTICS 0, ALTER value SET STATISTICS 0;"
         );
     }
-
-    session.client.batch_execute(&script)?;
-    Ok(LAYOUT)
+    script
 }

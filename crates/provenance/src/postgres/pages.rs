@@ -75,16 +75,7 @@ impl<'a> PagedRows<'a> {
             return Ok(());
         }
         let Some((from, end)) = self.range.take() else { return Ok(()) };
-
-        // The query runs on the connection's thread, so it needs its own copies.
-        let sql = self.sql.clone();
-        let range = (from.clone(), end.clone());
-        let limit = self.limit;
-        let query = move |session: &mut PgSession| query_page(session, &sql, &range.0, &range.1, limit);
-        let page = match self.transaction {
-            Some(connection) => connection.run(READ_TIMEOUT, query)?,
-            None => self.tables.read_with_retry(query)?,
-        };
+        let page = self.query_range(from.clone(), end.clone())?;
 
         // The next page continues beyond the last row, and is larger.
         self.rows = page.rows.into();
@@ -93,8 +84,21 @@ impl<'a> PagedRows<'a> {
         {
             self.range = Some(if self.is_backward { (from, last_key.clone()) } else { (key_successor(last_key), end) });
         }
-        self.limit = (limit * GROWTH).min(PAGE_ROWS_MAX);
+        self.limit = (self.limit * GROWTH).min(PAGE_ROWS_MAX);
         Ok(())
+    }
+
+    /// Reads one page of `from..end`, within the scan's transaction if it has one.
+    fn query_range(&self, from: Vec<u8>, end: Vec<u8>) -> Result<RowPage, PostgresError> {
+        // The query runs on the connection's thread, so it needs its own copies.
+        let sql = self.sql.clone();
+        let limit = self.limit;
+        let query = move |session: &mut PgSession| query_page(session, &sql, &from, &end, limit);
+
+        match self.transaction {
+            Some(connection) => Ok(connection.run(READ_TIMEOUT, query)?),
+            None => self.tables.read_with_retry(query),
+        }
     }
 }
 

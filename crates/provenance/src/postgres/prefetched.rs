@@ -85,19 +85,7 @@ impl PrefetchedRows {
             ROWS_MAX + 1
         );
         let response = session.query(&sql, &[&starts, &ends])?;
-
-        // A prefix is cached only with all of its rows. The others are read on demand.
-        let mut complete: BTreeMap<Vec<u8>, Vec<Row>> = starts.into_iter().map(|prefix| (prefix, Vec::new())).collect();
-        for row in response {
-            let prefix: &[u8] = row.try_get(0)?;
-            match (complete.get_mut(prefix), row.try_get(2)?) {
-                (Some(rows), Some(value)) if rows.len() < ROWS_MAX => rows.push((row.try_get(1)?, value)),
-                _ => drop(complete.remove(prefix)),
-            }
-        }
-        for rows in complete.values_mut() {
-            rows.sort_unstable();
-        }
+        let mut complete = group_complete_prefixes(starts, response)?;
 
         // A commit during the query has removed the prefixes that it touched, so those get no stale rows.
         for (prefix, rows) in lock(&self.rows).iter_mut() {
@@ -105,4 +93,24 @@ impl PrefetchedRows {
         }
         Ok(())
     }
+}
+
+/// Groups the rows by prefix, in key order. A prefix that exceeds a limit is left out, and is read on demand.
+fn group_complete_prefixes(
+    prefixes: Vec<Vec<u8>>,
+    response: Vec<postgres::Row>,
+) -> Result<BTreeMap<Vec<u8>, Vec<Row>>, PgSessionError> {
+    let mut complete: BTreeMap<Vec<u8>, Vec<Row>> = prefixes.into_iter().map(|prefix| (prefix, Vec::new())).collect();
+    for row in response {
+        let prefix: &[u8] = row.try_get(0)?;
+        match (complete.get_mut(prefix), row.try_get(2)?) {
+            (Some(rows), Some(value)) if rows.len() < ROWS_MAX => rows.push((row.try_get(1)?, value)),
+            _ => drop(complete.remove(prefix)),
+        }
+    }
+
+    for rows in complete.values_mut() {
+        rows.sort_unstable();
+    }
+    Ok(complete)
 }

@@ -65,15 +65,7 @@ fn try_process_requests(writer: &PgWriter, requests: &[ScrubRequest]) -> Result<
         return Ok(());
     }
 
-    // The names go into SQL text, so only those of known tables are used.
-    let mut by_family: BTreeMap<&'static str, Vec<Vec<u8>>> = BTreeMap::new();
-    for (key, family) in requests {
-        let mut known = Cf::ALL.iter().map(|cf| cf.name()).chain(KEY_SLOTS).chain([FILES]);
-        if let Some(family) = known.find(|known| known.as_bytes() == family) {
-            by_family.entry(family).or_default().push(key.clone());
-        }
-    }
-
+    let by_family = group_by_known_family(requests);
     let connection = writer.pool.connect(writer.pool.server(), ConnectionPurpose::Write)?;
     let unfinished = connection.run(TIMEOUT, move |session| rewrite_tables(session, &by_family))?;
     drop(connection);
@@ -91,6 +83,18 @@ fn try_process_requests(writer: &PgWriter, requests: &[ScrubRequest]) -> Result<
         Some(family) => Err(PostgresError::ErasedRowsKept { table: format!("rows_{family}") }),
         None => Ok(()),
     }
+}
+
+/// Groups the requests' keys by table. The names go into SQL text, so only those of known tables are used.
+fn group_by_known_family(requests: &[ScrubRequest]) -> BTreeMap<&'static str, Vec<Vec<u8>>> {
+    let mut by_family: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (key, family) in requests {
+        let mut known = Cf::ALL.iter().map(|cf| cf.name()).chain(KEY_SLOTS).chain([FILES]);
+        if let Some(family) = known.find(|known| known.as_bytes() == family) {
+            by_family.entry(family).or_default().push(key.clone());
+        }
+    }
+    by_family
 }
 
 /// Rewrites the table of each family, given with the keys of its requests. Returns those that need another attempt.

@@ -72,30 +72,32 @@ impl DatabaseSettings {
             }
         }
 
-        // The name goes into SQL text.
+        self.check_schema_name()?;
+        self.hosts.iter().map(|text| self.parse_host(text)).collect()
+    }
+
+    /// Allows only a plain identifier, because the name goes into SQL text.
+    fn check_schema_name(&self) -> Result<(), PostgresError> {
         let is_plain = self.schema.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_');
         if !is_plain || !self.schema.starts_with(char::is_alphabetic) || self.schema.len() > SCHEMA_BYTES_MAX {
             let reason = format!("use a letter and then a-z, 0-9 or _, up to {SCHEMA_BYTES_MAX} in all");
             return Err(invalid_setting_error("schema", reason));
         }
+        Ok(())
+    }
 
-        let mut addresses = Vec::new();
-        for text in &self.hosts {
-            let Some(address) = Address::parse(text) else {
-                return Err(invalid_setting_error(
-                    "hosts",
-                    format!("`{text}` is not a host, host:port or socket directory"),
-                ));
-            };
-            if self.ca_file.is_none() && !address.is_local() {
-                return Err(invalid_setting_error(
-                    "ca_file",
-                    format!("`{text}` is not on loopback, so TLS and its CA are required"),
-                ));
-            }
-            addresses.push(address);
+    /// Parses one entry of `hosts`. A remote server needs TLS.
+    fn parse_host(&self, text: &str) -> Result<Address, PostgresError> {
+        let Some(address) = Address::parse(text) else {
+            let reason = format!("`{text}` is not a host, host:port or socket directory");
+            return Err(invalid_setting_error("hosts", reason));
+        };
+
+        if self.ca_file.is_none() && !address.is_local() {
+            let reason = format!("`{text}` is not on loopback, so TLS and its CA are required");
+            return Err(invalid_setting_error("ca_file", reason));
         }
-        Ok(addresses)
+        Ok(address)
     }
 }
 

@@ -82,17 +82,7 @@ impl PgTables {
             rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?))).collect()
         })?;
 
-        // The rows are sorted by `place`, the number of their range, which counts from 1.
-        let mut rows = rows.into_iter().peekable();
-        let mut rows_by_range = Vec::with_capacity(ranges.len());
-        for range_number in (1..).take(ranges.len()) {
-            let mut range_rows = Vec::new();
-            while let Some((_, key, value)) = rows.next_if(|(place, ..)| *place == range_number) {
-                range_rows.push((key.into(), value.into()));
-            }
-            rows_by_range.push(range_rows);
-        }
-        Ok(rows_by_range)
+        Ok(group_by_range(rows, ranges.len()))
     }
 
     /// Reads all rows with these prefixes, and serves them from memory for as long as the set is held. Only a writer learns of every
@@ -210,4 +200,18 @@ impl PgTables {
             std::thread::sleep(RETRY_PERIOD);
         }
     }
+}
+
+/// Splits rows that are sorted by the number of their range, which counts from 1, into one list per range.
+fn group_by_range<B: From<Vec<u8>>>(rows: Vec<(i64, Vec<u8>, Vec<u8>)>, range_count: usize) -> Vec<Vec<(B, B)>> {
+    let mut rows = rows.into_iter().peekable();
+    let mut rows_by_range = Vec::with_capacity(range_count);
+    for range_number in (1..).take(range_count) {
+        let mut range_rows = Vec::new();
+        while let Some((_, key, value)) = rows.next_if(|(place, ..)| *place == range_number) {
+            range_rows.push((key.into(), value.into()));
+        }
+        rows_by_range.push(range_rows);
+    }
+    rows_by_range
 }

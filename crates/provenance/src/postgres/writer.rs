@@ -181,13 +181,33 @@ fn lock_and_raise_epoch(
     connection: &Connection,
     level: &'static str,
 ) -> Result<Option<i64>, PostgresError> {
+    let Some(layout) = lock_and_create_tables(servers, connection, level)? else { return Ok(None) };
+    if layout > LAYOUT {
+        return Err(PostgresError::NewerLayout { found: layout });
+    }
+
+    // Every commit checks the epoch, so raising it shuts out all former writers.
+    let single_server = servers.single_server;
+    Ok(connection.run(WRITE_TIMEOUT, move |session| {
+        let epoch = session.commit("UPDATE writer SET epoch = epoch + 1 RETURNING epoch", &[])?.try_get(0)?;
+        ensure_still_durable(session, single_server).map(|()| Some(epoch))
+    })?)
+}
+
+/// Takes the database's writer lock and creates missing tables. Returns their layout version, or `None` if another
+/// process holds the lock.
+fn lock_and_create_tables(
+    servers: &PgServers,
+    connection: &Connection,
+    level: &'static str,
+) -> Result<Option<i32>, PgSessionError> {
     // Every process of this hub derives the same number for the advisory lock.
     let name_digest = digest(&SHA256, servers.application_name(ConnectionPurpose::Lock).as_bytes());
     let lock_key = i64::from_be_bytes(name_digest.as_ref().first_chunk().copied().unwrap_or_default());
     let schema = servers.schema.clone();
     let writer_application = servers.application_name(ConnectionPurpose::Write);
 
-    let layout = connection.run(WRITE_TIMEOUT, move |session| {
+    connection.run(WRITE_TIMEOUT, move |session| {
         // If this process stalls, the server ends the idle session, which frees the lock.
         let silence = SILENCE_MAX.as_millis();
         let settings = format!("SET idle_session_timeout = {silence}; SET synchronous_commit = {level}");
@@ -202,19 +222,7 @@ fn lock_and_raise_epoch(
             WHERE application_name = $1 AND datname = current_database() AND usename = current_user";
         session.query(sql, &[&writer_application])?;
         layout::create_missing_tables(session, &schema).map(Some)
-    })?;
-    match layout {
-        None => return Ok(None),
-        Some(found) if found > LAYOUT => return Err(PostgresError::NewerLayout { found }),
-        Some(_) => {}
-    }
-
-    // Every commit checks the epoch, so raising it shuts out all former writers.
-    let single_server = servers.single_server;
-    Ok(connection.run(WRITE_TIMEOUT, move |session| {
-        let epoch = session.commit("UPDATE writer SET epoch = epoch + 1 RETURNING epoch", &[])?.try_get(0)?;
-        ensure_still_durable(session, single_server).map(|()| Some(epoch))
-    })?)
+    })
 }
 
 /// Called after a commit, because a reload that drops the synchronous standby releases waiting commits without a warning.

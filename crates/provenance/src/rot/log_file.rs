@@ -53,15 +53,9 @@ fn check_record(block: &[u8]) -> Record {
         return Record::Whole(len);
     }
 
-    // The checksum does not cover the length, so try every change to one of its two bytes.
-    for octet in 0..2 {
-        for difference in 1..=u8::MAX {
-            let candidate = length ^ (u16::from(difference) << (8 * octet));
-            if checksum_matches(block, candidate, checksum) {
-                let fix = Fix { offset: LENGTH_AT + octet, right: (candidate >> (8 * octet)) as u8 };
-                return Record::Wrong { fix, len: HEADER_BYTES + usize::from(candidate) };
-            }
-        }
+    // The checksum does not cover the length, so a wrong length needs its own search.
+    if let Some(corrected) = correct_length(block, length, checksum) {
+        return corrected;
     }
 
     // Otherwise the wrong byte is in the data or in the checksum itself.
@@ -70,6 +64,20 @@ fn check_record(block: &[u8]) -> Record {
         Some(fix) => Record::Wrong { fix, len },
         None => Record::Unreadable,
     }
+}
+
+/// Tries every change to one of the two bytes of a record's length, until the checksum matches.
+fn correct_length(block: &[u8], length: u16, checksum: u32) -> Option<Record> {
+    for octet in 0..2 {
+        for difference in 1..=u8::MAX {
+            let candidate = length ^ (u16::from(difference) << (8 * octet));
+            if checksum_matches(block, candidate, checksum) {
+                let fix = Fix { offset: LENGTH_AT + octet, right: (candidate >> (8 * octet)) as u8 };
+                return Some(Record::Wrong { fix, len: HEADER_BYTES + usize::from(candidate) });
+            }
+        }
+    }
+    None
 }
 
 /// Whether the record at the start of `block` has this checksum, if its data has this length.

@@ -36,14 +36,7 @@ pub(crate) fn find_positions(db: &Db, object: &Key, terms: &[Term], limit: usize
 /// Searches each segment of an object's term table for the slots that have any of the terms. Returns `None` if there
 /// are more than `limit`.
 fn find_slots(db: &Db, object: &Key, segments: &[u64], terms: &[Term], limit: usize) -> Result<Option<Vec<u32>>> {
-    let mut unread: Vec<(Term, KeyRange)> = Vec::new();
-    for &segment in segments {
-        let end = range_end(&segment_prefix(object, segment));
-        for &term in terms {
-            let start = page_key(object, segment, (term.first, 0));
-            unread.push((term, (start, end.clone())));
-        }
-    }
+    let mut unread = list_page_ranges(object, segments, terms);
 
     // The first round reads one page of each range. Only terms that go on beyond it need further rounds.
     let mut slots = Vec::new();
@@ -63,6 +56,19 @@ fn find_slots(db: &Db, object: &Key, segments: &[u64], terms: &[Term], limit: us
         pages_per_range = PAGES_AT_ONCE;
     }
     Ok(Some(slots))
+}
+
+/// Lists, for each segment and term, the keys from the term's first possible page to the end of the segment.
+fn list_page_ranges(object: &Key, segments: &[u64], terms: &[Term]) -> Vec<(Term, KeyRange)> {
+    let mut ranges = Vec::new();
+    for &segment in segments {
+        let end = range_end(&segment_prefix(object, segment));
+        for &term in terms {
+            let start = page_key(object, segment, (term.first, 0));
+            ranges.push((term, (start, end.clone())));
+        }
+    }
+    ranges
 }
 
 /// Adds the slots that have `term` to `slots`. Returns the key at which to continue if later pages may have more.

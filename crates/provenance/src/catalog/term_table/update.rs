@@ -35,16 +35,7 @@ pub(crate) fn insert(batch: &mut Batch<'_>, object: &Key, terms: &UnitTerms) -> 
     let stored = table.decode_pairs()?;
     let used = used_slots(&maps);
     let slots = assign_slots(terms, maps.last(), &stored, &used);
-
-    // The table already has the terms of a slot that another version uses.
-    let mut added = Vec::with_capacity(terms.pairs.len());
-    for &(term, position) in &terms.pairs {
-        if let Some(&slot) = slots.get(position as usize)
-            && !is_used(&used, slot)
-        {
-            added.push((term, slot));
-        }
-    }
+    let added = list_new_pairs(terms, &slots, &used);
 
     let stretches: usize = maps.iter().map(|map| map.stretches.len()).sum();
     if stored.len() + stretches + added.len() > batch.db().term_table_size_max {
@@ -53,8 +44,7 @@ pub(crate) fn insert(batch: &mut Batch<'_>, object: &Key, terms: &UnitTerms) -> 
     }
 
     // Only terms that are new to the table need a row in the index.
-    let mut new_terms = Vec::from_iter(added.chunk_by(|a, b| a.0 == b.0).filter_map(|pairs| Some(pairs.first()?.0)));
-    retain_absent(&mut new_terms, &stored);
+    let new_terms = list_new_terms(&added, &stored);
 
     // The segment comes first, so that its pairs are freed before the postings fill the batch.
     table.add_segment(batch, added)?;
@@ -65,6 +55,26 @@ pub(crate) fn insert(batch: &mut Batch<'_>, object: &Key, terms: &UnitTerms) -> 
     table.put(batch, slot_map_key(object), codec::encode(&SlotMap::new(terms.pairs.len(), &slots)));
     table.finish(batch);
     Ok(true)
+}
+
+/// Lists the pairs of term and slot to add. The table already has those of a slot that another version uses.
+fn list_new_pairs(terms: &UnitTerms, slots: &[u32], used: &[bool]) -> Vec<Pair> {
+    let mut added = Vec::with_capacity(terms.pairs.len());
+    for &(term, position) in &terms.pairs {
+        if let Some(&slot) = slots.get(position as usize)
+            && !is_used(used, slot)
+        {
+            added.push((term, slot));
+        }
+    }
+    added
+}
+
+/// Lists the distinct terms of `added` that `stored` lacks.
+fn list_new_terms(added: &[Pair], stored: &[Pair]) -> Vec<u64> {
+    let mut terms = Vec::from_iter(added.chunk_by(|a, b| a.0 == b.0).filter_map(|pairs| Some(pairs.first()?.0)));
+    retain_absent(&mut terms, stored);
+    terms
 }
 
 /// Chooses the slot of each unit of a new version. Unchanged units keep the slots that they have in `base`, unless
@@ -99,17 +109,7 @@ pub(crate) fn remove(batch: &mut Batch<'_>, object: &Key, unused: &mut Vec<u64>)
     table.delete(batch, &slot_map_key(object));
     let used = used_slots(&table.decode_slot_maps()?);
     for key in table.keys_with_prefix(kind_prefix(object, PAGE)) {
-        let pairs = decode_page(table.rows.get(&key).ok_or(INVALID)?)?;
-        let (retained, dropped): (Vec<Pair>, Vec<Pair>) =
-            pairs.into_iter().partition(|(_, slot)| is_used(&used, *slot));
-        if dropped.is_empty() {
-            continue;
-        }
-
-        // A page's key contains its last term, which may be a dropped one, so the page gets a new key.
-        table.delete(batch, &key);
-        let (_, segment) = parse_page_key(&key).ok_or(INVALID)?;
-        table.put_pages(batch, segment, &retained)?;
+        let dropped = table.prune_page(batch, &key, &used)?;
         unused.extend(dropped.iter().map(|(term, _)| *term));
     }
 
@@ -284,5 +284,19 @@ impl<'k> Table<'k> {
         if self.rows.remove(key).is_some() {
             batch.delete(Cf::Summary, key);
         }
+    }
+
+    /// Removes the pairs of unused slots from the page at `key`, and returns them.
+    fn prune_page(&mut self, batch: &mut Batch<'_>, key: &[u8], used: &[bool]) -> Result<Vec<Pair>> {
+        let pairs = decode_page(self.rows.get(key).ok_or(INVALID)?)?;
+        let (retained, dropped): (Vec<Pair>, Vec<Pair>) = pairs.into_iter().partition(|(_, slot)| is_used(used, *slot));
+
+        if !dropped.is_empty() {
+            // A page's key contains its last term, which may be a dropped one, so the page gets a new key.
+            self.delete(batch, key);
+            let (_, segment) = parse_page_key(key).ok_or(INVALID)?;
+            self.put_pages(batch, segment, &retained)?;
+        }
+        Ok(dropped)
     }
 }
