@@ -81,8 +81,11 @@ impl TimestampToken {
         check_status(*status)?;
         let [token] = token else { return Err(TimestampError::Malformed) };
         let (info, signer) = signature::verify_token(*token)?;
+        Self::from_signed_info(info, signer)
+    }
 
-        // The signed content is a `TSTInfo`. Its imprint is the hash of the data that was stamped.
+    /// Parses a token's signed content, a `TSTInfo`. Its imprint is the hash of the data that was stamped.
+    fn from_signed_info(info: &[u8], signer: TimestampSigner) -> Result<Self, TimestampError> {
         let info = parse_members(AnyRef::from_der(info)?, Tag::Sequence)?;
         let [version, _policy, imprint, _serial, time, optional @ ..] = &info[..] else {
             return Err(TimestampError::Malformed);
