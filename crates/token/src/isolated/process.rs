@@ -205,6 +205,17 @@ fn open_token(
     pin: &Pin,
     last_login: LastLogin,
 ) -> Result<OpenTokenResponse, SignerStartError> {
+    // The unanswered login may have been the failed attempt. Repeating it could lock the token.
+    let tries = send_configuration(socket, config)?;
+    if last_login == LastLogin::Unanswered && tries == FailedTries::Counted {
+        return Err(SignerStartError::Refused(KeyStoreError::LoginUnanswered));
+    }
+
+    send_pin(socket, pin)
+}
+
+/// Tells the signer which token to open, and returns whether that token has counted failed logins.
+fn send_configuration(socket: &mut UnixStream, config: &Pkcs11Config) -> Result<FailedTries, SignerStartError> {
     let lost = |_| SignerStartError::Lost;
     socket.set_read_timeout(Some(ANSWER_DEADLINE)).map_err(lost)?;
     socket.set_write_timeout(Some(ANSWER_DEADLINE)).map_err(lost)?;
@@ -213,15 +224,11 @@ fn open_token(
     write_frame(socket, &request).map_err(lost)?;
     let status_frame = read_frame(socket).map_err(lost)?;
     let status = decode_response(&status_frame).map_err(SignerStartError::Refused)?;
+    minicbor::decode(&status).map_err(|_| SignerStartError::Refused(malformed_response_error()))
+}
 
-    // The unanswered login may have been the failed attempt. Repeating it could lock the token.
-    let tries: FailedTries =
-        minicbor::decode(&status).map_err(|_| SignerStartError::Refused(malformed_response_error()))?;
-    if last_login == LastLogin::Unanswered && tries == FailedTries::Counted {
-        return Err(SignerStartError::Refused(KeyStoreError::LoginUnanswered));
-    }
-
-    // From here on, errors record that the token may have seen the PIN.
+/// Has the signer log in. Every error records that the token may have seen the PIN.
+fn send_pin(socket: &mut UnixStream, pin: &Pin) -> Result<OpenTokenResponse, SignerStartError> {
     write_frame(socket, pin.expose().as_bytes()).map_err(|_| SignerStartError::LostWithPin)?;
     let login_frame = read_frame(socket).map_err(|_| SignerStartError::LostWithPin)?;
     let response = decode_response(&login_frame).map_err(SignerStartError::RefusedWithPin)?;

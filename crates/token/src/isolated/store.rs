@@ -89,6 +89,7 @@ impl IsolatedKeyStore {
         answer
     }
 
+    /// Sends an operation to the signer process. If that crashes or hangs, tries again with a new one.
     fn call_with_restart(
         &self,
         action: KeyOperation,
@@ -104,13 +105,7 @@ impl IsolatedKeyStore {
                 continue;
             };
 
-            let mut state = self.lock_state();
-            if state.backoff.has_failed() {
-                tracing::info!("the token's module works again");
-                state.backoff.reset();
-            }
-            state.is_pin_refused |= matches!(answer, Err(KeyStoreError::PinRefused));
-            drop(state);
+            self.lock_state().record_answer(&answer);
             return answer;
         }
 
@@ -178,6 +173,15 @@ impl IsolatedKeyStore {
 }
 
 impl SignerState {
+    /// Ends any back-off, because the signer responds, and remembers a refused PIN.
+    fn record_answer(&mut self, answer: &KeyBytesResult) {
+        if self.backoff.has_failed() {
+            tracing::info!("the token's module works again");
+            self.backoff.reset();
+        }
+        self.is_pin_refused |= matches!(answer, Err(KeyStoreError::PinRefused));
+    }
+
     /// Decides when a signer may be started again after `fault`, and returns the error for the caller.
     fn record_start_failure(&mut self, fault: &SignerStartError) -> KeyStoreError {
         // Log only the first failure of a series.

@@ -73,28 +73,13 @@ impl Login {
             _ => {}
         }
 
-        // The anchor is an idle session that keeps a login alive. Its handle is void if the module was
-        // re-initialised since.
-        if let LoginState::Stale { generation, anchor } = std::mem::replace(&mut tracker.state, LoginState::Out)
-            && generation == module.generation()
-        {
-            // Before logging in: if this is the token's last session, closing it logs out. It may be gone already.
-            let _ = anchor.close();
-        }
+        tracker.close_stale_session(module);
 
+        // The anchor is an idle session that keeps the login alive.
         let slot = find_token(module, &self.selector)?;
         let anchor = module.pkcs11().open_rw_session_no_drop(slot)?;
-        let fault = match self.log_in(module, slot, &anchor) {
-            Ok(LoginOutcome::LoggedIn) => None,
-            Ok(LoginOutcome::NotAsked(error)) => Some(AttemptError::Token(error)),
-            Ok(LoginOutcome::Refused(error)) => {
-                // Remember this for good, because further attempts could lock the token.
-                tracker.state = LoginState::Refused;
-                Some(AttemptError::Final(error))
-            }
-            Err(fault) => Some(fault),
-        };
-        if let Some(fault) = fault {
+        let login = self.log_in(module, slot, &anchor).and_then(|outcome| tracker.record_outcome(outcome));
+        if let Err(fault) = login {
             // Otherwise each failed login would leak a session.
             let _ = anchor.close();
             return Err(fault);
@@ -128,6 +113,30 @@ impl Login {
             return Err(AttemptError::Final(KeyStoreError::PinLocked));
         }
         Ok(classify_login_result(anchor.login(UserType::User, Some(&AuthPin::new(self.pin.expose().into())))))
+    }
+}
+
+impl LoginTracker {
+    /// Forgets the previous login and closes its session, unless a re-initialisation has made that handle void.
+    fn close_stale_session(&mut self, module: &ModuleGuard<'_>) {
+        if let LoginState::Stale { generation, anchor } = std::mem::replace(&mut self.state, LoginState::Out)
+            && generation == module.generation()
+        {
+            // Before logging in: if this is the token's last session, closing it logs out. It may be gone already.
+            let _ = anchor.close();
+        }
+    }
+
+    /// Fails unless the login succeeded. A refusal is remembered for good, because further attempts could lock the token.
+    fn record_outcome(&mut self, outcome: LoginOutcome) -> AttemptResult<()> {
+        match outcome {
+            LoginOutcome::LoggedIn => Ok(()),
+            LoginOutcome::NotAsked(error) => Err(AttemptError::Token(error)),
+            LoginOutcome::Refused(error) => {
+                self.state = LoginState::Refused;
+                Err(AttemptError::Final(error))
+            }
+        }
     }
 }
 

@@ -138,15 +138,7 @@ impl Pkcs11KeyStore {
             return self.generate(name, kind);
         }
         let Some(files) = &self.wrapped_keys else { return Err(no_ml_dsa_error()) };
-
-        // Files and token share their key names, so a token key of any kind makes this one a duplicate.
-        self.token.run(|call| match call.find_key(name, kind) {
-            Err(AttemptError::Final(KeyStoreError::NotFound { .. })) => Ok(()),
-            Ok(_) | Err(AttemptError::Final(_)) => {
-                Err(AttemptError::Final(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() }))
-            }
-            Err(fault) => Err(fault),
-        })?;
+        self.check_name_is_free(name, kind)?;
 
         // One wrapping key protects all files. It is generated on first use.
         let wrapping_key = software_wrapping_key_name()?;
@@ -157,6 +149,17 @@ impl Pkcs11KeyStore {
 
         let context = software_context(name, kind);
         files.generate(name, kind, |secret| self.wrap(&wrapping_key, &context, &secret).map(Zeroizing::new))
+    }
+
+    /// Fails if the token has a key of any kind with this name, because files and token share their key names.
+    fn check_name_is_free(&self, name: &KeyName, kind: KeyKind) -> Result<(), KeyStoreError> {
+        self.token.run(|call| match call.find_key(name, kind) {
+            Err(AttemptError::Final(KeyStoreError::NotFound { .. })) => Ok(()),
+            Ok(_) | Err(AttemptError::Final(_)) => {
+                Err(AttemptError::Final(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() }))
+            }
+            Err(fault) => Err(fault),
+        })
     }
 
     fn load_public_key(&self, name: &KeyName, kind: KeyKind) -> Result<TokenPublicKey, KeyStoreError> {

@@ -56,7 +56,7 @@ impl Token {
 
         let mut step = RecoveryStep::AsIs;
         let mut last_epoch = LoginEpoch::default();
-        let fault = loop {
+        loop {
             match self.attempt_operation(&permit, step, &mut last_epoch, &operation) {
                 Ok(value) => {
                     self.record_success();
@@ -64,19 +64,22 @@ impl Token {
                 }
                 Err(fault) => match fault.next_recovery_step(step) {
                     Some(next_step) => step = next_step,
-                    None => break fault,
+                    None => return Err(self.record_failure(fault)),
                 },
             }
-        };
+        }
+    }
 
+    /// Handles a fault that no recovery step cured, and returns the error for the caller.
+    fn record_failure(&self, fault: AttemptError) -> KeyStoreError {
         if fault.needs_backoff() {
-            return Err(self.start_backoff(&fault));
+            return self.start_backoff(&fault);
         }
         if let AttemptError::Vanished(name) = &fault {
             // The key is still missing after re-initialisation, so it was destroyed. Skip recovery next time.
             self.keys.remove(name);
         }
-        Err(fault.into_error())
+        fault.into_error()
     }
 
     fn record_success(&self) {
@@ -108,21 +111,7 @@ impl Token {
         last_epoch: &mut LoginEpoch,
         operation: impl Fn(&TokenCall<'_>) -> AttemptResult<T>,
     ) -> AttemptResult<T> {
-        if step > RecoveryStep::AsIs {
-            if self.lock_backoff().has_failed() {
-                tracing::debug!(rung = ?step, "trying the token again");
-            } else {
-                tracing::warn!(rung = ?step, "recovering from a token failure");
-            }
-            // A cached key handle may be what failed.
-            self.keys.clear();
-        }
-
-        match step {
-            RecoveryStep::AsIs | RecoveryStep::NewSession => {}
-            RecoveryStep::LogIn => self.login.invalidate(*last_epoch),
-            RecoveryStep::Initialise => self.module.reinitialise(last_epoch.generation)?,
-        }
+        self.apply_recovery_step(step, *last_epoch)?;
 
         // Record the generation first: the next attempt needs it even if the login fails.
         let module = self.module.lock_shared();
@@ -138,6 +127,27 @@ impl Token {
             Err(_) => permit.discard(&module, epoch, session),
         }
         result
+    }
+
+    /// Discards the state that `step` distrusts: cached key handles, and then the login or the module's initialisation.
+    fn apply_recovery_step(&self, step: RecoveryStep, last_epoch: LoginEpoch) -> AttemptResult<()> {
+        if step == RecoveryStep::AsIs {
+            return Ok(());
+        }
+
+        if self.lock_backoff().has_failed() {
+            tracing::debug!(rung = ?step, "trying the token again");
+        } else {
+            tracing::warn!(rung = ?step, "recovering from a token failure");
+        }
+
+        self.keys.clear();
+        match step {
+            RecoveryStep::AsIs | RecoveryStep::NewSession => {}
+            RecoveryStep::LogIn => self.login.invalidate(last_epoch),
+            RecoveryStep::Initialise => self.module.reinitialise(last_epoch.generation)?,
+        }
+        Ok(())
     }
 
     fn start_backoff(&self, fault: &AttemptError) -> KeyStoreError {

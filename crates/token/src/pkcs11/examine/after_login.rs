@@ -38,37 +38,52 @@ pub(super) fn run_checks(config: &Pkcs11Config, pin: Pin) -> Vec<TokenCheck> {
     };
     let mut checks = vec![TokenCheck::ok("login", "accepted")];
 
-    // A key in a fixed slot has no name of its own, so it may be one that the card's owner needs.
-    for name in names.all().into_iter().filter(|name| store.profile.key_ids.contains_key(name.as_str())) {
-        if !matches!(store.token.run(|call| call.exists(name)), Ok(false)) {
-            let finding = format!("the slot for `{}` is not empty", name.as_str());
-            checks.push(TokenCheck::fail("key slots", finding, "give it a free slot in `key_ids`"));
-            return checks;
-        }
+    if let Some(name) = find_occupied_slot(&store, &names) {
+        let finding = format!("the slot for `{}` is not empty", name.as_str());
+        checks.push(TokenCheck::fail("key slots", finding, "give it a free slot in `key_ids`"));
+        return checks;
     }
 
+    let cleanup = test_temporary_keys(&mut store, &names, &mut checks);
+    checks.push(report_cleanup(cleanup));
+    checks
+}
+
+/// Finds a test key whose fixed slot may be in use. A key there has no name, so the card's owner may need it.
+fn find_occupied_slot<'n>(store: &Pkcs11KeyStore, names: &'n TestKeyNames) -> Option<&'n KeyName> {
+    let mut in_fixed_slots = names.all().into_iter().filter(|name| store.profile.key_ids.contains_key(name.as_str()));
+    in_fixed_slots.find(|name| !matches!(store.token.run(|call| call.exists(name)), Ok(false)))
+}
+
+/// Adds a test of each kind of key to `checks`. Fails only if the test keys cannot be destroyed.
+fn test_temporary_keys(
+    store: &mut Pkcs11KeyStore,
+    names: &TestKeyNames,
+    checks: &mut Vec<TokenCheck>,
+) -> Result<(), KeyStoreError> {
     // Remove keys left by an interrupted run.
-    let mut cleanup = names.destroy(&store);
-    if cleanup.is_ok() {
-        checks.push(test_p384_keys(&mut store, &names.p384));
-        checks.push(test_wrapping_keys(&mut store, &names.wrapping));
-        if store.abilities.ml_dsa {
-            checks.push(test_ml_dsa_keys(&store, &names));
-        }
-        // A failed test may have started a back-off, during which the store would refuse to destroy the keys.
-        store.token.end_backoff();
-        cleanup = names.destroy(&store);
+    names.destroy(store)?;
+
+    checks.push(test_p384_keys(store, &names.p384));
+    checks.push(test_wrapping_keys(store, &names.wrapping));
+    if store.abilities.ml_dsa {
+        checks.push(test_ml_dsa_keys(store, names));
     }
 
-    checks.push(match cleanup {
+    // A failed test may have started a back-off, during which the store would refuse to destroy the keys.
+    store.token.end_backoff();
+    names.destroy(store)
+}
+
+fn report_cleanup(cleanup: Result<(), KeyStoreError>) -> TokenCheck {
+    match cleanup {
         Ok(()) => TokenCheck::ok("cleaning up", "the test keys were destroyed"),
         Err(error) => TokenCheck::warn(
             "cleaning up",
             error.to_string(),
             "if the token cannot destroy keys, retired log and encryption keys will remain too; remove `doctor-...` keys by hand",
         ),
-    });
-    checks
+    }
 }
 
 impl TestKeyNames {
@@ -144,16 +159,7 @@ fn test_wrapping_keys(store: &mut Pkcs11KeyStore, name: &KeyName) -> TokenCheck 
 
     // Both steps above adjust the profile until the token accepts it. Tell the operator what it took.
     if store.profile.gcm_nonce != configured_nonce {
-        let remedy = match store.profile.gcm_nonce {
-            GcmNonce::Token => "the token chooses nonces itself: use a profile with `gcm_nonce = \"token\"`",
-            GcmNonce::Appended => {
-                "the token appends its own nonce: use `profile = \"luna-fips\"`, or a profile with `gcm_nonce = \"appended\"`"
-            }
-            GcmNonce::Caller => {
-                "the token expects the caller to supply nonces: use a profile with `gcm_nonce = \"caller\"`"
-            }
-        };
-        return TokenCheck::warn(WRAPPING_KEYS, finding, remedy);
+        return TokenCheck::warn(WRAPPING_KEYS, finding, suggest_nonce_setting(store.profile.gcm_nonce));
     }
     if store.profile.omit.contains(&OptionalAttribute::Wrap) {
         const OMIT: &str =
@@ -162,6 +168,19 @@ fn test_wrapping_keys(store: &mut Pkcs11KeyStore, name: &KeyName) -> TokenCheck 
     }
 
     TokenCheck::ok(WRAPPING_KEYS, finding)
+}
+
+/// Tells the operator how to configure the nonce mode that the token accepted.
+const fn suggest_nonce_setting(mode: GcmNonce) -> &'static str {
+    match mode {
+        GcmNonce::Token => "the token chooses nonces itself: use a profile with `gcm_nonce = \"token\"`",
+        GcmNonce::Appended => {
+            "the token appends its own nonce: use `profile = \"luna-fips\"`, or a profile with `gcm_nonce = \"appended\"`"
+        }
+        GcmNonce::Caller => {
+            "the token expects the caller to supply nonces: use a profile with `gcm_nonce = \"caller\"`"
+        }
+    }
 }
 
 /// Generates a wrapping key. If that fails, tries again with a profile that omits CKA_WRAP and CKA_UNWRAP.
