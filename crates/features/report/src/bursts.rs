@@ -102,25 +102,7 @@ impl Bursts {
         let mut found = Vec::new();
         for weeks_ago in 0..judged_weeks {
             let end_day = (last_day + 1).saturating_sub(7 * weeks_ago as u64);
-            let week = scope.reported_during(end_day.saturating_sub(7) * SECONDS_PER_DAY..end_day * SECONDS_PER_DAY);
-
-            for (&(dimension, name), series) in &series_by_name {
-                // Ignore the weeks before a hub joined.
-                let oldest_week =
-                    if dimension == BurstDimension::Source { series.oldest_known_week() } else { history_weeks };
-                let Some([objects, earlier @ ..]) = series.objects.get(weeks_ago..=oldest_week) else { continue };
-                let Some(usual) = baseline_if_burst(*objects, earlier) else { continue };
-
-                let (name, selection) = describe_series(dimension, name, &week);
-                let week_ending = text::format_day_number(end_day.saturating_sub(1));
-                found.push(Burst {
-                    series: dimension,
-                    name,
-                    week_ending,
-                    objects: selection.to_linked_count(*objects),
-                    usual,
-                });
-            }
+            found.extend(find_bursts_in_week(&series_by_name, weeks_ago, history_weeks, end_day, scope));
         }
 
         found.sort_by_key(|burst| Reverse((burst.week_ending.clone(), burst.objects.count)));
@@ -151,6 +133,30 @@ impl Burst {
             BurstDimension::Format => format!("{} objects", self.name),
         }
     }
+}
+
+/// Finds the series in which the week before `end_day` has far more objects than the earlier weeks predict.
+fn find_bursts_in_week(
+    series_by_name: &BTreeMap<(BurstDimension, &str), WeeklySeries>,
+    weeks_ago: usize,
+    history_weeks: usize,
+    end_day: u64,
+    scope: &ActivitySelection,
+) -> Vec<Burst> {
+    let week = scope.reported_during(end_day.saturating_sub(7) * SECONDS_PER_DAY..end_day * SECONDS_PER_DAY);
+
+    let mut found = Vec::new();
+    for (&(dimension, name), series) in series_by_name {
+        // Ignore the weeks before a hub joined.
+        let oldest_week = if dimension == BurstDimension::Source { series.oldest_known_week() } else { history_weeks };
+        let Some([objects, earlier @ ..]) = series.objects.get(weeks_ago..=oldest_week) else { continue };
+        let Some(usual) = baseline_if_burst(*objects, earlier) else { continue };
+
+        let (name, selection) = describe_series(dimension, name, &week);
+        let week_ending = text::format_day_number(end_day.saturating_sub(1));
+        found.push(Burst { series: dimension, name, week_ending, objects: selection.to_linked_count(*objects), usual });
+    }
+    found
 }
 
 /// Sums the counts by week for each source, format and sector.

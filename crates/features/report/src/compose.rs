@@ -10,6 +10,7 @@ use cresset_protocol::object::marking::{Pap, Tlp};
 use cresset_ui::text;
 
 use crate::activity::DailyCount;
+use crate::activity::object_stats::ObjectStats;
 use crate::bursts::Bursts;
 use crate::correlation::PeriodCorrelation;
 use crate::developments::{COMPARED_MAX, REPORT_FORMATS, list_reports, list_warnings};
@@ -64,28 +65,34 @@ pub(crate) fn compose_report(
     alerts: &AlertService,
     request: ValidatedReportRequest,
 ) -> Result<ComposedReport, ServiceError> {
-    let draft = opener.draft;
     let period = ReportPeriod::new(opener.snapshot, &request, opener.now);
     let mut entries = EntryCollector::new(opener);
 
-    // The draft's texts are used only if the audience may read them. An assessment in the request takes precedence.
     entries.tracker.raise_labels(ReportPart::Assessment, request.label, Pap::Clear);
-    let uses_texts = !draft.texts.is_empty() && entries.admit_text(draft.texts.label);
-    let mut texts = if uses_texts { draft.texts.clone() } else { DraftTexts::default() };
-    if !request.assessment.is_empty() {
-        texts.assessment = request.assessment;
-    }
+    let (texts, are_texts_withheld) = choose_texts(&mut entries, request.assessment);
 
     // Whatever the report cites or counts raises its label.
     let sections = collect_sections(&mut entries, alerts, &period)?;
     raise_labels_for_counts(opener, &mut entries.tracker, &list_counted_parts(&period, &sections.bursts))?;
     entries.sort_pinned_first();
 
-    let are_texts_withheld = !uses_texts && !draft.texts.is_empty();
     let view = build_draft_view(&entries, are_texts_withheld, period.time_span().start)?;
     let report = assemble_report(&entries, &period, sections, texts);
     let bases = entries.collected.iter().map(|entry| (entry.view.id.clone(), entry.basis.clone())).collect();
     Ok(ComposedReport { report, draft: view, bases })
+}
+
+/// Returns the analyst's texts, and whether the draft's are withheld because the audience may not read them.
+///
+/// An `assessment` from the request takes precedence over the draft's.
+fn choose_texts(entries: &mut EntryCollector<'_>, assessment: String) -> (DraftTexts, bool) {
+    let draft = entries.opener.draft;
+    let uses_texts = !draft.texts.is_empty() && entries.admit_text(draft.texts.label);
+    let mut texts = if uses_texts { draft.texts.clone() } else { DraftTexts::default() };
+    if !assessment.is_empty() {
+        texts.assessment = assessment;
+    }
+    (texts, !uses_texts && !draft.texts.is_empty())
 }
 
 /// Builds each section of the report, and adds its entries to `entries`. The order matters: an entry that several
@@ -282,18 +289,29 @@ fn raise_labels_for_counts(
     }
 
     // Let the analyst see why the report has its label.
-    for CountedPart { part, counts, selection } in parts {
-        let objects: u64 = counts.iter().filter(|count| count.tlp == strictest).map(|count| count.objects).sum();
-        if objects == 0 {
-            continue;
-        }
+    for part in parts {
+        record_label_origin(opener, tracker, part, strictest)?;
+    }
+    Ok(())
+}
 
-        let selection = selection.with_min_tlp(strictest);
-        tracker.raise_labels(*part, strictest, Pap::Clear).objects = Some(selection.to_linked_count(objects));
-        if !opener.audience.is_shared {
-            for opened in opener.open_examples(&selection, LABEL_EXAMPLES_MAX)? {
-                tracker.record_citation(*part, &opened);
-            }
+/// Records how many of a part's objects have the strictest TLP, with examples unless the report is for other hubs.
+fn record_label_origin(
+    opener: &ReportObjectReader<'_>,
+    tracker: &mut ReportInputTracker,
+    CountedPart { part, counts, selection }: &CountedPart<'_>,
+    strictest: Tlp,
+) -> Result<(), ServiceError> {
+    let objects: u64 = counts.iter().filter(|count| count.tlp == strictest).map(|count| count.objects).sum();
+    if objects == 0 {
+        return Ok(());
+    }
+
+    let selection = selection.with_min_tlp(strictest);
+    tracker.raise_labels(*part, strictest, Pap::Clear).objects = Some(selection.to_linked_count(objects));
+    if !opener.audience.is_shared {
+        for opened in opener.open_examples(&selection, LABEL_EXAMPLES_MAX)? {
+            tracker.record_citation(*part, &opened);
         }
     }
     Ok(())
@@ -323,22 +341,11 @@ fn list_draft_warnings(
     lacks_texts: bool,
     period_start: u64,
 ) -> Result<Vec<String>, ServiceError> {
-    let Draft { texts, changed, choices, .. } = entries.opener.draft;
-    let mut warnings = Vec::new();
-
-    let is_empty = texts.is_empty() && choices.is_empty();
-    if let Some(changed) = *changed
-        && changed < period_start
-        && !is_empty
-    {
-        warnings.push(format!(
-            "The draft was last changed on {}, before this period.",
-            text::format_day_number(changed / SECONDS_PER_DAY)
-        ));
-    }
+    let draft = entries.opener.draft;
+    let mut warnings = Vec::from_iter(describe_outdated_draft(draft, period_start));
 
     if lacks_texts {
-        warnings.push(format!("Left out for this audience: your texts, which are {}.", texts.label));
+        warnings.push(format!("Left out for this audience: your texts, which are {}.", draft.texts.label));
     }
     if entries.withheld_comments > 0 {
         let count = text::counted(entries.withheld_comments, "comment");
@@ -348,9 +355,32 @@ fn list_draft_warnings(
         ));
     }
 
+    let absent_pins = count_absent_pins(entries)?;
+    if absent_pins > 0 {
+        warnings.push(format!("Not in this period or not for this audience: {}.", text::counted(absent_pins, "pin")));
+    }
+
+    Ok(warnings)
+}
+
+/// Warns if a draft has content, and was last changed before the period.
+fn describe_outdated_draft(draft: &Draft, period_start: u64) -> Option<String> {
+    let changed = draft.changed?;
+    let is_empty = draft.texts.is_empty() && draft.choices.is_empty();
+    if is_empty || changed >= period_start {
+        return None;
+    }
+    Some(format!(
+        "The draft was last changed on {}, before this period.",
+        text::format_day_number(changed / SECONDS_PER_DAY)
+    ))
+}
+
+/// Counts the pinned entries that this report does not have.
+fn count_absent_pins(entries: &EntryCollector<'_>) -> Result<usize, ServiceError> {
     // A pin on something that is hidden from the reader is not counted, because that would reveal it.
     let mut absent_pins = 0_usize;
-    for choice in choices {
+    for choice in &entries.opener.draft.choices {
         if choice.state == EntryState::Pinned
             && !entries.contains(&choice.entry)
             && entries.is_visible_to_reader(&choice.basis)?
@@ -358,11 +388,7 @@ fn list_draft_warnings(
             absent_pins += 1;
         }
     }
-    if absent_pins > 0 {
-        warnings.push(format!("Not in this period or not for this audience: {}.", text::counted(absent_pins, "pin")));
-    }
-
-    Ok(warnings)
+    Ok(absent_pins)
 }
 
 /// Returns the number of withdrawals and the most recent ones.
@@ -380,29 +406,36 @@ fn list_withdrawals(
         if let Some(totals) = stats.sum_visible_parts(selection.audience, opener.now) {
             tracker.raise_labels(ReportPart::Withdrawals, totals.tlp, totals.pap);
         }
-        if latest.len() >= WITHDRAWALS_MAX {
-            continue;
+        if latest.len() < WITHDRAWALS_MAX {
+            latest.push(describe_withdrawal(opener, stats, tracker)?);
         }
-
-        let class = opener.context.withdrawals.class_of(&stats.uuid)?;
-        // Show the title only if the object was withdrawn as a mistake (otherwise it must be destroyed), and never to other hubs.
-        let has_title = class == Some(Class::Error) && !opener.audience.is_shared;
-        let opened = if has_title { opener.open_withdrawn(&stats.uuid)? } else { None };
-        let object = match opened {
-            Some(opened) => tracker.record_citation(ReportPart::Withdrawals, &opened),
-            None => CitedObject {
-                uuid: stats.uuid.hyphenated(),
-                title: UNTITLED.to_owned(),
-                country: opener.countries.get(stats.source.hub).map(str::to_owned),
-            },
-        };
-
-        latest.push(ReportedWithdrawal {
-            object,
-            day: text::format_day_number(stats.withdrawn.unwrap_or(stats.time).0 / SECONDS_PER_DAY),
-            class: class.map_or("unknown", class_name).to_owned(),
-        });
     }
 
     Ok((total, latest))
+}
+
+/// Describes when and why an object was withdrawn.
+fn describe_withdrawal(
+    opener: &ReportObjectReader<'_>,
+    stats: &ObjectStats,
+    tracker: &mut ReportInputTracker,
+) -> Result<ReportedWithdrawal, ServiceError> {
+    let class = opener.context.withdrawals.class_of(&stats.uuid)?;
+    // Show the title only if the object was withdrawn as a mistake (otherwise it must be destroyed), and never to other hubs.
+    let has_title = class == Some(Class::Error) && !opener.audience.is_shared;
+    let opened = if has_title { opener.open_withdrawn(&stats.uuid)? } else { None };
+    let object = match opened {
+        Some(opened) => tracker.record_citation(ReportPart::Withdrawals, &opened),
+        None => CitedObject {
+            uuid: stats.uuid.hyphenated(),
+            title: UNTITLED.to_owned(),
+            country: opener.countries.get(stats.source.hub).map(str::to_owned),
+        },
+    };
+
+    Ok(ReportedWithdrawal {
+        object,
+        day: text::format_day_number(stats.withdrawn.unwrap_or(stats.time).0 / SECONDS_PER_DAY),
+        class: class.map_or("unknown", class_name).to_owned(),
+    })
 }

@@ -68,6 +68,22 @@ pub(crate) struct PeriodCorrelation<'a> {
 }
 
 impl CandidateRanking {
+    /// Ranks a vulnerability that `objects` mention, if it is known to be exploited.
+    fn add_if_exploited(&mut self, opener: &ReportObjectReader<'_>, key: ActivityTermKey, objects: &[u32]) {
+        if opener.find_exploited(key).is_some() {
+            // The inverted key ranks the newer CVE first in a tie.
+            let countries = countries_of(opener, objects).len();
+            self.add(countries, !key.0, || key.to_cve_id(), &[key], objects);
+        }
+    }
+
+    /// Ranks a value that `objects` mention, if they come from several countries.
+    fn add_if_cross_border(&mut self, opener: &ReportObjectReader<'_>, key: ActivityTermKey, objects: &[u32]) {
+        let Some(countries) = count_countries_if_several(opener, objects) else { return };
+        let identity = hash_object_ids(opener, objects);
+        self.add(countries, identity, || format!("values:{identity:x}"), &[key], objects);
+    }
+
     fn add(
         &mut self,
         countries: usize,
@@ -122,6 +138,7 @@ impl<'a> PeriodCorrelation<'a> {
         let mut values = CandidateRanking::default();
         let mut exploited = CandidateRanking::default();
 
+        // The index gives, for each term, the objects that mention it.
         for postings in snapshot.postings.group_by_key() {
             let objects = period.find_mentioning_objects(snapshot, postings, &arrivals, opener.now);
             if objects.is_empty() {
@@ -130,23 +147,14 @@ impl<'a> PeriodCorrelation<'a> {
             let Some(key) = postings.first().map(|posting| posting.term.key()) else { continue };
 
             match key.kind() {
-                TermKeyKind::Vulnerability if opener.find_exploited(key).is_some() => {
-                    // The inverted key ranks the newer CVE first in a tie.
-                    let countries = countries_of(opener, &objects).len();
-                    exploited.add(countries, !key.0, || key.to_cve_id(), &[key], &objects);
-                }
-                TermKeyKind::Vulnerability => {}
+                TermKeyKind::Vulnerability => exploited.add_if_exploited(opener, key, &objects),
                 TermKeyKind::Topic => {
                     // A topic may have several names, so it is ranked only after all of them have been seen.
                     let mentions = mentions_by_topic.entry(opener.aliases.common_key(key)).or_default();
                     mentions.keys.push(key);
                     mentions.objects.extend(objects);
                 }
-                TermKeyKind::Value => {
-                    let Some(countries) = count_countries_if_several(opener, &objects) else { continue };
-                    let identity = hash_object_ids(opener, &objects);
-                    values.add(countries, identity, || format!("values:{identity:x}"), &[key], &objects);
-                }
+                TermKeyKind::Value => values.add_if_cross_border(opener, key, &objects),
             }
         }
 
@@ -246,16 +254,8 @@ impl<'a> PeriodCorrelation<'a> {
         let Some(key) = keys_by_value.values().next().copied() else { return Ok(None) };
         spread.objects = self.period.with_terms(&[key]).to_linked_count(spread.objects.count);
 
-        let example_values =
-            keys_by_value.keys().take(EXAMPLES_MAX).map(|value| escape_untrusted(&value.to_string())).collect();
-        let values = TruncatedList { entries: example_values, total: keys_by_value.len() };
-        let value_count = text::counted(values.total, "value");
-        let entry = NewEntry {
-            id: candidate.id.clone(),
-            headline: format!("{} countries report the same {value_count}", spread.countries.len()),
-            detail: spread.format_reporters(),
-            ..NewEntry::default()
-        };
+        let values = list_example_values(&keys_by_value);
+        let entry = build_overlap_entry(candidate, &spread, values.total);
         let Some(spread) = admit_with_examples(entries, entry, spread, &self.open_examples(candidate)?)? else {
             return Ok(None);
         };
@@ -358,6 +358,24 @@ impl<'a> PeriodCorrelation<'a> {
         };
         slot.insert(source);
         Ok(())
+    }
+}
+
+/// Lists the first few values as text, and counts all of them.
+fn list_example_values(keys_by_value: &BTreeMap<Observable, ActivityTermKey>) -> TruncatedList<String> {
+    let example_values =
+        keys_by_value.keys().take(EXAMPLES_MAX).map(|value| escape_untrusted(&value.to_string())).collect();
+    TruncatedList { entries: example_values, total: keys_by_value.len() }
+}
+
+/// Builds the report's entry for values that several countries have in common.
+fn build_overlap_entry(candidate: &CorrelationCandidate, spread: &Occurrences, values: usize) -> NewEntry {
+    let value_count = text::counted(values, "value");
+    NewEntry {
+        id: candidate.id.clone(),
+        headline: format!("{} countries report the same {value_count}", spread.countries.len()),
+        detail: spread.format_reporters(),
+        ..NewEntry::default()
     }
 }
 

@@ -9,7 +9,7 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::text::escape_untrusted;
 use cresset_interop::dates::StatedDates;
 use cresset_interop::sector::Sectors;
-use cresset_interop::topic::topics;
+use cresset_interop::topic::{Topic, topics};
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_ui::text;
 
@@ -42,28 +42,40 @@ pub(crate) fn list_warnings(
     for entry in list_open_warnings(alerts, &opener.reader)? {
         let Ok(uuid) = ObjectUuid::parse_hyphenated(&entry.id) else { continue };
         let Some(opened) = opener.open(&uuid)? else { continue };
-        let Some(alert) = Alert::from_view(&opened.view) else { continue };
-        let concerned = opener.find_concerned_by_object(&opened)?;
-
-        // Beyond the limit a warning is only counted, unless the analyst has decided something about it.
-        if section.entries.len() >= WARNINGS_MAX && entries.opener.draft.find_choice(&opened.citation.uuid).is_none() {
-            section.total += 1;
-            entries.tracker.raise_labels_for_object(ReportPart::Warnings, &opened);
-            entries.concerned.extend(concerned);
-            continue;
-        }
-
-        let sectors = Sectors::named(|name| alert.sectors.iter().any(|sector| sector == name));
-        let warning = describe_alert(&alert, opened.citation.clone(), entry.stored);
-        let new_entry = build_warning_entry(&warning, sectors, concerned);
-        if entries.admit(new_entry, std::slice::from_ref(&opened))? {
-            entries.tracker.record_citation(ReportPart::Warnings, &opened);
-            section.total += 1;
-            section.entries.push(warning);
-        }
+        add_warning(entries, &mut section, &opened, entry.stored)?;
     }
 
     Ok(section)
+}
+
+/// Adds an alert to the section of warnings, or only counts it if the section is full.
+fn add_warning(
+    entries: &mut EntryCollector<'_>,
+    section: &mut TruncatedList<ReportedAlert>,
+    opened: &AudienceFilteredObject<'_>,
+    stored_at: u64,
+) -> Result<(), ServiceError> {
+    let Some(alert) = Alert::from_view(&opened.view) else { return Ok(()) };
+    let concerned = entries.opener.find_concerned_by_object(opened)?;
+
+    // Beyond the limit a warning is only counted, unless the analyst has decided something about it.
+    if section.entries.len() >= WARNINGS_MAX && entries.opener.draft.find_choice(&opened.citation.uuid).is_none() {
+        section.total += 1;
+        entries.tracker.raise_labels_for_object(ReportPart::Warnings, opened);
+        entries.concerned.extend(concerned);
+        return Ok(());
+    }
+
+    // List it, unless the analyst has dropped it from the report.
+    let sectors = Sectors::named(|name| alert.sectors.iter().any(|sector| sector == name));
+    let warning = describe_alert(&alert, opened.citation.clone(), stored_at);
+    let new_entry = build_warning_entry(&warning, sectors, concerned);
+    if entries.admit(new_entry, std::slice::from_ref(opened))? {
+        entries.tracker.record_citation(ReportPart::Warnings, opened);
+        section.total += 1;
+        section.entries.push(warning);
+    }
+    Ok(())
 }
 
 /// Describes an alert for the report, with its untrusted texts cleaned.
@@ -111,39 +123,57 @@ pub(crate) fn list_reports(
     let opener = entries.opener;
     let draft = entries.opener.draft;
 
-    let mut section = TruncatedList { entries: Vec::new(), total: 0 };
-    for uuid in draft.pins().filter_map(|id| ObjectUuid::parse_hyphenated(id).ok()) {
-        section.entries.extend(add_object_entry(entries, &uuid, ReportPart::Pinned)?);
-    }
-    let pinned = section.entries.len();
+    let mut listed = list_pinned_objects(entries)?;
+    let pinned = listed.len();
 
     // Other hubs have the same objects, and a shared report is withdrawn with each one that it names.
     if opener.audience.is_shared {
-        return Ok(TruncatedList { total: pinned, ..section });
+        return Ok(TruncatedList { entries: listed, total: pinned });
     }
 
     // Pinned and dropped objects do not compete for the remaining places.
     let mut leading = rank_reports(opener, period);
     let is_decided = |uuid: &ObjectUuid| draft.entry_state(&uuid.hyphenated()) != EntryState::Listed;
     let decided = Vec::from_iter(leading.extract_if(.., |uuid| is_decided(uuid)));
-    leading.truncate(COMPARED_MAX);
-    if opener.concerns.is_some() {
-        leading = sort_by_constituents_concerned(entries, leading)?;
-    }
-
-    // An object with a comment is listed even beyond the limit.
-    for (rank, uuid) in leading.iter().enumerate() {
-        if rank < REPORTS_MAX || draft.find_choice(&uuid.hyphenated()).is_some() {
-            section.entries.extend(add_object_entry(entries, uuid, ReportPart::Period)?);
-        }
-    }
+    listed.extend(list_leading_objects(entries, leading)?);
 
     // Collect the dropped objects too, without listing them, so that the analyst can restore them.
     for uuid in &decided {
         add_object_entry(entries, uuid, ReportPart::Period)?;
     }
 
-    Ok(TruncatedList { total: total.saturating_sub(decided.len()) + pinned, ..section })
+    Ok(TruncatedList { entries: listed, total: total.saturating_sub(decided.len()) + pinned })
+}
+
+/// Lists the objects that the analyst has pinned.
+fn list_pinned_objects(entries: &mut EntryCollector<'_>) -> Result<Vec<Development>, ServiceError> {
+    let draft = entries.opener.draft;
+    let mut listed = Vec::new();
+    for uuid in draft.pins().filter_map(|id| ObjectUuid::parse_hyphenated(id).ok()) {
+        listed.extend(add_object_entry(entries, &uuid, ReportPart::Pinned)?);
+    }
+    Ok(listed)
+}
+
+/// Lists the first of the ranked objects, preferring those that concern constituents.
+fn list_leading_objects(
+    entries: &mut EntryCollector<'_>,
+    mut leading: Vec<ObjectUuid>,
+) -> Result<Vec<Development>, ServiceError> {
+    let opener = entries.opener;
+    leading.truncate(COMPARED_MAX);
+    if opener.concerns.is_some() {
+        leading = sort_by_constituents_concerned(entries, leading)?;
+    }
+
+    // An object with a comment is listed even beyond the limit.
+    let mut listed = Vec::new();
+    for (rank, uuid) in leading.iter().enumerate() {
+        if rank < REPORTS_MAX || opener.draft.find_choice(&uuid.hyphenated()).is_some() {
+            listed.extend(add_object_entry(entries, uuid, ReportPart::Period)?);
+        }
+    }
+    Ok(listed)
 }
 
 /// Puts first the objects that concern the most constituents, and adds all of those constituents to `entries`.
@@ -195,23 +225,7 @@ fn add_object_entry(
     let Some(opened) = opener.open(uuid)? else { return Ok(None) };
     let (development, sectors) = describe_object(opener, &opened);
     let concerned = opener.find_concerned_by_object(&opened)?;
-    let title = &development.object.title;
-    let action = if concerned.is_empty() {
-        None
-    } else {
-        let constituents = text::counted(concerned.len(), "constituent");
-        Some(format!("Ask the {constituents} concerned to check their systems against “{title}”."))
-    };
-
-    let entry = NewEntry {
-        id: development.object.uuid.clone(),
-        kind: EntryKind::Report,
-        headline: title.clone(),
-        detail: development.detail(),
-        action,
-        sectors,
-        concerned,
-    };
+    let entry = build_object_entry(&development, sectors, concerned);
     if !entries.admit(entry, std::slice::from_ref(&opened))? {
         return Ok(None);
     }
@@ -221,29 +235,36 @@ fn add_object_entry(
     Ok(Some(development))
 }
 
+/// Builds the report's entry for one object, with an action if it concerns constituents.
+fn build_object_entry(development: &Development, sectors: Sectors, concerned: BTreeSet<ObjectUuid>) -> NewEntry {
+    let title = &development.object.title;
+    let action = if concerned.is_empty() {
+        None
+    } else {
+        let constituents = text::counted(concerned.len(), "constituent");
+        Some(format!("Ask the {constituents} concerned to check their systems against “{title}”."))
+    };
+
+    NewEntry {
+        id: development.object.uuid.clone(),
+        kind: EntryKind::Report,
+        headline: title.clone(),
+        detail: development.detail(),
+        action,
+        sectors,
+        concerned,
+    }
+}
+
 /// Summarises an object by its date, its sectors, and a few of the subjects that it names.
 fn describe_object(opener: &ReportObjectReader<'_>, opened: &AudienceFilteredObject<'_>) -> (Development, Sectors) {
     let AudienceFilteredObject { view, schema, .. } = opened;
 
-    // Subjects are actors, malware and campaigns, and those vulnerabilities that are known to be exploited.
     let mut sectors = Sectors::default();
     let mut subjects = BTreeSet::new();
     for unit in view.units().iter() {
         sectors.add_unit(*schema, &unit);
-        for topic in topics(*schema, &unit) {
-            let Some(key) = ActivityTermKey::from_topic(&topic) else { continue };
-            if key.kind() == TermKeyKind::Topic || opener.find_exploited(key).is_some() {
-                subjects.insert(opener.aliases.preferred_topic(key).cloned().unwrap_or(topic));
-            }
-        }
-    }
-
-    // Subjects of different kinds can have the same name.
-    let mut names = Vec::new();
-    for name in subjects.iter().map(|topic| escape_untrusted(&topic.name)) {
-        if names.len() < SUBJECTS_MAX && !names.contains(&name) {
-            names.push(name);
-        }
+        subjects.extend(topics(*schema, &unit).into_iter().filter_map(|topic| to_subject(opener, topic)));
     }
 
     let times = ObjectTimes::new(StatedDates::of(*schema, view.units()), opened.received);
@@ -251,8 +272,26 @@ fn describe_object(opener: &ReportObjectReader<'_>, opened: &AudienceFilteredObj
         object: opened.citation.clone(),
         day: text::format_day_number(times.reported / SECONDS_PER_DAY),
         is_undated: times.is_undated,
-        subjects: names,
+        subjects: list_subject_names(&subjects),
         sectors: sectors.iter().map(text::sector_name).collect(),
     };
     (development, sectors)
+}
+
+/// Returns a topic under its preferred name, if it is an actor, malware, a campaign or an exploited vulnerability.
+fn to_subject(opener: &ReportObjectReader<'_>, topic: Topic) -> Option<Topic> {
+    let key = ActivityTermKey::from_topic(&topic)?;
+    let is_subject = key.kind() == TermKeyKind::Topic || opener.find_exploited(key).is_some();
+    is_subject.then(|| opener.aliases.preferred_topic(key).cloned().unwrap_or(topic))
+}
+
+/// Lists the first few distinct names. Subjects of different kinds can have the same name.
+fn list_subject_names(subjects: &BTreeSet<Topic>) -> Vec<String> {
+    let mut names = Vec::new();
+    for name in subjects.iter().map(|topic| escape_untrusted(&topic.name)) {
+        if names.len() < SUBJECTS_MAX && !names.contains(&name) {
+            names.push(name);
+        }
+    }
+    names
 }

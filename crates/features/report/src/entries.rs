@@ -97,13 +97,7 @@ impl<'a> EntryCollector<'a> {
         // A dropped entry is collected too, so that the analyst can restore it.
         let comment = if is_listed { self.admit_comment(&id)? } else { None };
         let view = ReportEntry { id, headline, detail, state, comment, constituents: concerned.len() };
-        let at = self.opener.now;
-        let basis = EntryBasis {
-            objects: objects.iter().filter_map(|object| object.input).collect(),
-            tlp: strictest_tlp(objects, at),
-            at,
-            inherited: BTreeMap::new(),
-        };
+        let basis = build_basis(objects, self.opener.now);
         self.collected.push(CollectedEntry { view, kind, action, sectors, basis });
 
         if is_listed {
@@ -154,6 +148,16 @@ impl<'a> EntryCollector<'a> {
             self.tracker.record_citation(ReportPart::Commented, object);
         }
         Ok(Some(cleaned_lines(&choice.comment).join("\n")))
+    }
+}
+
+/// Records which objects an entry is based on, and their strictest TLP at the time `at`.
+fn build_basis(objects: &[AudienceFilteredObject<'_>], at: u64) -> EntryBasis {
+    EntryBasis {
+        objects: objects.iter().filter_map(|object| object.input).collect(),
+        tlp: strictest_tlp(objects, at),
+        at,
+        inherited: BTreeMap::new(),
     }
 }
 

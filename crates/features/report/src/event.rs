@@ -84,23 +84,14 @@ impl Report {
         out
     }
 
+    /// Writes the key points, who is affected, the actions, the summary and the analyst's assessment.
     fn write_first_page(&self, out: &mut String) {
         // Recipients see the beginning first, so the analyst's words precede automatic key points.
         if self.suggests_key_points {
             write_section(out, "Assessment", &self.assessment);
         }
         write_list(out, &self.key_points_heading(), self.key_points.iter().map(format_key_point).collect(), "");
-
-        let mut sectors = Vec::new();
-        for sector in &self.affected.sectors {
-            sectors.push(format!(
-                "{}: named in {}{}",
-                sector.name,
-                sector.format_mentions(),
-                self.format_comment_on(&sector.entry)
-            ));
-        }
-        write_list(out, "Who is affected", sectors, "");
+        self.write_affected_sectors(out);
         write_list(
             out,
             &self.actions_heading(),
@@ -112,6 +103,20 @@ impl Report {
         if !self.suggests_key_points {
             write_section(out, "Assessment", &self.assessment);
         }
+    }
+
+    /// Writes the sectors that the report names.
+    fn write_affected_sectors(&self, out: &mut String) {
+        let mut sectors = Vec::new();
+        for sector in &self.affected.sectors {
+            sectors.push(format!(
+                "{}: named in {}{}",
+                sector.name,
+                sector.format_mentions(),
+                self.format_comment_on(&sector.entry)
+            ));
+        }
+        write_list(out, "Who is affected", sectors, "");
     }
 
     /// Writes the open warnings, pinned objects and bursts.
@@ -128,6 +133,14 @@ impl Report {
 
     /// Writes the campaigns, common values and exploited vulnerabilities.
     fn write_correlations(&self, out: &mut String) {
+        self.write_campaigns(out);
+        self.write_overlaps(out);
+        self.write_vulnerabilities(out);
+        self.write_newly_exploited(out);
+    }
+
+    /// Writes the campaigns that several countries report.
+    fn write_campaigns(&self, out: &mut String) {
         let campaigns = self.campaigns.entries.iter().map(|campaign| {
             let comment = self.format_comment_on(&campaign.entry);
             format!(
@@ -143,7 +156,10 @@ impl Report {
             append_omitted_count(campaigns, self.campaigns.omitted_count()),
             "None.",
         );
+    }
 
+    /// Writes how many values several countries have in common.
+    fn write_overlaps(&self, out: &mut String) {
         let overlaps = self.overlaps.entries.iter().map(|overlap| {
             let comment = self.format_comment_on(&overlap.entry);
             format!(
@@ -153,25 +169,20 @@ impl Report {
             )
         });
         write_list(out, "Values that several countries report", overlaps.collect(), "None.");
+    }
 
-        if let Some(exploited) = &self.vulnerabilities {
-            let lines = exploited.entries.iter().map(|entry| {
-                let comment = self.format_comment_on(&entry.id);
-                format!(
-                    "{} ({}): {}{comment}",
-                    entry.id,
-                    escape_markdown(&entry.remark),
-                    format_occurrences(&entry.spread)
-                )
-            });
-            write_list(
-                out,
-                "Exploited vulnerabilities",
-                append_omitted_count(lines, exploited.omitted_count()),
-                "None.",
-            );
-        }
+    /// Writes the exploited vulnerabilities that the period's objects mention.
+    fn write_vulnerabilities(&self, out: &mut String) {
+        let Some(exploited) = &self.vulnerabilities else { return };
+        let lines = exploited.entries.iter().map(|entry| {
+            let comment = self.format_comment_on(&entry.id);
+            format!("{} ({}): {}{comment}", entry.id, escape_markdown(&entry.remark), format_occurrences(&entry.spread))
+        });
+        write_list(out, "Exploited vulnerabilities", append_omitted_count(lines, exploited.omitted_count()), "None.");
+    }
 
+    /// Writes the vulnerabilities that public catalogues have added during the period.
+    fn write_newly_exploited(&self, out: &mut String) {
         let added = self
             .newly_exploited
             .entries

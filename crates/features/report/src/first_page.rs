@@ -55,28 +55,37 @@ pub(crate) fn find_affected(
             constituents: opener.counts_constituents.then_some(members.len()),
         };
 
-        let entry = NewEntry {
-            id: sector.entry.clone(),
-            headline: format!("{} sector", sector.name),
-            detail: format!("Named in {}", sector.format_mentions()),
-            ..NewEntry::default()
-        };
-        if entries.admit_count(entry, &selection)? {
+        // The analyst may have dropped this sector from the report.
+        if entries.admit_count(build_sector_entry(&sector), &selection)? {
             in_sectors.extend(members);
             sectors.push(sector);
         }
     }
 
-    // An organisation counts once, however many accounts it has.
-    let with_assets =
-        constituents.iter().filter(|account| account.assets.is_some()).map(|account| account.organisation.uuid);
     let count = ConstituentCount {
         concerned: entries.concerned.len(),
-        with_assets: BTreeSet::from_iter(with_assets).len(),
+        with_assets: count_organisations_with_assets(&constituents),
         in_sectors: in_sectors.len(),
         is_partial,
     };
     Ok(Affected { sectors, constituents: opener.counts_constituents.then_some(count) })
+}
+
+/// Builds the report's entry for a sector.
+fn build_sector_entry(sector: &AffectedSector) -> NewEntry {
+    NewEntry {
+        id: sector.entry.clone(),
+        headline: format!("{} sector", sector.name),
+        detail: format!("Named in {}", sector.format_mentions()),
+        ..NewEntry::default()
+    }
+}
+
+/// Counts the organisations that have registered assets, each once however many accounts it has.
+fn count_organisations_with_assets(constituents: &[&Arc<Account>]) -> usize {
+    let with_assets =
+        constituents.iter().filter(|account| account.assets.is_some()).map(|account| account.organisation.uuid);
+    BTreeSet::from_iter(with_assets).len()
 }
 
 /// How often a sector is named.
@@ -126,14 +135,7 @@ impl FirstPage {
         for text in written {
             key_points.push(KeyPoint { text, entry: None, detail: None, comment: None });
         }
-        for entry in &chosen {
-            key_points.push(KeyPoint {
-                text: entry.view.headline.clone(),
-                entry: Some(entry.view.id.clone()),
-                detail: Some(entry.view.format_detail()),
-                comment: entry.view.comment.clone(),
-            });
-        }
+        key_points.extend(chosen.iter().copied().map(to_key_point));
 
         let mut actions = parse_list_items(&texts.actions);
         let suggests_actions = actions.is_empty();
@@ -142,6 +144,16 @@ impl FirstPage {
         }
 
         Self { key_points, suggests_key_points, actions, suggests_actions }
+    }
+}
+
+/// Presents an entry as a key point that links to it.
+fn to_key_point(entry: &CollectedEntry) -> KeyPoint {
+    KeyPoint {
+        text: entry.view.headline.clone(),
+        entry: Some(entry.view.id.clone()),
+        detail: Some(entry.view.format_detail()),
+        comment: entry.view.comment.clone(),
     }
 }
 

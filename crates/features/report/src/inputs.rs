@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_analysis::exploited::{Vulnerability, VulnerabilityCatalogue};
 use cresset_constituents::ConcernService;
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{AuthorisedView, Reader};
+use cresset_hub::access::{AuthorisedView, ObjectHandle, Reader};
 use cresset_hub::catalog::title;
 use cresset_hub::error::ServiceError;
 use cresset_hub::inputs::{DerivationInput, DerivationInputs};
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_interop::observable::CveId;
-use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::{Marking, Pap, Tlp};
 use cresset_protocol::object::schema::Schema;
@@ -181,7 +181,16 @@ impl<'a> ReportObjectReader<'a> {
 
         let is_whole = view.units().markings().all(may_use);
         let view = if is_whole { view } else { view.only(|_, unit, _| may_use(&unit.marking)) };
+        Ok(Some(self.add_citation(view, &handle, origin)))
+    }
 
+    /// Pairs a narrowed view with the title and country under which the report cites it.
+    fn add_citation(
+        &self,
+        view: VerifiedView,
+        handle: &ObjectHandle,
+        origin: Option<HubId>,
+    ) -> AudienceFilteredObject<'a> {
         // Take the title from the narrowed view, so that it cannot come from a withheld unit.
         let schema = self.context.access.formats().schema(&view.share().media_type);
         let title = escape_untrusted(&title(schema, view.units()));
@@ -191,7 +200,7 @@ impl<'a> ReportObjectReader<'a> {
             country: self.countries.get(origin).map(str::to_owned),
         };
         let input = if handle.is_withdrawn { None } else { Some(handle.as_input()) };
-        Ok(Some(AudienceFilteredObject { view, schema, citation, input, received: handle.stored.0 }))
+        AudienceFilteredObject { view, schema, citation, input, received: handle.stored.0 }
     }
 }
 

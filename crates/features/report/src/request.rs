@@ -63,6 +63,26 @@ impl ReportRequest {
     /// Checks the period and the assessment, and resolves the defaults. Fails if the assessment's label is stricter
     /// than the report may be.
     pub(crate) fn validate(&self, now: u64) -> Result<ValidatedReportRequest, ServiceError> {
+        let (first_day, last_day) = self.resolve_period(now)?;
+
+        if self.assessment.len() > ASSESSMENT_BYTES_MAX {
+            return Err(ServiceError::usage(format!("the assessment is longer than {ASSESSMENT_BYTES_MAX} bytes"))
+                .hint("shorten it, and share the rest as a file of its own"));
+        }
+        let assessment = normalise_text(&self.assessment);
+
+        let ceiling = match &self.max_tlp {
+            Some(name) => report_tlp(name)?,
+            None => Tlp::AmberStrict,
+        };
+        let label = self.resolve_label(&assessment, ceiling)?;
+
+        let audience = ReportAudience { ceiling, is_shared: self.shared };
+        Ok(ValidatedReportRequest { first_day, last_day, audience, assessment, label })
+    }
+
+    /// Returns the period's first and last day, which must be within the history that is kept.
+    fn resolve_period(&self, now: u64) -> Result<(u64, u64), ServiceError> {
         let today = now / SECONDS_PER_DAY;
         if !(1..=DAYS_MAX).contains(&self.days) {
             return Err(ServiceError::usage(format!("a report covers 1 to {DAYS_MAX} days, not {}", self.days)));
@@ -75,17 +95,11 @@ impl ReportRequest {
         if last_day > today || first_day + HISTORY_DAYS < today {
             return Err(ServiceError::usage(format!("the period must be within the last {HISTORY_DAYS} days")));
         }
+        Ok((first_day, last_day))
+    }
 
-        if self.assessment.len() > ASSESSMENT_BYTES_MAX {
-            return Err(ServiceError::usage(format!("the assessment is longer than {ASSESSMENT_BYTES_MAX} bytes"))
-                .hint("shorten it, and share the rest as a file of its own"));
-        }
-        let assessment = normalise_text(&self.assessment);
-
-        let ceiling = match &self.max_tlp {
-            Some(name) => report_tlp(name)?,
-            None => Tlp::AmberStrict,
-        };
+    /// Returns the assessment's TLP, which must not be stricter than `ceiling`.
+    fn resolve_label(&self, assessment: &str, ceiling: Tlp) -> Result<Tlp, ServiceError> {
         let mut label = match &self.label {
             Some(name) => report_tlp(name)?,
             None if assessment.is_empty() => Tlp::Clear,
@@ -93,7 +107,7 @@ impl ReportRequest {
         };
 
         // Readers rely on the report's label, so raise it to any TLP label stated in the assessment.
-        if let Some(stated) = cresset_interop::signs::in_text(&assessment).tlp {
+        if let Some(stated) = cresset_interop::signs::in_text(assessment).tlp {
             label = label.max(stated);
         }
         if label > ceiling {
@@ -101,9 +115,7 @@ impl ReportRequest {
             let hint = "raise the report's maximum TLP label, or write an assessment for this audience";
             return Err(ServiceError::usage(problem).hint(hint));
         }
-
-        let audience = ReportAudience { ceiling, is_shared: self.shared };
-        Ok(ValidatedReportRequest { first_day, last_day, audience, assessment, label })
+        Ok(label)
     }
 }
 

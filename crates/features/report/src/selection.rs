@@ -239,24 +239,27 @@ impl ActivitySelection {
         countries: &'c HubCountries,
         now: u64,
     ) -> impl Iterator<Item = (&'c Arc<ObjectStats>, u32)> {
-        let has = |names: &[String], name: &str| names.iter().any(|known| known == name);
-        let sectors = Sectors::named(|name| has(&self.sectors, name));
+        let sectors = Sectors::named(|name| self.sectors.iter().any(|known| known == name));
 
-        // All objects of a class pass or fail these filters together, so each class is checked only once.
-        let indicators_of = |class: &Arc<ObjectStats>| {
-            let country = countries.get(class.source.hub).unwrap_or(UNNAMED);
-            let totals = class.sum_visible_parts(self.audience, now)?;
-            let fits = (self.formats.is_empty() || has(&self.formats, class.format))
-                && (self.countries.is_empty() || has(&self.countries, country))
-                && (self.sectors.is_empty() || totals.sectors.intersects(sectors))
-                && self.min_tlp.is_none_or(|tlp| totals.tlp >= tlp)
-                && (totals.indicators > 0 || !self.has_indicators);
-            fits.then_some(totals.indicators)
-        };
-        let by_class = Vec::from_iter(snapshot.classes.iter().map(indicators_of));
+        // All objects of a class pass or fail the filters together, so each class is checked only once.
+        let by_class =
+            Vec::from_iter(snapshot.classes.iter().map(|class| self.match_class(class, countries, sectors, now)));
 
         let entries = self.find_candidates(snapshot, now).filter(move |entry| self.is_in_period(snapshot, entry, now));
         entries.filter_map(move |entry| Some((&entry.stats, (*by_class.get(entry.class)?)?)))
+    }
+
+    /// Returns the number of indicators in each object of a class, or `None` if the class fails a filter.
+    fn match_class(&self, class: &ObjectStats, countries: &HubCountries, sectors: Sectors, now: u64) -> Option<u32> {
+        let has = |names: &[String], name: &str| names.iter().any(|known| known == name);
+        let country = countries.get(class.source.hub).unwrap_or(UNNAMED);
+        let totals = class.sum_visible_parts(self.audience, now)?;
+        let fits = (self.formats.is_empty() || has(&self.formats, class.format))
+            && (self.countries.is_empty() || has(&self.countries, country))
+            && (self.sectors.is_empty() || totals.sectors.intersects(sectors))
+            && self.min_tlp.is_none_or(|tlp| totals.tlp >= tlp)
+            && (totals.indicators > 0 || !self.has_indicators);
+        fits.then_some(totals.indicators)
     }
 
     /// The sorted indices of the live objects of the period that have the term of `postings`.

@@ -14,11 +14,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::activity::{ActivitySnapshot, ActivityTracker, HubCountries, OUTPUT};
 use crate::aliases::AliasCache;
 use crate::compose::{ComposedReport, compose_report};
-use crate::draft::{Draft, DraftChange, DraftStore, DraftView, EntryChange, EntryState};
+use crate::draft::{Draft, DraftChange, DraftStore, DraftView, EntryBasis, EntryChange, EntryState};
 use crate::inputs::ReportObjectReader;
 use crate::listing::ReportObjectPage;
 use crate::model::Report;
-use crate::request::ReportRequest;
+use crate::request::{ReportRequest, ValidatedReportRequest};
 use crate::selection::ActivitySelection;
 
 /// How long a request waits for counting before the caller is told to retry. Counting continues meanwhile.
@@ -97,40 +97,54 @@ impl ReportService {
             return Err(ServiceError::usage("only the hub's own staff may use the draft"));
         }
 
+        // Wait until the principal's objects are counted, and for one of the few slots for building reports.
         let snapshot = self.require_snapshot(&principal, wait).await?;
         let permit = self.report_permits.clone().acquire_owned().await.map_err(ServiceError::internal)?;
         self.read_as_principal(principal, permit, move |reports, reader| {
-            let context = &reports.context;
             let mut draft = if uses_draft { reports.draft.load()? } else { Draft::default() };
             if let Some(change) = pending {
                 preview_change(&mut draft, change)?;
             }
-
-            // Only staff see numbers of constituents: they would tell one constituent, or another state, about the others.
-            let counts_constituents = author == Author::Staff && !scope.audience.is_shared;
-            let has_assets = context.accounts.snapshot().all().any(|account| account.assets.is_some());
-
-            let exploited = reports.exploited.load_catalogue()?;
-            let aliases = reports.aliases.get_or_rebuild(context)?;
-            let opener = ReportObjectReader {
-                context,
-                reader,
-                snapshot: &snapshot,
-                countries: &HubCountries::from_roster(&context.hub),
-                aliases: &aliases,
-                draft: &draft,
-                exploited: &exploited,
-                counts_constituents,
-                concerns: (counts_constituents && has_assets).then_some(&reports.concerns),
-                audience: scope.audience,
-                now,
-            };
-
-            let mut composed = compose_report(&opener, &reports.alerts, scope)?;
-            composed.report.console = reports.console.get().cloned();
-            Ok(composed)
+            reports.compose_from_snapshot(reader, &snapshot, &draft, author, scope, now)
         })
         .await
+    }
+
+    /// Gathers the reference data that a report needs, and builds the report from the counted objects. Blocks.
+    fn compose_from_snapshot(
+        &self,
+        reader: Reader<'_>,
+        snapshot: &ActivitySnapshot,
+        draft: &Draft,
+        author: Author,
+        scope: ValidatedReportRequest,
+        now: u64,
+    ) -> Result<ComposedReport, ServiceError> {
+        let context = &self.context;
+
+        // Only staff see numbers of constituents: they would tell one constituent, or another state, about the others.
+        let counts_constituents = author == Author::Staff && !scope.audience.is_shared;
+        let has_assets = context.accounts.snapshot().all().any(|account| account.assets.is_some());
+
+        let exploited = self.exploited.load_catalogue()?;
+        let aliases = self.aliases.get_or_rebuild(context)?;
+        let opener = ReportObjectReader {
+            context,
+            reader,
+            snapshot,
+            countries: &HubCountries::from_roster(&context.hub),
+            aliases: &aliases,
+            draft,
+            exploited: &exploited,
+            counts_constituents,
+            concerns: (counts_constituents && has_assets).then_some(&self.concerns),
+            audience: scope.audience,
+            now,
+        };
+
+        let mut composed = compose_report(&opener, &self.alerts, scope)?;
+        composed.report.console = self.console.get().cloned();
+        Ok(composed)
     }
 
     /// Applies a change to the stored draft, completely or not at all. Only for staff.
@@ -148,45 +162,37 @@ impl ReportService {
         };
 
         // A decision must be about an entry that `principal` gets in the report. Taking one back needs no such check.
-        let mut basis = None;
-        let mut pins = Vec::new();
-        if let Some(entry) = &entry
-            && !entry.is_removal_only()
-        {
-            let mut preview =
-                self.compose_with_draft(Author::Staff, principal, &request, Some(entry.clone()), COUNT_WAIT).await?;
-            basis = preview.bases.remove(&entry.id);
-            if basis.is_none() {
-                return Err(ServiceError::usage("the report for this period and audience has no such entry")
-                    .hint("`cresset report draft` lists the entries; pin an object to add it"));
-            }
-            let pinned = preview.draft.entries.into_iter().filter(|entry| entry.state == EntryState::Pinned);
-            pins.extend(pinned.map(|entry| entry.id));
-        }
+        let (basis, pins) = match &entry {
+            Some(entry) if !entry.is_removal_only() => self.locate_entry(principal, &request, entry).await?,
+            _ => (None, Vec::new()),
+        };
 
         if !change.clear && change.texts.is_none() && entry.is_none() {
             return Ok(());
         }
 
         let reports = self.clone();
-        let DraftChange { clear, texts, .. } = change.clone();
-        let apply = move |draft: &mut Draft| {
-            let before = draft.clone();
-            if clear {
-                *draft = Draft { revision: draft.revision + 1, ..Draft::default() };
-            }
-            if let Some(texts) = texts {
-                texts.apply(draft)?;
-            }
-            if let Some(entry) = entry {
-                entry.apply(draft, basis.as_ref(), &pins)?;
-            }
-            if *draft != before {
-                draft.changed = Some(now);
-            }
-            Ok(())
-        };
+        let change = DraftChange { entry, ..change.clone() };
+        let apply = move |draft: &mut Draft| apply_change(draft, &change, basis.as_ref(), &pins, now);
         cresset_tasks::spawn_blocking(move || reports.draft.update(apply)).await.map_err(ServiceError::internal)?
+    }
+
+    /// Returns what an entry is based on, and the ids of all pins, as `principal` sees them. Fails if it is absent.
+    async fn locate_entry(
+        self: &Arc<Self>,
+        principal: Principal,
+        request: &ReportRequest,
+        entry: &EntryChange,
+    ) -> Result<(Option<EntryBasis>, Vec<String>), ServiceError> {
+        let mut preview =
+            self.compose_with_draft(Author::Staff, principal, request, Some(entry.clone()), COUNT_WAIT).await?;
+        let basis = preview.bases.remove(&entry.id);
+        if basis.is_none() {
+            return Err(ServiceError::usage("the report for this period and audience has no such entry")
+                .hint("`cresset report draft` lists the entries; pin an object to add it"));
+        }
+        let pinned = preview.draft.entries.into_iter().filter(|entry| entry.state == EntryState::Pinned);
+        Ok((basis, pinned.map(|entry| entry.id).collect()))
     }
 
     /// Makes a change, and returns the draft as `principal` sees it.
@@ -254,6 +260,30 @@ impl ReportService {
         };
         cresset_tasks::spawn_blocking(move || ReadLane::Bulk.run(read)).await.map_err(ServiceError::internal)?
     }
+}
+
+/// Applies each part of a change to the draft, and dates the draft if that altered it.
+fn apply_change(
+    draft: &mut Draft,
+    change: &DraftChange,
+    basis: Option<&EntryBasis>,
+    pins: &[String],
+    now: u64,
+) -> Result<(), ServiceError> {
+    let before = draft.clone();
+    if change.clear {
+        *draft = Draft { revision: draft.revision + 1, ..Draft::default() };
+    }
+    if let Some(texts) = &change.texts {
+        texts.apply(draft)?;
+    }
+    if let Some(entry) = &change.entry {
+        entry.apply(draft, basis, pins)?;
+    }
+    if *draft != before {
+        draft.changed = Some(now);
+    }
+    Ok(())
 }
 
 /// Applies a change to a copy of the draft that will not be stored.

@@ -74,9 +74,7 @@ impl Tally for DailyTally {
         }
 
         self.checkpoint = Some(checkpoint.clone());
-        let counts = self.positions.values().filter_map(|position| self.counts.get(*position as usize));
-        let days = counts.filter(|count| count.objects > 0 && count.arrived >= first_day).cloned().collect();
-        Ok(Some(DailySnapshot { days, checkpoint }))
+        Ok(Some(DailySnapshot { days: self.list_counts_since(first_day), checkpoint }))
     }
 
     fn checkpoint(snapshot: &DailySnapshot) -> &ReadCheckpoint {
@@ -85,6 +83,12 @@ impl Tally for DailyTally {
 }
 
 impl DailyTally {
+    /// Lists the non-empty counts of objects that have arrived on `first_day` or later.
+    fn list_counts_since(&self, first_day: u64) -> Vec<DailyCount> {
+        let counts = self.positions.values().filter_map(|position| self.counts.get(*position as usize));
+        counts.filter(|count| count.objects > 0 && count.arrived >= first_day).cloned().collect()
+    }
+
     /// Starts again with most objects, and returns those that have to be read one by one.
     fn scan(
         &mut self,
@@ -130,21 +134,7 @@ impl DailyTally {
     fn add(&mut self, arrival: &Arrival<'_>, rows: &[ActivityRow], formats: &Formats) -> Option<Contribution> {
         let (label, hub) = arrival.label_and_hub(rows)?;
         let format = formats.get(arrival.media_type).ok()?.name();
-
-        // The object counts under the strictest PAP and all sectors of its parts.
-        let mut pap = label.pap;
-        let mut sectors = Sectors::default();
-        let mut indicators = 0;
-        for row in rows {
-            match row {
-                ActivityRow::Part(label, bits) => {
-                    pap = pap.max(label.pap);
-                    sectors = sectors.union(Sectors::from_bits(*bits));
-                }
-                ActivityRow::Indicator(indicator) => indicators += u32::from(indicator.detected.is_some()),
-                _ => {}
-            }
-        }
+        let (pap, sectors, indicators) = sum_rows(rows, label.pap);
 
         // Find the count that this object belongs to, or start a new one.
         let (day, arrived) = report_and_arrival_days(find_report_time(rows, arrival.time).0, arrival.time);
@@ -170,6 +160,23 @@ impl DailyTally {
             count.indicators -= u64::from(indicators);
         }
     }
+}
+
+/// Returns an object's strictest PAP (at least `pap`), all its sectors, and its number of indicators for detection.
+fn sum_rows(rows: &[ActivityRow], mut pap: Pap) -> (Pap, Sectors, u32) {
+    let mut sectors = Sectors::default();
+    let mut indicators = 0;
+    for row in rows {
+        match row {
+            ActivityRow::Part(label, bits) => {
+                pap = pap.max(label.pap);
+                sectors = sectors.union(Sectors::from_bits(*bits));
+            }
+            ActivityRow::Indicator(indicator) => indicators += u32::from(indicator.detected.is_some()),
+            _ => {}
+        }
+    }
+    (pap, sectors, indicators)
 }
 
 fn to_uuid_key(uuid: &ObjectUuid) -> UuidKey {

@@ -95,14 +95,13 @@ impl Extract for ActivityExtract {
     /// Writes the rows from which an object is counted: its labels, dates, topics and indicators. Writes none for a
     /// catalogue, or for an object that only refers to another.
     fn extract(formats: &Formats, view: &VerifiedView, rows: &mut RowWriter<'_, ActivityRow>) {
-        let media_type = view.share().media_type.as_str();
-        let schema = formats.schema(media_type);
+        let schema = formats.schema(&view.share().media_type);
         let units = || view.units().iter().enumerate();
         let Some((container_number, container)) = units().find(|(_, unit)| unit.kind == UnitKind::Container) else {
             return;
         };
 
-        if is_annotation_event(&view.share().uuid) && view.units().of_kind(UnitKind::Attribute).next().is_none() {
+        if is_bare_annotation(view) {
             return;
         }
         if is_catalogue(view.units()) {
@@ -110,12 +109,7 @@ impl Extract for ActivityExtract {
             return rows.declare_dependencies(container_number, 0..view.units().len());
         }
 
-        // An alert is parsed as a whole, so its rows depend on every unit.
-        let mut alert = None::<Alert>;
-        if media_type == ALERT_MEDIA_TYPE {
-            rows.declare_dependencies(container_number, 0..view.units().len());
-            alert = formats.rebuild(view).ok().and_then(|document| serde_json::from_slice(&document).ok());
-        }
+        let alert = read_alert(formats, view, container_number, rows);
         if alert.as_ref().is_some_and(|alert| alert.kind == AlertKind::EarlyWarning) {
             return;
         }
@@ -130,6 +124,25 @@ impl Extract for ActivityExtract {
         }
         add_indicator_rows(schema, view, rows);
     }
+}
+
+/// Whether the object only comments on another, and has no indicators of its own.
+fn is_bare_annotation(view: &VerifiedView) -> bool {
+    is_annotation_event(&view.share().uuid) && view.units().of_kind(UnitKind::Attribute).next().is_none()
+}
+
+/// Parses the object if it is an alert. An alert is parsed as a whole, so its rows then depend on every unit.
+fn read_alert(
+    formats: &Formats,
+    view: &VerifiedView,
+    container_number: usize,
+    rows: &mut RowWriter<'_, ActivityRow>,
+) -> Option<Alert> {
+    if view.share().media_type != ALERT_MEDIA_TYPE {
+        return None;
+    }
+    rows.declare_dependencies(container_number, 0..view.units().len());
+    serde_json::from_slice(&formats.rebuild(view).ok()?).ok()
 }
 
 impl IndicatorRow {

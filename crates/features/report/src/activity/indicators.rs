@@ -92,24 +92,14 @@ impl Participation {
         let mut contributors = BTreeMap::<_, MetricsAccumulator<'_>>::new();
 
         for stats in objects {
-            // A value is credited to the earliest object that contains it and is not withdrawn.
-            let mut first_reported = 0;
-            if stats.withdrawn.is_none() {
-                for value in &stats.values {
-                    first_reported += u64::from(known_values.insert(*value));
-                }
-            }
-
-            let weeks_ago = usize::try_from(today.saturating_sub(stats.time.0 / SECONDS_PER_DAY) / 7).unwrap_or(WEEKS);
-            let Some(week) = (WEEKS - 1).checked_sub(weeks_ago) else { continue };
+            let first_reported = credit_new_values(stats, &mut known_values);
+            let Some(week) = find_arrival_week(stats, today) else { continue };
             let Some(hub) = stats.source.hub else { continue };
+
             hubs.entry(hub).or_default().add(stats, week, first_reported);
-            if !stats.source.contributor.is_empty() {
-                contributors.entry((hub, stats.source.contributor.as_str())).or_default().add(
-                    stats,
-                    week,
-                    first_reported,
-                );
+            let contributor = stats.source.contributor.as_str();
+            if !contributor.is_empty() {
+                contributors.entry((hub, contributor)).or_default().add(stats, week, first_reported);
             }
         }
 
@@ -123,7 +113,44 @@ impl Participation {
     }
 }
 
+/// Marks an object's values as known, and returns how many were new. A withdrawn object gets no credit.
+fn credit_new_values(stats: &ObjectStats, known_values: &mut HashSet<u64>) -> u64 {
+    let mut first_reported = 0;
+    if stats.withdrawn.is_none() {
+        for value in &stats.values {
+            first_reported += u64::from(known_values.insert(*value));
+        }
+    }
+    first_reported
+}
+
+/// Returns the index of the week in which an object arrived, or `None` if that was before the counted weeks.
+fn find_arrival_week(stats: &ObjectStats, today: u64) -> Option<usize> {
+    let weeks_ago = usize::try_from(today.saturating_sub(stats.time.0 / SECONDS_PER_DAY) / 7).unwrap_or(WEEKS);
+    (WEEKS - 1).checked_sub(weeks_ago)
+}
+
 impl ParticipationMetrics {
+    /// Adds an object that is not withdrawn to each plain counter.
+    fn count_object(&mut self, stats: &ObjectStats, week: usize, first_reported: u64) {
+        let totals = stats.sum_all_parts();
+        self.objects += 1;
+        self.first_reported += first_reported;
+        if let Some(objects) = self.weeks.get_mut(week) {
+            *objects += 1;
+        }
+        self.with_context += u64::from(stats.has_context);
+        self.sighted += u64::from(!stats.consumers.is_empty());
+        self.indicators += u64::from(totals.indicators);
+        self.listed += u64::from(stats.listed);
+
+        *self.formats.entry(stats.format).or_default() += 1;
+        *self.labels.entry(stats.tlp).or_default() += 1;
+        for sector in totals.sectors.iter() {
+            *self.sectors.entry(sector).or_default() += 1;
+        }
+    }
+
     /// Weeks with any object.
     pub fn active_weeks(&self) -> usize {
         self.weeks.iter().filter(|objects| **objects > 0).count()
@@ -140,28 +167,11 @@ impl ParticipationMetrics {
 impl<'f> MetricsAccumulator<'f> {
     /// Adds an object that arrived in `week`, and was the first to contain `first_reported` of its values.
     fn add(&mut self, stats: &'f ObjectStats, week: usize, first_reported: u64) {
-        let sums = &mut self.metrics;
         if stats.withdrawn.is_some() {
-            sums.withdrawn += 1;
+            self.metrics.withdrawn += 1;
             return;
         }
-
-        let totals = stats.sum_all_parts();
-        sums.objects += 1;
-        sums.first_reported += first_reported;
-        if let Some(objects) = sums.weeks.get_mut(week) {
-            *objects += 1;
-        }
-        sums.with_context += u64::from(stats.has_context);
-        sums.sighted += u64::from(!stats.consumers.is_empty());
-        sums.indicators += u64::from(totals.indicators);
-        sums.listed += u64::from(stats.listed);
-
-        *sums.formats.entry(stats.format).or_default() += 1;
-        *sums.labels.entry(stats.tlp).or_default() += 1;
-        for sector in totals.sectors.iter() {
-            *sums.sectors.entry(sector).or_default() += 1;
-        }
+        self.metrics.count_object(stats, week, first_reported);
 
         // These are sets, so that what several objects share counts once.
         self.values.extend(&stats.values);

@@ -41,14 +41,8 @@ impl Postings {
             }
             candidates.sort_unstable_by_key(sort_key);
 
-            // A value is indexed only if several hubs mention it. Other terms always are, because another hub may
-            // know an actor by another name.
-            for group in group_by_key(&candidates) {
-                let Some((first, others)) = group.split_first() else { continue };
-                let is_value = first.term.key().kind() == TermKeyKind::Value;
-                if !is_value || others.iter().any(|other| hub_of(other.object) != hub_of(first.object)) {
-                    indexed.extend_from_slice(group);
-                }
+            for group in group_by_key(&candidates).filter(|group| is_worth_indexing(group, &hub_of)) {
+                indexed.extend_from_slice(group);
             }
         }
 
@@ -67,6 +61,14 @@ impl Postings {
         let end = self.0.partition_point(|posting| posting.term.key() <= key);
         self.0.get(start..end).filter(|postings| !postings.is_empty())
     }
+}
+
+/// Whether to index the mentions of one term. A value is indexed only if several hubs mention it. Other terms
+/// always are, because another hub may know an actor by another name.
+fn is_worth_indexing<H: PartialEq>(group: &[Posting], hub_of: &impl Fn(u32) -> H) -> bool {
+    let Some((first, others)) = group.split_first() else { return false };
+    let is_value = first.term.key().kind() == TermKeyKind::Value;
+    !is_value || others.iter().any(|other| hub_of(other.object) != hub_of(first.object))
 }
 
 fn group_by_key(sorted: &[Posting]) -> impl Iterator<Item = &[Posting]> {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{ObjectHandle, ReadCheckpoint, Reader};
+use cresset_hub::access::{ObjectHandle, ReadCheckpoint, ReadGrant, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_interop::warninglist::WarningLists;
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY, UnixSeconds};
@@ -95,10 +95,7 @@ impl Tally for ActivityTally {
             return Ok(None);
         }
 
-        // Drop the objects that have left the period, and the sources that nothing refers to any more.
-        self.objects.retain(|_, stats| stats.withdrawn.unwrap_or(stats.time) >= since);
-        self.recount_values_and_terms();
-        self.sources.retain(|source| Arc::strong_count(source) > 1);
+        self.drop_expired(since);
         Ok(Some(ActivitySnapshot::build(self.objects.values(), self.sampling, now, checkpoint)))
     }
 
@@ -108,6 +105,13 @@ impl Tally for ActivityTally {
 }
 
 impl ActivityTally {
+    /// Drops the objects that have left the period, and the sources that nothing refers to any more.
+    fn drop_expired(&mut self, since: UnixSeconds) {
+        self.objects.retain(|_, stats| stats.withdrawn.unwrap_or(stats.time) >= since);
+        self.recount_values_and_terms();
+        self.sources.retain(|source| Arc::strong_count(source) > 1);
+    }
+
     /// Rereads most objects in one pass, and returns those that have to be read one by one.
     fn scan(&mut self, round: &TallyUpdate<'_>) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
         let mut scanned = Vec::new();
@@ -129,6 +133,16 @@ impl ActivityTally {
             self.insert(stats);
         })?;
 
+        self.finish_scan(round, scanned, rest)
+    }
+
+    /// Forgets the objects that a scan no longer found, and extends `rest` to all that need to be read one by one.
+    fn finish_scan(
+        &mut self,
+        round: &TallyUpdate<'_>,
+        mut scanned: Vec<ObjectUuid>,
+        rest: Vec<ObjectUuid>,
+    ) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
         scanned.sort_unstable();
         let was_scanned = |uuid: &ObjectUuid| scanned.binary_search(uuid).is_ok();
 
@@ -145,42 +159,11 @@ impl ActivityTally {
 
     /// Rereads one object and returns whether the tally changed.
     fn reread_object(&mut self, round: &TallyUpdate<'_>, uuid: ObjectUuid) -> Result<bool, ServiceError> {
-        let TallyUpdate { reader, context, .. } = round;
-
         // Remove the object first. If it no longer counts, that removal is the only change.
         let previous = self.remove(&uuid);
-        let was_counted = previous.is_some();
-        let Some((handle, time)) = find_newest_version(reader, &uuid)? else { return Ok(was_counted) };
-        let Some(grant) = reader.decide_uncached(&handle)? else { return Ok(was_counted) };
-        let withdrawn = withdrawn_at(context, &handle)?;
-        if withdrawn.unwrap_or(time) < round.since {
-            return Ok(was_counted);
-        }
-
-        // The extract is needed only if the version or the viewer's access has changed.
-        let stamp = (handle.object.version, grant.digest());
-        let mut stats = match previous.as_deref().filter(|stats| stats.stamp == stamp) {
-            Some(unchanged) => unchanged.clone(),
-            None => {
-                let Some(extract) = reader.read_extract::<ActivityExtract>(&handle)? else { return Ok(was_counted) };
-                let arrival = Arrival::from_handle(&handle, &extract.grant, time);
-                let Some(stats) = self.compute_stats(round, &arrival, extract.rows) else { return Ok(was_counted) };
-                stats
-            }
+        let Some(stats) = self.read_current_stats(round, uuid, previous.as_deref())? else {
+            return Ok(previous.is_some());
         };
-
-        // Withdrawal, sightings and recipients can change without a new version.
-        stats.withdrawn = withdrawn;
-        if !handle.is_withdrawn {
-            stats.set_sightings(&context.sightings.list_visible(reader, &handle)?, &handle.origin, &context.hub.id());
-        }
-        if stats.went_to_all.is_none() || round.has_new_basis {
-            stats.went_to_all =
-                if stats.tlp > Tlp::Green { Some(false) } else { reader.was_released_to_all(&handle, &grant)? };
-            if stats.went_to_all.is_none() {
-                self.unsettled.insert(uuid);
-            }
-        }
 
         // Reuse unchanged statistics. The last snapshot also holds them, so a full reread would otherwise double memory use.
         let state = |stats: &ObjectStats| (stats.stamp, stats.withdrawn, stats.went_to_all);
@@ -189,6 +172,69 @@ impl ActivityTally {
         let is_changed = unchanged.is_none();
         self.insert(unchanged.unwrap_or_else(|| Arc::new(stats)));
         Ok(is_changed)
+    }
+
+    /// Returns the statistics of an object's newest version, or `None` if it is hidden or outside the period.
+    fn read_current_stats(
+        &mut self,
+        round: &TallyUpdate<'_>,
+        uuid: ObjectUuid,
+        previous: Option<&ObjectStats>,
+    ) -> Result<Option<ObjectStats>, ServiceError> {
+        let TallyUpdate { reader, context, .. } = round;
+        let Some((handle, time)) = find_newest_version(reader, &uuid)? else { return Ok(None) };
+        let Some(grant) = reader.decide_uncached(&handle)? else { return Ok(None) };
+        let withdrawn = withdrawn_at(context, &handle)?;
+        if withdrawn.unwrap_or(time) < round.since {
+            return Ok(None);
+        }
+
+        // The extract is needed only if the version or the viewer's access has changed.
+        let stamp = (handle.object.version, grant.digest());
+        let stats = match previous.filter(|stats| stats.stamp == stamp) {
+            Some(unchanged) => Some(unchanged.clone()),
+            None => self.read_stats_from_extract(round, &handle, time)?,
+        };
+        let Some(mut stats) = stats else { return Ok(None) };
+
+        // Withdrawal, sightings and recipients can change without a new version.
+        stats.withdrawn = withdrawn;
+        self.refresh_sightings_and_recipients(round, &mut stats, &handle, &grant)?;
+        Ok(Some(stats))
+    }
+
+    /// Computes the statistics of an object that arrived at `time` from its stored extract.
+    fn read_stats_from_extract(
+        &mut self,
+        round: &TallyUpdate<'_>,
+        handle: &ObjectHandle,
+        time: UnixSeconds,
+    ) -> Result<Option<ObjectStats>, ServiceError> {
+        let Some(extract) = round.reader.read_extract::<ActivityExtract>(handle)? else { return Ok(None) };
+        let arrival = Arrival::from_handle(handle, &extract.grant, time);
+        Ok(self.compute_stats(round, &arrival, extract.rows))
+    }
+
+    /// Updates who has sighted an object and whether all hubs got it. If that is unknown, the next update asks again.
+    fn refresh_sightings_and_recipients(
+        &mut self,
+        round: &TallyUpdate<'_>,
+        stats: &mut ObjectStats,
+        handle: &ObjectHandle,
+        grant: &ReadGrant,
+    ) -> Result<(), ServiceError> {
+        let TallyUpdate { reader, context, .. } = round;
+        if !handle.is_withdrawn {
+            stats.set_sightings(&context.sightings.list_visible(reader, handle)?, &handle.origin, &context.hub.id());
+        }
+        if stats.went_to_all.is_none() || round.has_new_basis {
+            stats.went_to_all =
+                if stats.tlp > Tlp::Green { Some(false) } else { reader.was_released_to_all(handle, grant)? };
+            if stats.went_to_all.is_none() {
+                self.unsettled.insert(handle.object.uuid);
+            }
+        }
+        Ok(())
     }
 
     fn compute_stats(
@@ -242,27 +288,11 @@ impl ActivityTally {
         let mut oldest_first: Vec<_> = self.objects.values_mut().collect();
         oldest_first.sort_by_cached_key(|stats| stats.time);
 
-        for keeps_important in [true, false] {
-            for stats in &mut oldest_first {
-                if self.terms <= target {
-                    return;
-                }
+        let excess = self.terms.saturating_sub(target);
+        self.terms -= drop_terms(&mut oldest_first, excess, &is_important);
 
-                let remaining: Box<[ObjectTerm]> = if keeps_important {
-                    stats.terms.iter().copied().filter(is_important).collect()
-                } else {
-                    Box::default()
-                };
-
-                // `make_mut` copies statistics that a snapshot shares, so call it only for a real change.
-                if remaining.len() < stats.terms.len() {
-                    self.terms -= stats.terms.len() - remaining.len();
-                    let stats = Arc::make_mut(stats);
-                    stats.terms = remaining;
-                    stats.lacks_terms = true;
-                }
-            }
-        }
+        let excess = self.terms.saturating_sub(target);
+        self.terms -= drop_terms(&mut oldest_first, excess, &|_| false);
     }
 
     fn find_keys_of_several_hubs(&self) -> HashSet<ActivityTermKey> {
@@ -273,4 +303,24 @@ impl ActivityTally {
             })
         })
     }
+}
+
+/// Drops the terms that are not to be kept, object by object, until at least `excess` are gone. Returns their number.
+fn drop_terms(objects: &mut [&mut Arc<ObjectStats>], excess: usize, is_kept: &dyn Fn(&ObjectTerm) -> bool) -> usize {
+    let mut dropped = 0;
+    for stats in objects {
+        if dropped >= excess {
+            break;
+        }
+        let remaining: Box<[ObjectTerm]> = stats.terms.iter().copied().filter(is_kept).collect();
+
+        // `make_mut` copies statistics that a snapshot shares, so call it only for a real change.
+        if remaining.len() < stats.terms.len() {
+            dropped += stats.terms.len() - remaining.len();
+            let stats = Arc::make_mut(stats);
+            stats.terms = remaining;
+            stats.lacks_terms = true;
+        }
+    }
+    dropped
 }

@@ -80,14 +80,9 @@ impl<T: Tally> ViewerTallies<T> {
         wait: Duration,
     ) -> Result<Option<Arc<T::Snapshot>>, ServiceError> {
         let deadline = tokio::time::Instant::now() + wait;
-        let viewer = loop {
-            match self.find_or_create_tally(principal.clone()) {
-                Some(viewer) => break viewer,
-                None if tokio::time::Instant::now() >= deadline => return Ok(None),
-                None => tokio::time::sleep(ROOM_PAUSE).await,
-            }
-        };
+        let Some(viewer) = self.wait_for_tally(principal, deadline).await else { return Ok(None) };
 
+        // If the update takes too long, the last snapshot may still do.
         if let Ok(updated) = tokio::time::timeout_at(deadline, self.update(viewer.clone())).await {
             updated?;
         }
@@ -99,6 +94,21 @@ impl<T: Tally> ViewerTallies<T> {
         };
         let checkpoint = self.read_as_viewer(viewer, |reader, _| Ok(reader.take_checkpoint()?)).await?;
         Ok(checkpoint.has_same_basis(T::checkpoint(&latest)).then_some(latest))
+    }
+
+    /// Finds or creates the principal's tally, and waits until `deadline` if no slot is free.
+    async fn wait_for_tally(
+        &self,
+        principal: Principal,
+        deadline: tokio::time::Instant,
+    ) -> Option<Arc<ViewerTally<T>>> {
+        loop {
+            match self.find_or_create_tally(principal.clone()) {
+                Some(viewer) => return Some(viewer),
+                None if tokio::time::Instant::now() >= deadline => return None,
+                None => tokio::time::sleep(ROOM_PAUSE).await,
+            }
+        }
     }
 
     /// Keeps the tallies that were asked for up to date. Runs until it is dropped.

@@ -74,7 +74,7 @@ pub struct ReportArguments {
     #[arg(long, requires = "publish", conflicts_with = "event_out")]
     only: bool,
     /// Wait this long before sending (90s, 5m, 24h; 0 for no wait). `cresset publish undo` cancels it.
-    #[arg(long, value_name = "DURATION", value_parser = duration::seconds, requires = "publish", conflicts_with = "event_out")]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_seconds, requires = "publish", conflicts_with = "event_out")]
     hold: Option<u64>,
     /// Show who would receive the report, without sending it.
     #[arg(long, requires = "publish", conflicts_with_all = ["hold", "event_out"])]
@@ -108,27 +108,9 @@ pub fn run(client: &ControlClient, arguments: &ReportArguments, output: Output) 
         return output.print_success(&post_when_counted(client, OBJECTS_ROUTE, &request)?, format_object_page);
     }
 
-    let assessment = match &arguments.assessment {
-        Some(path) => read_text(path)?,
-        None => String::new(),
-    };
-    let request = ReportRequest {
-        shared: arguments.publish || arguments.event_out.is_some(),
-        assessment,
-        label: arguments.label.clone(),
-        draft: arguments.draft,
-        ..arguments.scope.to_request()
-    };
+    let request = build_request(arguments)?;
     let report: Report = post_when_counted(client, REPORT_ROUTE, &ControlReportRequest { account, report: request })?;
-
-    if let Some(path) = &arguments.out {
-        files::write_private(path, report.render_html().map_err(|_| CommandError::BadAnswer)?.as_bytes())?;
-    }
-    if let Some(path) = &arguments.event_out {
-        // Write the input list first, so that the event never exists without it.
-        files::write_private(&inputs::sidecar_path(path), report.inputs.to_string().as_bytes())?;
-        files::write_private(path, &encode_event(&report)?)?;
-    }
+    write_files(&report, arguments)?;
 
     let published = if arguments.publish { Some(publish_report(client, arguments, &report)?) } else { None };
     let result = ReportOutput { report, published };
@@ -137,6 +119,34 @@ pub fn run(client: &ControlClient, arguments: &ReportArguments, output: Output) 
         Some(response) => Ok(publish::exit_code(response)),
         None => Ok(exit_code),
     }
+}
+
+/// Translates the command's arguments into a request, and reads the assessment's file.
+fn build_request(arguments: &ReportArguments) -> Result<ReportRequest, CommandError> {
+    let assessment = match &arguments.assessment {
+        Some(path) => read_text(path)?,
+        None => String::new(),
+    };
+    Ok(ReportRequest {
+        shared: arguments.publish || arguments.event_out.is_some(),
+        assessment,
+        label: arguments.label.clone(),
+        draft: arguments.draft,
+        ..arguments.scope.to_request()
+    })
+}
+
+/// Writes the report as HTML and as a MISP event, as far as the arguments ask for them.
+fn write_files(report: &Report, arguments: &ReportArguments) -> Result<(), CommandError> {
+    if let Some(path) = &arguments.out {
+        files::write_private(path, report.render_html().map_err(|_| CommandError::BadAnswer)?.as_bytes())?;
+    }
+    if let Some(path) = &arguments.event_out {
+        // Write the input list first, so that the event never exists without it.
+        files::write_private(&inputs::sidecar_path(path), report.inputs.to_string().as_bytes())?;
+        files::write_private(path, &encode_event(report)?)?;
+    }
+    Ok(())
 }
 
 fn encode_event(report: &Report) -> Result<Vec<u8>, CommandError> {
@@ -163,6 +173,21 @@ fn publish_report(
 /// Formats the report's first page for a terminal, followed by the files that were written and the result of
 /// publishing.
 fn format_report(ReportOutput { report, published }: &ReportOutput, arguments: &ReportArguments) -> String {
+    let mut lines = format_first_page(report);
+    lines.push(String::new());
+    for path in arguments.out.iter().chain(&arguments.event_out) {
+        lines.push(format!("wrote {}", path.display()));
+    }
+    if arguments.out.is_none() && !report.shared {
+        lines.push("for the whole report, add --out week.html or --json".to_owned());
+    }
+
+    let publication = published.as_ref().map(output::publish::format_publish_response).unwrap_or_default();
+    format!("{}\n{publication}", lines.join("\n"))
+}
+
+/// Formats a report's title and the sections of its first page as lines.
+fn format_first_page(report: &Report) -> Vec<String> {
     let mut lines = vec![format!("{}  {}", report.title(), report.tlp)];
 
     let key_points = Vec::from_iter(report.key_points.iter().map(format_key_point));
@@ -180,17 +205,7 @@ fn format_report(ReportOutput { report, published }: &ReportOutput, arguments: &
     if let Some(origin) = &report.label_origin {
         push_section(&mut lines, &format!("Why it is {}", report.tlp), &explain_label(origin));
     }
-
-    lines.push(String::new());
-    for path in arguments.out.iter().chain(&arguments.event_out) {
-        lines.push(format!("wrote {}", path.display()));
-    }
-    if arguments.out.is_none() && !report.shared {
-        lines.push("for the whole report, add --out week.html or --json".to_owned());
-    }
-
-    let publication = published.as_ref().map(output::publish::format_publish_response).unwrap_or_default();
-    format!("{}\n{publication}", lines.join("\n"))
+    lines
 }
 
 /// Adds a bulleted list under `title`, unless it is empty.

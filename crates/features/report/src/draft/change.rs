@@ -7,7 +7,7 @@ use cresset_protocol::object::marking::Tlp;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::content::{Draft, EntryBasis, EntryChoice, EntryState};
+use super::content::{Draft, DraftTexts, EntryBasis, EntryChoice, EntryState};
 use crate::request::{ASSESSMENT_BYTES_MAX, ReportRequest, normalise_text, report_tlp};
 
 /// The longest comment, list of key points or list of actions: some two pages.
@@ -68,6 +68,24 @@ impl TextChange {
     /// meanwhile.
     pub(crate) fn apply(&self, draft: &mut Draft) -> Result<(), ServiceError> {
         let old = &draft.texts;
+        let texts = self.merge_with(old)?;
+
+        // Saving the same texts overwrites nothing, so an outdated revision does not matter then.
+        if texts == *old {
+            return Ok(());
+        }
+        if self.revision.is_some_and(|revision| revision != draft.revision) {
+            return Err(ServiceError::usage("the draft's texts have changed since you read them")
+                .hint("read the draft again, and then repeat your change"));
+        }
+
+        draft.texts = texts;
+        draft.revision += 1;
+        Ok(())
+    }
+
+    /// Returns the old texts with this change's fields validated and put in their place.
+    fn merge_with(&self, old: &DraftTexts) -> Result<DraftTexts, ServiceError> {
         let mut texts = old.clone();
         if let Some(text) = &self.key_points {
             texts.key_points = validate_text("the list of key points", text, TEXT_BYTES_MAX)?;
@@ -86,19 +104,7 @@ impl TextChange {
         for text in [&texts.key_points, &texts.actions, &texts.assessment] {
             texts.label = texts.label.max(find_stated_label(text)?);
         }
-
-        // Saving the same texts overwrites nothing, so an outdated revision does not matter then.
-        if texts == *old {
-            return Ok(());
-        }
-        if self.revision.is_some_and(|revision| revision != draft.revision) {
-            return Err(ServiceError::usage("the draft's texts have changed since you read them")
-                .hint("read the draft again, and then repeat your change"));
-        }
-
-        draft.texts = texts;
-        draft.revision += 1;
-        Ok(())
+        Ok(texts)
     }
 }
 
@@ -146,20 +152,9 @@ impl EntryChange {
             None => EntryChoice::new(&self.id),
         };
         let mut new_index = if choice.state == EntryState::Pinned { old_index } else { None };
+        self.update_choice(&mut choice, basis, draft.texts.label)?;
 
-        choice.state = self.state.unwrap_or(choice.state);
-        if let Some(comment) = &self.comment {
-            // Whoever later widens the draft's label may not see this comment, so it keeps the present one.
-            choice.label = find_stated_label(comment)?.max(draft.texts.label);
-            choice.comment = comment.clone();
-        }
-
-        // An old comment may quote what its author saw, so it keeps that basis.
-        let keeps_old_comment = self.comment.is_none() && !choice.comment.is_empty();
-        if !keeps_old_comment && let Some(basis) = basis {
-            choice.basis = basis.clone();
-        }
-
+        // A requested position counts from 1 among the visible pins: insert before the pin that has it now.
         if let Some(position) = self.position {
             let next_pin = pins.iter().filter(|id| **id != self.id).nth(position.saturating_sub(1));
             new_index = draft.choices.iter().position(|choice| Some(&choice.entry) == next_pin);
@@ -168,12 +163,39 @@ impl EntryChange {
             draft.choices.insert(new_index.unwrap_or(draft.choices.len()), choice);
         }
 
-        if draft.choices.len() > CHOICES_MAX || draft.pins().count() > PINS_MAX {
-            let problem = format!("a draft holds {PINS_MAX} pins, and decisions about {CHOICES_MAX} entries");
-            return Err(ServiceError::usage(problem).hint("reset some entries, or clear the draft"));
+        check_draft_limits(draft)
+    }
+
+    /// Sets the new state and comment of a choice. `draft_label` is the TLP of the draft's texts.
+    fn update_choice(
+        &self,
+        choice: &mut EntryChoice,
+        basis: Option<&EntryBasis>,
+        draft_label: Tlp,
+    ) -> Result<(), ServiceError> {
+        choice.state = self.state.unwrap_or(choice.state);
+        if let Some(comment) = &self.comment {
+            // Whoever later widens the draft's label may not see this comment, so it keeps the present one.
+            choice.label = find_stated_label(comment)?.max(draft_label);
+            choice.comment = comment.clone();
+        }
+
+        // An old comment may quote what its author saw, so it keeps that basis.
+        let keeps_old_comment = self.comment.is_none() && !choice.comment.is_empty();
+        if !keeps_old_comment && let Some(basis) = basis {
+            choice.basis = basis.clone();
         }
         Ok(())
     }
+}
+
+/// Refuses a draft with too many pins or choices.
+fn check_draft_limits(draft: &Draft) -> Result<(), ServiceError> {
+    if draft.choices.len() > CHOICES_MAX || draft.pins().count() > PINS_MAX {
+        let problem = format!("a draft holds {PINS_MAX} pins, and decisions about {CHOICES_MAX} entries");
+        return Err(ServiceError::usage(problem).hint("reset some entries, or clear the draft"));
+    }
+    Ok(())
 }
 
 fn validate_text(name: &str, text: &str, bytes_max: usize) -> Result<String, ServiceError> {

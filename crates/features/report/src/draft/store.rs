@@ -13,7 +13,7 @@ use cresset_policy::{Client, ClientKind};
 use cresset_protocol::ids::UnixSeconds;
 use parking_lot::Mutex;
 
-use super::content::Draft;
+use super::content::{Draft, EntryChoice};
 use crate::activity::OUTPUT;
 
 const ROW: &str = "draft";
@@ -106,22 +106,10 @@ impl DraftStore {
 
         let mut has_lost_comment = false;
         for mut choice in std::mem::take(&mut draft.choices) {
-            let objects = std::mem::take(&mut choice.basis.objects.0);
-            for object in &objects {
-                let status = find_version_status(&reader, object, now)?;
-                if status != VersionStatus::Withdrawn {
-                    choice.basis.objects.0.insert(*object);
-                }
-                // A comment may quote what was erased.
-                if matches!(status, VersionStatus::Withdrawn | VersionStatus::ErasedHere) {
-                    has_lost_comment |= !std::mem::take(&mut choice.comment).is_empty();
-                }
-            }
-            if choice.comment.is_empty() {
-                choice.basis.inherited.clear();
-            }
+            let had_objects = !choice.basis.objects.0.is_empty();
+            has_lost_comment |= remove_withdrawn_basis(&reader, &mut choice, now)?;
 
-            let are_all_withdrawn = !objects.is_empty() && choice.basis.objects.0.is_empty();
+            let are_all_withdrawn = had_objects && choice.basis.objects.0.is_empty();
             if !choice.has_no_effect() && !are_all_withdrawn {
                 draft.choices.push(choice);
             }
@@ -129,6 +117,30 @@ impl DraftStore {
 
         Ok(has_lost_comment)
     }
+}
+
+/// Removes withdrawn objects from what a choice is based on. Returns whether its comment had to go too.
+fn remove_withdrawn_basis(
+    reader: &Reader<'_>,
+    choice: &mut EntryChoice,
+    now: UnixSeconds,
+) -> Result<bool, ServiceError> {
+    let mut has_lost_comment = false;
+    let objects = std::mem::take(&mut choice.basis.objects.0);
+    for object in &objects {
+        let status = find_version_status(reader, object, now)?;
+        if status != VersionStatus::Withdrawn {
+            choice.basis.objects.0.insert(*object);
+        }
+        // A comment may quote what was erased.
+        if matches!(status, VersionStatus::Withdrawn | VersionStatus::ErasedHere) {
+            has_lost_comment |= !std::mem::take(&mut choice.comment).is_empty();
+        }
+    }
+    if choice.comment.is_empty() {
+        choice.basis.inherited.clear();
+    }
+    Ok(has_lost_comment)
 }
 
 /// What has become of the version that a choice rests on, whoever may see it. An object that is gone counts as withdrawn.

@@ -17,7 +17,7 @@ use url::form_urlencoded;
 
 use super::editing::{self, HUBS, SCOPE};
 use crate::compose::ComposedReport;
-use crate::draft::{EntryChange, EntryState, ReportEntry};
+use crate::draft::{DraftView, EntryChange, EntryState, ReportEntry};
 use crate::html::ReportSections;
 use crate::model::{LabelOrigin, Report};
 use crate::request::ReportRequest;
@@ -117,8 +117,22 @@ async fn handle_submit(
     }
 
     let request = ReportRequest { shared: is_shared || change.report.shared, ..change.report };
-    let plan_path = match reports.build_report(viewer.account.principal(), &request, COUNT_WAIT).await {
-        Ok(report) if is_shared => plan_release(planner.ok_or_else(PageError::not_found)?, &viewer, report).await?,
+    download_or_share(&reports, planner, &viewer, form, &request).await
+}
+
+/// Builds the report, and either returns it as a file or plans its release, as the form's button says.
+async fn download_or_share(
+    reports: &Arc<ReportService>,
+    planner: Option<Planner>,
+    viewer: &Viewer,
+    mut form: FormFields,
+    request: &ReportRequest,
+) -> PageResult {
+    let can_release = planner.is_some();
+    let is_shared = form.has("action", "share");
+
+    let plan_path = match reports.build_report(viewer.account.principal(), request, COUNT_WAIT).await {
+        Ok(report) if is_shared => plan_release(planner.ok_or_else(PageError::not_found)?, viewer, report).await?,
         Ok(report) => {
             let name = format!("situation-report-{}.html", report.last_day);
             return Ok(file_response(&name, "text/html; charset=utf-8", report.render_html()?));
@@ -131,7 +145,7 @@ async fn handle_submit(
         Ok(path) => return Ok(Redirect::to(&path).into_response()),
         Err(error) => form.add_service_error("", error)?,
     }
-    render_page(&reports, can_release, &viewer, form).await
+    render_page(reports, can_release, viewer, form).await
 }
 
 /// The page with the form's period and audience, scrolled to the entry that was changed.
@@ -173,14 +187,7 @@ async fn render_page(
     match reports.compose_with_draft(Author::Staff, viewer.account.principal(), &request, None, PAGE_WAIT).await {
         Ok(ComposedReport { report, draft, .. }) => {
             form = editing::fill_from_draft(form, &draft);
-            shown = Some(ShownReport {
-                tlp: report.tlp,
-                period: format!("{} to {}", report.first_day, report.last_day),
-                label_origin: report.label_origin.clone(),
-                warnings: draft.warnings,
-                dropped: draft.entries.into_iter().filter(|entry| entry.state == EntryState::Dropped).collect(),
-                sections: report.into_sections(),
-            });
+            shown = Some(ShownReport::new(report, draft));
         }
 
         // Show the page without a report while the hub is still counting, or if the form already has an error.
@@ -199,6 +206,20 @@ async fn render_page(
         shown,
     };
     render_with_status(page.form.status(), &page)
+}
+
+impl ShownReport {
+    /// Combines a report with its draft's warnings and dropped entries.
+    fn new(report: Report, draft: DraftView) -> Self {
+        Self {
+            tlp: report.tlp,
+            period: format!("{} to {}", report.first_day, report.last_day),
+            label_origin: report.label_origin.clone(),
+            warnings: draft.warnings,
+            dropped: draft.entries.into_iter().filter(|entry| entry.state == EntryState::Dropped).collect(),
+            sections: report.into_sections(),
+        }
+    }
 }
 
 impl ReportPage {
