@@ -1,6 +1,6 @@
 //! `cresset transfer`: files to and from other consortia.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use cresset_api::client::{ControlClient, QueryStringBuilder, percent_encode};
@@ -65,41 +65,49 @@ pub enum TransferCommand {
 /// Runs `cresset transfer`: sends the subcommand to the hub's control socket, and prints the response.
 pub fn run(client: &ControlClient, command: &TransferCommand, output: Output) -> CommandResult {
     match command {
-        TransferCommand::Key { out } => {
-            let response: TransferKeyResponse = client.post("/v1/transfers/key", &())?;
-            files::write(out, response.key.as_bytes())?;
-            output.print_success(&response, |response| {
-                format!("Wrote {}. Give it to the sender.\nfingerprint {}", out.display(), response.fingerprint)
-            })
-        }
-
+        TransferCommand::Key { out } => write_public_key(client, out, output),
         TransferCommand::Status => output.print_success(&client.get::<TransferStatus>("/v1/transfers")?, format_status),
-
-        TransferCommand::Resend { name, from } => {
-            let request = ResendRequest { name: name.clone(), from: *from };
-            let response: ExportStatus = client.post("/v1/transfers/resend", &request)?;
-            let name = escape_untrusted(&response.target.name);
-            output.print_success(&response, |_| {
-                format!("Resending to {name} the current state of all objects from file {from} onwards.")
-            })
-        }
-
-        TransferCommand::Resume { partner, reason } => {
-            let request = ResumeRequest { partner: partner.clone(), reason: reason.clone() };
-            let response: ImportStatus = client.post("/v1/transfers/resume", &request)?;
-            output.print_success(&response, |_| format!("Resumed the import from {}.", escape_untrusted(partner)))
-        }
-
-        TransferCommand::ImportRoster { partner, file } => {
-            let path = format!("/v1/transfers/{}/roster", percent_encode(partner));
-            let content = files::read(file, ROSTER_CHAIN_BYTES_MAX)?;
-            let status: ImportStatus = client.upload(&path, QueryStringBuilder::default(), content)?;
-            output.print_success(&status, |status| match &status.paused {
-                Some(reason) => format!("Imported. No objects are transferred: {}", escape_untrusted(reason)),
-                None => format!("Imported. The hub that sends for {} is not suspended.", escape_untrusted(partner)),
-            })
-        }
+        TransferCommand::Resend { name, from } => request_resend(client, name, *from, output),
+        TransferCommand::Resume { partner, reason } => resume_import(client, partner, reason, output),
+        TransferCommand::ImportRoster { partner, file } => import_roster(client, partner, file, output),
     }
+}
+
+/// Writes the key to which senders encrypt their files.
+fn write_public_key(client: &ControlClient, out: &Path, output: Output) -> CommandResult {
+    let response: TransferKeyResponse = client.post("/v1/transfers/key", &())?;
+    files::write(out, response.key.as_bytes())?;
+    output.print_success(&response, |response| {
+        format!("Wrote {}. Give it to the sender.\nfingerprint {}", out.display(), response.fingerprint)
+    })
+}
+
+/// Asks the hub to send the objects of file number `from` and later ones again.
+fn request_resend(client: &ControlClient, name: &str, from: u64, output: Output) -> CommandResult {
+    let request = ResendRequest { name: name.to_owned(), from };
+    let response: ExportStatus = client.post("/v1/transfers/resend", &request)?;
+    let name = escape_untrusted(&response.target.name);
+    output.print_success(&response, |_| {
+        format!("Resending to {name} the current state of all objects from file {from} onwards.")
+    })
+}
+
+/// Resumes an import that a fork of the partner's log has stopped.
+fn resume_import(client: &ControlClient, partner: &str, reason: &str, output: Output) -> CommandResult {
+    let request = ResumeRequest { partner: partner.to_owned(), reason: reason.to_owned() };
+    let response: ImportStatus = client.post("/v1/transfers/resume", &request)?;
+    output.print_success(&response, |_| format!("Resumed the import from {}.", escape_untrusted(partner)))
+}
+
+/// Uploads a partner's roster or suspension.
+fn import_roster(client: &ControlClient, partner: &str, file: &Path, output: Output) -> CommandResult {
+    let path = format!("/v1/transfers/{}/roster", percent_encode(partner));
+    let content = files::read(file, ROSTER_CHAIN_BYTES_MAX)?;
+    let status: ImportStatus = client.upload(&path, QueryStringBuilder::default(), content)?;
+    output.print_success(&status, |status| match &status.paused {
+        Some(reason) => format!("Imported. No objects are transferred: {}", escape_untrusted(reason)),
+        None => format!("Imported. The hub that sends for {} is not suspended.", escape_untrusted(partner)),
+    })
 }
 
 fn format_status(status: &TransferStatus) -> String {
@@ -132,24 +140,39 @@ fn format_incoming(import: &ImportStatus) -> String {
     }
     table.add_row(["last file", &format_last_file(import.last_file, import.last_imported)]);
     table.add_row(["imported", &format_counts(totals.files, totals.objects, totals.withdrawals)]);
-
-    let mut commands = String::new();
-    for missing in &import.missing {
-        table.add_row(["missing", &format_gaps(missing)]);
-        // Print the command outside the table, which would wrap it.
-        commands +=
-            &format!("  Ask the operator of {} to run:\n    {}\n", escape_untrusted(&missing.sender), missing.resend);
+    add_file_problem_rows(&mut table, import);
+    add_skipped_object_rows(&mut table, import);
+    for fork in &import.forks {
+        table.add_row(["fork", &format_fork(fork)]);
     }
 
+    // Print the commands outside the table, which would wrap them.
+    let commands: String = import.missing.iter().map(format_resend_request).collect();
+    format!(
+        "From {}: {}\n{}{commands}",
+        escape_untrusted(&import.target.name),
+        escape_untrusted(&import.directory),
+        table.render()
+    )
+}
+
+/// Adds the files that are missing, waiting or set aside.
+fn add_file_problem_rows(table: &mut Table, import: &ImportStatus) {
+    for missing in &import.missing {
+        table.add_row(["missing", &format_gaps(missing)]);
+    }
     for file in import.waiting.iter().take(SHOWN_MAX) {
         table.add_row(["waits", &format!("{}: {}", file.file, file.cause)]);
     }
     for file in import.set_aside.iter().rev().take(SHOWN_MAX) {
         table.add_row(["set aside", &format!("{}: {}", file.file, file.cause)]);
     }
+}
 
-    if totals.skipped > 0 {
-        table.add_row(["skipped", &format!("{} in all; the newest:", totals.skipped)]);
+/// Adds the number of skipped objects, and the cause for the newest ones.
+fn add_skipped_object_rows(table: &mut Table, import: &ImportStatus) {
+    if import.totals.skipped > 0 {
+        table.add_row(["skipped", &format!("{} in all; the newest:", import.totals.skipped)]);
     }
     for object in import.skipped.iter().rev().take(SHOWN_MAX) {
         let (cause, hint) = object.cause_and_hint();
@@ -158,17 +181,11 @@ fn format_incoming(import: &ImportStatus) -> String {
             table.add_row(["", &format!("hint: {hint}")]);
         }
     }
+}
 
-    for fork in &import.forks {
-        table.add_row(["fork", &format_fork(fork)]);
-    }
-
-    format!(
-        "From {}: {}\n{}{commands}",
-        escape_untrusted(&import.target.name),
-        escape_untrusted(&import.directory),
-        table.render()
-    )
+/// Says which command makes the sender replace the missing files.
+fn format_resend_request(missing: &MissingFiles) -> String {
+    format!("  Ask the operator of {} to run:\n    {}\n", escape_untrusted(&missing.sender), missing.resend)
 }
 
 /// Formats the numbers of missing files, as in `3, 7-9`.

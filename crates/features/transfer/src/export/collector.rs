@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use cresset_federation::{DraftError, FileNumberRange, TransferDraft, Withdrawal};
 use cresset_hub::access::{
-    AccessService, ChangePage, Feed, OpenOfferOutcome, TransferOffer, TransferReader, VerifiableView,
+    AccessService, ChangePage, DeliveredVersions, Feed, OpenOfferOutcome, TransferOffer, TransferReader, VerifiableView,
 };
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::proofs::CoveringCheckpoints;
@@ -164,15 +164,9 @@ impl ExportCollector<'_, '_> {
     fn examine_object(&mut self, uuid: &ObjectUuid) -> Result<bool, ServiceError> {
         let old = self.ledger.load_entry(uuid)?;
         let file_number = self.next_file_number();
+        let delivered = self.find_delivered_versions(uuid, &old)?;
 
-        // After a restore, the receiver may hold a version that the ledger has no record of.
-        let mut delivered = old.delivered.clone();
-        if let Some(lost) = self.ledger.state.lost
-            && let Some(version) = self.reader.find_possibly_delivered(uuid, &delivered, lost.published_until())?
-        {
-            delivered.add(version);
-        }
-
+        // Compare what the receiver has with what it may have now.
         let examined = self.reader.assess_object(uuid, &delivered)?;
         let mut withdrawals = Vec::new();
         for &(version, class) in &examined.withdrawals {
@@ -181,11 +175,10 @@ impl ExportCollector<'_, '_> {
 
         // The receiver applies a file's withdrawals before its objects, so a file can carry only one state per object.
         if old.file == Some(file_number) {
-            let has_new_content = examined.offer.as_ref().is_some_and(|offer| old.needs_view(&offer.disclosure));
-            let has_new_withdrawal = withdrawals.iter().any(|withdrawal| !old.has_covering_withdrawal(withdrawal));
-            return Ok(!has_new_content && !has_new_withdrawal);
+            return Ok(is_up_to_date(&old, examined.offer.as_ref(), &withdrawals));
         }
 
+        // Send the withdrawals that the receiver lacks, then any new content, and record both in the ledger.
         let mut entry = ExportEntry { delivered, due: examined.reassess_at, ..old.clone() };
         self.resend_if_lost(uuid, &old, &mut entry)?;
         for withdrawal in withdrawals {
@@ -200,6 +193,18 @@ impl ExportCollector<'_, '_> {
         };
         self.ledger.replace_entry(uuid, &old, &entry);
         Ok(has_room)
+    }
+
+    /// Returns the versions of an object that the receiver has, or may have.
+    fn find_delivered_versions(&self, uuid: &ObjectUuid, old: &ExportEntry) -> Result<DeliveredVersions, ServiceError> {
+        // After a restore, the receiver may hold a version that the ledger has no record of.
+        let mut delivered = old.delivered.clone();
+        if let Some(lost) = self.ledger.state.lost
+            && let Some(version) = self.reader.find_possibly_delivered(uuid, &delivered, lost.published_until())?
+        {
+            delivered.add(version);
+        }
+        Ok(delivered)
     }
 
     /// If the object's last file is being resent, marks its content as lost and repeats the withdrawals of the lost files.
@@ -241,8 +246,8 @@ impl ExportCollector<'_, '_> {
             return Ok(true);
         }
 
-        let receiver_version = entry.delivered.live.as_ref().map(|live| live.version);
-        let receiver_has_older = receiver_version.is_some_and(|version| version < offer.disclosure.version);
+        let receiver_has_older =
+            entry.delivered.live.as_ref().is_some_and(|live| live.version < offer.disclosure.version);
         let outcome = if self.membership.admits_from(&offer.handle.origin) {
             self.add_object(&offer)?
         } else if receiver_has_older {
@@ -251,7 +256,17 @@ impl ExportCollector<'_, '_> {
             // The receiver would reject objects of this origin hub. If a roster reinstates it, a full scan finds the object again.
             return Ok(true);
         };
+        self.record_outcome(uuid, entry, offer, outcome)
+    }
 
+    /// Records in the ledger `entry` that an object was sent, or when to try again. Returns `false` if the file is full.
+    fn record_outcome(
+        &mut self,
+        uuid: &ObjectUuid,
+        entry: &mut ExportEntry,
+        offer: TransferOffer,
+        outcome: AddObjectOutcome,
+    ) -> Result<bool, ServiceError> {
         match outcome {
             AddObjectOutcome::Sent => entry.record_delivery(offer.disclosure, self.next_file_number()),
             AddObjectOutcome::NotYet => {
@@ -262,19 +277,22 @@ impl ExportCollector<'_, '_> {
                 entry.due = Some(UnixSeconds(0));
                 return Ok(false);
             }
-            // Withdraw the receiver's outdated copy, since it cannot be replaced.
-            AddObjectOutcome::Withheld => {
-                if let Some(version) = receiver_version {
-                    let class = if receiver_has_older { Class::SourceProtection } else { Class::Error };
-                    self.add_withdrawal(
-                        uuid,
-                        entry,
-                        SentWithdrawal::new(version, class, self.next_file_number(), self.now),
-                    )?;
-                }
-            }
+            AddObjectOutcome::Withheld => self.withdraw_outdated_copy(uuid, entry, &offer)?,
         }
         Ok(true)
+    }
+
+    /// Withdraws the receiver's copy, if it has one, because `offer` cannot be sent to replace it.
+    fn withdraw_outdated_copy(
+        &mut self,
+        uuid: &ObjectUuid,
+        entry: &mut ExportEntry,
+        offer: &TransferOffer,
+    ) -> Result<(), ServiceError> {
+        let Some(live) = &entry.delivered.live else { return Ok(()) };
+        let class = if live.version < offer.disclosure.version { Class::SourceProtection } else { Class::Error };
+        let withdrawal = SentWithdrawal::new(live.version, class, self.next_file_number(), self.now);
+        self.add_withdrawal(uuid, entry, withdrawal)
     }
 
     /// Opens the receiver's view of an object and adds it to the file, with the proof that its origin has logged
@@ -338,4 +356,11 @@ impl ExportCollector<'_, '_> {
     fn next_file_number(&self) -> u64 {
         self.ledger.state.number + 1
     }
+}
+
+/// Whether the offered content and all of these withdrawals have been sent already.
+fn is_up_to_date(old: &ExportEntry, offer: Option<&TransferOffer>, withdrawals: &[SentWithdrawal]) -> bool {
+    let has_new_content = offer.is_some_and(|offer| old.needs_view(&offer.disclosure));
+    let has_new_withdrawal = withdrawals.iter().any(|withdrawal| !old.has_covering_withdrawal(withdrawal));
+    !has_new_content && !has_new_withdrawal
 }

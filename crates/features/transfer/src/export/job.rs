@@ -284,11 +284,11 @@ impl ExportJob {
             memory.refused = Some(Problem::hinted(refused, "the object's owner can publish it in smaller parts"));
         }
 
-        let is_heartbeat_due = ledger.state.written.is_none_or(|(_, time)| now.0.abs_diff(time.0) >= HEARTBEAT_S);
         let has_rosters = ledger.state.rosters != Some(rosters);
         let has_news = has_rosters || memory.notices.are_unsent || !file.gathered.draft.is_empty();
         let completes_resend = file.gathered.fills.is_some();
-        if !is_heartbeat_due && !has_news && !completes_resend {
+        let is_needed = has_news || completes_resend || is_heartbeat_due(&ledger.state, now);
+        if !is_needed {
             return Ok(());
         }
 
@@ -317,18 +317,9 @@ impl ExportJob {
         let header = TransferHeader { to: key, link, roster: &chain.effective(), number, time, fills };
         let closed = draft.close(&header).map_err(Problem::new)?;
 
-        // Reserve the disk space before the number is used. Padding adds less than an eighth.
-        let reserved_bytes = bytes + bytes / 8 + FILE_OVERHEAD_BYTES;
-        let partial = directory
-            .preallocate_file(number, reserved_bytes)
-            .map_err(|error| directory.describe_write_error(&error))?;
-
-        // Commit the state for a lost file, and keep the state for success aside.
-        ledger.state.number = number;
-        ledger.state.accounted = number;
-        let mut on_success = ledger.state.clone();
-        ledger.state.schedule_resend(number);
-        ledger.commit()?;
+        // Reserve the disk space before the number is used.
+        let partial = reserve_file(directory, number, bytes)?;
+        let mut on_success = commit_as_lost(ledger, number)?;
 
         // The file contains proofs that it was logged, so its records come first.
         let records = checkpoints.append_transfer_records(closed.records()).inspect_err(|_| {
@@ -339,25 +330,41 @@ impl ExportJob {
             error => Problem::new(error),
         })?;
 
-        // An emergency stop may have come meanwhile. It holds back objects, but not withdrawals.
+        self.check_emergency_stop(number, objects)?;
+        let length = partial.finish().map_err(|error| directory.describe_write_error(&error))?;
+
+        // The file is in place, so the ledger no longer needs to treat it as lost.
+        on_success.resends.retain(|files| Some(*files) != fills);
+        on_success.written = Some((number, time));
+        on_success.logged = records.last().map(|record| (record.log, LeafIndex(record.index.0 + 1)));
+        self.record_sent_checkpoints(&mut on_success, &closed, &checkpoints);
+        on_success.totals.add_file(length, objects, withdrawals);
+        ledger.state = on_success;
+        Ok(())
+    }
+
+    /// Fails if an emergency stop has come meanwhile. It holds back objects, but not withdrawals.
+    fn check_emergency_stop(&self, number: u64, objects: usize) -> Result<(), ConnectorFailure> {
         if let Err(reason) = self.log.may_release()
             && objects > 0
         {
             return Err(Problem::new(format!("file {number} was not written: {reason}")).into());
         }
-        let length = partial.finish().map_err(|error| directory.describe_write_error(&error))?;
+        Ok(())
+    }
 
-        on_success.resends.retain(|files| Some(*files) != fills);
-        on_success.written = Some((number, time));
-        on_success.logged = records.last().map(|record| (record.log, LeafIndex(record.index.0 + 1)));
+    /// Remembers which checkpoints the receiver has got with a file: this hub's, and those of its objects' origins.
+    fn record_sent_checkpoints(
+        &self,
+        state: &mut ExportState,
+        closed: &ClosedTransfer,
+        checkpoints: &CoveringCheckpoints<'_>,
+    ) {
         for (log, stored) in checkpoints.heads() {
             if *log == self.log.id || closed.origin_logs().contains(log) {
-                on_success.add_checkpoint(*log, stored.head.size);
+                state.add_checkpoint(*log, stored.head.size);
             }
         }
-        on_success.totals.add_file(length, objects, withdrawals);
-        ledger.state = on_success;
-        Ok(())
     }
 
     fn encrypt(
@@ -406,6 +413,27 @@ impl ExportJob {
         status.sent = totals.sent;
         status.withdrawn = totals.withdrawn;
     }
+}
+
+/// Whether a file is due even without content, so that the receiver knows that the link works.
+fn is_heartbeat_due(state: &ExportState, now: UnixSeconds) -> bool {
+    state.written.is_none_or(|(_, time)| now.0.abs_diff(time.0) >= HEARTBEAT_S)
+}
+
+/// Reserves disk space for a file with `bytes` of content. Padding adds less than an eighth.
+fn reserve_file(directory: &ExportDirectory<'_>, number: u64, bytes: u64) -> Result<PartialTransferFile, Problem> {
+    let reserved_bytes = bytes + bytes / 8 + FILE_OVERHEAD_BYTES;
+    directory.preallocate_file(number, reserved_bytes).map_err(|error| directory.describe_write_error(&error))
+}
+
+/// Commits the ledger as if file `number` had been written and lost. Returns the state without that loss.
+fn commit_as_lost(ledger: &mut ExportLedger, number: u64) -> Result<ExportState, StoreError> {
+    ledger.state.number = number;
+    ledger.state.accounted = number;
+    let on_success = ledger.state.clone();
+    ledger.state.schedule_resend(number);
+    ledger.commit()?;
+    Ok(on_success)
 }
 
 /// Adds unsent rosters, and periodically the whole chain, because the receiver cannot verify any file without them.

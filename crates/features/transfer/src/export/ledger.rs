@@ -249,6 +249,23 @@ impl ExportLedger {
 
     /// Returns the earlier withdrawals to repeat in the next file, and deletes expired ones as it finds them.
     pub(super) fn select_withdrawals_to_repeat(&mut self, now: UnixSeconds) -> Result<Vec<Withdrawal>, StoreError> {
+        let mut repeats = Vec::new();
+        for (name, value) in self.read_rows_to_repeat()? {
+            // The row's name holds the complement of the time, so that the newest sort first.
+            let has_expired =
+                parse_index_key(&name).is_none_or(|(time, _)| now.0.saturating_sub(!time) > REPEAT_SECONDS);
+            let name = format!("{REPEATED}{name}");
+            if has_expired {
+                self.changes.insert(name, None);
+            } else if !self.changes.contains_key(&name) {
+                repeats.push(decode(&value)?);
+            }
+        }
+        Ok(repeats)
+    }
+
+    /// Reads the rows of the newest withdrawals, and of the older ones whose turn it is.
+    fn read_rows_to_repeat(&mut self) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
         // The newest withdrawals are in every file. Reading one row more shows whether there are older ones.
         let mut rows = self.rows.read_range(REPEATED, "", REPEATS + 1)?;
         if rows.len() > REPEATS
@@ -261,20 +278,7 @@ impl ExportLedger {
             self.state.repeat_from = next.map(|(name, _)| name).unwrap_or_default();
             rows.append(&mut older);
         }
-
-        let mut repeats = Vec::new();
-        for (name, value) in rows {
-            // The row's name holds the complement of the time, so that the newest sort first.
-            let has_expired =
-                parse_index_key(&name).is_none_or(|(time, _)| now.0.saturating_sub(!time) > REPEAT_SECONDS);
-            let name = format!("{REPEATED}{name}");
-            if has_expired {
-                self.changes.insert(name, None);
-            } else if !self.changes.contains_key(&name) {
-                repeats.push(decode(&value)?);
-            }
-        }
-        Ok(repeats)
+        Ok(rows)
     }
 }
 

@@ -46,12 +46,7 @@ impl PermissionInputs<'_> {
         // The stored boundary changes only while the roster's entry is valid.
         let (partner, roster_problem) = match self.find_partner(link, state) {
             Ok(partner) => {
-                let ceiling = partner.as_ref().map_or(link.ceiling_max(), |partner| partner.ceiling);
-                state.boundary = Some(if link == PartnerLinkKind::Bridge {
-                    TransferBoundary::Bridge(ceiling)
-                } else {
-                    TransferBoundary::AirGap(ceiling)
-                });
+                state.boundary = Some(choose_boundary(link, partner.as_ref()));
                 (partner, None)
             }
             Err(problem) => (None, Some(problem)),
@@ -133,6 +128,12 @@ impl PermissionInputs<'_> {
         };
         Ok((account.map(|account| account.principal()), problem.or_else(|| account.is_none().then(disabled))))
     }
+}
+
+/// Returns the kind of link with the strictest TLP that may cross it.
+fn choose_boundary(link: PartnerLinkKind, partner: Option<&Partner>) -> TransferBoundary {
+    let ceiling = partner.map_or(link.ceiling_max(), |partner| partner.ceiling);
+    if link == PartnerLinkKind::Bridge { TransferBoundary::Bridge(ceiling) } else { TransferBoundary::AirGap(ceiling) }
 }
 
 fn unprivileged_principal() -> Principal {

@@ -27,11 +27,7 @@ pub(super) fn replay_next_page(
     directory: &ExportDirectory<'_>,
 ) -> Result<bool, StoreError> {
     // This hub may have had several logs. They are replayed in the roster's order.
-    let membership = local.membership.snapshot();
-    let own_logs = match membership.roster.hub(&local.me) {
-        Some(hub) => Vec::from_iter(hub.logs.iter().map(|log| log.id)),
-        None => Vec::new(),
-    };
+    let own_logs = list_own_logs(local);
     let first_log = own_logs.first().copied().unwrap_or(local.id);
 
     let (log, from) = ledger.state.logged.unwrap_or((first_log, LeafIndex(0)));
@@ -40,6 +36,7 @@ pub(super) fn replay_next_page(
         result => result?,
     };
 
+    // Remember where to continue: in this log, or at the start of the next. The current log is the last.
     let is_end_of_log = leaves_read < PAGE;
     let is_done = is_end_of_log && log == local.id;
     ledger.state.logged = if is_end_of_log && !is_done {
@@ -54,6 +51,15 @@ pub(super) fn replay_next_page(
     }
     ledger.commit()?;
     Ok(is_done)
+}
+
+/// Lists every generation of this hub's log, in the roster's order.
+fn list_own_logs(local: &LocalLog) -> Vec<LogId> {
+    let membership = local.membership.snapshot();
+    match membership.roster.hub(&local.me) {
+        Some(hub) => Vec::from_iter(hub.logs.iter().map(|log| log.id)),
+        None => Vec::new(),
+    }
 }
 
 /// Schedules a resend of any files that were written after the ledger's backup, and records that period as lost.
@@ -97,20 +103,31 @@ fn replay_leaves(
 
         // Replay only this receiver's files that the ledger does not know.
         let Some(share) = decode_transfer_share(opening) else { continue };
-        if share.receiver != *receiver || share.number <= ledger.state.accounted {
-            continue;
-        }
-        ledger.state.number = ledger.state.number.max(share.number);
-
-        // The record's audit part lists the file's objects and withdrawals.
-        let Some(part) = logs.audit_part(log, index)? else { continue };
-        let Ok(audit) = TransferAudit::decode_and_verify(&part.audit, &share) else { continue };
-        for item in &audit.items {
-            replay_item(ledger, &share, item)?;
+        if share.receiver == *receiver && share.number > ledger.state.accounted {
+            replay_file(ledger, local, log, index, &share)?;
         }
     }
 
     Ok(entries.len())
+}
+
+/// Marks a logged file's number as used, and enters its contents in the ledger if they can be read.
+fn replay_file(
+    ledger: &mut ExportLedger,
+    local: &LocalLog,
+    log: &LogId,
+    index: LeafIndex,
+    share: &TransferShare,
+) -> Result<(), StoreError> {
+    ledger.state.number = ledger.state.number.max(share.number);
+
+    // The record's audit part lists the file's objects and withdrawals.
+    let Some(part) = local.logs().audit_part(log, index)? else { return Ok(()) };
+    let Ok(audit) = TransferAudit::decode_and_verify(&part.audit, share) else { return Ok(()) };
+    for item in &audit.items {
+        replay_item(ledger, share, item)?;
+    }
+    Ok(())
 }
 
 fn decode_transfer_share(opening: &Opening) -> Option<TransferShare> {

@@ -48,18 +48,7 @@ impl Importer<'_> {
         }
 
         let is_needed = sender.numbering.register_file(number, file.time.0);
-        let mut changes = ImportChanges::default();
-        if is_needed {
-            if self.agreement.is_replaced && !file.objects.is_empty() {
-                convert_objects_to_withdrawals(&mut file, sender);
-            }
-
-            // Files can arrive out of order, and an older one must not undo a newer one.
-            let position =
-                FilePosition { sender: file.sender.hub, run: sender.numbering.run, number, time: file.time.0 };
-            changes.publications = blind::resolve_withdrawals(self.store, &mut file, position)?;
-            changes.histories = self.drop_superseded_items(&mut file, position, &sender.numbering)?;
-        }
+        let mut changes = if is_needed { self.select_items(&mut file, sender)? } else { ImportChanges::default() };
 
         // Even a duplicate can bring rosters and suspensions. A new file is stored as missing until its items are
         // applied, so that a crash leaves a gap for a resend to fill.
@@ -69,6 +58,24 @@ impl Importer<'_> {
         self.store.write(&state, changes)?;
 
         if is_needed { self.apply_items(file, state) } else { Ok(()) }
+    }
+
+    /// Reduces a new file to the items that are to be applied, and returns the records to store for them.
+    fn select_items(
+        &self,
+        file: &mut Transfer,
+        sender: &mut SenderState,
+    ) -> Result<ImportChanges<'static>, ServiceError> {
+        if self.agreement.is_replaced && !file.objects.is_empty() {
+            convert_objects_to_withdrawals(file, sender);
+        }
+
+        // Files can arrive out of order, and an older one must not undo a newer one.
+        let position =
+            FilePosition { sender: file.sender.hub, run: sender.numbering.run, number: file.number, time: file.time.0 };
+        let publications = blind::resolve_withdrawals(self.store, file, position)?;
+        let histories = self.drop_superseded_items(file, position, &sender.numbering)?;
+        Ok(ImportChanges { publications, histories, ..ImportChanges::default() })
     }
 
     /// Stores which of the partner's hubs are excluded, according to the file's rosters and suspensions.
@@ -124,31 +131,49 @@ impl Importer<'_> {
         numbering: &FileNumbering,
     ) -> Result<BTreeMap<ObjectUuid, ObjectImportHistory>, ServiceError> {
         let mut changed = BTreeMap::new();
+        self.drop_superseded_withdrawals(file, position, numbering, &mut changed)?;
+        self.drop_superseded_objects(file, position, &mut changed)?;
+        Ok(changed)
+    }
 
-        // A withdrawal is dropped if it changes nothing, and narrowed if a later file has sent a version again.
+    /// Drops a withdrawal if it changes nothing, and narrows it if a later file has sent a version again.
+    fn drop_superseded_withdrawals(
+        &self,
+        file: &mut Transfer,
+        position: FilePosition,
+        numbering: &FileNumbering,
+        changed: &mut BTreeMap<ObjectUuid, ObjectImportHistory>,
+    ) -> Result<(), ServiceError> {
         for withdrawals in std::mem::take(&mut file.withdrawals).chunks(CHUNK) {
             let _prefetch = self.store.values.prefetch(withdrawals.iter().map(|item| history_row_key(&item.uuid)));
             for withdrawal in withdrawals {
                 let record =
                     |history: &mut ObjectImportHistory| history.add_withdrawal(position, withdrawal, numbering);
-                if let Some(version) = self.update_history(&mut changed, withdrawal.uuid, record)? {
+                if let Some(version) = self.update_history(changed, withdrawal.uuid, record)? {
                     file.withdrawals.push(Withdrawal { version, ..*withdrawal });
                 }
             }
         }
+        Ok(())
+    }
 
-        // An object is dropped if a later file has replaced or withdrawn it.
+    /// Drops an object if a later file has replaced or withdrawn it.
+    fn drop_superseded_objects(
+        &self,
+        file: &mut Transfer,
+        position: FilePosition,
+        changed: &mut BTreeMap<ObjectUuid, ObjectImportHistory>,
+    ) -> Result<(), ServiceError> {
         let _prefetch =
             self.store.values.prefetch(file.objects.iter().map(|object| history_row_key(&object.share.uuid)));
         for object in std::mem::take(&mut file.objects) {
             let record =
                 |history: &mut ObjectImportHistory| history.add_view(position, object.share.version).then_some(());
-            if self.update_history(&mut changed, object.share.uuid, record)?.is_some() {
+            if self.update_history(changed, object.share.uuid, record)?.is_some() {
                 file.objects.push(object);
             }
         }
-
-        Ok(changed)
+        Ok(())
     }
 
     /// Applies `change` to an object's history. `change` returns `None` if it made no change.
@@ -210,9 +235,21 @@ impl Importer<'_> {
         let source =
             ImportSource { partner: &self.agreement.partner, chain: &file.chain, sender: file.sender.hub, amber_to };
         let uuids = Vec::from_iter(objects.iter().map(|object| object.share.uuid));
+        let outcomes = self.imports.import(&source, objects)?;
+        self.record_outcomes(state, file.number, uuids, outcomes)
+    }
+
+    /// Counts a file's imported objects and records the skipped ones. Fails if any object must be tried again.
+    fn record_outcomes(
+        &self,
+        state: &mut PartnerImportState,
+        file_number: u64,
+        uuids: Vec<ObjectUuid>,
+        outcomes: Vec<ImportOutcome>,
+    ) -> Result<(), ServiceError> {
         let mut skipped = Vec::new();
         let mut retry_cause = None;
-        for (uuid, outcome) in uuids.into_iter().zip(self.imports.import(&source, objects)?) {
+        for (uuid, outcome) in uuids.into_iter().zip(outcomes) {
             match outcome {
                 ImportOutcome::Published | ImportOutcome::StaysHere => state.totals.objects += 1,
                 ImportOutcome::Unchanged | ImportOutcome::Older => {}
@@ -224,13 +261,10 @@ impl Importer<'_> {
 
         // Return before the skipped objects are recorded, because the retry would record them again.
         if let Some(cause) = retry_cause {
-            return Err(match split_hint(&cause) {
-                (message, Some(hint)) => ServiceError::retryable_error(message).hint(hint),
-                (message, None) => ServiceError::retryable_error(message),
-            });
+            return Err(retry_error(&cause));
         }
         for (uuid, cause) in skipped {
-            self.record_skipped(state, SkippedObject { uuid: uuid.hyphenated(), file: file.number, cause });
+            self.record_skipped(state, SkippedObject { uuid: uuid.hyphenated(), file: file_number, cause });
         }
         Ok(())
     }
@@ -252,6 +286,14 @@ impl Importer<'_> {
             _ => Err(ServiceError::usage(format!("unknown or ambiguous sharing group `{setting}` in `amber_to`"))
                 .hint("set `amber_to` in [[transfer_in]] to the name or id of one of this hub's groups, and reload the hub")),
         }
+    }
+}
+
+/// Turns a cause, which may end in a hint, into an error after which the file is tried again.
+fn retry_error(cause: &str) -> ServiceError {
+    match split_hint(cause) {
+        (message, Some(hint)) => ServiceError::retryable_error(message).hint(hint),
+        (message, None) => ServiceError::retryable_error(message),
     }
 }
 

@@ -18,7 +18,18 @@ pub(super) fn resolve_withdrawals(
     position: FilePosition,
 ) -> Result<BTreeMap<PublicationDigest, PublicationState>, ServiceError> {
     let mut changed = BTreeMap::new();
+    resolve_digests(store, file, position, &mut changed)?;
+    record_arrivals(store, file, position, &mut changed)?;
+    Ok(changed)
+}
 
+/// Turns each withdrawal that names its object by digest into an ordinary one, if that object has arrived.
+fn resolve_digests(
+    store: &PartnerStore,
+    file: &mut Transfer,
+    position: FilePosition,
+    changed: &mut BTreeMap<PublicationDigest, PublicationState>,
+) -> Result<(), ServiceError> {
     for withdrawals in file.blind_withdrawals.chunks(CHUNK) {
         let _prefetch = store.values.prefetch(withdrawals.iter().map(|blind| publication_row_key(&blind.publication)));
         for blind in withdrawals {
@@ -37,8 +48,16 @@ pub(super) fn resolve_withdrawals(
             }
         }
     }
+    Ok(())
+}
 
-    // Keep each object and record its digest, unless a later file has already withdrawn or delivered it.
+/// Keeps each object and records its digest, unless a later file has already withdrawn or delivered it.
+fn record_arrivals(
+    store: &PartnerStore,
+    file: &mut Transfer,
+    position: FilePosition,
+    changed: &mut BTreeMap<PublicationDigest, PublicationState>,
+) -> Result<(), ServiceError> {
     let _prefetch =
         store.values.prefetch(file.objects.iter().map(|object| publication_row_key(&object.publication_digest())));
     for object in std::mem::take(&mut file.objects) {
@@ -52,6 +71,5 @@ pub(super) fn resolve_withdrawals(
             }
         }
     }
-
-    Ok(changed)
+    Ok(())
 }

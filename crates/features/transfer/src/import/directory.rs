@@ -75,13 +75,7 @@ impl ImportDirectory {
         // Rebuild the list of waiting files, so that those that have disappeared are forgotten.
         let mut previously_waiting = std::mem::take(&mut self.waiting);
         for entry in fs::read_dir(&self.path)? {
-            let entry = entry?;
-            let Ok(name) = entry.file_name().into_string() else { continue };
-            // `metadata` does not follow symlinks, and fails if the file has disappeared.
-            let Ok(metadata) = entry.metadata() else { continue };
-            if !metadata.is_file() {
-                continue;
-            }
+            let Some((name, stamp)) = inspect_regular_file(&entry?) else { continue };
 
             if name.strip_suffix(SET_ASIDE).is_some_and(is_file_name) {
                 if is_kept(&name) {
@@ -90,26 +84,38 @@ impl ImportDirectory {
                     tracing::debug!(file = name, %error, "cannot delete a transfer file that was set aside");
                 }
             } else if is_file_name(&name) {
-                listing.files += 1;
-                let stamp = FileChangeStamp::from_metadata(&metadata);
-                let mut is_due = true;
-                if let Some(mut waiting) = previously_waiting.remove(&name) {
-                    waiting.restart_if_changed(stamp, now);
-                    is_due = waiting.due <= now;
-                    self.waiting.insert(name.clone(), waiting);
-                }
-
-                // Names sort by number, so a full batch keeps the oldest files.
-                if is_due {
-                    listing.due.insert(name, stamp);
-                }
-                if listing.due.len() > BATCH {
-                    listing.due.pop_last();
-                }
+                let waiting = previously_waiting.remove(&name);
+                self.list_transfer_file(&mut listing, name, stamp, waiting, now);
             }
         }
 
         Ok(listing)
+    }
+
+    /// Counts a transfer file, and lists it as due unless it is still waiting for its next attempt.
+    fn list_transfer_file(
+        &mut self,
+        listing: &mut IncomingFiles,
+        name: String,
+        stamp: FileChangeStamp,
+        waiting: Option<WaitingFile>,
+        now: u64,
+    ) {
+        listing.files += 1;
+        let mut is_due = true;
+        if let Some(mut waiting) = waiting {
+            waiting.restart_if_changed(stamp, now);
+            is_due = waiting.due <= now;
+            self.waiting.insert(name.clone(), waiting);
+        }
+
+        // Names sort by number, so a full batch keeps the oldest files.
+        if is_due {
+            listing.due.insert(name, stamp);
+        }
+        if listing.due.len() > BATCH {
+            listing.due.pop_last();
+        }
     }
 
     /// Opens a file, without following a symlink or blocking on a FIFO that has replaced it since the listing.
@@ -163,6 +169,14 @@ impl ImportDirectory {
     pub(super) fn problems(&self) -> impl Iterator<Item = (&String, &Problem)> {
         self.waiting.iter().filter_map(|(name, waiting)| Some((name, waiting.problem.as_ref()?)))
     }
+}
+
+/// Returns an entry's name and change stamp, if it is a regular file whose name is valid UTF-8.
+fn inspect_regular_file(entry: &fs::DirEntry) -> Option<(String, FileChangeStamp)> {
+    let name = entry.file_name().into_string().ok()?;
+    // `metadata` does not follow symlinks, and fails if the file has disappeared.
+    let metadata = entry.metadata().ok()?;
+    metadata.is_file().then(|| (name, FileChangeStamp::from_metadata(&metadata)))
 }
 
 #[cfg(test)]

@@ -83,33 +83,44 @@ impl ObjectImportHistory {
         withdrawal: &Withdrawal,
         numbering: &FileNumbering,
     ) -> Option<ObjectVersion> {
-        let Withdrawal { version: mut highest, class, .. } = *withdrawal;
-        let covered_view = self.view.filter(|(_, version)| *version <= highest);
-
-        // A repeat changes nothing, unless the object was sent again since, or may have been in a missing file.
-        let is_repeat = self.withdrawals.iter().any(|(file, version, code)| {
-            let is_same = *version == highest && *code == class;
-            let was_sent_again = covered_view.is_some_and(|(view_file, _)| !file.is_after(&view_file));
-            is_same && !was_sent_again && file.is_complete_until(&position, numbering)
-        });
-        if is_repeat {
+        if self.is_repeat(position, withdrawal, numbering) {
             return None;
         }
 
         // A version that a later file has sent stays, so withdraw only those below it.
-        if let Some((view_file, view_version)) = covered_view
+        let mut highest = withdrawal.version;
+        if let Some((view_file, view_version)) = self.find_covered_view(withdrawal)
             && view_file.is_after(&position)
         {
             highest = ObjectVersion(view_version.0.checked_sub(1)?);
         }
 
-        // Replace the withdrawals that this one subsumes. If too many remain, keep those of the highest versions.
+        self.store_withdrawal(position, highest, withdrawal.class);
+        Some(highest)
+    }
+
+    /// Returns the version that was last sent and its file, if the withdrawal covers that version.
+    fn find_covered_view(&self, withdrawal: &Withdrawal) -> Option<(FilePosition, ObjectVersion)> {
+        self.view.filter(|(_, version)| *version <= withdrawal.version)
+    }
+
+    /// Whether the withdrawal is known, and the object was not sent again since, nor may have been in a missing file.
+    fn is_repeat(&self, position: FilePosition, withdrawal: &Withdrawal, numbering: &FileNumbering) -> bool {
+        let covered_view = self.find_covered_view(withdrawal);
+        self.withdrawals.iter().any(|(file, version, code)| {
+            let is_same = *version == withdrawal.version && *code == withdrawal.class;
+            let was_sent_again = covered_view.is_some_and(|(view_file, _)| !file.is_after(&view_file));
+            is_same && !was_sent_again && file.is_complete_until(&position, numbering)
+        })
+    }
+
+    /// Replaces the withdrawals that this one subsumes. If too many remain, keeps those of the highest versions.
+    fn store_withdrawal(&mut self, position: FilePosition, highest: ObjectVersion, class: WithdrawCode) {
         self.withdrawals
             .retain(|(file, version, code)| file.is_after(&position) || *version > highest || *code != class);
         self.withdrawals.push((position, highest, class));
         self.withdrawals.sort_by_key(|(_, version, _)| std::cmp::Reverse(*version));
         self.withdrawals.truncate(WITHDRAWALS_MAX);
-        Some(highest)
     }
 }
 

@@ -120,15 +120,7 @@ impl ImportJob {
         let now = self.hub.now().0;
         let membership = self.hub.membership();
         self.update_status(&store, &state, work)?;
-
-        // A new roster, or a change of the emergency stop or the sender's suspension, may unblock waiting files.
-        let may_release = self.log.may_release().is_ok();
-        let is_sender_suspended = self.status.lock().paused.is_some();
-        let conditions = (membership.roster.version(), may_release, is_sender_suspended);
-        if work.retry_conditions != conditions {
-            work.retry_conditions = conditions;
-            work.directory.retry_blocked_files();
-        }
+        self.retry_if_conditions_changed(work, membership.roster.version());
 
         let listing = self.list_files(&mut work.directory, &store, &mut state, now)?;
         self.update_status(&store, &state, work)?;
@@ -138,7 +130,29 @@ impl ImportJob {
             self.key.check_exists()?;
             return Ok(StepProgress::Idle);
         }
+        self.import_due_files(work, &store, &agreement, listing, stop)
+    }
 
+    /// Retries blocked files after a new roster, or a change of the emergency stop or the sender's suspension.
+    fn retry_if_conditions_changed(&self, work: &mut ImportWorkState, roster: RosterVersion) {
+        let may_release = self.log.may_release().is_ok();
+        let is_sender_suspended = self.status.lock().paused.is_some();
+        let conditions = (roster, may_release, is_sender_suspended);
+        if work.retry_conditions != conditions {
+            work.retry_conditions = conditions;
+            work.directory.retry_blocked_files();
+        }
+    }
+
+    /// Imports the due files in order, and says whether to poll again at once.
+    fn import_due_files(
+        &self,
+        work: &mut ImportWorkState,
+        store: &PartnerStore,
+        agreement: &ImportAgreement,
+        listing: IncomingFiles,
+        stop: &CancellationToken,
+    ) -> Result<StepProgress, ServiceError> {
         let key = self.key.get()?;
         let mut backlog = listing.files;
         for (name, stamp) in listing.due {
@@ -146,17 +160,17 @@ impl ImportJob {
                 return Ok(StepProgress::Postponed(Duration::from_secs(POLL_S)));
             }
             // The roster's entry for the partner may have changed during a long import.
-            if self.find_agreement()? != agreement {
+            if self.find_agreement()? != *agreement {
                 return Ok(StepProgress::More);
             }
 
-            let has_left_backlog = self.import_file(work, &store, &agreement, &key, (&name, stamp))?;
+            let has_left_backlog = self.import_file(work, store, agreement, &key, (&name, stamp))?;
             backlog -= u64::from(has_left_backlog);
             self.handle.set_backlog(backlog);
 
             // The file may have revealed a fork.
             let state = store.load_state()?;
-            self.update_status(&store, &state, work)?;
+            self.update_status(store, &state, work)?;
             self.check_not_stopped(&state)?;
         }
 
@@ -305,7 +319,20 @@ impl ImportJob {
             }
             Err(error) => self.classify_file_error(store, error)?,
         };
+        self.retry_or_reject(work, store, (name, stamp), problem, max_wait, now)
+    }
 
+    /// Schedules another attempt at a failed file, or sets it aside after `max_wait` seconds. Returns whether it has
+    /// left the backlog.
+    fn retry_or_reject(
+        &self,
+        work: &mut ImportWorkState,
+        store: &PartnerStore,
+        (name, stamp): (&str, FileChangeStamp),
+        problem: Problem,
+        max_wait: u64,
+        now: UnixSeconds,
+    ) -> Result<bool, ServiceError> {
         // A file with a short wait may only be incomplete, so operators are not told about it yet.
         let reported_problem = if max_wait == KEEP_S { Some(problem.clone()) } else { None };
         let will_retry = work.directory.schedule_retry(name, stamp, now.0, max_wait, reported_problem);
@@ -313,7 +340,12 @@ impl ImportJob {
             return Ok(false);
         }
 
-        tracing::warn!(partner = partner.name, file = name, cause = problem.message, "a transfer file is set aside");
+        tracing::warn!(
+            partner = self.config.partner,
+            file = name,
+            cause = problem.message,
+            "a transfer file is set aside"
+        );
         self.reject_file(work, store, name, problem, now)
     }
 
@@ -413,17 +445,7 @@ impl ImportJob {
         state: &PartnerImportState,
         work: &ImportWorkState,
     ) -> Result<(), ServiceError> {
-        // The import is paused while the partner excludes the hub that has sent the latest file.
-        let members = store.load_members()?;
-        let newest_sender = state.senders.iter().max_by_key(|(_, sender)| sender.numbering.latest);
-        let paused = newest_sender.and_then(|(hub, _)| members.exclusion_reason(&hub.parse().ok()?, self.hub.now()));
-
-        let mut waiting = Vec::new();
-        for (file, problem) in work.directory.problems().take(LISTED_MAX) {
-            let Problem { message, hint } = problem.clone();
-            waiting.push(RejectedFile { file: file.clone(), time: None, cause: message, hint });
-        }
-
+        let paused = self.find_pause_reason(store, state)?;
         let silent_seconds = self.hub.now().0.saturating_sub(state.last_imported.unwrap_or(self.started.0));
         let status = ImportStatus {
             last_file: state.newest_numbering().map(|numbering| numbering.last),
@@ -431,17 +453,29 @@ impl ImportJob {
             silent: self.config.warn_after > 0 && silent_seconds >= self.config.warn_after,
             totals: state.totals,
             missing: state.senders.values().filter_map(|sender| self.describe_missing_files(sender)).collect(),
-            waiting,
+            waiting: list_waiting_files(&work.directory),
             set_aside: state.set_aside.clone(),
             skipped: state.skipped.clone(),
             forks: state.forks.clone(),
-            paused: paused.map(str::to_owned),
+            paused,
             ..ImportStatus::default()
         };
 
         self.handle.set_problem(status.most_severe_warning());
         *self.status.lock() = status;
         Ok(())
+    }
+
+    /// Says why the import is paused, if the partner excludes the hub that has sent the latest file.
+    fn find_pause_reason(
+        &self,
+        store: &PartnerStore,
+        state: &PartnerImportState,
+    ) -> Result<Option<String>, ServiceError> {
+        let members = store.load_members()?;
+        let newest_sender = state.senders.iter().max_by_key(|(_, sender)| sender.numbering.latest);
+        let paused = newest_sender.and_then(|(hub, _)| members.exclusion_reason(&hub.parse().ok()?, self.hub.now()));
+        Ok(paused.map(str::to_owned))
     }
 
     fn describe_missing_files(&self, sender: &SenderState) -> Option<MissingFiles> {
@@ -455,4 +489,14 @@ impl ImportJob {
             resend: self.format_resend_command(first_missing),
         })
     }
+}
+
+/// Lists the first files that wait for another attempt, each with its problem.
+fn list_waiting_files(directory: &ImportDirectory) -> Vec<RejectedFile> {
+    let mut waiting = Vec::new();
+    for (file, problem) in directory.problems().take(LISTED_MAX) {
+        let Problem { message, hint } = problem.clone();
+        waiting.push(RejectedFile { file: file.clone(), time: None, cause: message, hint });
+    }
+    waiting
 }

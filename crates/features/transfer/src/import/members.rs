@@ -64,20 +64,11 @@ impl PartnerMembers {
         }
         self.roster = Some((newest.version(), newest.digest()));
 
-        let mut suspensions = Suspensions::new();
-        let mut verify_and_accept =
-            |statement: &SignedSuspension, now| suspensions.accept(statement.verify(chain, now, &Verifier)?);
-        for stored in &self.statements {
-            // The suspension's time was checked on arrival, but the officer who signed it may have been replaced since.
-            if let Err(error) = verify_and_accept(stored, UnixSeconds(u64::MAX)) {
-                tracing::info!(%error, "a partner's suspension is no longer valid");
-            }
-        }
-
         // Try all new suspensions, and keep the first error.
+        let mut suspensions = self.reverify_stored(chain);
         let mut outcome = Ok(());
         for statement in statements.iter().filter(|statement| !self.statements.contains(statement)) {
-            outcome = outcome.and(verify_and_accept(statement, now).map(drop));
+            outcome = outcome.and(verify_and_accept(&mut suspensions, statement, chain, now));
         }
 
         suspensions.retain(|stored| now.0.saturating_sub(stored.body().issued.0) < SUSPENSION_INTERVAL_SECONDS);
@@ -85,19 +76,42 @@ impl PartnerMembers {
         self.exclusions = derive_exclusions(chain, &suspensions);
         outcome
     }
+
+    /// Returns the stored suspensions that are still valid under this roster chain.
+    fn reverify_stored(&self, chain: &RosterChain) -> Suspensions {
+        let mut suspensions = Suspensions::new();
+        for stored in &self.statements {
+            // The suspension's time was checked on arrival, but the officer who signed it may have been replaced since.
+            if let Err(error) = verify_and_accept(&mut suspensions, stored, chain, UnixSeconds(u64::MAX)) {
+                tracing::info!(%error, "a partner's suspension is no longer valid");
+            }
+        }
+        suspensions
+    }
+}
+
+/// Verifies a suspension against the partner's rosters, and adds it.
+fn verify_and_accept(
+    suspensions: &mut Suspensions,
+    statement: &SignedSuspension,
+    chain: &RosterChain,
+    now: UnixSeconds,
+) -> Result<(), SuspensionError> {
+    suspensions.accept(statement.verify(chain, now, &Verifier)?).map(drop)
 }
 
 /// Lists the periods in which a partner's hubs are excluded, by its roster or by an officer's suspension.
 fn derive_exclusions(chain: &RosterChain, suspensions: &Suspensions) -> Vec<HubExclusion> {
+    let mut exclusions = list_roster_exclusions(chain);
+    exclusions.extend(list_suspension_periods(chain, suspensions));
+    exclusions
+}
+
+/// Lists the hubs that the roster excludes. That has no end: only a new roster can change it.
+fn list_roster_exclusions(chain: &RosterChain) -> Vec<HubExclusion> {
     let roster = chain.effective();
     let disputed = chain.taken_out_by_twins();
     let mut exclusions = Vec::new();
-    let mut exclude = |hub: HubId, from, until, state: String| {
-        let domain = roster.hub(&hub).map_or("", |hub| hub.domain.as_str());
-        exclusions.push(HubExclusion { hub, from, until, reason: format!("the partner's hub {domain} is {state}") });
-    };
-
-    // What the roster says has no end: only a new roster can change it.
     for hub in roster.hubs() {
         let state = match hub.status {
             HubStatus::Active if disputed.contains(&hub.id) => HubBlockReason::Disputed.to_string(),
@@ -105,8 +119,15 @@ fn derive_exclusions(chain: &RosterChain, suspensions: &Suspensions) -> Vec<HubE
             HubStatus::Suspended => "suspended by the quorum of officers".to_owned(),
             _ => "no longer a member".to_owned(),
         };
-        exclude(hub.id, UnixSeconds(0), None, state);
+        exclusions.push(HubExclusion::new(chain, hub.id, UnixSeconds(0), None, &state));
     }
+    exclusions
+}
+
+/// Lists the periods for which single officers have suspended hubs.
+fn list_suspension_periods(chain: &RosterChain, suspensions: &Suspensions) -> Vec<HubExclusion> {
+    let roster = chain.effective();
+    let mut exclusions = Vec::new();
 
     // An officer's concurrent suspensions are limited, so one may take effect when another ends.
     let start_times =
@@ -116,10 +137,20 @@ fn derive_exclusions(chain: &RosterChain, suspensions: &Suspensions) -> Vec<HubE
         for (hub, body) in suspensions.counting(roster.active_hubs().count(), from) {
             // List each suspension once, from the first time at which it takes effect.
             if listed.insert((hub, body.until)) {
-                exclude(hub, from, Some(body.until), HubBlockReason::Suspended(body.clone()).to_string());
+                let state = HubBlockReason::Suspended(body.clone()).to_string();
+                exclusions.push(HubExclusion::new(chain, hub, from, Some(body.until), &state));
             }
         }
     }
 
     exclusions
+}
+
+impl HubExclusion {
+    /// Creates an exclusion whose reason names the hub and its `state`.
+    fn new(chain: &RosterChain, hub: HubId, from: UnixSeconds, until: Option<UnixSeconds>, state: &str) -> Self {
+        let roster = chain.effective();
+        let domain = roster.hub(&hub).map_or("", |hub| hub.domain.as_str());
+        Self { hub, from, until, reason: format!("the partner's hub {domain} is {state}") }
+    }
 }

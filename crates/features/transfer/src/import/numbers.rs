@@ -35,15 +35,24 @@ impl FileNumbering {
             if time <= self.latest {
                 return false;
             }
-
-            // Start a new run at this number, and forget the gaps above it.
-            self.mark_imported(number..=self.last);
-            self.run = self.run.saturating_add(1);
-            self.began = time;
-            self.last = number.saturating_sub(1);
+            self.restart_numbering(number, time);
         }
 
-        // All numbers after the last known one are missing, up to and including this one.
+        self.mark_missing_until(number);
+        self.latest = self.latest.max(time);
+        true
+    }
+
+    /// Starts a new run at this number, and forgets the gaps above it.
+    fn restart_numbering(&mut self, number: u64, time: u64) {
+        self.mark_imported(number..=self.last);
+        self.run = self.run.saturating_add(1);
+        self.began = time;
+        self.last = number.saturating_sub(1);
+    }
+
+    /// Marks all numbers after the last known one as missing, up to and including this one.
+    fn mark_missing_until(&mut self, number: u64) {
         if number > self.last {
             match self.gaps.last_mut() {
                 Some((_, end)) if *end == self.last => *end = number,
@@ -51,9 +60,6 @@ impl FileNumbering {
             }
             self.last = number;
         }
-
-        self.latest = self.latest.max(time);
-        true
     }
 
     /// Marks these files as no longer missing.
