@@ -171,22 +171,29 @@ fn build_timeline(
     let aware = first_share.and_then(|share| share.aware).map(|time| time.0);
     let exercise = first_share.is_some_and(|share| share.exercise);
 
-    let mut steps = Vec::new();
-    for (hub, step) in &logged {
-        let time = step.effective_time();
-        steps.push(AlertTimelineStep {
-            time,
-            elapsed_s: aware.and_then(|aware| time.checked_sub(aware)),
-            step: step_name(step.share.step),
-            warning: step.share.warning.map(|warning| warning.hyphenated()),
-            what: describe_step(hub, step, names),
-            by: names.domain(hub).to_owned(),
-            index: step.index,
-            release: step.release.map(|release| release.index),
-        });
-    }
+    let steps = logged.iter().map(|(hub, step)| build_timeline_step(hub, step, aware, names)).collect();
 
     AlertTimeline { alert: alert.hyphenated(), exercise, aware, steps }
+}
+
+/// Builds one row of a timeline. Elapsed time counts from `aware`, when the sender learnt of the incident.
+fn build_timeline_step(
+    hub: &HubId,
+    step: &LoggedAlertStep,
+    aware: Option<u64>,
+    names: &HubNameTable,
+) -> AlertTimelineStep {
+    let time = step.effective_time();
+    AlertTimelineStep {
+        time,
+        elapsed_s: aware.and_then(|aware| time.checked_sub(aware)),
+        step: step_name(step.share.step),
+        warning: step.share.warning.map(|warning| warning.hyphenated()),
+        what: describe_step(hub, step, names),
+        by: names.domain(hub).to_owned(),
+        index: step.index,
+        release: step.release.map(|release| release.index),
+    }
 }
 
 /// Both hubs log an acknowledgement. Drops the sender's record if the acknowledging hub's own record is available.
@@ -213,11 +220,7 @@ fn describe_step(logged_by: &HubId, step: &LoggedAlertStep, names: &HubNameTable
     let LoggedAlertStep { share, release, .. } = step;
     let hub = names.long_name(logged_by);
     let object = if share.warning.is_some() { "the early warning" } else { "the alert" };
-    let evidence = match release {
-        Some(release) if release.has_recipients => "",
-        Some(_) => " (no member gets it)",
-        None => " (its release is not in the bundle)",
-    };
+    let evidence = describe_release_caveat(*release);
 
     let has_no_recipients = release.is_some_and(|release| !release.has_recipients);
     // Set if the step records another hub's acknowledgement.
@@ -237,5 +240,14 @@ fn describe_step(logged_by: &HubId, step: &LoggedAlertStep, names: &HubNameTable
         (AlertStep::Delivered, _) => {
             format!("{hub} delivers {object} to `{}`", sanitise(share.channel.as_deref().unwrap_or_default()))
         }
+    }
+}
+
+/// Returns a remark if a step's release reached nobody, or is not shown.
+const fn describe_release_caveat(release: Option<RecentRelease>) -> &'static str {
+    match release {
+        Some(release) if release.has_recipients => "",
+        Some(_) => " (no member gets it)",
+        None => " (its release is not in the bundle)",
     }
 }

@@ -82,8 +82,21 @@ fn tally_by_states(
     fraction: QuorumFraction,
 ) -> ConfirmationTally {
     let states = list_other_states(log, chain);
+    let votes = collect_state_votes(log, replays, &states);
+    let needed = fraction.needed(states.len());
 
-    // A state with several hubs votes for the largest size that any of them confirmed.
+    // A vote also covers all smaller sizes. So if n votes are needed, the n-th largest is the confirmed size.
+    let confirmed_size = match needed {
+        Some(needed) if needed > 0 => list_sizes_descending(&votes).get(needed - 1).copied().unwrap_or(0),
+        _ => 0,
+    };
+
+    let demand = fraction.name().to_owned();
+    ConfirmationTally { demand, votes: to_vote_list(votes), of: states.len(), needed, confirmed_size }
+}
+
+/// Returns, for each of `states`, the largest size of `log` that any of its hubs confirmed.
+fn collect_state_votes(log: &LogReplay, replays: &ReplaysByLog, states: &BTreeSet<String>) -> BTreeMap<String, u64> {
     let mut votes: BTreeMap<String, u64> = BTreeMap::new();
     for other in replays.values().filter(|other| other.listed.log != log.listed.log) {
         let Some(owner) = &other.owner else { continue };
@@ -93,18 +106,14 @@ fn tally_by_states(
             *vote = size.max(*vote);
         }
     }
+    votes
+}
 
-    // A vote also covers all smaller sizes. So if n votes are needed, the n-th largest is the confirmed size.
-    let needed = fraction.needed(states.len());
+/// Returns the log sizes that were voted for, largest first.
+fn list_sizes_descending(votes: &BTreeMap<String, u64>) -> Vec<u64> {
     let mut sizes: Vec<u64> = votes.values().copied().collect();
     sizes.sort_unstable_by(|a, b| b.cmp(a));
-    let confirmed_size = match needed {
-        Some(needed) if needed > 0 => sizes.get(needed - 1).copied().unwrap_or(0),
-        _ => 0,
-    };
-
-    let demand = fraction.name().to_owned();
-    ConfirmationTally { demand, votes: to_vote_list(votes), of: states.len(), needed, confirmed_size }
+    sizes
 }
 
 /// Counts the confirmations of `log` by the witnesses of a policy file.
@@ -114,23 +123,15 @@ fn tally_by_policy(
     chain: Option<&RosterChain>,
     policy: &WitnessPolicy,
 ) -> ConfirmationTally {
-    // Each witness votes for the largest size that it confirmed.
-    let mut votes: BTreeMap<String, u64> = BTreeMap::new();
-    for other in replays.values().filter(|other| other.listed.log != log.listed.log) {
-        let witness = policy.witness_of(other.listed.origin.as_str(), &other.keys);
-        if let (Some(witness), Some(size)) = (witness, other.records.confirmed.get(&log.listed.log)) {
-            let vote = votes.entry(witness.to_owned()).or_default();
-            *vote = (*size).max(*vote);
-        }
-    }
+    // Each witness votes for the number of log entries that it has confirmed.
+    let votes = collect_witness_votes(log, replays, policy);
 
-    // If the policy needs no witness, the whole log is confirmed. Otherwise use the largest voted size that has a quorum.
-    let mut sizes: Vec<u64> = votes.values().copied().collect();
-    sizes.sort_unstable_by(|a, b| b.cmp(a));
-    let confirmed_size = if policy.is_quorum(&BTreeSet::new()) {
+    let needs_no_witness = policy.is_quorum(&BTreeSet::new());
+    let confirmed_size = if needs_no_witness {
         log.listed.size.0
     } else {
-        sizes.into_iter().find(|size| has_quorum_at(*size, &votes, policy)).unwrap_or(0)
+        // A vote also covers all smaller sizes, so take the largest size that has a quorum.
+        list_sizes_descending(&votes).into_iter().find(|size| has_quorum_at(*size, &votes, policy)).unwrap_or(0)
     };
 
     let state_count = list_other_states(log, chain).len();
@@ -141,6 +142,18 @@ fn tally_by_policy(
         needed: None,
         confirmed_size,
     }
+}
+
+/// Returns, for each witness of `policy`, the largest size of `log` that it confirmed.
+fn collect_witness_votes(log: &LogReplay, replays: &ReplaysByLog, policy: &WitnessPolicy) -> BTreeMap<String, u64> {
+    let mut votes: BTreeMap<String, u64> = BTreeMap::new();
+    for other in replays.values().filter(|other| other.listed.log != log.listed.log) {
+        let Some(witness) = policy.witness_of(other.listed.origin.as_str(), &other.keys) else { continue };
+        let Some(&size) = other.records.confirmed.get(&log.listed.log) else { continue };
+        let vote = votes.entry(witness.to_owned()).or_default();
+        *vote = size.max(*vote);
+    }
+    votes
 }
 
 /// Whether the witnesses that confirmed at least `size` leaves form a quorum.

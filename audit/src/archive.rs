@@ -103,17 +103,22 @@ fn list_regular_files(file: &File) -> Result<Vec<BundleArchiveEntry>, ArchiveErr
             return Err(ArchiveError::Damaged(archive_size));
         }
 
-        // Links, directories and files with unusable names cannot be part of a bundle.
-        let name = entry.path_bytes();
-        if let Ok(name) = std::str::from_utf8(&name)
-            && name.len() <= NAME_BYTES_MAX
-            && entry.header().entry_type().is_file()
-        {
-            members.push(BundleArchiveEntry { path: name.trim_start_matches("./").to_owned(), offset, bytes });
+        if let Some(path) = read_regular_file_path(&entry) {
+            members.push(BundleArchiveEntry { path, offset, bytes });
         }
     }
 
     Ok(members)
+}
+
+/// Returns the entry's path, or `None` for what cannot be part of a bundle: links, directories and unusable names.
+fn read_regular_file_path(entry: &tar::Entry<'_, BudgetedFileReader<'_>>) -> Option<String> {
+    let bytes = entry.path_bytes();
+    let name = std::str::from_utf8(&bytes).ok()?;
+    if name.len() > NAME_BYTES_MAX || !entry.header().entry_type().is_file() {
+        return None;
+    }
+    Some(name.trim_start_matches("./").to_owned())
 }
 
 impl BundleSource for TarBundle {

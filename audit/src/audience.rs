@@ -94,7 +94,14 @@ impl AudienceChecker {
             intern(&mut self.interned, permitted.iter().flat_map(|view| &view.hubs).copied().collect());
         self.recipients.insert(index, Some(possible_recipients));
 
-        let Some(header) = header.and_then(|wire| self.decode_header(index, wire, findings)) else { return };
+        if let Some(header) = header {
+            self.check_view_header(index, header, permitted, findings);
+        }
+    }
+
+    /// Checks the audience in a view's envelope header, or defers that until the audience's key grant is seen.
+    fn check_view_header(&mut self, index: u64, wire: &[u8], permitted: Vec<PermittedView>, findings: &mut Findings) {
+        let Some(header) = self.decode_header(index, wire, findings) else { return };
         let Addressing::Audience { audience } = header.terms().addressing else {
             let message = "the envelope header of this PUBLISH is not addressed to an audience";
             return findings.of_leaf(Verdict::Invalid, &self.log, index, message);

@@ -80,24 +80,12 @@ impl<'s> Bundle<'s> {
             if present_paths.contains(path) {
                 // Reading a file verifies its digest.
                 bundle.read(path)?;
-                continue;
-            }
-
-            // A symlinked directory is listed as one entry, without the files in it.
-            let mut parents = path.match_indices('/').filter_map(|(slash, _)| path.get(..slash));
-            if let Some(link) = parents.find(|parent| present_paths.contains(*parent)) {
-                return Err(SourceError::NotPlain(link.to_owned()).into());
-            }
-            missing.push(path.clone());
-        }
-
-        match missing.as_slice() {
-            [] => {}
-            [only] => return Err(BundleReadError::Missing(only.clone())),
-            [first, rest @ ..] => {
-                return Err(BundleReadError::SeveralMissing { first: first.clone(), more: rest.len() });
+            } else {
+                check_no_linked_parent(path, &present_paths)?;
+                missing.push(path.clone());
             }
         }
+        check_none_missing(&missing)?;
 
         // A bundle file that the manifest omits would escape the audit.
         match present_paths.iter().find(|path| bundle.is_withheld(path)) {
@@ -197,6 +185,24 @@ impl<'s> Bundle<'s> {
     }
 }
 
+/// Fails if a parent of `path` is a symbolic link. Such a directory is listed as one entry, without its files.
+fn check_no_linked_parent(path: &str, present_paths: &BTreeSet<String>) -> Result<(), SourceError> {
+    let mut parents = path.match_indices('/').filter_map(|(slash, _)| path.get(..slash));
+    match parents.find(|parent| present_paths.contains(*parent)) {
+        Some(link) => Err(SourceError::NotPlain(link.to_owned())),
+        None => Ok(()),
+    }
+}
+
+/// Turns a list of missing files into an error that names the first.
+fn check_none_missing(missing: &[String]) -> Result<(), BundleReadError> {
+    match missing {
+        [] => Ok(()),
+        [only] => Err(BundleReadError::Missing(only.clone())),
+        [first, rest @ ..] => Err(BundleReadError::SeveralMissing { first: first.clone(), more: rest.len() }),
+    }
+}
+
 /// Like [`BundledFile::matches`], but with aws-lc's faster SHA-256. Hashing every file twice is a large part of a replay.
 fn matches_digest(file: &BundledFile, content: &[u8]) -> bool {
     let mut hash = digest::Context::new(&digest::SHA256);
@@ -222,8 +228,12 @@ fn log_file_size_limit(path: &str, size: TreeSize) -> Option<usize> {
         return (tile.width_in(size) == width).then_some(TILE_WIDTH as usize * 32);
     }
 
-    // All other files are named by a number. Checkpoints bear a tree size; audit parts and backups, a leaf index.
     let (directory, name) = path.split_once('/')?;
+    numbered_file_size_limit(directory, name, size)
+}
+
+/// Returns the size limit for a file named by a number: a tree size for checkpoints, a leaf index for audit parts and backups.
+fn numbered_file_size_limit(directory: &str, name: &str, size: TreeSize) -> Option<usize> {
     match directory {
         "checkpoints" if parse_log_position(name)? <= size.0 => Some(NOTE_BYTES_MAX),
         "beside" if is_leaf_bundle_in_log(name, size) => Some(Sidecar::BYTES_MAX),

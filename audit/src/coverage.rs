@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::ids::{LogId, UnixSeconds};
 use cresset_protocol::log::bundle::{LogPaths, decode_leaves, leaf_bundles};
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::tile::TILE_WIDTH;
@@ -37,23 +37,32 @@ pub(crate) fn check_coverage(
             findings.of_log(Verdict::Incomplete, log, describe_missing_own_bundle(replay));
         }
 
-        // Look for signs that the log goes on beyond what the bundles show.
-        let Some(replay) = replays.get(log) else { continue };
-        let faults = [
-            check_later_leaves(cx, replay, longest),
-            check_later_heads(replay, longest, replays),
-            check_later_receipts(cx, replay, replays),
-            check_period_end(cx, replay),
-        ];
-        for message in faults.into_iter().flatten() {
-            findings.of_log(Verdict::Incomplete, log, message);
-        }
-        for message in check_replica_sizes(cx, replay, replicas, replays) {
-            findings.of_log(Verdict::Incomplete, log, message);
+        if let Some(replay) = replays.get(log) {
+            let truncations = find_signs_of_truncation(cx, replay, longest, replays);
+            let short_replicas = check_replica_sizes(cx, replay, replicas, replays);
+            for message in truncations.into_iter().chain(short_replicas) {
+                findings.of_log(Verdict::Incomplete, log, message);
+            }
         }
     }
 
     report_stale_logs(cx, replicas, replays, findings);
+}
+
+/// Describes each sign that the log goes on beyond what the bundles show.
+fn find_signs_of_truncation(
+    cx: &ReplayContext<'_>,
+    replay: &LogReplay,
+    longest: &Replica<'_>,
+    replays: &ReplaysByLog,
+) -> Vec<String> {
+    let signs = [
+        check_later_leaves(cx, replay, longest),
+        check_later_heads(replay, longest, replays),
+        check_later_receipts(cx, replay, replays),
+        check_period_end(cx, replay),
+    ];
+    signs.into_iter().flatten().collect()
 }
 
 /// Reports logs that should still grow, but have no recent checkpoint.
@@ -91,29 +100,7 @@ fn describe_missing_own_bundle(replay: &LogReplay) -> String {
 /// Reports leaves that another bundle has and the hub's own lacks. Ignores HEADS leaves, which a hub adds every few minutes.
 fn check_later_leaves(cx: &ReplayContext<'_>, replay: &LogReplay, longest: &Replica<'_>) -> Option<String> {
     let end = replay.listed.size.0;
-    let paths = LogPaths(replay.listed.log);
-
-    // Count the leaves that the longest replica has beyond the end of the hub's own bundle.
-    let mut counts_by_kind: BTreeMap<&str, u64> = BTreeMap::new();
-    let mut earliest = UnixSeconds(u64::MAX);
-    for (number, width) in leaf_bundles(longest.listed.size) {
-        let first_index = number * TILE_WIDTH;
-        if first_index + width <= end {
-            continue;
-        }
-
-        // Read errors are already reported by the replay of that replica.
-        let bytes = longest.bundle.require(&paths.leaves(number, width)).ok()?;
-        let leaves = decode_leaves(&bytes).ok()?;
-        for (index, leaf) in (first_index..).zip(leaves) {
-            let is_harmless = leaf.kind == LeafKind::Heads || (cx.public_only && leaf.kind == LeafKind::Private);
-            let is_in_period = cx.period.until.is_none_or(|until| leaf.time <= until);
-            if index >= end && is_in_period && !is_harmless {
-                *counts_by_kind.entry(leaf.kind.name()).or_default() += 1;
-                earliest = earliest.min(leaf.time);
-            }
-        }
-    }
+    let LaterLeaves { counts_by_kind, earliest } = count_later_leaves(cx, replay, longest)?;
     if counts_by_kind.is_empty() {
         return None;
     }
@@ -126,6 +113,43 @@ fn check_later_leaves(cx: &ReplayContext<'_>, replay: &LogReplay, longest: &Repl
         counts.join(", "),
         format_rfc3339(earliest.0.saturating_sub(1))
     ))
+}
+
+/// The leaves of a replica that lie beyond the end of the hub's own bundle.
+struct LaterLeaves {
+    counts_by_kind: BTreeMap<&'static str, u64>,
+    earliest: UnixSeconds,
+}
+
+/// Counts the leaves that `longest` has and `replay` lacks. `None` on a read error, which that replica's replay reports.
+fn count_later_leaves(cx: &ReplayContext<'_>, replay: &LogReplay, longest: &Replica<'_>) -> Option<LaterLeaves> {
+    let end = replay.listed.size.0;
+    let paths = LogPaths(replay.listed.log);
+
+    let mut later = LaterLeaves { counts_by_kind: BTreeMap::new(), earliest: UnixSeconds(u64::MAX) };
+    for (number, width) in leaf_bundles(longest.listed.size) {
+        let first_index = number * TILE_WIDTH;
+        if first_index + width <= end {
+            continue;
+        }
+
+        let bytes = longest.bundle.require(&paths.leaves(number, width)).ok()?;
+        let leaves = decode_leaves(&bytes).ok()?;
+        for (index, leaf) in (first_index..).zip(leaves) {
+            if index >= end && is_needed_for_audit(cx, leaf.kind, leaf.time) {
+                *later.counts_by_kind.entry(leaf.kind.name()).or_default() += 1;
+                later.earliest = later.earliest.min(leaf.time);
+            }
+        }
+    }
+    Some(later)
+}
+
+/// Returns whether the audit is incomplete without a leaf of this kind and time.
+fn is_needed_for_audit(cx: &ReplayContext<'_>, kind: LeafKind, time: UnixSeconds) -> bool {
+    let is_harmless = kind == LeafKind::Heads || (cx.public_only && kind == LeafKind::Private);
+    let is_in_period = cx.period.until.is_none_or(|until| time <= until);
+    is_in_period && !is_harmless
 }
 
 /// Reports if another hub confirmed more of the log than any bundle contains.
@@ -168,7 +192,8 @@ fn check_period_end(cx: &ReplayContext<'_>, replay: &LogReplay) -> Option<String
     ))
 }
 
-/// Reports replicas that are missing or shorter than the hub's HEADS leaves state. They could hide evidence of a fork.
+/// Checks that the bundles hold as much of each other hub's log as this hub says it has seen, since a shortened
+/// copy could hide a fork. Returns one message for each log that falls short.
 fn check_replica_sizes(
     cx: &ReplayContext<'_>,
     replay: &LogReplay,
@@ -181,24 +206,33 @@ fn check_replica_sizes(
 
     let mut faults = Vec::new();
     for (log, &confirmed_size) in &replay.records.reported_sizes {
-        // When a new log generation replaces a log, other hubs truncate their copies at the size from which it continues.
-        let mut prologues = replays.values().filter_map(|other| other.prologue.as_ref());
-        let needed = match prologues.find(|prologue| prologue.log == *log) {
-            Some(prologue) => prologue.size.0.min(confirmed_size),
-            None => confirmed_size,
-        };
+        let needed = required_replica_size(log, confirmed_size, replays);
         let available = replicas.longest(log).map_or(0, |replica| replica.listed.size.0);
         if available >= needed {
             continue;
         }
 
-        let name = match cx.chain.as_ref().and_then(|chain| find_log_entry(chain, log)) {
-            Some((_, entry)) => entry.origin.clone(),
-            None => log.to_string(),
-        };
+        let name = format_log_name(cx, log);
         faults.push(format!(
             "this hub confirms {needed} leaves of log {name}, and the bundles have {available}: add another hub's bundle"
         ));
     }
     faults
+}
+
+/// Returns how many leaves a copy of `log` must have. Copies of a replaced log end where its successor continues.
+fn required_replica_size(log: &LogId, confirmed_size: u64, replays: &ReplaysByLog) -> u64 {
+    let mut prologues = replays.values().filter_map(|other| other.prologue.as_ref());
+    match prologues.find(|prologue| prologue.log == *log) {
+        Some(prologue) => prologue.size.0.min(confirmed_size),
+        None => confirmed_size,
+    }
+}
+
+/// Names a log by its origin, or by its id if no roster lists it.
+fn format_log_name(cx: &ReplayContext<'_>, log: &LogId) -> String {
+    match cx.chain.as_ref().and_then(|chain| find_log_entry(chain, log)) {
+        Some((_, entry)) => entry.origin.clone(),
+        None => log.to_string(),
+    }
 }

@@ -133,31 +133,44 @@ impl WitnessPolicyParser {
 
         // `log` and `witness` lines may end in a URL, which an offline audit does not need.
         match tokens {
-            ["log", key] | ["log", key, _] => {
-                let key = NamedKey::parse(key).ok_or("invalid verifier key")?;
-                if self.logs.iter().any(|log| log.key == key.key) {
-                    return Err("duplicate log key");
-                }
-                self.logs.push(key);
-            }
-            ["witness", name, key] | ["witness", name, key, _] => {
-                let key = NamedKey::parse(key).ok_or("invalid verifier key")?;
-                if self.witnesses.values().any(|witness| witness.key == key.key) {
-                    return Err("duplicate witness key");
-                }
-                self.check_name_unused(name)?;
-                self.witnesses.insert((*name).to_owned(), key);
-            }
-            ["group", name, needed, members @ ..] if !members.is_empty() => self.add_group(name, needed, members)?,
-            ["quorum", name] if self.quorum.is_none() => {
-                if *name != NOBODY && !self.is_known(name) {
-                    return Err("unknown name");
-                }
-                self.quorum = Some((*name).to_owned());
-            }
-            ["quorum", _] => return Err("duplicate quorum line"),
-            _ => return Err("expected a valid `log`, `witness`, `group` or `quorum` line"),
+            ["log", key] | ["log", key, _] => self.add_log(key),
+            ["witness", name, key] | ["witness", name, key, _] => self.add_witness(name, key),
+            ["group", name, needed, members @ ..] if !members.is_empty() => self.add_group(name, needed, members),
+            ["quorum", name] => self.set_quorum(name),
+            _ => Err("expected a valid `log`, `witness`, `group` or `quorum` line"),
         }
+    }
+
+    /// Adds a log by its verifier key.
+    fn add_log(&mut self, key: &str) -> Result<(), &'static str> {
+        let key = NamedKey::parse(key).ok_or("invalid verifier key")?;
+        if self.logs.iter().any(|log| log.key == key.key) {
+            return Err("duplicate log key");
+        }
+        self.logs.push(key);
+        Ok(())
+    }
+
+    /// Adds a witness, whose name and key must both be new.
+    fn add_witness(&mut self, name: &str, key: &str) -> Result<(), &'static str> {
+        let key = NamedKey::parse(key).ok_or("invalid verifier key")?;
+        if self.witnesses.values().any(|witness| witness.key == key.key) {
+            return Err("duplicate witness key");
+        }
+        self.check_name_unused(name)?;
+        self.witnesses.insert(name.to_owned(), key);
+        Ok(())
+    }
+
+    /// Names the witness or group whose confirmation the policy requires.
+    fn set_quorum(&mut self, name: &str) -> Result<(), &'static str> {
+        if self.quorum.is_some() {
+            return Err("duplicate quorum line");
+        }
+        if name != NOBODY && !self.is_known(name) {
+            return Err("unknown name");
+        }
+        self.quorum = Some(name.to_owned());
         Ok(())
     }
 

@@ -60,25 +60,32 @@ impl DisposalTracker {
         }
     }
 
+    /// Returns the received objects that the hub has declared neither destroyed nor kept.
+    fn unaccounted_objects(&self) -> impl Iterator<Item = &(LogId, LeafIndex)> {
+        self.received.iter().filter(|object| !self.destroyed.contains(object) && !self.kept.contains(object))
+    }
+
+    /// Counts the objects by their fate. One that was kept and later destroyed counts as destroyed.
+    fn count_disposals(&self) -> DisposalCounts {
+        DisposalCounts {
+            destroyed: self.destroyed.len() as u64,
+            kept: self.kept.difference(&self.destroyed).count() as u64,
+            unaccounted: self.unaccounted_objects().count() as u64,
+        }
+    }
+
     /// Compares the hub's final declaration with its per-object statements. `has_gaps` is true if the bundle lacks some of them.
     pub(crate) fn check_declaration(
         &self,
         declared: DestructionStatus,
         has_gaps: bool,
     ) -> (DisposalCounts, Vec<(Verdict, String)>) {
-        let mut unaccounted = self
-            .received
-            .iter()
-            .filter(|object| !self.destroyed.contains(object) && !self.kept.contains(object))
-            .peekable();
-        let first_unaccounted = unaccounted.peek().copied();
-        // An object that was kept and later destroyed counts as destroyed.
-        let kept = self.kept.difference(&self.destroyed).count() as u64;
-        let counts =
-            DisposalCounts { destroyed: self.destroyed.len() as u64, kept, unaccounted: unaccounted.count() as u64 };
-
+        let counts = self.count_disposals();
+        let kept = counts.kept;
         let mut faults = Vec::new();
-        if let Some((log, index)) = first_unaccounted {
+
+        // A departing hub must say of every object that it received whether it destroyed or kept it.
+        if let Some((log, index)) = self.unaccounted_objects().next() {
             let count = counts.unaccounted;
             let message = format!(
                 "the hub left without accounting for {count} objects that it received; the first is leaf {index} of log {log}"
@@ -89,17 +96,23 @@ impl DisposalTracker {
             faults.push((verdict, message));
         }
 
-        let declares_kept = declared == DestructionStatus::SomeKept;
-        if declares_kept != (kept > 0) && !has_gaps {
-            let declaration =
-                if declares_kept { "keeps some objects of other hubs" } else { "keeps no objects of other hubs" };
-            let message =
-                format!("CLOSE declares that the hub {declaration}, but its statements show that it keeps {kept}");
+        if !has_gaps && let Some(message) = describe_contradiction(declared, kept) {
             faults.push((Verdict::Invalid, message));
         }
 
         (counts, faults)
     }
+}
+
+/// Describes how the declaration contradicts the number of objects that the hub has `kept`, if it does.
+fn describe_contradiction(declared: DestructionStatus, kept: u64) -> Option<String> {
+    let declares_kept = declared == DestructionStatus::SomeKept;
+    if declares_kept == (kept > 0) {
+        return None;
+    }
+
+    let declaration = if declares_kept { "keeps some objects of other hubs" } else { "keeps no objects of other hubs" };
+    Some(format!("CLOSE declares that the hub {declaration}, but its statements show that it keeps {kept}"))
 }
 
 impl DepartureDeclaration {

@@ -3,7 +3,7 @@
 use cresset_protocol::ids::LogId;
 
 use crate::attachments::{FetchJustification, FetchPermission, FetchRecord};
-use crate::context::{ReplayAccumulator, ReplayContext};
+use crate::context::{LogOwner, ReplayAccumulator, ReplayContext};
 use crate::facts::{LeafEvent, LeafEventKind};
 use crate::journey::JourneyStep;
 use crate::log::{LogReplay, ReplaysByLog};
@@ -18,29 +18,12 @@ pub(crate) fn check_fetches(cx: &ReplayContext<'_>, replays: &mut ReplaysByLog, 
     for (log, replay) in &*replays {
         let Some(owner) = &replay.owner else { continue };
         for fetch in &replay.records.attachments.fetches {
-            let justification = find_best_justification(replay, fetch, replays);
-            let permission = justification.map(|(best, _)| best.permission);
-            let hub = names.domain(&fetch.hub);
-            if let Some((verdict, fault)) = find_fetch_fault(replay, fetch, permission) {
-                let what = format!("{hub} was served the attachment {}, but {fault}", fetch.object.hyphenated());
-                results.findings.of_leaf(verdict, log, fetch.leaf, what);
-            }
-
-            // Without a release, there is no object history to add the fetch to.
-            let Some((FetchJustification { release, .. }, release_log)) = justification else { continue };
-            let FetchRecord { leaf, time, .. } = *fetch;
-            let what = format!("content served to {hub}");
-            results.journeys.add_step_for_leaf(
-                &release_log,
-                release,
-                JourneyStep { by: owner.domain.clone(), index: leaf, time, what },
-            );
+            let Some((release_log, release)) = check_fetch(replay, fetch, replays, &names, results) else { continue };
+            results.journeys.add_step_for_leaf(&release_log, release, build_journey_step(owner, fetch, &names));
 
             // Queries may use only leaves that a valid checkpoint covers.
-            if leaf < replay.records.signed_size {
-                let event =
-                    LeafEvent { target: release, by: owner.hub, leaf, time, kind: LeafEventKind::Served(fetch.hub) };
-                events.push((*log, release_log, event));
+            if fetch.leaf < replay.records.signed_size {
+                events.push((*log, release_log, build_served_event(owner, fetch, release)));
             }
         }
     }
@@ -51,6 +34,38 @@ pub(crate) fn check_fetches(cx: &ReplayContext<'_>, replays: &mut ReplaysByLog, 
             replay.records.facts.record_event(release_log, event);
         }
     }
+}
+
+/// Reports a download that no release permits. Returns the log and index of the closest release, if there is one.
+fn check_fetch(
+    replay: &LogReplay,
+    fetch: &FetchRecord,
+    replays: &ReplaysByLog,
+    names: &HubNameTable,
+    results: &mut ReplayAccumulator,
+) -> Option<(LogId, u64)> {
+    let justification = find_best_justification(replay, fetch, replays);
+    let permission = justification.map(|(best, _)| best.permission);
+
+    if let Some((verdict, fault)) = find_fetch_fault(replay, fetch, permission) {
+        let hub = names.domain(&fetch.hub);
+        let what = format!("{hub} was served the attachment {}, but {fault}", fetch.object.hyphenated());
+        results.findings.of_leaf(verdict, &replay.listed.log, fetch.leaf, what);
+    }
+    justification.map(|(best, release_log)| (release_log, best.release))
+}
+
+/// Describes a download for the object's history in the report.
+fn build_journey_step(owner: &LogOwner, fetch: &FetchRecord, names: &HubNameTable) -> JourneyStep {
+    let hub = names.domain(&fetch.hub);
+    let what = format!("content served to {hub}");
+    JourneyStep { by: owner.domain.clone(), index: fetch.leaf, time: fetch.time, what }
+}
+
+/// Describes a download for the query commands.
+fn build_served_event(owner: &LogOwner, fetch: &FetchRecord, release: u64) -> LeafEvent {
+    let kind = LeafEventKind::Served(fetch.hub);
+    LeafEvent { target: release, by: owner.hub, leaf: fetch.leaf, time: fetch.time, kind }
 }
 
 /// Finds the release that best justifies a fetch, in the same log or an earlier generation. Also returns that log's id.

@@ -107,15 +107,9 @@ fn choose_flips(memory: &InMemoryBundle, plan: FlipTestPlan) -> BTreeSet<BitFlip
     let mut random = SplitMix(plan.seed);
     let mut flips = BTreeSet::new();
 
-    // Resealing rewrites the manifest, so flips in it would test nothing.
-    let mut files = Vec::new();
-    for (path, content) in &memory.0 {
-        let is_resealed_manifest = plan.resealed && path == MANIFEST_PATH;
-        if !is_resealed_manifest && !content.is_empty() {
-            files.push((path, content.len() as u64));
-        }
-    }
+    let files = list_target_files(memory, plan);
 
+    // Every file gets a flip in its first and last byte, and some at random offsets.
     for (path, len) in &files {
         flips.insert(choose_bit(path, 0, &mut random));
         flips.insert(choose_bit(path, len - 1, &mut random));
@@ -129,18 +123,34 @@ fn choose_flips(memory: &InMemoryBundle, plan: FlipTestPlan) -> BTreeSet<BitFlip
     let total_bytes: u64 = files.iter().map(|(_, len)| len).sum();
     let target = plan.flips.min(total_bytes * 4);
     while (flips.len() as u64) < target {
-        // Pick a byte of the whole bundle, and find the file that contains it.
-        let mut offset = random.next() % total_bytes;
-        for (path, len) in &files {
-            if offset < *len {
-                flips.insert(choose_bit(path, offset, &mut random));
-                break;
-            }
-            offset -= len;
-        }
+        flips.extend(choose_bit_anywhere(&files, total_bytes, &mut random));
     }
 
     flips
+}
+
+/// Lists the path and size of each file in which a flip tests something. Resealing rewrites the manifest.
+fn list_target_files(memory: &InMemoryBundle, plan: FlipTestPlan) -> Vec<(&str, u64)> {
+    let mut files = Vec::new();
+    for (path, content) in &memory.0 {
+        let is_resealed_manifest = plan.resealed && path == MANIFEST_PATH;
+        if !is_resealed_manifest && !content.is_empty() {
+            files.push((path.as_str(), content.len() as u64));
+        }
+    }
+    files
+}
+
+/// Picks a byte of the whole bundle, and a bit of it in the file that contains it.
+fn choose_bit_anywhere(files: &[(&str, u64)], total_bytes: u64, random: &mut SplitMix) -> Option<BitFlip> {
+    let mut offset = random.next() % total_bytes;
+    for (path, len) in files {
+        if offset < *len {
+            return Some(choose_bit(path, offset, random));
+        }
+        offset -= len;
+    }
+    None
 }
 
 fn choose_bit(path: &str, offset: u64, random: &mut SplitMix) -> BitFlip {

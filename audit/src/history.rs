@@ -199,18 +199,22 @@ impl AuditHistory {
             self.apply_view_events(&mut copies, log, release, view, tlp.unwrap_or(strictest));
         }
 
-        // A hub that still holds a withdrawn copy has logged no reaction to the withdrawal.
         let mut copies: Vec<RecipientCopy<'_>> = copies.into_values().collect();
         for copy in &mut copies {
-            if let Some((time, _)) = copy.withdrawn
-                && matches!(copy.state, CopyState::Received | CopyState::Held)
-            {
-                copy.state = self.state_without_statement(&copy.hub, time, CopyState::Unanswered);
-            }
+            self.mark_unanswered_withdrawal(copy);
         }
 
         copies.sort_by_key(|copy| self.names.short_name(&copy.hub));
         copies
+    }
+
+    /// Marks a withdrawn copy that its hub still holds: that hub has logged no reaction to the withdrawal.
+    fn mark_unanswered_withdrawal(&self, copy: &mut RecipientCopy<'_>) {
+        if let Some((time, _)) = copy.withdrawn
+            && matches!(copy.state, CopyState::Received | CopyState::Held)
+        {
+            copy.state = self.state_without_statement(&copy.hub, time, CopyState::Unanswered);
+        }
     }
 
     /// Creates a copy with no events yet. `units` is `None` if the release gives the hub nothing.
@@ -239,34 +243,24 @@ impl AuditHistory {
         view: u64,
         tlp: Tlp,
     ) {
-        let is_withdrawn = log
-            .events_for_leaf(view)
-            .any(|event| matches!(event.kind, LeafEventKind::Withdrawn(..)) && !is_supersession(event));
-
-        for event in log.events_for_leaf(view) {
-            // A supersession asks for no destruction, so a withdrawal's delay must not count from it.
-            if is_withdrawn && is_supersession(event) {
-                continue;
-            }
-
+        for event in log.effective_events(view) {
             match event.kind {
                 LeafEventKind::Withdrawn(reason, _) => {
+                    // A withdrawal affects every recipient of the view.
                     for copy in copies.values_mut().filter(|copy| log.may_receive(view, &copy.hub)) {
-                        let first_time = copy.withdrawn.map_or(event.time, |(time, _)| time);
-                        copy.withdrawn = Some((first_time, reason));
+                        copy.mark_withdrawn(event.time, reason);
                     }
                 }
                 LeafEventKind::Received(..) => {
+                    // A receipt proves that the hub has a copy, even if it was never meant to get one.
                     let copy = copies.entry(event.by).or_insert_with(|| self.new_copy(release, event.by, tlp, None));
                     if !log.may_receive(view, &event.by) {
-                        // The hub got a view that was meant for others, so the decision no longer describes its copy.
-                        copy.tlp = copy.tlp.max(tlp);
-                        copy.units = None;
-                        copy.is_decided = false;
+                        copy.mark_misdelivered(tlp);
                     }
                     copy.apply_event(event);
                 }
                 _ => {
+                    // Any other event affects only the copy of the hub that logged it.
                     if let Some(copy) = copies.get_mut(&event.by) {
                         copy.apply_event(event);
                     }
@@ -282,6 +276,15 @@ fn is_supersession(event: &LeafEvent) -> bool {
 }
 
 impl LogHistory {
+    /// Returns a view's events, without supersessions if it was also withdrawn: they ask for no destruction, so a
+    /// withdrawal's delay must not count from them.
+    fn effective_events(&self, view: u64) -> impl Iterator<Item = &LeafEvent> {
+        let is_withdrawn = self
+            .events_for_leaf(view)
+            .any(|event| matches!(event.kind, LeafEventKind::Withdrawn(..)) && !is_supersession(event));
+        self.events_for_leaf(view).filter(move |event| !(is_withdrawn && is_supersession(event)))
+    }
+
     /// Whether `hub` is a permitted recipient of a view. True if the recipients are unknown.
     fn may_receive(&self, view: u64, hub: &HubId) -> bool {
         self.recipients.get(&view).and_then(Option::as_ref).is_none_or(|hubs| hubs.contains(hub))
@@ -310,21 +313,8 @@ impl LogHistory {
 impl<'h> RecipientCopy<'h> {
     /// Applies an event. Statements may repeat after a restore or have equal times, so keep the first time and ignore their order.
     fn apply_event(&mut self, event: &'h LeafEvent) {
-        let mut state = self.state;
         match &event.kind {
-            LeafEventKind::Received(outcome, _) => {
-                let receipt_state = match outcome {
-                    ReceiptOutcome::Admitted => CopyState::Received,
-                    ReceiptOutcome::Held => CopyState::Held,
-                    ReceiptOutcome::RefusedByPolicy | ReceiptOutcome::RefusedInvalid => CopyState::Refused,
-                };
-
-                // A copy that is held for review is later accepted or rejected, so that state may be overwritten.
-                if self.received.is_none() || state == CopyState::Held || receipt_state == CopyState::Received {
-                    state = receipt_state;
-                }
-                self.received.get_or_insert(event.time);
-            }
+            LeafEventKind::Received(outcome, _) => self.apply_receipt(*outcome, event.time),
             LeafEventKind::StoppedServing => self.stopped = self.stopped.or(Some(event.time)),
             LeafEventKind::Kept(ground) => self.kept_on = Some(ground),
             LeafEventKind::Destroyed(_) => self.destroyed = self.destroyed.or(Some(event.time)),
@@ -336,7 +326,35 @@ impl<'h> RecipientCopy<'h> {
             (Some(_), ..) => CopyState::Destroyed,
             (None, Some(_), _) => CopyState::Kept,
             (None, None, Some(_)) => CopyState::StoppedServing,
-            (None, None, None) => state,
+            (None, None, None) => self.state,
         };
+    }
+
+    /// Records what the hub did with the copy on arrival.
+    fn apply_receipt(&mut self, outcome: ReceiptOutcome, time: u64) {
+        let receipt_state = match outcome {
+            ReceiptOutcome::Admitted => CopyState::Received,
+            ReceiptOutcome::Held => CopyState::Held,
+            ReceiptOutcome::RefusedByPolicy | ReceiptOutcome::RefusedInvalid => CopyState::Refused,
+        };
+
+        // A copy that is held for review is later accepted or rejected, so that state may be overwritten.
+        if self.received.is_none() || self.state == CopyState::Held || receipt_state == CopyState::Received {
+            self.state = receipt_state;
+        }
+        self.received.get_or_insert(time);
+    }
+
+    /// Records a withdrawal. Of several, the first gives the time and the last the reason.
+    fn mark_withdrawn(&mut self, time: u64, reason: WithdrawReason) {
+        let first_time = self.withdrawn.map_or(time, |(earlier, _)| earlier);
+        self.withdrawn = Some((first_time, reason));
+    }
+
+    /// Records that the hub got a view meant for others, so that the decision no longer describes its copy.
+    fn mark_misdelivered(&mut self, tlp: Tlp) {
+        self.tlp = self.tlp.max(tlp);
+        self.units = None;
+        self.is_decided = false;
     }
 }

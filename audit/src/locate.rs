@@ -75,14 +75,7 @@ pub(crate) fn open_bundle_source(path: &Path) -> Result<Box<dyn BundleSource>, A
     let metadata = std::fs::metadata(path).map_err(|error| io_error(path, &error))?;
 
     if metadata.is_dir() {
-        return match std::fs::symlink_metadata(path.join(MANIFEST_PATH)) {
-            Ok(_) => Ok(Box::new(DirectoryBundle::new(path))),
-            Err(error) if error.kind() == ErrorKind::NotFound => {
-                let cause = format!("is not a bundle: it has no {MANIFEST_PATH}");
-                Err(AuditUsageError::new(path, cause, suggest_bundle_path(path)))
-            }
-            Err(error) => Err(io_error(path, &error)),
-        };
+        return open_directory(path);
     }
 
     if metadata.is_file() {
@@ -99,6 +92,18 @@ pub(crate) fn open_bundle_source(path: &Path) -> Result<Box<dyn BundleSource>, A
     }
 
     Err(AuditUsageError::new(path, "is a file, and not a tar archive", suggest_bundle_path(path)))
+}
+
+/// Opens a directory as a bundle, if it has a manifest.
+fn open_directory(path: &Path) -> Result<Box<dyn BundleSource>, AuditUsageError> {
+    match std::fs::symlink_metadata(path.join(MANIFEST_PATH)) {
+        Ok(_) => Ok(Box::new(DirectoryBundle::new(path))),
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            let cause = format!("is not a bundle: it has no {MANIFEST_PATH}");
+            Err(AuditUsageError::new(path, cause, suggest_bundle_path(path)))
+        }
+        Err(error) => Err(io_error(path, &error)),
+    }
 }
 
 fn read_first_block(path: &Path) -> std::io::Result<Vec<u8>> {

@@ -1,6 +1,7 @@
 //! Verifies one log of a bundle: first leaf, keys, Merkle tree and checkpoints. [`crate::records`] checks the records in it.
 
 use std::collections::BTreeMap;
+use std::iter::Peekable;
 
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
@@ -13,7 +14,7 @@ use cresset_protocol::log::manifest::{LogManifest, PreviousGeneration, log_id_of
 use cresset_protocol::log::public::GenesisShare;
 use cresset_protocol::log::tile::TILE_WIDTH;
 use cresset_protocol::membership::chain::RosterChain;
-use cresset_protocol::membership::roster::{HubStatus, LogEntry};
+use cresset_protocol::membership::roster::{HubEntry, HubStatus, LogEntry};
 use cresset_protocol::signing::LogKeys;
 use thiserror::Error;
 
@@ -92,32 +93,23 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
     ) -> Result<Self, LogReplayError> {
         let paths = LogPaths(listed.log);
         let manifest = read_log_manifest(bundle, listed)?;
-        if manifest.consortium != cx.consortium {
-            return Err(LogReplayError::Genesis("its manifest names another consortium"));
-        }
-        if manifest.origin != listed.origin || !manifest.is_coherent() {
-            return Err(LogReplayError::Genesis("its manifest is inconsistent or does not match its origin"));
-        }
+        check_manifest_identity(cx, &manifest, listed)?;
 
-        let roster_entry = cx.chain.as_ref().and_then(|chain| find_log_entry(chain, &listed.log));
+        // The roster (the signed list of members) says who owns the log. An unlisted log is reported, but still replayed.
         let mut owner = None;
         let mut entry = None;
-        if let Some((hub, log)) = roster_entry {
-            // Keys may be rotated later, so the manifest must match the first ones.
-            let first_keys = log.keys.first().map(|period| &period.keys);
-            if log.origin != listed.origin.as_str() || hub.id != manifest.hub || first_keys != Some(&manifest.keys) {
-                return Err(LogReplayError::Genesis("its manifest does not match the roster"));
+        if let Some(chain) = &cx.chain {
+            if let Some((hub, log)) = find_log_entry(chain, &listed.log) {
+                check_manifest_against_roster(&manifest, hub, log)?;
+                owner = Some(build_log_owner(chain, hub, &listed.log));
+                entry = Some(log.clone());
+            } else {
+                accumulator.findings.of_log(
+                    Verdict::Unanchored,
+                    &listed.log,
+                    "no roster of the consortium lists this log",
+                );
             }
-
-            owner = Some(LogOwner {
-                hub: hub.id,
-                domain: hub.domain.clone(),
-                country: hub.country.to_string(),
-                active: cx.chain.as_ref().is_some_and(|chain| is_active_log(chain, &hub.id, &listed.log)),
-            });
-            entry = Some(log.clone());
-        } else if cx.chain.is_some() {
-            accumulator.findings.of_log(Verdict::Unanchored, &listed.log, "no roster of the consortium lists this log");
         }
 
         let tree = TreeBuilder::new(bundle, paths);
@@ -146,40 +138,57 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
         let mut records =
             RecordChecker::new(self.cx, self.bundle, &self.listed, self.owner.clone(), prologue, accumulator);
 
-        // Leaves are stored in files of up to `TILE_WIDTH`. A sidecar file holds the records that they commit to.
+        // Leaves are stored in files of up to `TILE_WIDTH`.
         for (number, width) in leaf_bundles(self.listed.size) {
-            let bytes = self.bundle.require(&self.paths.leaves(number, width))?;
-            let leaves = decode_leaves(&bytes)?;
-            if leaves.len() as u64 != width {
-                return Err(LogReplayError::Layout(BundleError::Count(leaves.len())));
-            }
-            let sidecar = self.read_sidecar(number, width)?;
-
-            for (position, (leaf, raw)) in (0u8..=u8::MAX).zip(leaves.iter().zip(split_encoded_leaves(&bytes))) {
-                self.tree.append(raw)?;
-                while let Some(path) = checkpoints.next_if(|path| parse_checkpoint_size(path) == Some(self.tree.size()))
-                {
-                    self.verify_checkpoint(&path)?;
-                }
-
-                let index = number * TILE_WIDTH + u64::from(position);
-                let item = sidecar.as_ref().and_then(|sidecar| sidecar.get(position));
-                records.check_leaf(index, leaf, item, &self.tree)?;
-                if self.newest.as_ref().is_some_and(|(signed, _)| signed.checkpoint.size.0 == index + 1) {
-                    records.mark_signed_up_to(index + 1);
-                }
-            }
+            self.replay_leaf_file(number, width, &mut checkpoints, &mut records)?;
             self.cx.progress.advance(width);
         }
 
+        // Every checkpoint must have been used, and the last one must cover the whole log.
         if let Some(path) = checkpoints.next() {
             return Err(LogReplayError::StrayCheckpoint(path));
         }
         self.tree.finish()?;
         let checkpoint = self.take_final_checkpoint(records.accumulator)?;
+        self.into_replay(&checkpoint, records.finish()?)
+    }
 
-        let keys = self.keys_at(checkpoint.timestamp).cloned().unwrap_or_else(|| self.manifest.keys.clone());
-        let records = records.finish()?;
+    /// Replays the `width` leaves in file `number`, and verifies those of the remaining `checkpoints` that they reach.
+    fn replay_leaf_file(
+        &mut self,
+        number: u64,
+        width: u64,
+        checkpoints: &mut Peekable<impl Iterator<Item = String>>,
+        records: &mut RecordChecker<'_, '_>,
+    ) -> Result<(), LogReplayError> {
+        let bytes = self.bundle.require(&self.paths.leaves(number, width))?;
+        let leaves = decode_leaves(&bytes)?;
+        if leaves.len() as u64 != width {
+            return Err(LogReplayError::Layout(BundleError::Count(leaves.len())));
+        }
+        let sidecar = self.read_sidecar(number, width)?;
+
+        for (position, (leaf, raw)) in (0u8..=u8::MAX).zip(leaves.iter().zip(split_encoded_leaves(&bytes))) {
+            // A checkpoint signs the tree at one size, so verify it as soon as the tree has that size.
+            self.tree.append(raw)?;
+            while let Some(path) = checkpoints.next_if(|path| parse_checkpoint_size(path) == Some(self.tree.size())) {
+                self.verify_checkpoint(&path)?;
+            }
+
+            // The sidecar file holds the record that the leaf commits to.
+            let index = number * TILE_WIDTH + u64::from(position);
+            let item = sidecar.as_ref().and_then(|sidecar| sidecar.get(position));
+            records.check_leaf(index, leaf, item, &self.tree)?;
+            if self.newest.as_ref().is_some_and(|(signed, _)| signed.checkpoint.size.0 == index + 1) {
+                records.mark_signed_up_to(index + 1);
+            }
+        }
+        Ok(())
+    }
+
+    /// Builds the result of a replay that ended at `checkpoint`.
+    fn into_replay(self, checkpoint: &SignedCheckpoint, records: RecordsReplay) -> Result<LogReplay, LogReplayError> {
+        let keys = self.keys_at(checkpoint.timestamp).unwrap_or(&self.manifest.keys).clone();
         Ok(LogReplay {
             listed: self.listed,
             owner: self.owner,
@@ -276,6 +285,41 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
             // No roster lists the log, so only the keys in its own manifest are available.
             None => Some(&self.manifest.keys),
         }
+    }
+}
+
+/// Checks that the log's manifest names this consortium, and the origin under which the bundle lists the log.
+fn check_manifest_identity(
+    cx: &ReplayContext<'_>,
+    manifest: &LogManifest,
+    listed: &BundledLog,
+) -> Result<(), LogReplayError> {
+    if manifest.consortium != cx.consortium {
+        return Err(LogReplayError::Genesis("its manifest names another consortium"));
+    }
+    if manifest.origin != listed.origin || !manifest.is_coherent() {
+        return Err(LogReplayError::Genesis("its manifest is inconsistent or does not match its origin"));
+    }
+    Ok(())
+}
+
+/// Checks that the log's manifest has the origin, hub and keys that the roster lists.
+fn check_manifest_against_roster(manifest: &LogManifest, hub: &HubEntry, log: &LogEntry) -> Result<(), LogReplayError> {
+    // Keys may be rotated later, so the manifest must match the first ones.
+    let first_keys = log.keys.first().map(|period| &period.keys);
+    if log.origin != manifest.origin.as_str() || hub.id != manifest.hub || first_keys != Some(&manifest.keys) {
+        return Err(LogReplayError::Genesis("its manifest does not match the roster"));
+    }
+    Ok(())
+}
+
+/// Describes `hub` as the owner of `log`.
+fn build_log_owner(chain: &RosterChain, hub: &HubEntry, log: &LogId) -> LogOwner {
+    LogOwner {
+        hub: hub.id,
+        domain: hub.domain.clone(),
+        country: hub.country.to_string(),
+        active: is_active_log(chain, &hub.id, log),
     }
 }
 

@@ -46,7 +46,13 @@ pub(crate) fn verify_rosters(
         }
     }
 
-    match &chain {
+    report_unusable_chain(chain.as_ref(), findings);
+    chain
+}
+
+/// Reports a roster chain that is missing, or that ends in conflicting rosters.
+fn report_unusable_chain(chain: Option<&RosterChain>, findings: &mut Findings) {
+    match chain {
         None => {
             findings.of_bundle(Verdict::Unanchored, "the bundle has no roster chain that starts from the consortium id")
         }
@@ -57,7 +63,6 @@ pub(crate) fn verify_rosters(
         }
         Some(_) => {}
     }
-    chain
 }
 
 /// Like [`verify_rosters`], with the first finding as the error.
@@ -83,15 +88,20 @@ fn extend_chain(
         return RosterChain::found(consortium, &signed, &Verifier).map_err(|e| e.to_string());
     };
     let accepted = chain.accept(&signed, now, &Verifier).map_err(|e| e.to_string())?;
-    let expected_path = roster_path(chain.current().version());
+    check_roster_file_name(path, &accepted, chain.current().version())?;
+    Ok(chain)
+}
 
-    // The file name must match the roster's version, or it could hide a missing version.
+/// Checks that a roster is new, and that its file is named for its version: another name could hide a missing version.
+fn check_roster_file_name(path: &str, accepted: &RosterAcceptance, version: RosterVersion) -> Result<(), String> {
+    let expected_path = roster_path(version);
+
     // A conflicting roster (twin) has the same stem, followed by its number.
     let has_expected_stem = expected_path.strip_suffix("cbor").is_some_and(|stem| path.starts_with(stem));
     match accepted {
         RosterAcceptance::Known | RosterAcceptance::Rescued(_) => Err("duplicate roster".to_owned()),
-        RosterAcceptance::Newer(_) if path == expected_path => Ok(chain),
-        RosterAcceptance::Twin(_) if has_expected_stem => Ok(chain),
+        RosterAcceptance::Newer(_) if path == expected_path => Ok(()),
+        RosterAcceptance::Twin(_) if has_expected_stem => Ok(()),
         RosterAcceptance::Newer(_) | RosterAcceptance::Twin(_) => {
             Err("the roster's version does not match the file name".to_owned())
         }

@@ -43,30 +43,11 @@ pub(crate) fn list_membership_periods(chain: &RosterChain) -> Vec<MembershipPeri
     // The position in `periods` of each period that has not ended yet.
     let mut ongoing: BTreeMap<MemberListing, usize> = BTreeMap::new();
     for roster in chain.in_force() {
-        let version = roster.version().0;
-        let issued = roster.body().issued.0;
         let mut listings = list_members(roster);
         if lists_root {
             listings.push(root_listing(roster));
         }
-
-        // An unchanged listing continues its period. Any other starts a new one.
-        let mut previous = std::mem::take(&mut ongoing);
-        for listing in listings {
-            if let Some(position) = previous.remove(&listing) {
-                ongoing.insert(listing, position);
-            } else {
-                ongoing.insert(listing.clone(), periods.len());
-                periods.push(MembershipPeriod { listing, roster: version, since: issued, until: None });
-            }
-        }
-
-        // What this roster no longer lists has ended.
-        for position in previous.into_values() {
-            if let Some(period) = periods.get_mut(position) {
-                period.until = Some(issued);
-            }
-        }
+        advance_periods(&mut periods, &mut ongoing, listings, roster);
     }
 
     // The sort is stable, so each member's periods stay in order of time.
@@ -74,6 +55,35 @@ pub(crate) fn list_membership_periods(chain: &RosterChain) -> Vec<MembershipPeri
         (period.listing.kind, period.listing.country.clone(), period.listing.name.clone())
     });
     periods
+}
+
+/// Starts and ends membership periods, so that the `ongoing` ones are exactly the `listings` of `roster`.
+fn advance_periods(
+    periods: &mut Vec<MembershipPeriod>,
+    ongoing: &mut BTreeMap<MemberListing, usize>,
+    listings: Vec<MemberListing>,
+    roster: &VerifiedRoster,
+) {
+    let version = roster.version().0;
+    let issued = roster.body().issued.0;
+
+    // An unchanged listing continues its period. Any other starts a new one.
+    let mut previous = std::mem::take(ongoing);
+    for listing in listings {
+        if let Some(position) = previous.remove(&listing) {
+            ongoing.insert(listing, position);
+        } else {
+            ongoing.insert(listing.clone(), periods.len());
+            periods.push(MembershipPeriod { listing, roster: version, since: issued, until: None });
+        }
+    }
+
+    // What this roster no longer lists has ended.
+    for position in previous.into_values() {
+        if let Some(period) = periods.get_mut(position) {
+            period.until = Some(issued);
+        }
+    }
 }
 
 fn root_listing(roster: &VerifiedRoster) -> MemberListing {

@@ -41,30 +41,33 @@ fn check_receipt(
     receipt: &Receipt,
     findings: &mut Findings,
 ) -> bool {
-    let view = sender.records.recipients.get(&receipt.index);
-    let permitted_hubs = view.and_then(Option::as_ref);
-
-    let fault = if let Some(hubs) = permitted_hubs {
-        if hubs.contains(&receiver.hub) {
-            return true;
+    match sender.records.recipients.get(&receipt.index) {
+        // The sender's decision lists who may get this entry.
+        Some(Some(hubs)) if hubs.contains(&receiver.hub) => return true,
+        Some(Some(_)) => {
+            report_invalid_receipt(receiver, receipt, "its RELEASE does not give this view to that hub", findings)
         }
-        "its RELEASE does not give this view to that hub"
-    } else if view.is_none() && receipt.accepted && sender.records.unopened_count == 0 {
-        // This is proven only if the sender's bundle reveals every leaf; a hidden one could be the matching PUBLISH.
-        "this leaf is not a view of any RELEASE"
-    } else {
+
+        // No decision covers the entry. That is proven only if the sender's bundle hides no record.
+        None if receipt.accepted && sender.records.unopened_count == 0 => {
+            report_invalid_receipt(receiver, receipt, "this leaf is not a view of any RELEASE", findings);
+        }
+
         // The recipients are unknown, which matters only if the bundle should have shown them.
-        if receipt.accepted && is_left_out(cx, sender, &receiver.hub, receipt) {
+        _ if receipt.accepted && is_left_out(cx, sender, &receiver.hub, receipt) => {
             let message =
                 format!("{} logged it as received, and its record was left out of the bundle", receiver.domain);
             findings.of_leaf(Verdict::Incomplete, &receipt.log, receipt.index, message);
         }
-        return false;
-    };
+        _ => {}
+    }
+    false
+}
 
+/// Reports a receipt that contradicts the sender's log.
+fn report_invalid_receipt(receiver: &LogOwner, receipt: &Receipt, fault: &str, findings: &mut Findings) {
     let message = format!("{} logged it as received (its leaf {}), but {fault}", receiver.domain, receipt.slot);
     findings.of_leaf(Verdict::Invalid, &receipt.log, receipt.index, message);
-    false
 }
 
 /// Whether a receipt proves that the sender omitted an in-scope record. Uses the receiver's clock, to defeat post-dating.

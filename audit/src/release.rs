@@ -8,6 +8,7 @@ use cresset_protocol::log::leaf::Leaf;
 use cresset_protocol::log::private::ReleaseShare;
 use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::roster::{HubEntry, HubStatus};
+use cresset_protocol::membership::snapshot::VerifiedRoster;
 use sha2::{Digest, Sha256};
 
 use crate::verdict::Verdict;
@@ -191,19 +192,36 @@ fn compare_with_roster(
     if table.approval.as_ref().is_some_and(|approval| chain.by_digest(&approval.roster).is_none()) {
         faults.push((Verdict::Invalid, "approved under a roster that is not the consortium's".to_owned()));
     }
+    faults.extend(compare_hubs(table, origin, roster));
+    faults
+}
+
+/// Finds a hub, other than the sender, without a decision. If the sender is unknown, one such hub is tolerated.
+fn find_undecided_hub<'r>(
+    table: &ReleaseAudit,
+    origin: Option<&HubId>,
+    roster: &'r VerifiedRoster,
+) -> Option<&'r HubEntry> {
+    let has_decision = |hub: &HubId| table.recipients.binary_search_by_key(hub, |recipient| recipient.hub).is_ok();
+    let mut missing = roster.hubs().iter().filter(|hub| Some(&hub.id) != origin && !has_decision(&hub.id));
+    let tolerated = if origin.is_some() { 0 } else { 1 };
+    missing.nth(tolerated)
+}
+
+/// Compares what a decision table says about its sender (`origin`) and recipients with the signed list of members.
+fn compare_hubs(table: &ReleaseAudit, origin: Option<&HubId>, roster: &VerifiedRoster) -> Vec<(Verdict, String)> {
+    let mut faults = Vec::new();
+
+    // The sender must be a member, and must have decided on every other member.
     let sender = origin.and_then(|id| roster.hub(id));
     if origin.is_some() && sender.is_none() {
         faults.push((Verdict::Invalid, "decided by a hub that its roster does not list".to_owned()));
     }
-
-    // Every roster hub except the sender needs a decision. If the sender is unknown, tolerate one hub without a decision.
-    let has_decision = |hub: &HubId| table.recipients.binary_search_by_key(hub, |recipient| recipient.hub).is_ok();
-    let mut missing = roster.hubs().iter().filter(|hub| Some(&hub.id) != origin && !has_decision(&hub.id));
-    let tolerated = if origin.is_some() { 0 } else { 1 };
-    if let Some(hub) = missing.nth(tolerated) {
+    if let Some(hub) = find_undecided_hub(table, origin, roster) {
         faults.push((Verdict::Invalid, format!("hub {} is in the roster but not in the decision table", hub.id)));
     }
 
+    // The policy's results depend on these facts, so false ones could justify any decision.
     if sender.is_some_and(|sender| sender.country != table.situation.own_country) {
         faults.push((Verdict::Invalid, "the decision table states the wrong country for the deciding hub".to_owned()));
     }

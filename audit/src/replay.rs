@@ -107,31 +107,10 @@ pub fn examine_across(
 
     let mut home = ConsortiumBundles::new(consortium, bundles, accumulator);
     let mut partner_sides = home.group_partner_bundles(partner_bundles, &partners.consortia);
-
-    // A roster chain is verified by its consortium id, so every consortium's replay can use it, whoever supplied it.
-    let own_chains = partner_sides.iter().chain([&home]).filter_map(|side| side.chain.clone());
-    let chains: Vec<RosterChain> = own_chains.chain(partners.rosters.iter().cloned()).collect();
-    for side in &mut partner_sides {
-        side.add_chains(&chains);
-    }
-    home.add_chains(&chains);
+    home.exchange_chains(&mut partner_sides, &partners.rosters);
 
     // Replay the partners first, because our transfers are checked against their records.
-    let mut histories = Vec::new();
-    let mut results = PartnerResults::new();
-    for side in partner_sides {
-        let id = side.consortium;
-        let name = home.agreements.partner_name(&side.consortium);
-        let ReplayOutput { report, history } = side.replay_as_partner(request, options);
-        if report.verdict() > Verdict::Witnessed {
-            let cause = describe_verdict_cause(&report);
-            let message = format!("the bundles of partner `{name}`, replayed by themselves: {cause}");
-            home.accumulator.findings.of_bundle(report.verdict(), message);
-        }
-        results.insert(id, (report.verdict, report.digest()));
-        histories.extend(history);
-    }
-
+    let (histories, results) = home.replay_partners(partner_sides, request, options);
     Ok(replay_consortium(request, options, home, histories, &results))
 }
 
@@ -203,6 +182,41 @@ impl<'s> ConsortiumBundles<'s> {
         let options = ReplayOptions { since: options.since, concerning: Vec::new(), keep, observer: options.observer };
         replay_consortium(&request, &options, self, Vec::new(), &PartnerResults::new())
     }
+
+    /// Gives every consortium all roster chains. A chain is verified by its consortium id, whoever supplied it.
+    fn exchange_chains(&mut self, partners: &mut [Self], supplied: &[RosterChain]) {
+        let bundled = partners.iter().chain([&*self]).filter_map(|side| side.chain.clone());
+        let chains: Vec<RosterChain> = bundled.chain(supplied.iter().cloned()).collect();
+        for side in partners {
+            side.add_chains(&chains);
+        }
+        self.add_chains(&chains);
+    }
+
+    /// Replays each partner's bundles by themselves, and reports those that are not fully verified.
+    fn replay_partners(
+        &mut self,
+        partners: Vec<Self>,
+        request: &ReplayRequest<'_>,
+        options: &ReplayOptions<'_>,
+    ) -> (Vec<AuditHistory>, PartnerResults) {
+        let mut histories = Vec::new();
+        let mut results = PartnerResults::new();
+        for side in partners {
+            let id = side.consortium;
+            let ReplayOutput { report, history } = side.replay_as_partner(request, options);
+            if report.verdict() > Verdict::Witnessed {
+                let name = self.agreements.partner_name(&id);
+                let cause = describe_verdict_cause(&report);
+                let message = format!("the bundles of partner `{name}`, replayed by themselves: {cause}");
+                self.accumulator.findings.of_bundle(report.verdict(), message);
+            }
+
+            results.insert(id, (report.verdict, report.digest()));
+            histories.extend(history);
+        }
+        (histories, results)
+    }
 }
 
 /// Replays all logs of one consortium, checks them against each other and against `partners`, and builds the
@@ -216,6 +230,8 @@ fn replay_consortium(
 ) -> ReplayOutput {
     let ConsortiumBundles { consortium, bundles, chain, agreements, mut accumulator } = side;
     let replicas = Replicas::from_bundles(&bundles);
+
+    // Load what the checks of all logs share: policies, scope and signatures.
     let log_sizes = bundles.iter().flat_map(|bundle| &bundle.manifest().logs).map(|listed| listed.size.0);
     let cx = ReplayContext {
         consortium,
@@ -248,19 +264,12 @@ fn replay_consortium(
     coverage::check_coverage(&cx, &replicas, &mut replays, &mut accumulator.findings);
 
     let parts = ReportParts {
-        consortium: Some(consortium),
-        chosen_by: Some(cx.scope.chosen_by),
         logs: build_log_reports(&cx, request, &replicas, &replays, &accumulator.findings),
-        bundles: bundles
-            .iter()
-            .map(|bundle| BundleReport::from_bundle(bundle, cx.signatures.get(&bundle.digest())))
-            .collect(),
-        rosters: cx.chain.as_ref().map(|chain| RosterReport::from_chain(chain, &cx.suspensions)),
-        alerts: build_alert_report(&cx, &replays),
-        notices: notices::collect_notices(&cx, &replays),
         transfers: PartnerReport::from_ledger(&transfers, &cx.period, partner_results),
-        titles: ObjectTitles::from_bundles(&bundles),
+        ..summarise_consortium(&cx, &bundles, &replays)
     };
+
+    // The detailed history is kept only if a query needs it.
     let history = match cx.chain {
         Some(chain) if options.keep != RetainedData::Nothing => {
             Some(AuditHistory::from_replays(chain, cx.policies, &cx.opened, replays, transfers, partners))
@@ -268,6 +277,23 @@ fn replay_consortium(
         _ => None,
     };
     ReplayOutput { report: Report::from_parts(request, options, parts, accumulator), history }
+}
+
+/// Builds the parts of the report other than those on single logs and on transfers.
+fn summarise_consortium(cx: &ReplayContext<'_>, bundles: &[Bundle<'_>], replays: &ReplaysByLog) -> ReportParts {
+    ReportParts {
+        consortium: Some(cx.consortium),
+        chosen_by: Some(cx.scope.chosen_by),
+        bundles: bundles
+            .iter()
+            .map(|bundle| BundleReport::from_bundle(bundle, cx.signatures.get(&bundle.digest())))
+            .collect(),
+        rosters: cx.chain.as_ref().map(|chain| RosterReport::from_chain(chain, &cx.suspensions)),
+        alerts: build_alert_report(cx, replays),
+        notices: notices::collect_notices(cx, replays),
+        titles: ObjectTitles::from_bundles(bundles),
+        ..ReportParts::default()
+    }
 }
 
 /// Reports on each log, with how far other hubs have confirmed it.
@@ -395,13 +421,7 @@ fn select_longest_chain(
     for bundle in bundles {
         let Some(chain) = membership::verify_rosters(bundle, consortium, findings) else { continue };
         if let Some(other) = &longest {
-            // The shorter chain may end before a roster conflict was resolved, so it need only be a subset of the longer one.
-            let (short, long) =
-                if chain.current().version() < other.current().version() { (&chain, other) } else { (other, &chain) };
-            if let Some(twin) = short.iter().find(|roster| long.by_digest(&roster.digest()).is_none()) {
-                let message = format!("two rosters of version {}, both signed by a quorum", twin.version());
-                findings.of_bundle(Verdict::Diverged, message);
-            }
+            report_diverging_chains(&chain, other, findings);
         }
 
         let longer = longest.as_ref().is_none_or(|known| known.current().version() < chain.current().version());
@@ -410,6 +430,16 @@ fn select_longest_chain(
         }
     }
     longest
+}
+
+/// Reports a roster that only the shorter chain has. That chain may end before a conflict was resolved, so a subset is enough.
+fn report_diverging_chains(chain: &RosterChain, other: &RosterChain, findings: &mut Findings) {
+    let (short, long) =
+        if chain.current().version() < other.current().version() { (chain, other) } else { (other, chain) };
+    if let Some(twin) = short.iter().find(|roster| long.by_digest(&roster.digest()).is_none()) {
+        let message = format!("two rosters of version {}, both signed by a quorum", twin.version());
+        findings.of_bundle(Verdict::Diverged, message);
+    }
 }
 
 pub(crate) fn load_policies(bundles: &[Bundle<'_>], findings: &mut Findings) -> BundleSet {

@@ -65,17 +65,9 @@ impl<'b> Replicas<'b> {
             let mut merged = replay_replica(cx, primary, accumulator);
 
             for other in others {
-                // Discard the journeys and statements of secondary replicas, which would be duplicates.
-                let findings = std::mem::take(&mut accumulator.findings);
-                let mut scratch = ReplayAccumulator { findings, ..ReplayAccumulator::default() };
-                let replay = replay_replica(cx, other, &mut scratch);
-                accumulator.findings = scratch.findings;
-
+                let replay = replay_secondary(cx, other, accumulator);
                 if let (Some(merged), Some(replay)) = (&mut merged, replay) {
-                    // Another hub's copy may be longer than the owner's export, and so contain newer confirmations.
-                    merge_largest_sizes(&mut merged.records.confirmed, replay.records.confirmed);
-                    merge_largest_sizes(&mut merged.named_anywhere, replay.named_anywhere);
-                    merged.newest_anywhere = merged.newest_anywhere.max(replay.newest);
+                    merge_confirmations(merged, replay);
                 }
             }
 
@@ -85,6 +77,26 @@ impl<'b> Replicas<'b> {
         }
         replays
     }
+}
+
+/// Replays a further copy of a log. Keeps its findings, but not its journeys and statements, which would be duplicates.
+fn replay_secondary<'b>(
+    cx: &ReplayContext<'b>,
+    replica: &Replica<'b>,
+    accumulator: &mut ReplayAccumulator,
+) -> Option<LogReplay> {
+    let findings = std::mem::take(&mut accumulator.findings);
+    let mut scratch = ReplayAccumulator { findings, ..ReplayAccumulator::default() };
+    let replay = replay_replica(cx, replica, &mut scratch);
+    accumulator.findings = scratch.findings;
+    replay
+}
+
+/// Adds the confirmations in another hub's copy, which may be longer than the owner's export.
+fn merge_confirmations(primary: &mut LogReplay, other: LogReplay) {
+    merge_largest_sizes(&mut primary.records.confirmed, other.records.confirmed);
+    merge_largest_sizes(&mut primary.named_anywhere, other.named_anywhere);
+    primary.newest_anywhere = primary.newest_anywhere.max(other.newest);
 }
 
 fn replay_replica<'b>(

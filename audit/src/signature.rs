@@ -4,6 +4,7 @@ use cresset_crypto::Verifier;
 use cresset_protocol::ids::{HubId, LogId};
 use cresset_protocol::log::bundle_signature::{BundleSignature, Period};
 use cresset_protocol::membership::chain::RosterChain;
+use cresset_protocol::membership::roster::HubEntry;
 use serde::Serialize;
 
 use crate::bundle::Bundle;
@@ -41,8 +42,7 @@ impl VerifiedBundleSignature {
         // A hub may vouch only for its own private records.
         let (hub, log) = find_log_entry(chain, &statement.log).ok_or("no roster lists the log that signed")?;
         let manifest = bundle.manifest();
-        let is_signers_log = |id: LogId| hub.logs.iter().any(|log| log.id == id);
-        if manifest.logs.iter().any(|listed| listed.own && !is_signers_log(listed.log)) {
+        if has_foreign_private_records(bundle, hub) {
             return Err(format!("{} signed a bundle with another hub's private records", hub.domain));
         }
 
@@ -54,21 +54,12 @@ impl VerifiedBundleSignature {
             return Err(format!("it was not made with the keys of {}", hub.domain));
         }
 
-        let roster = chain.current();
-        let mut concerning = Vec::new();
-        for id in &statement.hubs {
-            concerning.push(match roster.hub(id) {
-                Some(entry) => entry.domain.clone(),
-                None => id.to_string(),
-            });
-        }
-
         Ok(Some(Self {
             by: hub.domain.clone(),
             time: manifest.created.0,
             since: statement.period.since.map(|time| time.0),
             until: statement.period.until.map(|time| time.0),
-            concerning,
+            concerning: statement.hubs.iter().map(|id| format_hub_name(chain, id)).collect(),
             hubs: statement.hubs,
         }))
     }
@@ -87,5 +78,19 @@ impl VerifiedBundleSignature {
         let options: Vec<String> =
             ends.chain(self.concerning.iter().map(|hub| format!("--concerning {hub}"))).collect();
         (!options.is_empty()).then(|| options.join(" "))
+    }
+}
+
+/// Returns whether the bundle claims as its own a log that is not the signer's.
+fn has_foreign_private_records(bundle: &Bundle<'_>, signer: &HubEntry) -> bool {
+    let is_signers_log = |id: LogId| signer.logs.iter().any(|log| log.id == id);
+    bundle.manifest().logs.iter().any(|listed| listed.own && !is_signers_log(listed.log))
+}
+
+/// Names a hub by its domain, or by its id if the current roster does not list it.
+fn format_hub_name(chain: &RosterChain, id: &HubId) -> String {
+    match chain.current().hub(id) {
+        Some(entry) => entry.domain.clone(),
+        None => id.to_string(),
     }
 }

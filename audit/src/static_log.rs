@@ -41,10 +41,7 @@ pub fn verify(source: &dyn BundleSource, chain: &RosterChain) -> Result<StaticLo
     let mut tree = Frontier::new();
     let mut roots = Vec::new();
     for (index, width) in leaf_bundles(checkpoint.size) {
-        let path = |width| format!("tile/entries/{}", number_path(index, width));
-        let leaves =
-            decode_leaves(&read_tile(source, path, width, 2 + LEAF_BYTES)?).map_err(|error| format_error(&error))?;
-        let hashes: Vec<NodeHash> = leaves.iter().map(|leaf| leaf.hash()).collect();
+        let hashes = read_leaf_hashes(source, index, width)?;
         for hash in &hashes {
             tree.append(*hash);
         }
@@ -54,7 +51,23 @@ pub fn verify(source: &dyn BundleSource, chain: &RosterChain) -> Result<StaticLo
         return Err("the leaves do not match the checkpoint".to_owned());
     }
 
-    // The tiles of each higher level hold the roots of the full tiles below.
+    verify_upper_tiles(source, roots)?;
+
+    let origin = checkpoint.origin.to_string();
+    let root = checkpoint.root.to_string();
+    Ok(StaticLog { origin, size: checkpoint.size.0, root, time: time.0 })
+}
+
+/// Reads one file of leaves, each with a two-byte length prefix, and hashes them.
+fn read_leaf_hashes(source: &dyn BundleSource, index: u64, width: u64) -> Result<Vec<NodeHash>, String> {
+    let path = |width| format!("tile/entries/{}", number_path(index, width));
+    let bytes = read_tile(source, path, width, 2 + LEAF_BYTES)?;
+    let leaves = decode_leaves(&bytes).map_err(|error| format_error(&error))?;
+    Ok(leaves.iter().map(|leaf| leaf.hash()).collect())
+}
+
+/// Verifies the levels above the bottom one. The tiles of each hold the roots of the full tiles below.
+fn verify_upper_tiles(source: &dyn BundleSource, mut roots: Vec<NodeHash>) -> Result<(), String> {
     let mut level = 0;
     while !roots.is_empty() {
         level += 1;
@@ -63,10 +76,7 @@ pub fn verify(source: &dyn BundleSource, chain: &RosterChain) -> Result<StaticLo
             roots.extend(verify_tile(source, TileId { level, index }, hashes)?);
         }
     }
-
-    let origin = checkpoint.origin.to_string();
-    let root = checkpoint.root.to_string();
-    Ok(StaticLog { origin, size: checkpoint.size.0, root, time: time.0 })
+    Ok(())
 }
 
 /// Reads the checkpoint, and verifies it with the keys that the newest roster lists for its log and time.

@@ -37,35 +37,9 @@ impl Suspensions {
     pub(crate) fn read(bundles: &[Bundle<'_>], chain: Option<&RosterChain>, findings: &mut Findings) -> Self {
         let mut suspensions = Vec::new();
         for bundle in bundles {
-            let file = match bundle.read(SUSPENSIONS_PATH) {
-                Ok(Some(file)) => file,
-                Ok(None) => continue,
-                Err(fault) => {
-                    findings.of_bundle(Verdict::Invalid, format_error(&fault));
-                    continue;
-                }
-            };
-
-            // The officers' keys are in the rosters.
-            let Some(chain) = chain else { continue };
-            let statements: Vec<SignedSuspension> = match codec::decode(&file, SUSPENSIONS_BYTES_MAX) {
-                Ok(statements) => statements,
-                Err(error) => {
-                    findings.of_bundle(Verdict::Invalid, format!("`{SUSPENSIONS_PATH}`: {}", format_error(&error)));
-                    continue;
-                }
-            };
-
-            for statement in statements {
-                match statement.verify_as_stated(chain, bundle.manifest().created, &Verifier) {
-                    Ok(verified) => suspensions.push(verified.body().clone()),
-                    Err(error) => {
-                        // An unknown roster does not prove forgery: bundles omit conflicting rosters unless they were resolved.
-                        let is_gap = matches!(error, SuspensionError::UnknownRoster(_));
-                        let verdict = if is_gap { Verdict::Incomplete } else { Verdict::Invalid };
-                        findings.of_bundle(verdict, format!("an officer's suspension: {}", format_error(&error)));
-                    }
-                }
+            match read_suspensions(bundle, chain, findings) {
+                Ok(verified) => suspensions.extend(verified),
+                Err(fault) => findings.of_bundle(Verdict::Invalid, fault),
             }
         }
 
@@ -114,4 +88,35 @@ impl Suspensions {
         };
         suspensions.filter_map(to_report).collect()
     }
+}
+
+/// Returns a bundle's valid suspensions, and reports the others. Fails if their file is damaged.
+fn read_suspensions(
+    bundle: &Bundle<'_>,
+    chain: Option<&RosterChain>,
+    findings: &mut Findings,
+) -> Result<Vec<SuspensionBody>, String> {
+    let file = bundle.read(SUSPENSIONS_PATH).map_err(|fault| format_error(&fault))?;
+
+    // The officers' keys are in the rosters.
+    let (Some(file), Some(chain)) = (file, chain) else { return Ok(Vec::new()) };
+    let statements: Vec<SignedSuspension> = codec::decode(&file, SUSPENSIONS_BYTES_MAX)
+        .map_err(|error| format!("`{SUSPENSIONS_PATH}`: {}", format_error(&error)))?;
+
+    let mut suspensions = Vec::new();
+    for statement in statements {
+        match statement.verify_as_stated(chain, bundle.manifest().created, &Verifier) {
+            Ok(verified) => suspensions.push(verified.body().clone()),
+            Err(error) => report_unverified_suspension(&error, findings),
+        }
+    }
+    Ok(suspensions)
+}
+
+/// Reports a suspension that failed verification.
+fn report_unverified_suspension(error: &SuspensionError, findings: &mut Findings) {
+    // An unknown roster does not prove forgery: bundles omit conflicting rosters unless they were resolved.
+    let is_gap = matches!(error, SuspensionError::UnknownRoster(_));
+    let verdict = if is_gap { Verdict::Incomplete } else { Verdict::Invalid };
+    findings.of_bundle(verdict, format!("an officer's suspension: {}", format_error(error)));
 }

@@ -208,8 +208,9 @@ fn verify_token(
     Ok(token.time.0)
 }
 
-/// Finds the gaps, given each leaf's time. The export time is only a claim, so the newest leaf's time is used if later.
+/// Finds the runs of log entries that an authority did not stamp `within` that many seconds of their own `times`.
 fn find_gaps(times: &[u64], stamps: &[VerifiedTimestamp], exported: u64, within: u64) -> Vec<TimestampGap> {
+    // The export time is only a claim, so the newest entry's time is used if later.
     let end = times.iter().copied().fold(exported, u64::max);
     let mut gaps = Vec::<TimestampGap>::new();
 
@@ -228,19 +229,22 @@ fn find_gaps(times: &[u64], stamps: &[VerifiedTimestamp], exported: u64, within:
             Some(time) if dated.saturating_sub(time) > CLOCK_SKEW_SECONDS_MAX => GapKind::Postdated,
             _ => continue,
         };
-
-        match gaps.last_mut() {
-            // Extend the gap that starts at the next leaf, if it has the same cause.
-            Some(gap) if gap.first == index + 1 && gap.kind == kind && gap.stamped == stamped => {
-                gap.first = index;
-                gap.dated = dated;
-            }
-            _ => gaps.push(TimestampGap { kind, first: index, last: index, dated, stamped }),
-        }
+        add_gap(&mut gaps, TimestampGap { kind, first: index, last: index, dated, stamped });
     }
 
     gaps.reverse();
     gaps
+}
+
+/// Adds a gap to a list that runs backwards, joining it with the adjacent one if both have the same cause.
+fn add_gap(gaps: &mut Vec<TimestampGap>, gap: TimestampGap) {
+    match gaps.last_mut() {
+        Some(next) if next.first == gap.last + 1 && next.kind == gap.kind && next.stamped == gap.stamped => {
+            next.first = gap.first;
+            next.dated = gap.dated;
+        }
+        _ => gaps.push(gap),
+    }
 }
 
 impl TimestampAudit {
@@ -269,33 +273,7 @@ impl fmt::Display for TimestampAudit {
         }
 
         for log in &self.logs {
-            write!(out, "\nLog {}: {} leaves, {} valid time stamps", log.origin, log.size, log.stamps.len())?;
-            match log.stamps.last() {
-                Some(last) => writeln!(out, ", the last over {} leaves at {}", last.size, format_rfc3339(last.time))?,
-                None => writeln!(out)?,
-            }
-
-            for gap in log.gaps.iter().take(LINES_MAX) {
-                let stamped = match (gap.kind, gap.stamped) {
-                    (GapKind::Late, Some(time)) => format!("first stamped at {}", format_rfc3339(time)),
-                    (_, Some(time)) => format!("but already stamped at {}", format_rfc3339(time)),
-                    (_, None) => "never stamped".to_owned(),
-                };
-                writeln!(
-                    out,
-                    "  GAP leaves {} to {}: dated from {}, {stamped}",
-                    gap.first,
-                    gap.last,
-                    format_rfc3339(gap.dated)
-                )?;
-            }
-
-            for token in log.rejected.iter().take(LINES_MAX) {
-                writeln!(out, "  REJECTED {}: {}", token.path, token.reason)?;
-            }
-            if log.gaps.len().max(log.rejected.len()) > LINES_MAX {
-                writeln!(out, "  and more: see --json")?;
-            }
+            write_stamped_log(out, log)?;
         }
 
         write!(
@@ -303,6 +281,36 @@ impl fmt::Display for TimestampAudit {
             "\nThis checks only the times of the leaves. Use `cresset-audit replay` to verify that the hub signed them."
         )
     }
+}
+
+/// Writes a log's last stamp, and its first gaps and rejected tokens.
+fn write_stamped_log(out: &mut fmt::Formatter<'_>, log: &StampedLog) -> fmt::Result {
+    write!(out, "\nLog {}: {} leaves, {} valid time stamps", log.origin, log.size, log.stamps.len())?;
+    match log.stamps.last() {
+        Some(last) => writeln!(out, ", the last over {} leaves at {}", last.size, format_rfc3339(last.time))?,
+        None => writeln!(out)?,
+    }
+
+    for gap in log.gaps.iter().take(LINES_MAX) {
+        write_gap(out, gap)?;
+    }
+    for token in log.rejected.iter().take(LINES_MAX) {
+        writeln!(out, "  REJECTED {}: {}", token.path, token.reason)?;
+    }
+    if log.gaps.len().max(log.rejected.len()) > LINES_MAX {
+        writeln!(out, "  and more: see --json")?;
+    }
+    Ok(())
+}
+
+/// Writes the line about one gap.
+fn write_gap(out: &mut fmt::Formatter<'_>, gap: &TimestampGap) -> fmt::Result {
+    let stamped = match (gap.kind, gap.stamped) {
+        (GapKind::Late, Some(time)) => format!("first stamped at {}", format_rfc3339(time)),
+        (_, Some(time)) => format!("but already stamped at {}", format_rfc3339(time)),
+        (_, None) => "never stamped".to_owned(),
+    };
+    writeln!(out, "  GAP leaves {} to {}: dated from {}, {stamped}", gap.first, gap.last, format_rfc3339(gap.dated))
 }
 
 /// An error that prevents checking a bundle's time stamps.

@@ -133,6 +133,15 @@ struct ImportFinding {
     message: String,
 }
 
+/// The imports of one log that no export justifies, by leaf index.
+#[derive(Default)]
+struct UnjustifiedImports {
+    /// Those that provably should not have arrived, each with the reason.
+    invalid: Vec<(u64, String)>,
+    /// Those whose export may be in records that are not shown.
+    unmatched: Vec<u64>,
+}
+
 impl ExportIndex {
     fn from_ledger(
         ledger: &TransferLedger,
@@ -159,32 +168,10 @@ impl ExportIndex {
     fn match_imports(&self, name: &str, receiving: &mut TransferLedger, public_only: bool) -> Vec<ImportFinding> {
         let mut faults = Vec::new();
         for (log, importer) in &mut receiving.logs {
-            let hub = importer.hub;
-            let mut unmatched = Vec::new();
-            let mut report =
-                |verdict, leaf, message: String| faults.push(ImportFinding { verdict, log: *log, leaf, message });
-
-            for (identity, import) in &mut importer.records.imports {
-                if import.partner != self.consortium {
-                    continue;
-                }
-
-                let views = self.find_exports(hub, *identity, import.sender);
-                import.file = views.first().map(|view| (view.sender, view.file));
-
-                let is_outside_period = import.latest < importer.period.start || import.leaf >= importer.period.end;
-                let reason = match views.iter().map(|view| view.ceiling).max() {
-                    Some(ceiling) if import.tlp <= ceiling => continue,
-                    Some(ceiling) => format!("it is {}, above the sender's ceiling, {ceiling}", import.tlp),
-                    // A missing export proves a fault only if the sender's records have no gaps.
-                    None if self.has_complete_records_for(import) => "no Transfer record there lists it".to_owned(),
-                    None if is_outside_period => continue,
-                    None => {
-                        unmatched.push(import.leaf);
-                        continue;
-                    }
-                };
-                report(Verdict::Invalid, import.leaf, format!("it was imported from {name}, but {reason}"));
+            let UnjustifiedImports { invalid, unmatched } = self.match_log_imports(importer);
+            for (leaf, reason) in invalid {
+                let message = format!("it was imported from {name}, but {reason}");
+                faults.push(ImportFinding { verdict: Verdict::Invalid, log: *log, leaf, message });
             }
 
             // One finding covers all imports of this log that could not be checked.
@@ -193,10 +180,43 @@ impl ExportIndex {
                     "no Transfer record is shown for {} from {name}: add a whole, later bundle of the sending hub",
                     format_count(unmatched.len() as u64, "import")
                 );
-                report(Verdict::Incomplete, *first, message);
+                faults.push(ImportFinding { verdict: Verdict::Incomplete, log: *log, leaf: *first, message });
             }
         }
         faults
+    }
+
+    /// Links each of a log's imports from this consortium to the file that carried it, and returns the unjustified ones.
+    fn match_log_imports(&self, importer: &mut LogTransfers) -> UnjustifiedImports {
+        let mut unjustified = UnjustifiedImports::default();
+        for (identity, import) in &mut importer.records.imports {
+            if import.partner != self.consortium {
+                continue;
+            }
+
+            let views = self.find_exports(importer.hub, *identity, import.sender);
+            import.file = views.first().map(|view| (view.sender, view.file));
+
+            let is_in_period = import.latest >= importer.period.start && import.leaf < importer.period.end;
+            if let Some(reason) = self.find_import_fault(import, &views) {
+                unjustified.invalid.push((import.leaf, reason));
+            } else if views.is_empty() && is_in_period {
+                unjustified.unmatched.push(import.leaf);
+            }
+        }
+        unjustified
+    }
+
+    /// Returns why an import provably contradicts the exported `views` of its object, if it does.
+    fn find_import_fault(&self, import: &LoggedImport, views: &[&SentView]) -> Option<String> {
+        match views.iter().map(|view| view.ceiling).max() {
+            Some(ceiling) if import.tlp > ceiling => {
+                Some(format!("it is {}, above the sender's ceiling, {ceiling}", import.tlp))
+            }
+            // A missing export proves a fault only if the sender's records have no gaps.
+            None if self.has_complete_records_for(import) => Some("no Transfer record there lists it".to_owned()),
+            _ => None,
+        }
     }
 
     /// Returns the exports of `object` to `receiver`, earliest first. If `sender` is known, only those of that hub.

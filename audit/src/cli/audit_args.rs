@@ -35,7 +35,7 @@ pub(super) struct AuditArgs {
     #[command(flatten)]
     pub(super) terms: RequirementArgs,
     /// Start of the audited period: a duration (24h, 7d), a year, month or day (2026-12-01), or a time, in UTC. Earlier private records may be missing.
-    #[arg(long, value_name = "TIME", value_parser = period::start)]
+    #[arg(long, value_name = "TIME", value_parser = period::parse_start)]
     since: Option<UnixSeconds>,
     /// Accept bundles that were exported with `--hub HUB`, and so have only the records that concern this hub.
     #[arg(long, value_name = "HUB")]
@@ -69,7 +69,7 @@ pub(super) struct RequirementArgs {
     #[arg(long)]
     pub(super) public_only: bool,
     /// End of the audited period; a year, month or day counts in full. Later log entries may be missing or unconfirmed.
-    #[arg(long, value_name = "TIME", value_parser = period::end)]
+    #[arg(long, value_name = "TIME", value_parser = period::parse_end)]
     until: Option<UnixSeconds>,
     /// The audited hub: domain, country or id. Its own bundle must be given [default: the hubs that exported the bundles].
     #[arg(long, value_name = "HUB")]
@@ -83,37 +83,16 @@ impl AuditArgs {
 
     /// Replays the bundles, with a progress bar if stderr is a terminal.
     pub(super) fn replay_bundles(&self, keep: RetainedData) -> Result<ReplayOutput> {
-        if let (Some(since), Some(until)) = (self.since, self.terms.until)
-            && since > until
-        {
-            return Err(AuditUsageError::usage("the period ends before it begins", "swap --since and --until").into());
-        }
+        self.check_period()?;
 
-        let sources: Vec<_> = self.bundles.iter().map(|path| open_bundle_source(path)).collect::<Result<_, _>>()?;
+        let sources = open_bundle_sources(&self.bundles)?;
         let request = self.terms.build_request(sources.iter().map(|source| &**source).collect())?;
 
         // Transfers to and from other consortia are compared with the partners' own records.
-        let partner_sources: Vec<_> =
-            self.partner_bundle.iter().map(|path| open_bundle_source(path)).collect::<Result<_, _>>()?;
-        let mut partners = PartnerEvidence::default();
-        for source in &partner_sources {
-            partners.sources.push(source.as_ref());
-        }
-        partners.consortia.clone_from(&self.partner_consortium);
-        for path in &self.partner_roster {
-            partners.rosters.push(read_roster(path)?);
-        }
+        let partner_sources = open_bundle_sources(&self.partner_bundle)?;
+        let partners = self.load_partner_evidence(&partner_sources)?;
 
-        let style = ProgressStyle::with_template("{prefix:17} {wide_bar} {human_pos}/{human_len}, {eta} left")?;
-        let bar = ProgressBar::no_length().with_style(style);
-        let observer = |stage, done, total| update_progress_bar(&bar, stage, done, total);
-        let options =
-            ReplayOptions { since: self.since, concerning: self.concerning.clone(), keep, observer: Some(&observer) };
-        let result = examine_across(&request, &options, &partners);
-        bar.finish_and_clear();
-
-        let output =
-            result.map_err(|error| AuditUsageError::unreadable(self.bundle_path(error.position), &error.fault))?;
+        let output = self.replay_with_progress_bar(&request, &partners, keep)?;
         let distinct_bundles = output.report.bundles.len();
         if distinct_bundles > 0 && distinct_bundles < self.bundles.len() {
             eprintln!("note: the same bundle was named more than once, and counts once");
@@ -121,11 +100,58 @@ impl AuditArgs {
         Ok(output)
     }
 
+    /// Rejects a `--since` that is later than `--until`.
+    fn check_period(&self) -> Result<()> {
+        if let (Some(since), Some(until)) = (self.since, self.terms.until)
+            && since > until
+        {
+            return Err(AuditUsageError::usage("the period ends before it begins", "swap --since and --until").into());
+        }
+        Ok(())
+    }
+
+    /// Gathers the bundles, ids and rosters of partner consortia.
+    fn load_partner_evidence<'s>(&self, sources: &'s [Box<dyn BundleSource>]) -> Result<PartnerEvidence<'s>> {
+        let mut partners = PartnerEvidence::default();
+        for source in sources {
+            partners.sources.push(source.as_ref());
+        }
+        partners.consortia.clone_from(&self.partner_consortium);
+        for path in &self.partner_roster {
+            partners.rosters.push(read_roster(path)?);
+        }
+        Ok(partners)
+    }
+
+    /// Runs the replay, and shows its progress on stderr.
+    fn replay_with_progress_bar<'s>(
+        &self,
+        request: &ReplayRequest<'s>,
+        partners: &PartnerEvidence<'s>,
+        keep: RetainedData,
+    ) -> Result<ReplayOutput> {
+        let style = ProgressStyle::with_template("{prefix:17} {wide_bar} {human_pos}/{human_len}, {eta} left")?;
+        let bar = ProgressBar::no_length().with_style(style);
+        let observer = |stage, done, total| update_progress_bar(&bar, stage, done, total);
+
+        let options =
+            ReplayOptions { since: self.since, concerning: self.concerning.clone(), keep, observer: Some(&observer) };
+        let result = examine_across(request, &options, partners);
+        bar.finish_and_clear();
+
+        result.map_err(|error| AuditUsageError::unreadable(self.bundle_path(error.position), &error.fault).into())
+    }
+
     /// Returns the path of the bundle at `position`. The partners' bundles come after the audited ones.
     fn bundle_path(&self, position: usize) -> &Path {
         let path = self.bundles.iter().chain(&self.partner_bundle).nth(position);
         path.map_or(Path::new(""), PathBuf::as_path)
     }
+}
+
+/// Opens each path as a bundle, and stops at the first failure.
+fn open_bundle_sources(paths: &[PathBuf]) -> Result<Vec<Box<dyn BundleSource>>, AuditUsageError> {
+    paths.iter().map(|path| open_bundle_source(path)).collect()
 }
 
 fn update_progress_bar(bar: &ProgressBar, stage: ReplayStage, done: u64, total: u64) {

@@ -132,14 +132,7 @@ impl CommonQueryArgs {
 
     /// Replays the bundles, prints the answer to `question`, and returns the exit code of the verdict.
     fn run(mut self, question: &AuditQuery, json: bool) -> Result<u8> {
-        let format = match (json, self.csv) {
-            (true, true) => {
-                return Err(AuditUsageError::usage("--json and --csv cannot be used together", "choose one").into());
-            }
-            (true, false) => QueryOutputFormat::Json,
-            (false, true) => QueryOutputFormat::Csv,
-            (false, false) => QueryOutputFormat::Table,
-        };
+        let format = self.choose_format(json)?;
 
         // A question about the rosters alone can be answered without the hubs' private records.
         let is_public = question.needs() == RetainedData::Rosters;
@@ -149,13 +142,7 @@ impl CommonQueryArgs {
         self.audit.terms.public_only = is_public;
 
         let replay = self.audit.replay_bundles(question.needs())?;
-        let answer = question.answer(&replay, self.unverified).map_err(|error| match &error {
-            AuditQueryError::UnknownObject(cause) => AuditUsageError::not_found(
-                cause,
-                "check the UUID, and add its owner's bundle for the time of its release",
-            ),
-            _ => AuditUsageError::usage(&error.to_string(), "name a hub by its country code or its domain"),
-        })?;
+        let answer = question.answer(&replay, self.unverified).map_err(|error| to_usage_error(&error))?;
 
         print_with(|out| answer.write(format, out))?;
 
@@ -164,6 +151,26 @@ impl CommonQueryArgs {
             eprint!("{}", answer.remarks());
         }
         Ok(replay.report.verdict().exit_code_for(self.audit.require))
+    }
+
+    /// Chooses the output format from `--json` and `--csv`, which exclude each other.
+    fn choose_format(&self, json: bool) -> Result<QueryOutputFormat, AuditUsageError> {
+        match (json, self.csv) {
+            (true, true) => Err(AuditUsageError::usage("--json and --csv cannot be used together", "choose one")),
+            (true, false) => Ok(QueryOutputFormat::Json),
+            (false, true) => Ok(QueryOutputFormat::Csv),
+            (false, false) => Ok(QueryOutputFormat::Table),
+        }
+    }
+}
+
+/// Adds a hint and an exit code to the error of a query.
+fn to_usage_error(error: &AuditQueryError) -> AuditUsageError {
+    match error {
+        AuditQueryError::UnknownObject(cause) => {
+            AuditUsageError::not_found(cause, "check the UUID, and add its owner's bundle for the time of its release")
+        }
+        _ => AuditUsageError::usage(&error.to_string(), "name a hub by its country code or its domain"),
     }
 }
 

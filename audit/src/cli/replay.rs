@@ -6,6 +6,7 @@ use anyhow::{Context, Result};
 use clap::Args;
 use cresset_audit::page;
 use cresset_audit::replay::RetainedData;
+use cresset_audit::report::Report;
 use cresset_audit::verdict::Verdict;
 
 use super::audit_args::AuditArgs;
@@ -38,6 +39,12 @@ impl ReplayArgs {
             write_output_file(path, "page", &page::render(&replay))?;
         }
 
+        self.print_result(report, json)?;
+        Ok(report.verdict().exit_code_for(self.audit.require))
+    }
+
+    /// Prints the report, or only its verdict if the report went to a file.
+    fn print_result(&self, report: &Report, json: bool) -> Result<()> {
         let verdict_line = || format!("{} result sha256:{}\n", report.verdict(), report.digest());
         if json {
             print(&report.to_json())?;
@@ -51,7 +58,7 @@ impl ReplayArgs {
             print(&report.to_text())?;
         }
 
-        Ok(report.verdict().exit_code_for(self.audit.require))
+        Ok(())
     }
 }
 

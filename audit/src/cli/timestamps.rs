@@ -34,12 +34,7 @@ fn parse_seconds(text: &str) -> Result<u64, String> {
 impl TimestampsArgs {
     /// Verifies the bundle's time stamps, prints the result, and returns the exit code.
     pub(super) fn run(self, json: bool) -> Result<u8> {
-        let certificates = read_limited(&self.authority, AUTHORITIES_BYTES_MAX)?;
-        let Some(authorities) = TimestampAuthorities::parse(&certificates) else {
-            let cause = format!("`{}` contains no valid certificate", self.authority.display());
-            let hint = "get the time-stamp authority's certificate, or its CA's, in PEM or DER";
-            return Err(AuditUsageError::usage(&cause, hint).into());
-        };
+        let authorities = self.load_authorities()?;
 
         let result = match timestamps::verify(&*open_bundle_source(&self.bundle)?, &authorities, self.within) {
             Err(TimestampsError::Bundle(fault)) => return Err(AuditUsageError::unreadable(&self.bundle, &fault).into()),
@@ -60,5 +55,16 @@ impl TimestampsArgs {
             print(&format!("{result}\n"))?;
         }
         Ok(code)
+    }
+
+    /// Reads the certificates of the trusted time-stamp authorities.
+    fn load_authorities(&self) -> Result<TimestampAuthorities> {
+        let certificates = read_limited(&self.authority, AUTHORITIES_BYTES_MAX)?;
+        let Some(authorities) = TimestampAuthorities::parse(&certificates) else {
+            let cause = format!("`{}` contains no valid certificate", self.authority.display());
+            let hint = "get the time-stamp authority's certificate, or its CA's, in PEM or DER";
+            return Err(AuditUsageError::usage(&cause, hint).into());
+        };
+        Ok(authorities)
     }
 }

@@ -35,10 +35,10 @@ pub(super) struct WatchArgs {
     #[arg(long, value_name = "HOURS", default_value_t = 3)]
     max_age_hours: u32,
     /// Leave out what was found before this time, once you have dealt with it.
-    #[arg(long, value_name = "TIME", value_parser = period::start)]
+    #[arg(long, value_name = "TIME", value_parser = period::parse_start)]
     since: Option<UnixSeconds>,
     /// Use this time instead of the clock, to check bundles from an archive.
-    #[arg(long, value_name = "TIME", value_parser = period::end, requires = "once")]
+    #[arg(long, value_name = "TIME", value_parser = period::parse_end, requires = "once")]
     now: Option<UnixSeconds>,
 }
 
@@ -57,18 +57,9 @@ impl WatchArgs {
 
             // Print only changes, so that an idle watcher stays silent.
             if previous_status.as_ref() != Some(&status) {
-                let output = if json {
-                    serde_json::to_string(&status)? + "\n"
-                } else {
-                    status.to_text(new_leaves, previous_status.as_ref())
-                };
-                print(&output)?;
+                print_status(&status, previous_status.as_ref(), new_leaves, json)?;
             }
-
-            if let Some(path) = &self.metrics {
-                replace_file(path, status.to_metrics(now).as_bytes())
-                    .with_context(|| format!("cannot write `{}`", path.display()))?;
-            }
+            self.write_metrics(&status, now)?;
 
             if self.once {
                 return Ok(status.exit_code());
@@ -77,4 +68,18 @@ impl WatchArgs {
             std::thread::sleep(SCAN_INTERVAL);
         }
     }
+
+    /// Replaces the file of `--metrics`, if one is given.
+    fn write_metrics(&self, status: &WatchStatus, now: UnixSeconds) -> Result<()> {
+        let Some(path) = &self.metrics else { return Ok(()) };
+        replace_file(path, status.to_metrics(now).as_bytes())
+            .with_context(|| format!("cannot write `{}`", path.display()))
+    }
+}
+
+/// Prints the status as one line of JSON, or as text that leaves out what `previous` has said.
+fn print_status(status: &WatchStatus, previous: Option<&WatchStatus>, new_leaves: u64, json: bool) -> Result<()> {
+    let output = if json { serde_json::to_string(status)? + "\n" } else { status.to_text(new_leaves, previous) };
+    print(&output)?;
+    Ok(())
 }

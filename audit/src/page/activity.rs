@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_protocol::ids::{HubId, UnixSeconds};
+use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
 use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::log::leaf::WithdrawReason;
 use cresset_protocol::object::marking::Tlp;
@@ -45,44 +45,68 @@ pub(super) struct WithdrawalCompliance<'h> {
 impl<'h> SharingActivity<'h> {
     /// Counts the releases and deliveries in `period`, and collects how the recipients responded to withdrawals.
     pub(super) fn from_history(history: &'h AuditHistory, period: Period) -> Self {
-        let mut releases = Vec::new();
+        let mut activity = Self {
+            history,
+            period,
+            releases: Vec::new(),
+            objects: 0,
+            deliveries: BTreeMap::new(),
+            red_to_unnamed: 0,
+            withdrawals: Vec::new(),
+        };
         let mut objects = BTreeSet::new();
-        let mut red_to_unnamed = 0;
-        let mut deliveries: BTreeMap<Tlp, BTreeMap<(HubId, HubId), u64>> = BTreeMap::new();
         let mut withdrawals = BTreeMap::new();
 
         for (log, release) in history.releases() {
-            let is_in_period = period.contains(UnixSeconds(release.time));
+            // Each recipient has one copy. A release that reached nobody is not counted.
             let copies = history.list_copies(log, release);
-            if is_in_period && let Some(tlp) = copies.iter().map(|copy| copy.tlp).max() {
-                releases.push((release.time, tlp));
+            if period.contains(UnixSeconds(release.time)) && !copies.is_empty() {
+                activity.count_release(log.hub, release.time, &copies);
                 objects.insert(release.object);
             }
 
-            for copy in copies {
-                if is_in_period {
-                    let by_hub_pair = deliveries.entry(copy.tlp).or_default();
-                    *by_hub_pair.entry((log.hub, copy.hub)).or_default() += 1;
-                    if copy.tlp == Tlp::Red && !copy.is_named {
-                        red_to_unnamed += 1;
-                    }
-                }
-
-                // A withdrawal counts if either it or its release falls in the period.
-                let Some((time, class)) = copy.withdrawn else { continue };
-                if is_in_period || period.contains(UnixSeconds(time)) {
-                    let owner = log.hub;
-                    withdrawals
-                        .entry((owner, release.object, class))
-                        .or_insert_with(|| Withdrawal { owner, release, time, class, holders: BTreeMap::new() })
-                        .record_response(&copy, time);
-                }
-            }
+            // An earlier release may still have been withdrawn during the period.
+            activity.collect_withdrawals(log.hub, release, &copies, &mut withdrawals);
         }
 
-        let mut withdrawals: Vec<Withdrawal<'h>> = withdrawals.into_values().collect();
-        withdrawals.sort_by_key(|withdrawal| withdrawal.time);
-        Self { history, period, releases, objects: objects.len() as u64, deliveries, red_to_unnamed, withdrawals }
+        activity.objects = objects.len() as u64;
+        activity.withdrawals = withdrawals.into_values().collect();
+        activity.withdrawals.sort_by_key(|withdrawal| withdrawal.time);
+        activity
+    }
+
+    /// Counts a release under its strictest label, and each of its copies as a delivery.
+    fn count_release(&mut self, owner: HubId, time: u64, copies: &[RecipientCopy<'h>]) {
+        if let Some(tlp) = copies.iter().map(|copy| copy.tlp).max() {
+            self.releases.push((time, tlp));
+        }
+
+        for copy in copies {
+            let by_hub_pair = self.deliveries.entry(copy.tlp).or_default();
+            *by_hub_pair.entry((owner, copy.hub)).or_default() += 1;
+            if copy.tlp == Tlp::Red && !copy.is_named {
+                self.red_to_unnamed += 1;
+            }
+        }
+    }
+
+    /// Records the response for each withdrawn copy, if the withdrawal or its release falls in the period.
+    fn collect_withdrawals(
+        &self,
+        owner: HubId,
+        release: &'h ReleaseFacts,
+        copies: &[RecipientCopy<'h>],
+        withdrawals: &mut BTreeMap<(HubId, ObjectUuid, WithdrawReason), Withdrawal<'h>>,
+    ) {
+        for copy in copies {
+            let Some((time, class)) = copy.withdrawn else { continue };
+            if self.period.contains(UnixSeconds(release.time)) || self.period.contains(UnixSeconds(time)) {
+                withdrawals
+                    .entry((owner, release.object, class))
+                    .or_insert_with(|| Withdrawal { owner, release, time, class, holders: BTreeMap::new() })
+                    .record_response(copy, time);
+            }
+        }
     }
 
     pub(super) fn count_deliveries(&self, tlp: Tlp) -> u64 {

@@ -87,15 +87,21 @@ fn build_verdict_card(report: &Report, verdict: Verdict) -> Option<FindingCard<'
         _ => general_action,
     };
 
+    let details = quote_findings(report, verdict);
+    if details.is_empty() && report.verdict() != verdict {
+        return None;
+    }
+    Some(FindingCard { tone: severity_class(verdict), title: title.to_owned(), action, details })
+}
+
+/// Quotes the first findings with this verdict, and says how many more there are.
+fn quote_findings(report: &Report, verdict: Verdict) -> Vec<String> {
     let findings = report.findings.iter().filter(|finding| finding.verdict == verdict.name());
     let mut details: Vec<String> = findings.map(|finding| report.format_finding(finding)).collect();
     if details.is_empty() {
         // A log can have a verdict without any finding. Then name the logs instead.
         let logs = report.logs.iter().filter(|log| log.in_scope && log.verdict == verdict.name());
         details.extend(logs.map(|log| format!("{verdict} {}: {}", log.origin, verdict.words())));
-    }
-    if details.is_empty() && report.verdict() != verdict {
-        return None;
     }
 
     if details.len() > QUOTED_MAX {
@@ -105,7 +111,7 @@ fn build_verdict_card(report: &Report, verdict: Verdict) -> Option<FindingCard<'
         details.push(more);
     }
 
-    Some(FindingCard { tone: severity_class(verdict), title: title.to_owned(), action, details })
+    details
 }
 
 /// Builds one card for expired rosters and one for silent logs, if the report has such notices.

@@ -17,6 +17,7 @@ use cresset_protocol::log::bundle_signature::Period;
 use self::activity::SharingActivity;
 use self::text::format_date;
 use crate::formatting::{format_list, sanitise};
+use crate::history::AuditHistory;
 use crate::replay::ReplayOutput;
 use crate::report::Report;
 use crate::verdict::Verdict;
@@ -40,11 +41,8 @@ struct AuditPage<'a> {
 /// Renders the page for a replay with [`RetainedData::Releases`](crate::replay::RetainedData::Releases). Omits statistics if verification failed.
 pub fn render(examined: &ReplayOutput) -> String {
     let report = &examined.report;
-    let period = Period { since: report.since.map(UnixSeconds), until: report.until.map(UnixSeconds) };
     let history = if report.verdict() < Verdict::Diverged { examined.history.as_ref() } else { None };
-    let activity = history
-        .filter(|history| !history.audited_hubs().is_empty())
-        .map(|history| SharingActivity::from_history(history, period));
+    let activity = history.and_then(|history| summarise_activity(report, history));
     let activity = activity.as_ref();
 
     let page = AuditPage {
@@ -62,6 +60,15 @@ pub fn render(examined: &ReplayOutput) -> String {
         has_matching: report.logs.iter().any(|log| log.records.matching_views > 0),
     };
     page.to_string()
+}
+
+/// Sums up the sharing in the report's period. `None` if no hub's private records were audited.
+fn summarise_activity<'h>(report: &Report, history: &'h AuditHistory) -> Option<SharingActivity<'h>> {
+    if history.audited_hubs().is_empty() {
+        return None;
+    }
+    let period = Period { since: report.since.map(UnixSeconds), until: report.until.map(UnixSeconds) };
+    Some(SharingActivity::from_history(history, period))
 }
 
 fn describe_scope(report: &Report) -> String {

@@ -10,7 +10,7 @@ use super::activity::SharingActivity;
 use super::text;
 use super::withdrawals::reason_label;
 use crate::formatting::{format_count, format_duration, format_list};
-use crate::membership_periods::{MemberKind, list_membership_periods};
+use crate::membership_periods::{MemberKind, MembershipPeriod, list_membership_periods};
 use crate::report::Report;
 
 /// The possible intervals of one bar: length in seconds, name, and time format of the axis.
@@ -89,20 +89,28 @@ fn collect_events(report: &Report, activity: &SharingActivity<'_>) -> Vec<(u64, 
         events.push((suspension.from, sentence));
     }
 
-    if let Some((time, _)) = activity.releases.first() {
-        events.push((*time, "The first release covered by this audit.".to_owned()));
-    }
-    for withdrawal in &activity.withdrawals {
-        let owner = history.names.long_name(&withdrawal.owner);
-        let reason = reason_label(withdrawal.class).to_lowercase();
-        events.push((withdrawal.time, format!("{owner} withdraws an item ({reason}).")));
-    }
+    events.extend(collect_sharing_events(activity));
+
     events.retain(|(time, _)| activity.period.contains(UnixSeconds(*time)));
 
     // The end of the records is shown even if it lies outside the period.
     let end = report.logs.iter().filter(|log| log.in_scope).filter_map(|log| log.newest).min();
     if let Some(end) = end {
         events.push((end, "The available records end.".to_owned()));
+    }
+    events
+}
+
+/// Returns the time and description of the first release, and of each withdrawal.
+fn collect_sharing_events(activity: &SharingActivity<'_>) -> Vec<(u64, String)> {
+    let mut events = Vec::new();
+    if let Some((time, _)) = activity.releases.first() {
+        events.push((*time, "The first release covered by this audit.".to_owned()));
+    }
+    for withdrawal in &activity.withdrawals {
+        let owner = activity.history.names.long_name(&withdrawal.owner);
+        let reason = reason_label(withdrawal.class).to_lowercase();
+        events.push((withdrawal.time, format!("{owner} withdraws an item ({reason}).")));
     }
     events
 }
@@ -117,7 +125,14 @@ fn collect_roster_and_policy_changes(report: &Report, activity: &SharingActivity
         events.push((term.since, "The consortium's root key is replaced.".to_owned()));
     }
 
-    // Hubs with the same change at the same time share one event.
+    for ((time, change), hubs) in group_hubs_by_change(report, &periods) {
+        events.push((time, format!("{change}: {}.", format_list(hubs))));
+    }
+    events
+}
+
+/// Groups the hubs whose status or policy changed in the same way at the same time.
+fn group_hubs_by_change(report: &Report, periods: &[MembershipPeriod]) -> BTreeMap<(u64, String), BTreeSet<String>> {
     let mut hubs_by_change: BTreeMap<(u64, String), BTreeSet<String>> = BTreeMap::new();
     for term in periods.iter().filter(|term| term.listing.kind == MemberKind::Hub) {
         let change = match term.listing.roles.as_str() {
@@ -127,6 +142,8 @@ fn collect_roster_and_policy_changes(report: &Report, activity: &SharingActivity
         let hub = country_name_or(term.listing.country.as_deref(), &term.listing.name);
         hubs_by_change.entry((term.since, change)).or_default().insert(hub);
     }
+
+    // A hub's first policy is no change.
     for log in report.logs.iter().filter(|log| log.in_scope) {
         for policy in log.policies.iter().skip(1) {
             let change = "New sharing rules in force".to_owned();
@@ -135,10 +152,7 @@ fn collect_roster_and_policy_changes(report: &Report, activity: &SharingActivity
         }
     }
 
-    for ((time, change), hubs) in hubs_by_change {
-        events.push((time, format!("{change}: {}.", format_list(hubs))));
-    }
-    events
+    hubs_by_change
 }
 
 fn country_name_or(code: Option<&str>, fallback: &str) -> String {

@@ -71,24 +71,30 @@ fn summarise_responses(activity: &SharingActivity<'_>) -> String {
         format_count(responses.len() as u64, "case"),
     );
 
-    let mut delays: Vec<u64> = stopped.iter().filter_map(|response| response.stopped_after).collect();
-    delays.sort_unstable();
-    let median = delays.get(delays.len().saturating_sub(1) / 2).copied().map(format_duration_bound);
-    let slowest = delays.last().copied().map(format_duration_bound);
-    summary += &match (median, slowest) {
-        // Durations are rounded, so mention the median only if it reads differently.
-        (Some(median), Some(slowest)) if median != slowest => {
-            format!(": half of those within {median}, the slowest within {slowest}.")
-        }
-        (_, Some(slowest)) => format!(", each within {slowest}."),
-        _ => ".".to_owned(),
-    };
+    let delays = stopped.iter().filter_map(|response| response.stopped_after).collect();
+    summary += &describe_delays(delays);
 
     let unknown = responses.iter().filter(|response| response.state == CopyState::Unknown).count() as u64;
     if unknown > 0 {
         summary += &format!(" In {} the recipient's records are not available.", format_count(unknown, "case"));
     }
     summary
+}
+
+/// Ends the summary's sentence with the median and the longest of `delays`.
+fn describe_delays(mut delays: Vec<u64>) -> String {
+    delays.sort_unstable();
+    let median = delays.get(delays.len().saturating_sub(1) / 2).copied().map(format_duration_bound);
+    let slowest = delays.last().copied().map(format_duration_bound);
+
+    match (median, slowest) {
+        // Durations are rounded, so mention the median only if it reads differently.
+        (Some(median), Some(slowest)) if median != slowest => {
+            format!(": half of those within {median}, the slowest within {slowest}.")
+        }
+        (_, Some(slowest)) => format!(", each within {slowest}."),
+        _ => ".".to_owned(),
+    }
 }
 
 fn has_stopped(response: &WithdrawalCompliance<'_>) -> bool {
@@ -111,10 +117,25 @@ fn build_row<'a>(names: &'a HubNameTable, withdrawal: &'a Withdrawal<'a>) -> Wit
             destroy_delays.push(response.destroyed_after);
         }
     }
-    let stopped = summarise_delays(&stop_delays);
-    let destroyed = summarise_delays(&destroy_delays);
 
-    // Each note is a CSS class and a text.
+    WithdrawalRow {
+        withdrawal,
+        owner: names.long_name(&withdrawal.owner),
+        ground: reason_label(withdrawal.class),
+        must_destroy: requires_destruction(withdrawal),
+        stopped: summarise_delays(&stop_delays),
+        destroyed: summarise_delays(&destroy_delays),
+        open: list_open_cases(names, withdrawal),
+    }
+}
+
+/// Returns whether recipients must destroy their copies. An item that was withdrawn as an error may stay.
+fn requires_destruction(withdrawal: &Withdrawal<'_>) -> bool {
+    withdrawal.class != WithdrawReason::Error
+}
+
+/// Returns notes on the recipients that are not known to have complied, each as a CSS class and a text.
+fn list_open_cases(names: &HubNameTable, withdrawal: &Withdrawal<'_>) -> Vec<(&'static str, String)> {
     let mut notes = Vec::new();
     for (state, class, label) in
         [(CopyState::Unanswered, "alert", "No response"), (CopyState::Unknown, "", "No evidence")]
@@ -124,25 +145,14 @@ fn build_row<'a>(names: &'a HubNameTable, withdrawal: &'a Withdrawal<'a>) -> Wit
             notes.push((class, format!("{label}: {hubs}")));
         }
     }
+
     for (hub, response) in withdrawal.holders.iter().filter(|(_, response)| response.state == CopyState::Kept) {
         notes.push(("", format!("{} keeps it: {}", names.short_name(hub), response.kept_on.unwrap_or_default())));
     }
 
-    // An item that was withdrawn as an error need not be destroyed.
-    let must_destroy = withdrawal.class != WithdrawReason::Error;
     let waiting = format_list(withdrawal.hubs_in_state(CopyState::StoppedServing).map(|hub| names.short_name(hub)));
-    if !waiting.is_empty() && must_destroy {
+    if !waiting.is_empty() && requires_destruction(withdrawal) {
         notes.push(("", format!("Not yet destroyed: {waiting}")));
     }
-
-    let owner = names.long_name(&withdrawal.owner);
-    WithdrawalRow {
-        withdrawal,
-        owner,
-        ground: reason_label(withdrawal.class),
-        must_destroy,
-        stopped,
-        destroyed,
-        open: notes,
-    }
+    notes
 }

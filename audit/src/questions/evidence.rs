@@ -41,15 +41,7 @@ struct CoveredLog {
 impl QueryEvidence {
     /// Summarises the report. Pass `history` for queries about objects, which depend on private records.
     pub(super) fn from_report(report: &Report, history: Option<&AuditHistory>) -> Self {
-        let mut logs = Vec::new();
-        for log in &report.logs {
-            // An answer about objects rests only on logs whose private records are available.
-            let is_used = history.is_none_or(|history| history.logs.keys().any(|id| id.to_string() == log.log));
-            if is_used && let Some(newest) = log.newest {
-                logs.push(CoveredLog { log: log.origin.clone(), until: format_rfc3339(newest) });
-            }
-        }
-        logs.sort_by(|a, b| a.log.cmp(&b.log));
+        let logs = list_covered_logs(report, history);
 
         // Put the findings that caused the verdict first, so that truncation never hides the cause.
         let mut findings: Vec<_> = report.findings.iter().collect();
@@ -83,12 +75,24 @@ impl QueryEvidence {
             lines.extend(confirmation.to_sentences());
         }
 
+        lines.extend(self.describe_coverage());
+        lines.extend(self.titles.iter().cloned());
+
+        lines.insert(0, format!("Evidence: {}, {}", self.verdict, self.meaning));
+        lines.join("\n  ") + "\n"
+    }
+
+    /// Says what the records cover, and what they cannot show.
+    fn describe_coverage(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+
         // The logs end at different times. All of them reach the earliest.
         let kind = if self.is_about_objects { "Private" } else { "Public" };
         if let Some(until) = self.logs.iter().map(|covered| &covered.until).min() {
             let logs = format_list(self.logs.iter().map(|covered| covered.log.trim_end_matches("/prov/1")));
             lines.push(format!("{kind} records of {logs}, up to {until} at least."));
         }
+
         if let Some(scope) = &self.scope {
             lines.push(format!("The audit was limited to {scope}."));
         }
@@ -99,9 +103,19 @@ impl QueryEvidence {
         if self.is_about_objects {
             lines.push("Labels, named recipients, times and destruction are each hub's own signed claims.".to_owned());
         }
-        lines.extend(self.titles.iter().cloned());
-
-        lines.insert(0, format!("Evidence: {}, {}", self.verdict, self.meaning));
-        lines.join("\n  ") + "\n"
+        lines
     }
+}
+
+/// Lists the logs on which an answer rests. For objects, those are only the logs with private records.
+fn list_covered_logs(report: &Report, history: Option<&AuditHistory>) -> Vec<CoveredLog> {
+    let mut logs = Vec::new();
+    for log in &report.logs {
+        let is_used = history.is_none_or(|history| history.logs.keys().any(|id| id.to_string() == log.log));
+        if is_used && let Some(newest) = log.newest {
+            logs.push(CoveredLog { log: log.origin.clone(), until: format_rfc3339(newest) });
+        }
+    }
+    logs.sort_by(|a, b| a.log.cmp(&b.log));
+    logs
 }

@@ -12,7 +12,7 @@ use crate::formatting::{class_name, format_count, format_list, format_rfc3339};
 use crate::history::{AuditHistory, CopyState, LogHistory, RecipientCopy};
 use crate::names::HubNameTable;
 use crate::report::Report;
-use crate::transfers::{ExportedItem, LogTransfers, TransferLedger};
+use crate::transfers::{ExportedItem, LogTransfers, LoggedExport, LoggedImport, TransferLedger};
 
 const COLUMNS: &[&str] = &["time", "hub", "version", "step", "detail", "domain", "leaf", "format", "unverified_title"];
 const MAIN_COLUMNS: &[&str] = &["time", "hub", "version", "step", "detail"];
@@ -65,34 +65,53 @@ pub(super) fn build_table<'h>(
     object: &ObjectUuid,
     report: &Report,
 ) -> Result<QueryTable<'h>, AuditQueryError> {
+    let journeys = collect_journeys(history, object);
+    if journeys.is_empty() {
+        return Err(unknown_object_error(history, object, report));
+    }
+
+    let releases: Vec<_> = journeys.iter().flat_map(|journey| journey.releases.iter().copied()).collect();
+    let format = releases.iter().rev().find_map(|(_, release)| release.format.as_deref());
+    let title = releases.iter().find_map(|(log, _)| report.titles.get(&log.id, object));
+
+    let rows = into_row_generator(merge_rows(&journeys, format, title));
+
+    let mut paragraphs = vec![describe_object(object, &releases, format, title)];
+    paragraphs.extend(journeys.iter().map(ConsortiumJourney::format_summary));
+    Ok(QueryTable { summary: paragraphs.join("\n"), columns: COLUMNS, main_columns: MAIN_COLUMNS, rows })
+}
+
+/// Returns the journey of `object` in each consortium that logged anything about it.
+fn collect_journeys<'h>(history: &'h AuditHistory, object: &ObjectUuid) -> Vec<ConsortiumJourney<'h>> {
     let mut journeys = vec![ConsortiumJourney::from_history(history, None, object)];
     for partner in &history.partners {
         let name = history.transfers.partner_name(&partner.transfers.consortium);
         journeys.push(ConsortiumJourney::from_history(partner, Some(name), object));
     }
     journeys.retain(|journey| !journey.releases.is_empty() || !journey.steps.is_empty());
-    if journeys.is_empty() {
-        return Err(unknown_object_error(history, object, report));
-    }
 
     // List the sending consortium first, even if both sides' steps have the same time.
     journeys.sort_by_key(|journey| !journey.steps.iter().any(|step| step.kind == RowKind::Transferred));
+    journeys
+}
 
-    let releases: Vec<_> = journeys.iter().flat_map(|journey| journey.releases.iter().copied()).collect();
-    let format = releases.iter().rev().find_map(|(_, release)| release.format.as_deref());
-    let title = releases.iter().find_map(|(log, _)| report.titles.get(&log.id, object));
-
+/// Merges the steps of all journeys into rows, in order of time.
+fn merge_rows(journeys: &[ConsortiumJourney<'_>], format: Option<&str>, title: Option<&str>) -> Vec<Row> {
     let mut steps = Vec::new();
-    for journey in &journeys {
+    for journey in journeys {
         steps.extend(journey.steps.iter().map(|step| (journey, step)));
     }
     steps.sort_by_key(|(_, step)| (step.time, step.version));
-    let rows =
-        into_row_generator(steps.into_iter().map(|(journey, step)| journey.build_row(step, format, title)).collect());
+    steps.into_iter().map(|(journey, step)| journey.build_row(step, format, title)).collect()
+}
 
-    let mut paragraphs = vec![describe_object(object, &releases, format, title)];
-    paragraphs.extend(journeys.iter().map(ConsortiumJourney::format_summary));
-    Ok(QueryTable { summary: paragraphs.join("\n"), columns: COLUMNS, main_columns: MAIN_COLUMNS, rows })
+/// Removes duplicates: each view has its own withdrawal and erasure leaf, and a hub may repeat statements after a restore.
+fn remove_repeated_steps(steps: &mut Vec<JourneyRow>) {
+    let mut seen = BTreeSet::new();
+    steps.retain(|step| {
+        let is_part_of_decision = step.kind <= RowKind::Withheld;
+        is_part_of_decision || seen.insert((step.hub, step.version, step.kind, step.detail.clone()))
+    });
 }
 
 fn unknown_object_error(history: &AuditHistory, object: &ObjectUuid, report: &Report) -> AuditQueryError {
@@ -123,15 +142,9 @@ impl<'h> ConsortiumJourney<'h> {
                 *state = copy.state.max(*state);
             }
         }
+
         steps.sort_by_key(|step| (step.time, step.version, step.kind, names.short_name(&step.hub), step.leaf));
-
-        // Remove duplicates: each view has its own withdrawal and erasure leaf, and a hub may repeat statements after a restore.
-        let mut seen = BTreeSet::new();
-        steps.retain(|step| {
-            let is_part_of_decision = step.kind <= RowKind::Withheld;
-            is_part_of_decision || seen.insert((step.hub, step.version, step.kind, step.detail.clone()))
-        });
-
+        remove_repeated_steps(&mut steps);
         Self { history, partner, releases, steps, states }
     }
 
@@ -183,55 +196,45 @@ fn collect_transfer_steps(ledger: &TransferLedger, object: &ObjectUuid) -> Vec<J
     let mut steps = Vec::new();
     for (_, LogTransfers { hub, records, .. }) in ledger.audited_logs() {
         for export in records.exports.iter().filter(|export| export.object == *object) {
-            let destination =
-                format!("to `{}` in file {}", ledger.partner_name(&export.receiver.consortium), export.file);
-            let (kind, detail) = match export.item {
-                ExportedItem::View { .. } => (RowKind::Transferred, destination),
-                ExportedItem::Withdrawal(class) => {
-                    (RowKind::WithdrawalTransferred, format!("{destination}, as {}", class_name(class)))
-                }
-            };
-
-            let abroad = Some(export.receiver.consortium);
-            let version = export.version.0;
-            steps.push(JourneyRow {
-                time: export.time,
-                kind,
-                hub: *hub,
-                leaf: export.leaf,
-                version,
-                detail,
-                partner: abroad,
-            });
+            steps.push(build_export_step(ledger, *hub, export));
         }
 
         for ((uuid, version, _), import) in &records.imports {
-            if uuid != object {
-                continue;
+            if uuid == object {
+                steps.push(build_import_step(ledger, *hub, version.0, import));
             }
-
-            let origin = ledger.origin_hub_name(import).map(|origin| format!("{origin} in ")).unwrap_or_default();
-            let mut detail =
-                format!("from {origin}`{}`; origin {}", ledger.partner_name(&import.partner), import.proof.name());
-
-            // The file is known only if the import was matched with the sender's records.
-            if let Some((sender, file)) = import.file {
-                let sender = ledger.partner_hub_name(&import.partner, &sender).unwrap_or("the sender");
-                detail += &format!("; in file {file} of {sender}");
-            }
-
-            steps.push(JourneyRow {
-                time: import.time,
-                kind: RowKind::Imported,
-                hub: *hub,
-                leaf: import.leaf,
-                version: version.0,
-                detail,
-                partner: Some(import.partner),
-            });
         }
     }
     steps
+}
+
+/// Builds the step in which `hub` sent an object, or its withdrawal, to a partner.
+fn build_export_step(ledger: &TransferLedger, hub: HubId, export: &LoggedExport) -> JourneyRow {
+    let destination = format!("to `{}` in file {}", ledger.partner_name(&export.receiver.consortium), export.file);
+    let (kind, detail) = match export.item {
+        ExportedItem::View { .. } => (RowKind::Transferred, destination),
+        ExportedItem::Withdrawal(class) => {
+            (RowKind::WithdrawalTransferred, format!("{destination}, as {}", class_name(class)))
+        }
+    };
+
+    let partner = Some(export.receiver.consortium);
+    JourneyRow { time: export.time, kind, hub, leaf: export.leaf, version: export.version.0, detail, partner }
+}
+
+/// Builds the step in which `hub` imported an object from a partner.
+fn build_import_step(ledger: &TransferLedger, hub: HubId, version: u64, import: &LoggedImport) -> JourneyRow {
+    let origin = ledger.origin_hub_name(import).map(|origin| format!("{origin} in ")).unwrap_or_default();
+    let mut detail = format!("from {origin}`{}`; origin {}", ledger.partner_name(&import.partner), import.proof.name());
+
+    // The file is known only if the import was matched with the sender's records.
+    if let Some((sender, file)) = import.file {
+        let sender = ledger.partner_hub_name(&import.partner, &sender).unwrap_or("the sender");
+        detail += &format!("; in file {file} of {sender}");
+    }
+
+    let partner = Some(import.partner);
+    JourneyRow { time: import.time, kind: RowKind::Imported, hub, leaf: import.leaf, version, detail, partner }
 }
 
 /// Describes the object with its verified details and its unverified title.
@@ -260,14 +263,7 @@ fn summarise_releases(
     let recipients = if states.is_empty() { "nobody".to_owned() } else { format_list(states.keys()) };
     let mut sentences = vec![format!("{owners} gave it to {recipients}.")];
 
-    let mut served = BTreeSet::new();
-    for (log, release) in releases {
-        for event in log.events_for_release(release) {
-            if let LeafEventKind::Served(hub) = &event.kind {
-                served.insert(names.short_name(hub));
-            }
-        }
-    }
+    let served = list_served_hubs(names, releases);
     if !served.is_empty() {
         sentences.push(format!("It served the content to {}.", format_list(&served)));
     }
@@ -279,6 +275,24 @@ fn summarise_releases(
         sentences.push(format!("It destroyed {versions} at {time}."));
     }
 
+    format!("{} {}", sentences.join(" "), describe_copies(states))
+}
+
+/// Names the hubs that downloaded the content of any of `releases`.
+fn list_served_hubs<'n>(names: &'n HubNameTable, releases: &[(&LogHistory, &ReleaseFacts)]) -> BTreeSet<&'n str> {
+    let mut served = BTreeSet::new();
+    for (log, release) in releases {
+        for event in log.events_for_release(release) {
+            if let LeafEventKind::Served(hub) = &event.kind {
+                served.insert(names.short_name(hub));
+            }
+        }
+    }
+    served
+}
+
+/// Lists the recipients by the state of their copies, one line for each state.
+fn describe_copies(states: &BTreeMap<&str, CopyState>) -> String {
     let mut hubs_by_state: BTreeMap<CopyState, Vec<&str>> = BTreeMap::new();
     for (hub, state) in states {
         hubs_by_state.entry(*state).or_default().push(hub);
@@ -290,7 +304,7 @@ fn summarise_releases(
     for (state, hubs) in hubs_by_state.into_iter().rev() {
         other_states += &format!("\n  {}: {}", state.name(), format_list(hubs));
     }
-    format!("{} The recipients' copies:\n  destroyed: {destroyed}{other_states}", sentences.join(" "))
+    format!("The recipients' copies:\n  destroyed: {destroyed}{other_states}")
 }
 
 /// Returns for which versions the owner logged a step of this kind (`it` for all), and when it last did.
@@ -367,17 +381,10 @@ fn group_hubs_by_outcome<'n>(
     reasons: &ReleaseReasons,
     copies: &[RecipientCopy<'_>],
 ) -> BTreeMap<(RowKind, String), Vec<&'n str>> {
-    let withholding_rules = |hub: &HubId| reasons.withheld.get(hub).filter(|rules| !rules.is_empty()).map(format_list);
     let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
 
     for copy in copies {
-        let named = if copy.is_named { "named" } else { "not named" };
-        let amount = match (copy.units, withholding_rules(&copy.hub)) {
-            (None, _) => "WITHOUT a decision".to_owned(),
-            (Some(units), None) => format_count(units, "unit"),
-            (Some(units), Some(rules)) => format!("{}, the rest withheld by {rules}", format_count(units, "unit")),
-        };
-        let outcome = format!("({named}): {}, {amount}", copy.tlp);
+        let outcome = describe_delivery(copy, reasons);
         groups.entry((RowKind::Gave, outcome)).or_default().push(names.short_name(&copy.hub));
     }
 
@@ -386,7 +393,7 @@ fn group_hubs_by_outcome<'n>(
         if copies.iter().any(|copy| copy.hub == *hub) {
             continue;
         }
-        let outcome = match withholding_rules(hub) {
+        let outcome = match format_withholding_rules(reasons, hub) {
             Some(rules) => format!("by {rules}"),
             None => "(nothing was published)".to_owned(),
         };
@@ -394,6 +401,22 @@ fn group_hubs_by_outcome<'n>(
     }
 
     groups
+}
+
+/// Says how much of the object a recipient got, and under which label.
+fn describe_delivery(copy: &RecipientCopy<'_>, reasons: &ReleaseReasons) -> String {
+    let named = if copy.is_named { "named" } else { "not named" };
+    let amount = match (copy.units, format_withholding_rules(reasons, &copy.hub)) {
+        (None, _) => "WITHOUT a decision".to_owned(),
+        (Some(units), None) => format_count(units, "unit"),
+        (Some(units), Some(rules)) => format!("{}, the rest withheld by {rules}", format_count(units, "unit")),
+    };
+    format!("({named}): {}, {amount}", copy.tlp)
+}
+
+/// Lists the policy rules that withheld something from `hub`, if any did.
+fn format_withholding_rules(reasons: &ReleaseReasons, hub: &HubId) -> Option<String> {
+    reasons.withheld.get(hub).filter(|rules| !rules.is_empty()).map(format_list)
 }
 
 impl JourneyRow {

@@ -59,28 +59,10 @@ pub(super) fn build_table<'h>(
     report: &Report,
 ) -> Result<QueryTable<'h>, AuditQueryError> {
     let names = &history.names;
-    let askers = names.resolve_names(&filter.askers).map_err(AuditQueryError::UnknownHub)?;
-    let holders = names.resolve_names(&filter.holders).map_err(AuditQueryError::UnknownHub)?;
-
-    let mut releases = history.all_releases();
-    releases.retain(|(_, release)| filter.period.contains(UnixSeconds(release.time)));
-
-    let mut messages = Vec::new();
-    for (log, release) in releases {
-        for message in list_messages(log, release) {
-            let has_wanted_asker = match &message.asker {
-                Some(asker) => passes_filter(&askers, asker),
-                // An offer has no asker, so any filter on askers excludes it.
-                None => askers.is_empty(),
-            };
-            if has_wanted_asker && passes_filter(&holders, &message.holder) {
-                messages.push(message);
-            }
-        }
-    }
-
+    let messages = select_messages(history, filter)?;
     let totals = sum_by_day(names, &messages);
     let summary = format_summary(history, report, &messages, &totals);
+
     if filter.daily {
         let rows = into_row_generator(totals.iter().map(|(key, total)| build_daily_row(*key, total)).collect());
         return Ok(QueryTable { summary, columns: DAILY_COLUMNS, main_columns: DAILY_COLUMNS, rows });
@@ -89,6 +71,32 @@ pub(super) fn build_table<'h>(
     let rows: RowGenerator<'h> =
         Box::new(move |sink| messages.iter().try_for_each(|message| sink(&build_row(names, message))));
     Ok(QueryTable { summary, columns: COLUMNS, main_columns: MAIN_COLUMNS, rows })
+}
+
+/// Returns the messages of the filter's period, askers and holders.
+fn select_messages<'h>(history: &'h AuditHistory, filter: &MatchFilter) -> Result<Vec<MatchRow<'h>>, AuditQueryError> {
+    let askers = history.names.resolve_names(&filter.askers).map_err(AuditQueryError::UnknownHub)?;
+    let holders = history.names.resolve_names(&filter.holders).map_err(AuditQueryError::UnknownHub)?;
+
+    let mut messages = Vec::new();
+    for (log, release) in history.all_releases() {
+        if filter.period.contains(UnixSeconds(release.time)) {
+            messages.extend(
+                list_messages(log, release).into_iter().filter(|message| is_between(message, &askers, &holders)),
+            );
+        }
+    }
+    Ok(messages)
+}
+
+/// Returns whether a message passes the filters on askers and holders.
+fn is_between(message: &MatchRow<'_>, askers: &[HubId], holders: &[HubId]) -> bool {
+    let has_wanted_asker = match &message.asker {
+        Some(asker) => passes_filter(askers, asker),
+        // An offer has no asker, so any filter on askers excludes it.
+        None => askers.is_empty(),
+    };
+    has_wanted_asker && passes_filter(holders, &message.holder)
 }
 
 fn list_messages<'h>(log: &LogHistory, release: &'h ReleaseFacts) -> Vec<MatchRow<'h>> {
@@ -137,20 +145,8 @@ fn format_summary(
         return "Unknown: the bundles contain no hub's private records.".to_owned();
     }
 
-    let offers = count_messages(rows, MatchKind::Offer);
-    let queries = count_messages(rows, MatchKind::Query);
-    let answers = count_messages(rows, MatchKind::Answer);
-    let refusals = count_messages(rows, MatchKind::Refusal);
     let scope = report.describe_scope_limits().map(|scope| format!(" ({scope})")).unwrap_or_default();
-    let mut text = format!(
-        "{} sent {}, {} {}, {} and {}{scope}.",
-        format_list(senders),
-        format_count(offers, "offer"),
-        format_thousands(queries),
-        if queries == 1 { "query" } else { "queries" },
-        format_count(answers, "answer"),
-        format_count(refusals, "refusal"),
-    );
+    let mut text = format!("{} sent {}{scope}.", format_list(senders), format_message_counts(rows));
 
     let busiest = totals.iter().filter(|(_, total)| total.answered > 0).max_by_key(|(_, total)| total.answered);
     if let Some(((day, asker, holder), total)) = busiest {
@@ -160,6 +156,19 @@ fn format_summary(
     }
 
     text + "\nSizes include padding. The records hold neither the values nor whether any matched."
+}
+
+/// Says how many offers, queries, answers and refusals are among `rows`.
+fn format_message_counts(rows: &[MatchRow<'_>]) -> String {
+    let queries = count_messages(rows, MatchKind::Query);
+    format!(
+        "{}, {} {}, {} and {}",
+        format_count(count_messages(rows, MatchKind::Offer), "offer"),
+        format_thousands(queries),
+        if queries == 1 { "query" } else { "queries" },
+        format_count(count_messages(rows, MatchKind::Answer), "answer"),
+        format_count(count_messages(rows, MatchKind::Refusal), "refusal"),
+    )
 }
 
 /// Counts distinct messages. One that went to several hubs has several rows.

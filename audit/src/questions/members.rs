@@ -1,6 +1,7 @@
 //! The `members` query: one row for each status that a hub, associate or officer had, and for each suspension.
 
 use cresset_protocol::log::bundle_signature::Period;
+use cresset_protocol::membership::snapshot::VerifiedRoster;
 use serde_json::Value;
 
 use super::table::{QueryTable, Row, into_row_generator, overlaps, to_time_cell};
@@ -8,6 +9,7 @@ use crate::formatting::{format_count, format_rfc3339, sanitise};
 use crate::history::AuditHistory;
 use crate::membership_periods::{MemberKind, MembershipPeriod, list_membership_periods};
 use crate::report::Report;
+use crate::suspensions::SuspensionReport;
 
 const COLUMNS: &[&str] = &["kind", "country", "name", "status", "since", "until", "roster", "note"];
 
@@ -18,20 +20,34 @@ pub(super) fn build_table<'h>(history: &AuditHistory, report: &Report, period: &
         list_membership_periods(&history.chain).into_iter().filter(|term| overlaps(period, term.since, term.until));
     let mut rows: Vec<Row> = terms.map(build_row).collect();
 
-    // An officer suspends a hub without a new roster, so these rows have no roster version.
     let suspensions = report.rosters.iter().flat_map(|rosters| &rosters.suspensions);
     for suspension in suspensions.filter(|suspension| overlaps(period, suspension.from, Some(suspension.until))) {
-        let country = roster.hub_by_domain(&suspension.hub).map(|hub| hub.country.to_string());
-        let name = suspension.hub.as_str();
-        let note = format!("by {}: {}", suspension.officer, suspension.reason);
-        let since = to_time_cell(suspension.from);
-        let until = to_time_cell(suspension.until);
-        let status = "suspended".into();
-        rows.push(vec!["hub".into(), country.into(), name.into(), status, since, until, Value::Null, note.into()]);
+        rows.push(build_suspension_row(suspension, &roster));
     }
 
+    QueryTable {
+        summary: summarise_roster(&roster),
+        columns: COLUMNS,
+        main_columns: COLUMNS,
+        rows: into_row_generator(rows),
+    }
+}
+
+/// Builds the row of a suspension. An officer suspends a hub without a new roster, so it has no roster version.
+fn build_suspension_row(suspension: &SuspensionReport, roster: &VerifiedRoster) -> Row {
+    let country = roster.hub_by_domain(&suspension.hub).map(|hub| hub.country.to_string());
+    let name = suspension.hub.as_str();
+    let note = format!("by {}: {}", suspension.officer, suspension.reason);
+    let since = to_time_cell(suspension.from);
+    let until = to_time_cell(suspension.until);
+    let status = "suspended".into();
+    vec!["hub".into(), country.into(), name.into(), status, since, until, Value::Null, note.into()]
+}
+
+/// Says how many members of each kind the newest roster has.
+fn summarise_roster(roster: &VerifiedRoster) -> String {
     let body = roster.body();
-    let summary = format!(
+    format!(
         "The newest roster of \"{}\" is version {} of {}: {}, {} and {}.",
         sanitise(&body.name),
         body.version,
@@ -39,11 +55,10 @@ pub(super) fn build_table<'h>(history: &AuditHistory, report: &Report, period: &
         format_count(roster.active_hubs().count() as u64, "active hub"),
         format_count(body.associates.len() as u64, "associate"),
         format_count(body.officers.len() as u64, "officer"),
-    );
-    QueryTable { summary, columns: COLUMNS, main_columns: COLUMNS, rows: into_row_generator(rows) }
+    )
 }
 
-fn build_row(MembershipPeriod { standing, roster, since, until }: MembershipPeriod) -> Row {
+fn build_row(MembershipPeriod { listing: standing, roster, since, until }: MembershipPeriod) -> Row {
     let kind = match standing.kind {
         MemberKind::Hub => "hub",
         MemberKind::Associate => "associate",

@@ -22,7 +22,9 @@ pub use self::output::{AuditQueryResult, QueryOutputFormat};
 pub use self::releases::ReleaseFilter;
 pub use self::table::AuditQueryError;
 use self::table::QueryTable;
+use crate::history::AuditHistory;
 use crate::replay::{ReplayOutput, RetainedData};
+use crate::report::Report;
 use crate::verdict::Verdict;
 
 pub use self::{
@@ -86,7 +88,18 @@ impl AuditQuery {
             return Ok(AuditQueryResult { question: self.name(), is_answered: false, table, evidence });
         };
 
-        let mut table = match self {
+        let mut table = self.build_table(history, report)?;
+        table.summary.insert_str(0, warning_for_verdict(verdict));
+        Ok(AuditQueryResult { question: self.name(), is_answered: true, table, evidence })
+    }
+
+    /// Builds the rows and the summary that answer this question.
+    fn build_table<'e>(
+        &'e self,
+        history: &'e AuditHistory,
+        report: &'e Report,
+    ) -> Result<QueryTable<'e>, AuditQueryError> {
+        let table = match self {
             Self::Releases(filter) => releases::build_table(history, filter, report)?,
             Self::History(filter) => releases::build_history_table(history, filter, report)?,
             Self::Journey(object) => journey::build_table(history, object, report)?,
@@ -96,15 +109,7 @@ impl AuditQuery {
             Self::Matches(filter) => matches::build_table(history, filter, report)?,
             Self::Transfers(period) => transfers::build_table(history, period, report),
         };
-
-        let warning = match verdict {
-            Verdict::Invalid | Verdict::Diverged => "NOT VERIFIED, the records may be forged. ",
-            Verdict::Unanchored => "UNANCHORED, the bundles may not be the consortium's. ",
-            Verdict::Incomplete => "INCOMPLETE, there may be more than this. ",
-            _ => "",
-        };
-        table.summary.insert_str(0, warning);
-        Ok(AuditQueryResult { question: self.name(), is_answered: true, table, evidence })
+        Ok(table)
     }
 
     const fn name(&self) -> &'static str {
@@ -117,5 +122,15 @@ impl AuditQuery {
             Self::Matches(_) => "matches",
             Self::Transfers(_) => "transfers",
         }
+    }
+}
+
+/// Returns the warning that precedes an answer from bundles with this verdict.
+const fn warning_for_verdict(verdict: Verdict) -> &'static str {
+    match verdict {
+        Verdict::Invalid | Verdict::Diverged => "NOT VERIFIED, the records may be forged. ",
+        Verdict::Unanchored => "UNANCHORED, the bundles may not be the consortium's. ",
+        Verdict::Incomplete => "INCOMPLETE, there may be more than this. ",
+        _ => "",
     }
 }

@@ -100,26 +100,11 @@ pub(super) fn build_rules_table<'h>(
 ) -> Result<QueryTable<'h>, AuditQueryError> {
     let policy_periods = list_policy_periods(history, report, period, hubs)?;
 
-    let mut rules: BTreeMap<_, Vec<Row>> = BTreeMap::new();
-    let mut seen = BTreeSet::new();
-    let mut unreadable = BTreeSet::new();
-    for bundles in policy_periods.iter().map(|entry| &entry.policy.bundles) {
-        let digests: Vec<PolicyDigest> =
-            bundles.iter().filter_map(|bundle| PolicyDigest::from_hex(&bundle.digest).ok()).collect();
-        for (position, (digest, bundle)) in digests.iter().zip(bundles).enumerate() {
-            // Many policies share a bundle, such as the baseline. List it once.
-            if !seen.insert(*digest) {
-                continue;
-            }
-
-            let stack = digests.get(..=position).unwrap_or_default();
-            if let Some(rows) = build_rule_rows(history, bundle, stack) {
-                rules.insert((position, &bundle.name, *digest), rows);
-            } else {
-                unreadable.insert(*digest);
-            }
-        }
+    let mut collected = CollectedRules::default();
+    for entry in &policy_periods {
+        collected.add_bundles(history, &entry.policy.bundles);
     }
+    let CollectedRules { rules, unreadable, .. } = collected;
 
     let bundles = format_count(rules.len() as u64, "policy bundle");
     let rows: Vec<Row> = rules.into_values().flatten().collect();
@@ -130,6 +115,36 @@ pub(super) fn build_rules_table<'h>(
             &format!(" The text of {} more is only in the audit bundles of the hubs that use it.", unreadable.len());
     }
     Ok(QueryTable { summary, columns: RULE_COLUMNS, main_columns: MAIN_RULE_COLUMNS, rows: into_row_generator(rows) })
+}
+
+/// The rules of distinct policy bundles.
+#[derive(Default)]
+struct CollectedRules<'r> {
+    /// Each bundle's rows, by its position in the policy, its name and its digest.
+    rules: BTreeMap<(usize, &'r Option<String>, PolicyDigest), Vec<Row>>,
+    seen: BTreeSet<PolicyDigest>,
+    unreadable: BTreeSet<PolicyDigest>,
+}
+
+impl<'r> CollectedRules<'r> {
+    /// Adds the bundles of one policy. One that policies share, such as the baseline, is added only once.
+    fn add_bundles(&mut self, history: &AuditHistory, bundles: &'r [BundleInForce]) {
+        let digests: Vec<PolicyDigest> =
+            bundles.iter().filter_map(|bundle| PolicyDigest::from_hex(&bundle.digest).ok()).collect();
+
+        for (position, (digest, bundle)) in digests.iter().zip(bundles).enumerate() {
+            if !self.seen.insert(*digest) {
+                continue;
+            }
+
+            let stack = digests.get(..=position).unwrap_or_default();
+            if let Some(rows) = build_rule_rows(history, bundle, stack) {
+                self.rules.insert((position, &bundle.name, *digest), rows);
+            } else {
+                self.unreadable.insert(*digest);
+            }
+        }
+    }
 }
 
 /// Returns one row for each rule of `bundle`, or `None` if it cannot be loaded.

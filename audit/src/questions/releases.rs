@@ -80,6 +80,14 @@ struct SelectedReleases<'h> {
     releases: Vec<(&'h LogHistory, &'h ReleaseFacts)>,
 }
 
+/// The totals of the selected deliveries.
+struct DeliveryCounts {
+    /// Deliveries that `--unnamed` leaves out of the other counts.
+    named: u64,
+    by_tlp: BTreeMap<Tlp, u64>,
+    objects: u64,
+}
+
 /// Lists the releases that pass `filter`, with one row for each recipient.
 pub(super) fn build_table<'h>(
     history: &'h AuditHistory,
@@ -100,19 +108,21 @@ pub(super) fn build_table<'h>(
         );
     }
 
-    let titles = &report.titles;
-    let rows: RowGenerator<'h> = Box::new(move |sink| {
+    let main_columns = if report.titles.is_empty() { MAIN_COLUMNS } else { TITLED_COLUMNS };
+    Ok(QueryTable { summary, columns: COLUMNS, main_columns, rows: generate_rows(selected, &report.titles) })
+}
+
+/// Generates one row for each selected delivery, as it is needed.
+fn generate_rows<'h>(selected: SelectedReleases<'h>, titles: &'h ObjectTitles) -> RowGenerator<'h> {
+    Box::new(move |sink| {
         for (log, release, copy) in selected.matching_copies() {
-            if filter.unnamed && copy.is_named {
+            if selected.filter.unnamed && copy.is_named {
                 continue;
             }
-            sink(&build_row(history, titles, log, release, &copy))?;
+            sink(&build_row(selected.history, titles, log, release, &copy))?;
         }
         Ok(())
-    });
-
-    let main_columns = if titles.is_empty() { MAIN_COLUMNS } else { TITLED_COLUMNS };
-    Ok(QueryTable { summary, columns: COLUMNS, main_columns, rows })
+    })
 }
 
 pub(super) fn build_history_table<'h>(
@@ -159,47 +169,55 @@ impl<'h> SelectedReleases<'h> {
 
     /// Says who gave how many objects to whom, with the number of deliveries for each TLP label.
     fn format_summary(&self, report: &Report) -> String {
-        let mut named_deliveries = 0;
-        let mut by_tlp = BTreeMap::<Tlp, u64>::new();
-        let mut objects = BTreeSet::new();
-        for (_, release, copy) in self.matching_copies() {
-            if self.filter.unnamed && copy.is_named {
-                named_deliveries += 1;
-            } else {
-                *by_tlp.entry(copy.tlp).or_default() += 1;
-                objects.insert(release.object);
-            }
-        }
-
         let sender_ids = self.history.audited_hubs().into_iter().filter(|hub| passes_filter(&self.from, hub));
         let sender_names: BTreeSet<&str> = sender_ids.map(|hub| self.history.names.short_name(&hub)).collect();
         if sender_names.is_empty() {
             return "Unknown: the bundles do not contain the sender's private records.".to_owned();
         }
 
-        let senders = format_list(sender_names);
-        let whom = self.describe_recipients();
-        let scope = report.describe_scope_limits().map(|scope| format!(" ({scope})")).unwrap_or_default();
-        let labels = format_list(self.filter.tlp.iter().map(|tlp| tlp.label()));
-        let sentence = if objects.is_empty() {
-            let what = if labels.is_empty() { "nothing".to_owned() } else { format!("no {labels}") };
-            format!("{senders} gave {what} {whom}{scope}.")
-        } else {
-            let copies = format_list(by_tlp.iter().map(|(tlp, copies)| format!("{} {tlp}", format_thousands(*copies))));
-            format!(
-                "{senders} gave {} {whom}{scope}. Deliveries: {copies}.",
-                format_count(objects.len() as u64, "object")
-            )
-        };
+        let counts = self.count_deliveries();
+        let sentence = self.describe_deliveries(&format_list(sender_names), &counts, report);
 
         // `--unnamed` asks a yes-or-no question: did anything reach a hub that was not named?
         if !self.filter.unnamed {
             sentence
-        } else if objects.is_empty() {
-            format!("No. {sentence} Deliveries to named hubs: {}.", format_thousands(named_deliveries))
+        } else if counts.objects == 0 {
+            format!("No. {sentence} Deliveries to named hubs: {}.", format_thousands(counts.named))
         } else {
             format!("Yes. {sentence}")
         }
+    }
+
+    /// Counts the selected deliveries, and the distinct objects among them.
+    fn count_deliveries(&self) -> DeliveryCounts {
+        let mut named = 0;
+        let mut by_tlp = BTreeMap::<Tlp, u64>::new();
+        let mut objects = BTreeSet::new();
+        for (_, release, copy) in self.matching_copies() {
+            if self.filter.unnamed && copy.is_named {
+                named += 1;
+            } else {
+                *by_tlp.entry(copy.tlp).or_default() += 1;
+                objects.insert(release.object);
+            }
+        }
+        DeliveryCounts { named, by_tlp, objects: objects.len() as u64 }
+    }
+
+    /// Says what `senders` gave to whom.
+    fn describe_deliveries(&self, senders: &str, counts: &DeliveryCounts, report: &Report) -> String {
+        let whom = self.describe_recipients();
+        let scope = report.describe_scope_limits().map(|scope| format!(" ({scope})")).unwrap_or_default();
+
+        if counts.objects == 0 {
+            let labels = format_list(self.filter.tlp.iter().map(|tlp| tlp.label()));
+            let what = if labels.is_empty() { "nothing".to_owned() } else { format!("no {labels}") };
+            return format!("{senders} gave {what} {whom}{scope}.");
+        }
+
+        let copies =
+            format_list(counts.by_tlp.iter().map(|(tlp, copies)| format!("{} {tlp}", format_thousands(*copies))));
+        format!("{senders} gave {} {whom}{scope}. Deliveries: {copies}.", format_count(counts.objects, "object"))
     }
 
     fn describe_recipients(&self) -> String {

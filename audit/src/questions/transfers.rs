@@ -45,19 +45,7 @@ enum TransferEvent<'h> {
 
 /// Lists the exports and imports of the audited hubs during `period`, in order of time.
 pub(super) fn build_table<'h>(history: &'h AuditHistory, period: &Period, report: &Report) -> QueryTable<'h> {
-    // Each event is preceded by its sort key: time, hub and leaf.
-    let mut events: Vec<(u64, HubId, u64, TransferEvent<'h>)> = Vec::new();
-    for (id, log) in history.transfers.audited_logs() {
-        for export in &log.records.exports {
-            events.push((export.time, log.hub, export.leaf, TransferEvent::Left(export)));
-        }
-        for (object, import) in &log.records.imports {
-            events.push((import.time, log.hub, import.leaf, TransferEvent::Arrived(id, object, import)));
-        }
-    }
-    events.retain(|(time, ..)| period.contains(UnixSeconds(*time)));
-    events.sort_by_key(|(time, hub, leaf, _)| (*time, *hub, *leaf));
-
+    let events = list_events(history, period);
     let rows: RowGenerator<'h> = Box::new(move |sink| {
         for (_, hub, _, event) in &events {
             let row = match event {
@@ -70,6 +58,23 @@ pub(super) fn build_table<'h>(history: &'h AuditHistory, period: &Period, report
     });
 
     QueryTable { summary: format_summary(history, report), columns: COLUMNS, main_columns: MAIN_COLUMNS, rows }
+}
+
+/// Returns the transfers of `period` in order, each preceded by its sort key: time, hub and leaf.
+fn list_events<'h>(history: &'h AuditHistory, period: &Period) -> Vec<(u64, HubId, u64, TransferEvent<'h>)> {
+    let mut events = Vec::new();
+    for (id, log) in history.transfers.audited_logs() {
+        for export in &log.records.exports {
+            events.push((export.time, log.hub, export.leaf, TransferEvent::Left(export)));
+        }
+        for (object, import) in &log.records.imports {
+            events.push((import.time, log.hub, import.leaf, TransferEvent::Arrived(id, object, import)));
+        }
+    }
+
+    events.retain(|(time, ..)| period.contains(UnixSeconds(*time)));
+    events.sort_by_key(|(time, hub, leaf, _)| (*time, *hub, *leaf));
+    events
 }
 
 fn format_summary(history: &AuditHistory, report: &Report) -> String {

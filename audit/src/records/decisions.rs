@@ -30,18 +30,30 @@ impl RecordChecker<'_, '_> {
         tree: &TreeBuilder<'_>,
     ) {
         let Some(share) = self.ok_or_report_invalid(current, ReleaseShare::decode(&opening.share)) else { return };
+
+        // The decision must name the policy and the member list that were in force.
         if let Some(fault) = self.out.policies.find_release_fault(&share, self.cx.chain.as_ref(), &self.cx.policies) {
             self.report_invalid(current, fault);
         }
         self.check_release_roster(current, &share);
         self.out.alerts.record_release(current.index, current.leaf.time.0, &share);
 
-        let key = (self.log, share.uuid, share.version);
+        // Make the decision again from its logged inputs, and keep the outcome for the report.
         let origin = self.owner.as_ref().map(|owner| owner.hub);
         let roster = self.cx.chain.as_ref();
         let policies = &self.cx.policies;
         let evaluation =
             evaluate_release(LeafIndex(current.index), current.leaf, share, audit, origin.as_ref(), roster, policies);
+        self.report_evaluation(current, &evaluation, audit);
+        self.record_decision_table(current, &evaluation, audit, tree);
+        self.add_release_step(current, &evaluation, audit);
+
+        // The next log entries must publish exactly what was decided.
+        self.expect_views(current, evaluation.open);
+    }
+
+    /// Reports the faults of a re-evaluated release, and counts it as confirmed or not.
+    fn report_evaluation(&mut self, current: &IndexedLeaf<'_>, evaluation: &ReleaseEvaluation, audit: Option<&[u8]>) {
         for (verdict, message) in &evaluation.faults {
             // Without a table, the only fault is its absence, which is allowed outside the audited period.
             match audit {
@@ -57,24 +69,36 @@ impl RecordChecker<'_, '_> {
             }
             None => self.out.counts.releases_not_confirmed += 1,
         }
+    }
 
-        if let (Some(table), Some(bytes)) = (&evaluation.table, audit) {
-            self.record_container_label(table);
-            if table.is_history() {
-                self.check_history(current, &evaluation.open.share, table, bytes, tree);
-            }
-            let checked = CheckedDecisionTable { audit: table, bytes, is_confirmed: evaluation.decisions.is_some() };
-            self.out.facts.record_release(current.index, current.leaf.time.0, &evaluation.open.share, &checked);
+    /// Keeps a release's decision table for later checks and queries, and checks it if it shares history.
+    fn record_decision_table(
+        &mut self,
+        current: &IndexedLeaf<'_>,
+        evaluation: &ReleaseEvaluation,
+        audit: Option<&[u8]>,
+        tree: &TreeBuilder<'_>,
+    ) {
+        let (Some(table), Some(bytes)) = (&evaluation.table, audit) else { return };
+
+        self.record_container_label(table);
+        if table.is_history() {
+            self.check_history(current, &evaluation.open.share, table, bytes, tree);
         }
+        let checked = CheckedDecisionTable { audit: table, bytes, is_confirmed: evaluation.decisions.is_some() };
+        self.out.facts.record_release(current.index, current.leaf.time.0, &evaluation.open.share, &checked);
+    }
 
-        let mut description = self.describe_release(&evaluation);
-        if let Some(import) = audit.and_then(|table| self.check_unshared_import(current, &evaluation.open.share, table))
-        {
+    /// Adds a release to its object's history, after checking any import that its table records.
+    fn add_release_step(&mut self, current: &IndexedLeaf<'_>, evaluation: &ReleaseEvaluation, audit: Option<&[u8]>) {
+        let share = &evaluation.open.share;
+        let mut description = self.describe_release(evaluation);
+        if let Some(import) = audit.and_then(|table| self.check_unshared_import(current, share, table)) {
             description.push_str(&format!("; {import}"));
         }
-        self.accumulator.journeys.add_owner_step(key, &self.hub_name, current.index, current.leaf.time, description);
 
-        self.expect_views(current, evaluation.open);
+        let key = (self.log, share.uuid, share.version);
+        self.accumulator.journeys.add_owner_step(key, &self.hub_name, current.index, current.leaf.time, description);
     }
 
     /// Checks that a RELEASE does not use an outdated roster, and records it if its roster had expired.
@@ -122,21 +146,8 @@ impl RecordChecker<'_, '_> {
     /// hubs.
     pub(super) fn check_publish(&mut self, current: &IndexedLeaf<'_>, opening: &Opening, audit: Option<&[u8]>) {
         let Some(share) = self.ok_or_report_invalid(current, PublishShare::from_bytes(&opening.share)) else { return };
-        let key = (self.log, share.uuid, share.version);
-        let addressing = if current.leaf.kind == LeafKind::Publish { "to an audience" } else { "to named hubs only" };
-        let marking = &share.marking;
-        let format = short_format_name(&share.media_type);
-        let imported = self.check_import(current, &share).map(|origin| format!("; {origin}")).unwrap_or_default();
         let message = MatchSummary::from_publish_share(&share);
-
-        // Omit private-matching messages: they go to every hub daily, and would crowd shared objects out of the report.
-        if message.is_some() && self.accumulator.journeys.remove_if_only_released(&key) {
-            self.out.counts.matching_views += 1;
-        } else {
-            let what =
-                format!("view published {addressing}, {} {}, format {format}{imported}", marking.tlp, marking.pap);
-            self.accumulator.journeys.add_owner_step(key, &self.hub_name, current.index, current.leaf.time, what);
-        }
+        self.add_publish_step(current, &share, message);
         self.audiences.record_view(current.index);
 
         // Only the record's auditor-only part says which RELEASE it belongs to.
@@ -146,18 +157,55 @@ impl RecordChecker<'_, '_> {
             return self.report_missing_record(current.index, what);
         };
         let Some(audit) = self.ok_or_report_invalid(current, PublishAudit::decode(audit)) else { return };
+        self.check_against_release(current, &share, &audit, message);
+    }
+
+    /// Adds a published view to its object's history, after checking its origin if it was imported.
+    fn add_publish_step(&mut self, current: &IndexedLeaf<'_>, share: &PublishShare, message: Option<MatchSummary>) {
+        let key = (self.log, share.uuid, share.version);
+        let imported = self.check_import(current, share).map(|origin| format!("; {origin}")).unwrap_or_default();
+
+        // Omit private-matching messages: they go to every hub daily, and would crowd shared objects out of the report.
+        if message.is_some() && self.accumulator.journeys.remove_if_only_released(&key) {
+            self.out.counts.matching_views += 1;
+            return;
+        }
+
+        let addressing = if current.leaf.kind == LeafKind::Publish { "to an audience" } else { "to named hubs only" };
+        let marking = &share.marking;
+        let format = short_format_name(&share.media_type);
+        let what = format!("view published {addressing}, {} {}, format {format}{imported}", marking.tlp, marking.pap);
+        self.accumulator.journeys.add_owner_step(key, &self.hub_name, current.index, current.leaf.time, what);
+    }
+
+    /// Reports a PUBLISH without a RELEASE. That proves a violation only if no private record is missing.
+    fn report_missing_release(&mut self, current: &IndexedLeaf<'_>) {
+        if self.has_all_openings() {
+            self.report_invalid(current, "no RELEASE before it permits this PUBLISH");
+        } else {
+            self.report_missing_record(current.index, "the RELEASE of this PUBLISH is not shown");
+        }
+    }
+
+    /// Checks a published view (an object as filtered for some recipients) against the release decision that it names.
+    fn check_against_release(
+        &mut self,
+        current: &IndexedLeaf<'_>,
+        share: &PublishShare,
+        audit: &PublishAudit,
+        message: Option<MatchSummary>,
+    ) {
         let Some(release) = self.releases.get_mut(&audit.release) else {
-            // If private records are missing, the RELEASE may be among them, so its absence does not prove a violation.
-            return if self.has_all_openings() {
-                self.report_invalid(current, "no RELEASE before it permits this PUBLISH")
-            } else {
-                self.report_missing_record(current.index, "the RELEASE of this PUBLISH is not shown")
-            };
+            return self.report_missing_release(current);
         };
 
-        self.out.facts.record_view(release.index.0, current.index, Some((marking.tlp, format.as_str())), message);
+        // Queries and the check of downloads need the view later, whether or not it was permitted.
+        let format = short_format_name(&share.media_type);
+        self.out.facts.record_view(release.index.0, current.index, Some((share.marking.tlp, format.as_str())), message);
         self.out.attachments.record_view((share.uuid, release.index.0), current.index, Some(share.media_type.as_str()));
-        let permitted = release.check_publish(&share, &audit, current.leaf.kind);
+
+        // The decision must permit the view's marking, and then its recipients.
+        let permitted = release.check_publish(share, audit, current.leaf.kind);
         self.close_if_complete(&audit.release);
         match permitted {
             Ok(permitted) => {
@@ -183,26 +231,25 @@ impl RecordChecker<'_, '_> {
             return;
         };
 
-        if let Some((uuid, version)) = self.releases.get(&commitment).map(OpenRelease::object)
-            && self.accumulator.journeys.find_object(&self.log, current.index).is_none()
-        {
-            let what = "view published, but the bundle does not reveal its record".to_owned();
-            self.accumulator.journeys.add_owner_step(
-                (self.log, uuid, version),
-                &self.hub_name,
-                current.index,
-                current.leaf.time,
-                what,
-            );
-        }
-        if let Some(release) = self.releases.get(&commitment) {
-            self.out.facts.record_view(release.index.0, current.index, None, None);
-            self.out.attachments.record_view((release.object().0, release.index.0), current.index, None);
-        }
-
+        self.record_unopened_view(current, &commitment);
         self.close_if_complete(&commitment);
         self.openings.record_view(current.index);
         self.audiences.check_view(current.index, current.header, permitted, &mut self.accumulator.findings);
+    }
+
+    /// Records a view with undisclosed content under its release, and in its object's history.
+    fn record_unopened_view(&mut self, current: &IndexedLeaf<'_>, commitment: &Commitment) {
+        let Some(release) = self.releases.get(commitment) else { return };
+        let (uuid, version) = release.object();
+
+        if self.accumulator.journeys.find_object(&self.log, current.index).is_none() {
+            let key = (self.log, uuid, version);
+            let what = "view published, but the bundle does not reveal its record".to_owned();
+            self.accumulator.journeys.add_owner_step(key, &self.hub_name, current.index, current.leaf.time, what);
+        }
+
+        self.out.facts.record_view(release.index.0, current.index, None, None);
+        self.out.attachments.record_view((uuid, release.index.0), current.index, None);
     }
 
     pub(super) fn check_key_grant(&mut self, current: &IndexedLeaf<'_>, opening: &Opening) {

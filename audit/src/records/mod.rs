@@ -233,43 +233,63 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
             self.report_invalid(&current, format!("misplaced or missing {kind} at leaf {index}"));
         }
 
-        // Check the entry as other hubs see it: with its header, and with its opening only if that is public.
-        let is_public = leaf.kind.opening_is_public();
-        let opening = item.and_then(|item| item.opening.as_ref());
-        if is_public || leaf.flags.header_follows || item.is_some() {
-            let opening = if is_public { opening.cloned() } else { None };
-            let entry = Entry { leaf: *leaf, header: item.and_then(|item| item.header.clone()), opening };
-            if let Err(error) = entry.check(&self.cx.consortium, &self.log) {
-                self.report_invalid(&current, format_error(&error));
-                return Ok(());
-            }
+        // First check the part that every hub sees. If that is broken, the record cannot be trusted.
+        if let Err(fault) = self.check_public_entry(leaf, item) {
+            self.report_invalid(&current, fault);
+            return Ok(());
         }
         if !leaf.kind.is_known() {
             self.report_unknown(&current, &format!("leaf {}", leaf.kind));
         }
 
-        let is_slot = match opening {
-            Some(opening) if is_public => {
-                self.check_public_opening(&current, opening, tree)?;
-                false
-            }
-            Some(opening) => self.check_private_opening(&current, opening, tree)? == Some(RecordKind::Slot),
-            None => {
-                self.record_absent_opening(&current);
-                // A legitimately undisclosed PRIVATE leaf may be a time-slot leaf.
-                leaf.kind == LeafKind::Private && (self.out.selection.may_omit(index) || !self.expects_private_records)
-            }
-        };
+        // Then check the record that the leaf commits to.
+        let opening = item.and_then(|item| item.opening.as_ref());
+        let is_heartbeat = self.check_opening(&current, opening, tree)? || leaf.kind == LeafKind::Heads;
         if leaf.kind == LeafKind::Withdraw {
             self.withdrawn.insert(NodeHash(leaf.binding.0), index);
         }
 
-        // A hub adds HEADS and time-slot leaves periodically, so other hubs need not have confirmed the latest ones.
-        let is_heartbeat = leaf.kind == LeafKind::Heads || is_slot;
+        // A hub adds heartbeats periodically, so other hubs need not have confirmed the latest ones.
         if !is_heartbeat && self.cx.period.until.is_none_or(|until| leaf.time <= until) {
             self.out.scope_end = index + 1;
         }
         Ok(())
+    }
+
+    /// Checks the entry as other hubs see it: with its header, and with its opening only if that is public.
+    fn check_public_entry(&self, leaf: &Leaf, item: Option<&SidecarItem>) -> Result<(), String> {
+        let is_public = leaf.kind.opening_is_public();
+        if !is_public && !leaf.flags.header_follows && item.is_none() {
+            return Ok(());
+        }
+
+        let opening = if is_public { item.and_then(|item| item.opening.clone()) } else { None };
+        let entry = Entry { leaf: *leaf, header: item.and_then(|item| item.header.clone()), opening };
+        entry.check(&self.cx.consortium, &self.log).map_err(|error| format_error(&error))?;
+        Ok(())
+    }
+
+    /// Checks a leaf's record, or notes its absence. Returns whether the leaf counts as a periodic time-slot leaf.
+    fn check_opening(
+        &mut self,
+        current: &IndexedLeaf<'_>,
+        opening: Option<&Opening>,
+        tree: &TreeBuilder<'_>,
+    ) -> Result<bool, BundleReadError> {
+        match opening {
+            Some(opening) if current.leaf.kind.opening_is_public() => {
+                self.check_public_opening(current, opening, tree)?;
+                Ok(false)
+            }
+            Some(opening) => Ok(self.check_private_opening(current, opening, tree)? == Some(RecordKind::Slot)),
+            None => {
+                self.record_absent_opening(current);
+
+                // A legitimately undisclosed PRIVATE leaf may be a time-slot leaf.
+                let may_be_hidden = self.out.selection.may_omit(current.index) || !self.expects_private_records;
+                Ok(current.leaf.kind == LeafKind::Private && may_be_hidden)
+            }
+        }
     }
 
     fn check_public_opening(

@@ -24,6 +24,7 @@ impl RecordChecker<'_, '_> {
         opening: &Opening,
         tree: &TreeBuilder<'_>,
     ) -> Result<Option<RecordKind>, BundleReadError> {
+        // A hub can reveal only its own records, and each must match the commitment in its leaf.
         if !self.is_own_log {
             self.report_invalid(current, "unexpected private opening for another hub's log");
             return Ok(None);
@@ -33,23 +34,20 @@ impl RecordChecker<'_, '_> {
             return Ok(None);
         }
 
-        // A record from a newer version cannot be interpreted, but its audit part must still match.
-        let kind = RecordKind::of_share(&opening.share);
-        if kind.is_none() || !current.leaf.kind.is_known() {
-            if let Err(fault) = self.read_audit_part(current, opening)? {
-                self.report_invalid(current, fault);
-            } else if current.leaf.kind.is_known() {
-                self.report_unknown(current, "the kind of its record");
+        let kind = match RecordKind::of_share(&opening.share) {
+            Some(kind) if current.leaf.kind.is_known() => kind,
+            _ => {
+                self.check_unknown_record(current, opening)?;
+                return Ok(None);
             }
+        };
+        if kind.rule(current.leaf.kind).is_none() {
+            self.report_invalid(current, format!("this kind of record is not allowed in a {} leaf", current.leaf.kind));
             return Ok(None);
         }
 
-        let Some(kind) = kind.filter(|kind| kind.rule(current.leaf.kind).is_some()) else {
-            self.report_invalid(current, format!("this kind of record is not allowed in a {} leaf", current.leaf.kind));
-            return Ok(None);
-        };
+        // The record is authentic. Count it, and check its content together with its auditor-only part.
         *self.out.counts.private_openings.entry(format!("{kind:?}")).or_default() += 1;
-
         match self.read_audit_part(current, opening)? {
             Ok(part) => {
                 let audit = part.as_ref().map(|part| part.audit.as_slice());
@@ -58,6 +56,16 @@ impl RecordChecker<'_, '_> {
             Err(fault) => self.report_invalid(current, fault),
         }
         Ok(Some(kind))
+    }
+
+    /// Checks a record from a newer version. It cannot be interpreted, but its audit part must still match.
+    fn check_unknown_record(&mut self, current: &IndexedLeaf<'_>, opening: &Opening) -> Result<(), BundleReadError> {
+        if let Err(fault) = self.read_audit_part(current, opening)? {
+            self.report_invalid(current, fault);
+        } else if current.leaf.kind.is_known() {
+            self.report_unknown(current, "the kind of its record");
+        }
+        Ok(())
     }
 
     /// Passes an authenticated private record to the check for its kind. `audit` is its auditor-only part.
@@ -138,20 +146,7 @@ impl RecordChecker<'_, '_> {
 
         self.out.counts.openings_missing = absent.missing;
         if absent.missing > 0 {
-            let message = format!(
-                "{} private openings are neither shown nor erased: leaves {}",
-                absent.missing, self.out.unopened
-            );
-            self.accumulator.findings.of_log(Verdict::Incomplete, &self.log, message);
-
-            // The bundle's signature says whether the hub limited the export on purpose.
-            let signature = self.cx.signatures.get(&self.bundle.digest());
-            if let Some(options) = signature.and_then(VerifiedBundleSignature::format_scope_options) {
-                let message = format!(
-                    "its hub exported only a part: ask for a whole bundle, or audit that part with `{options}`"
-                );
-                self.accumulator.findings.of_log(Verdict::Incomplete, &self.log, message);
-            }
+            self.report_missing_openings(absent.missing);
         }
 
         // Erasure excuses only views. Otherwise a hub could hide a decision by erasing it.
@@ -159,6 +154,19 @@ impl RecordChecker<'_, '_> {
             let message = "its opening was erased, and it is not a view of a RELEASE in the bundle: the decision, key \
                         grant, withdrawal or receipts in it cannot be replayed";
             self.accumulator.findings.of_leaf(Verdict::Incomplete, &self.log, index, message);
+        }
+    }
+
+    /// Reports `count` missing private records, with a hint if the hub limited its export on purpose.
+    fn report_missing_openings(&mut self, count: u64) {
+        let message = format!("{count} private openings are neither shown nor erased: leaves {}", self.out.unopened);
+        self.accumulator.findings.of_log(Verdict::Incomplete, &self.log, message);
+
+        let signature = self.cx.signatures.get(&self.bundle.digest());
+        if let Some(options) = signature.and_then(VerifiedBundleSignature::format_scope_options) {
+            let message =
+                format!("its hub exported only a part: ask for a whole bundle, or audit that part with `{options}`");
+            self.accumulator.findings.of_log(Verdict::Incomplete, &self.log, message);
         }
     }
 }

@@ -5,7 +5,7 @@ use cresset_protocol::ids::{LogId, NodeHash, RosterDigest, RosterVersion, TreeSi
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::log::evidence::EvidenceShare;
 use cresset_protocol::log::heads::LogHead;
-use cresset_protocol::log::public::{ContinuesShare, PublicShare, ShareError};
+use cresset_protocol::log::public::{ContinuesShare, KeyEpochShare, PublicShare, ShareError};
 use cresset_protocol::log::record::Opening;
 
 use super::{IndexedLeaf, RecordChecker};
@@ -17,28 +17,24 @@ use crate::verdict::Verdict;
 impl RecordChecker<'_, '_> {
     /// Decodes a public record, and checks it against the roster chain and the other logs.
     pub(super) fn check_public_record(&mut self, current: &IndexedLeaf<'_>, opening: &Opening, tree: &TreeBuilder<'_>) {
-        let share = match PublicShare::decode(current.leaf, &self.log, &opening.share) {
-            Ok(share) => share,
+        match PublicShare::decode(current.leaf, &self.log, &opening.share) {
+            Ok(share) => self.check_public_share(current, share, tree),
             // The caller has already reported the unknown leaf kind.
-            Err(_) if !current.leaf.kind.is_known() => return,
+            Err(_) if !current.leaf.kind.is_known() => {}
             Err(ShareError::Codec(kind, CodecError::UnknownContent)) => {
-                return self.report_unknown(current, &format!("a field of its {kind} record"));
+                self.report_unknown(current, &format!("a field of its {kind} record"));
             }
-            Err(error) => return self.report_invalid(current, format_error(&error)),
-        };
+            Err(error) => self.report_invalid(current, format_error(&error)),
+        }
+    }
 
+    /// Passes a decoded public record to the check for its kind.
+    fn check_public_share(&mut self, current: &IndexedLeaf<'_>, share: PublicShare, tree: &TreeBuilder<'_>) {
         match share {
             PublicShare::Genesis(share) if u64::from(share.copy) != current.index => {
                 self.report_invalid(current, "the GENESIS copy number does not match its leaf index");
             }
-            PublicShare::KeyEpoch(share) => {
-                self.check_roster_reference(current, share.roster_version, share.roster_digest);
-                if let Some(rosters) = &self.cx.chain
-                    && !crate::membership::is_key_epoch_listed(rosters, &self.log, &share, current.leaf.time)
-                {
-                    self.report_invalid(current, "KEY_EPOCH names a key that its roster does not list for this time");
-                }
-            }
+            PublicShare::KeyEpoch(share) => self.check_key_epoch(current, &share),
             PublicShare::Policy(share) => {
                 self.out.policies.record_change(current.index, current.leaf.time.0, share, &self.cx.policies);
             }
@@ -56,6 +52,16 @@ impl RecordChecker<'_, '_> {
             PublicShare::Continues(share) => self.check_continuation(current, &share),
             PublicShare::Erase(share) => self.check_erase_record(current, &share, tree),
             _ => {}
+        }
+    }
+
+    /// Checks that the roster lists the key that a KEY_EPOCH record announces.
+    fn check_key_epoch(&mut self, current: &IndexedLeaf<'_>, share: &KeyEpochShare) {
+        self.check_roster_reference(current, share.roster_version, share.roster_digest);
+        if let Some(rosters) = &self.cx.chain
+            && !crate::membership::is_key_epoch_listed(rosters, &self.log, share, current.leaf.time)
+        {
+            self.report_invalid(current, "KEY_EPOCH names a key that its roster does not list for this time");
         }
     }
 

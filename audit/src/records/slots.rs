@@ -5,7 +5,7 @@ use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::log::public::DestructionStatus;
 use cresset_protocol::log::record::Opening;
-use cresset_protocol::log::slot::{ReceiptOutcome, SlotAudit, SlotShare, SlotStatement};
+use cresset_protocol::log::slot::{LeafRef, ReceiptOutcome, SlotAudit, SlotShare, SlotStatement};
 
 use super::{IndexedLeaf, Receipt, RecordChecker};
 use crate::departure::DepartureDeclaration;
@@ -42,23 +42,8 @@ impl RecordChecker<'_, '_> {
         self.disposals.record_statement(statement);
 
         let target = *statement.target();
-        if let Some(actual_hash) = self.cx.trees.get(&target.log).and_then(|tree| tree.leaf_hash_at(target.index))
-            && actual_hash != target.leaf
-        {
-            let message =
-                format!("a hub's statement has a different hash for leaf {} than log {}", target.index.0, target.log);
-            self.accumulator.findings.of_leaf(Verdict::Diverged, &target.log, target.index.0, message);
-        }
-
-        // Receipts are compared with the sender's decisions once all logs have been replayed.
-        if let SlotStatement::Receive { outcome, at: time, .. } = statement
-            && (self.cx.scope.contains(&target.log) || self.cx.opened.contains(&target.log))
-        {
-            let accepted = matches!(outcome, ReceiptOutcome::Admitted | ReceiptOutcome::Held);
-            let log = target.log;
-            let index = target.index.0;
-            self.out.receipts.push(Receipt { log, index, slot: current.index, time: *time, accepted });
-        }
+        self.compare_target_hash(&target);
+        self.record_receipt(current, statement);
         self.record_event(current, target.log, target.index, LeafEventKind::from_statement(statement));
 
         // Object histories are built only for logs whose owner's bundle is available.
@@ -68,6 +53,27 @@ impl RecordChecker<'_, '_> {
         let (message, time) = describe_statement(statement);
         let step = JourneyStep { by: self.hub_name.clone(), index: current.index, time: time.0, what: message };
         self.accumulator.statements.add(target.log, target.index.0, step);
+    }
+
+    /// Reports a fork if the target's log is available, and has another leaf at that index.
+    fn compare_target_hash(&mut self, target: &LeafRef) {
+        let actual_hash = self.cx.trees.get(&target.log).and_then(|tree| tree.leaf_hash_at(target.index));
+        if actual_hash.is_some_and(|hash| hash != target.leaf) {
+            let message =
+                format!("a hub's statement has a different hash for leaf {} than log {}", target.index.0, target.log);
+            self.accumulator.findings.of_leaf(Verdict::Diverged, &target.log, target.index.0, message);
+        }
+    }
+
+    /// Keeps a receipt, to compare it with the sender's decisions once all logs have been replayed.
+    fn record_receipt(&mut self, current: &IndexedLeaf<'_>, statement: &SlotStatement) {
+        let SlotStatement::Receive { outcome, at: time, .. } = statement else { return };
+        let LeafRef { log, index, .. } = *statement.target();
+
+        if self.cx.scope.contains(&log) || self.cx.opened.contains(&log) {
+            let accepted = matches!(outcome, ReceiptOutcome::Admitted | ReceiptOutcome::Held);
+            self.out.receipts.push(Receipt { log, index: index.0, slot: current.index, time: *time, accepted });
+        }
     }
 
     /// Checks the declaration of a departing hub against its own statements.

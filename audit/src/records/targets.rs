@@ -34,11 +34,13 @@ impl RecordChecker<'_, '_> {
         }
 
         let target = LeafRef { log: self.log, index: share.target, leaf: share.target_leaf };
-        if !self.check_target(current, &target, share.target_log, tree) {
-            return;
+        if self.check_target(current, &target, share.target_log, tree) {
+            self.record_withdrawal(current, &share, audit);
         }
+    }
 
-        // The auditor-only part is the reason in free text.
+    /// Adds a withdrawal to its object's history. Its auditor-only part, `audit`, is the reason in free text.
+    fn record_withdrawal(&mut self, current: &IndexedLeaf<'_>, share: &WithdrawShare, audit: Option<&[u8]>) {
         let reason = audit.filter(|text| !text.is_empty()).map(|text| sanitise(&String::from_utf8_lossy(text)).into());
         let event = (LeafEventKind::Withdrawn(share.reason.0, reason), current.leaf.time.0);
         self.record_event(current, share.target_log.unwrap_or(self.log), share.target, event);

@@ -33,42 +33,52 @@ impl RecordChecker<'_, '_> {
             None => return,
         };
 
-        let TransferShare { receiver, link, number: file, .. } = share;
-
         // A file may be logged in several parts. Count it once.
         if share.part == 0 && self.cx.period.contains(current.leaf.time) {
-            *self.out.transfers.files.entry(receiver.consortium).or_default() += 1;
+            *self.out.transfers.files.entry(share.receiver.consortium).or_default() += 1;
         }
 
         // Withdrawals may be transferred even without an agreement.
         let has_objects = items.iter().any(|item| matches!(item, TransferItem::Object(_)));
-        let mut ceiling = link.ceiling_max();
-        if has_objects && let Some(transfer) = self.transfer_context(current) {
-            match self.find_tlp_ceiling(&transfer, &share) {
-                Ok(agreed_ceiling) => ceiling = agreed_ceiling,
-                Err(reason) => {
-                    let partner = self.cx.agreements.partner_name(&receiver.consortium);
-                    self.report_invalid(current, format!("file {file} to `{partner}` has objects, but {reason}"));
-                }
-            }
-        }
+        let agreed_ceiling = if has_objects { self.check_export_agreement(current, &share) } else { None };
+        let ceiling = agreed_ceiling.unwrap_or(share.link.ceiling_max());
 
         for item in items {
-            let (object, version, item) = match item {
-                TransferItem::Object(view) => {
-                    let root = view.object_root;
-                    let origin = view.origin.map_or(self.log, |origin| origin.log);
-                    let format = short_format_name(&view.media_type).into();
-                    (view.uuid, view.version, ExportedItem::View { root, format, origin, ceiling })
-                }
-                TransferItem::Withdrawal(withdrawal) => {
-                    (withdrawal.uuid, withdrawal.version, ExportedItem::Withdrawal(withdrawal.class.0))
-                }
-            };
-            let leaf = current.index;
-            let time = current.leaf.time.0;
-            self.out.transfers.exports.push(LoggedExport { leaf, time, receiver, link, file, object, version, item });
+            self.record_export(current, &share, item, ceiling);
         }
+    }
+
+    /// Returns the strictest label that the agreement with the receiver allows, and reports if there is no agreement.
+    fn check_export_agreement(&mut self, current: &IndexedLeaf<'_>, share: &TransferShare) -> Option<Tlp> {
+        let transfer = self.transfer_context(current)?;
+        match self.find_tlp_ceiling(&transfer, share) {
+            Ok(ceiling) => Some(ceiling),
+            Err(reason) => {
+                let partner = self.cx.agreements.partner_name(&share.receiver.consortium);
+                self.report_invalid(current, format!("file {} to `{partner}` has objects, but {reason}", share.number));
+                None
+            }
+        }
+    }
+
+    /// Records one item of a transfer file.
+    fn record_export(&mut self, current: &IndexedLeaf<'_>, share: &TransferShare, item: TransferItem, ceiling: Tlp) {
+        let (object, version, item) = match item {
+            TransferItem::Object(view) => {
+                let root = view.object_root;
+                let origin = view.origin.map_or(self.log, |origin| origin.log);
+                let format = short_format_name(&view.media_type).into();
+                (view.uuid, view.version, ExportedItem::View { root, format, origin, ceiling })
+            }
+            TransferItem::Withdrawal(withdrawal) => {
+                (withdrawal.uuid, withdrawal.version, ExportedItem::Withdrawal(withdrawal.class.0))
+            }
+        };
+
+        let TransferShare { receiver, link, number: file, .. } = *share;
+        let leaf = current.index;
+        let time = current.leaf.time.0;
+        self.out.transfers.exports.push(LoggedExport { leaf, time, receiver, link, file, object, version, item });
     }
 
     /// Returns the strictest label that this transfer file was allowed to carry.
@@ -129,33 +139,48 @@ impl RecordChecker<'_, '_> {
             }
         };
 
-        let cx = self.cx;
+        let import = self.verify_import(current, share, &proof)?;
+        let name = self.cx.agreements.partner_name(&import.partner);
+        let description = format!("imported from `{name}`, origin {}", import.proof.name());
+        self.out.transfers.record_import((share.uuid, share.version, share.object_root), import);
+        Some(description)
+    }
+
+    /// Reports why an import from `partner` is invalid.
+    fn report_invalid_import(&mut self, current: &IndexedLeaf<'_>, partner: &ConsortiumId, fault: &str) {
+        let name = self.cx.agreements.partner_name(partner);
+        self.report_invalid(current, format!("it was imported from `{name}`, but {fault}"));
+    }
+
+    /// Checks an import from a partner consortium, reports its faults, and returns its entry for the list of transfers.
+    fn verify_import(
+        &mut self,
+        current: &IndexedLeaf<'_>,
+        share: &PublishShare,
+        proof: &OriginProof,
+    ) -> Option<LoggedImport> {
         let transfer = self.transfer_context(current)?;
         let partner = proof.consortium();
         let tlp = share.marking.tlp;
-        let name = cx.agreements.partner_name(&partner);
 
-        // The import needs an agreement that covers its label, and a valid proof of its origin.
-        let mut faults = Vec::new();
-        let agreement = cx.agreements.find_permitting_agreement(&transfer, &partner);
+        // The import needs an agreement with the partner that covers its confidentiality label.
+        let agreement = self.cx.agreements.find_permitting_agreement(&transfer, &partner);
         match agreement {
-            Ok(entry) if tlp > entry.ceiling => faults.push(format!("{tlp} is above the ceiling, {}", entry.ceiling)),
-            Ok(_) => {}
-            Err(fault) => faults.push(fault.to_owned()),
-        }
-        let link = agreement.ok().map(|entry| entry.link);
-        let proof_status = match self.verify_origin(&proof, share, &transfer, link) {
-            Ok(status) => status,
-            Err(fault) => {
-                faults.push(fault);
-                OriginProofStatus::Invalid
+            Ok(entry) if tlp > entry.ceiling => {
+                self.report_invalid_import(current, &partner, &format!("{tlp} is above the ceiling, {}", entry.ceiling))
             }
-        };
-        for fault in faults {
-            self.report_invalid(current, format!("it was imported from `{name}`, but {fault}"));
+            Ok(_) => {}
+            Err(fault) => self.report_invalid_import(current, &partner, fault),
         }
 
-        let import = LoggedImport {
+        // It also needs a valid proof that one of the partner's hubs published it.
+        let link = agreement.ok().map(|entry| entry.link);
+        let proof_status = self.verify_origin(proof, share, &transfer, link).unwrap_or_else(|fault| {
+            self.report_invalid_import(current, &partner, &fault);
+            OriginProofStatus::Invalid
+        });
+
+        Some(LoggedImport {
             leaf: current.index,
             time: transfer.time,
             latest: current.index,
@@ -166,9 +191,7 @@ impl RecordChecker<'_, '_> {
             format: short_format_name(&share.media_type).into(),
             proof: proof_status,
             file: None,
-        };
-        self.out.transfers.record_import((share.uuid, share.version, share.object_root), import);
-        Some(format!("imported from `{name}`, origin {}", proof_status.name()))
+        })
     }
 
     /// Verifies the proof that an imported object comes from a partner's hub, and was meant for this one.
@@ -194,6 +217,7 @@ impl RecordChecker<'_, '_> {
             Err(error) => return Err(format!("its origin is not proven: {}", format_error(&error))),
         };
 
+        // The proof is genuine. It must also show that the object was allowed to travel here.
         let this_hub = ReceivingHub { consortium: self.cx.consortium, hub: transfer.hub };
         if origin.sent_to.is_some_and(|receiver| receiver != this_hub) {
             return Err("its origin sent it to another hub".to_owned());
@@ -219,17 +243,22 @@ impl RecordChecker<'_, '_> {
         }
 
         for (partner, imports) in unchecked {
-            let reason = match self.cx.agreements.chains.get(&partner) {
-                Some(rosters) => format!("version {} of its roster lacks their keys", rosters.current().version()),
-                None => "its roster is not available".to_owned(),
-            };
-            let message = format!(
-                "the origin of {} from `{}` was NOT checked, because {reason}: name its newest roster file with `--partner-roster`",
-                format_count(imports, "import"),
-                self.cx.agreements.partner_name(&partner),
-            );
-            self.accumulator.findings.of_log(Verdict::Incomplete, &self.log, message);
+            self.report_unchecked_origins(partner, imports);
         }
+    }
+
+    /// Reports how many imports from `partner` could not be checked for lack of its keys.
+    fn report_unchecked_origins(&mut self, partner: ConsortiumId, imports: u64) {
+        let reason = match self.cx.agreements.chains.get(&partner) {
+            Some(rosters) => format!("version {} of its roster lacks their keys", rosters.current().version()),
+            None => "its roster is not available".to_owned(),
+        };
+        let message = format!(
+            "the origin of {} from `{}` was NOT checked, because {reason}: name its newest roster file with `--partner-roster`",
+            format_count(imports, "import"),
+            self.cx.agreements.partner_name(&partner),
+        );
+        self.accumulator.findings.of_log(Verdict::Incomplete, &self.log, message);
     }
 
     /// The hub, time and roster version of this leaf; `None` if no roster lists the log.

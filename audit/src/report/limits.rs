@@ -71,12 +71,7 @@ impl AuditLimitations {
             ));
         }
 
-        for log in logs {
-            // A log outside the scope whose hub is audited is an earlier generation of that hub's log.
-            let is_hub_audited = log.hub.is_some() && logs.iter().any(|other| other.in_scope && other.hub == log.hub);
-            if log.in_scope || !is_hub_audited {
-                continue;
-            }
+        for log in logs.iter().filter(|log| is_omitted_generation(log, logs)) {
             list.push(format!(
                 "The earlier generation {} is not in scope. `--hub` includes it, and `cresset export --generation` \
                  exports its private records.",
@@ -106,4 +101,10 @@ impl AuditLimitations {
             );
         }
     }
+}
+
+/// Returns whether `log` is out of scope although its hub is audited, which makes it an earlier generation.
+fn is_omitted_generation(log: &LogReport, logs: &[LogReport]) -> bool {
+    let is_hub_audited = log.hub.is_some() && logs.iter().any(|other| other.in_scope && other.hub == log.hub);
+    !log.in_scope && is_hub_audited
 }

@@ -8,6 +8,7 @@ use super::{LogReport, Report, RosterReport, ScopeSource};
 use crate::alerts::format_elapsed;
 use crate::finding::Finding;
 use crate::formatting::format_rfc3339;
+use crate::journey::ObjectJourney;
 use crate::records::RecordCounts;
 use crate::suspensions::SuspensionReport;
 
@@ -24,6 +25,29 @@ impl Report {
         writeln!(out, "{}: {}", self.verdict, self.worst.words())?;
         writeln!(out, "result sha256:{}", self.digest())?;
 
+        self.write_sources(out)?;
+        self.write_scope(out)?;
+        if self.confirmation.is_some() {
+            writeln!(out, "\nConfirmation\n  {}", self.confirmation_in_words().join("\n  "))?;
+        }
+        self.write_findings(out)?;
+
+        for log in &self.logs {
+            log.write_text(out)?;
+        }
+        self.write_transfers(out)?;
+        self.write_alerts(out)?;
+        self.write_objects(out)?;
+
+        writeln!(out, "\nLimits of this evidence")?;
+        for limit in &self.limits.0 {
+            writeln!(out, "  * {limit}")?;
+        }
+        Ok(())
+    }
+
+    /// Writes what was audited: the consortium, its rosters and the bundles.
+    fn write_sources(&self, out: &mut String) -> std::fmt::Result {
         if let Some(consortium) = &self.consortium {
             let source = if self.consortium_named {
                 "named by the auditor"
@@ -35,6 +59,7 @@ impl Report {
         if let Some(rosters) = &self.rosters {
             rosters.write_text(out)?;
         }
+
         for bundle in &self.bundles {
             let signed = match &bundle.signed {
                 Some(signature) => format!("signed by {}", signature.by),
@@ -42,28 +67,16 @@ impl Report {
             };
             writeln!(out, "bundle {}: {} files, {} bytes, {signed}", bundle.digest, bundle.files, bundle.bytes)?;
         }
+        Ok(())
+    }
 
-        self.write_scope(out)?;
-        if self.confirmation.is_some() {
-            writeln!(out, "\nConfirmation\n  {}", self.confirmation_in_words().join("\n  "))?;
-        }
-        self.write_findings(out)?;
-
-        for log in &self.logs {
-            log.write_text(out)?;
-        }
+    /// Writes the totals of the transfers with each partner, if there are any.
+    fn write_transfers(&self, out: &mut String) -> std::fmt::Result {
         if !self.transfers.is_empty() {
             writeln!(out, "\nTransfers (`cresset-audit transfers` lists them)")?;
             for partner in &self.transfers {
                 writeln!(out, "  {}", partner.to_sentences())?;
             }
-        }
-        self.write_alerts(out)?;
-        self.write_objects(out)?;
-
-        writeln!(out, "\nLimits of this evidence")?;
-        for limit in &self.limits.0 {
-            writeln!(out, "  * {limit}")?;
         }
         Ok(())
     }
@@ -131,26 +144,7 @@ impl Report {
     /// Writes the steps of each object, from its release to its erasure.
     fn write_objects(&self, out: &mut String) -> std::fmt::Result {
         for journey in &self.objects {
-            writeln!(
-                out,
-                "\nObject {} version {} of {}",
-                journey.object,
-                journey.version,
-                self.log_name(&journey.log)
-            )?;
-            if let Ok(log) = LogId::from_hex(&journey.log)
-                && let Ok(object) = ObjectUuid::parse_hyphenated(&journey.object)
-                && let Some(title) = self.titles.get(&log, &object)
-            {
-                writeln!(out, "  unverified title: {title}")?;
-            }
-
-            for step in &journey.steps {
-                writeln!(out, "  {}  {} leaf {}: {}", format_rfc3339(step.time), step.by, step.index, step.what)?;
-            }
-            if journey.steps_omitted > 0 {
-                writeln!(out, "  and {} more steps", journey.steps_omitted)?;
-            }
+            self.write_journey(out, journey)?;
         }
 
         if self.objects_omitted > 0 {
@@ -158,6 +152,25 @@ impl Report {
         }
         if !self.objects.is_empty() {
             writeln!(out, "\n{}", self.titles.reliability_notes().join("\n"))?;
+        }
+        Ok(())
+    }
+
+    /// Writes one object's title and steps.
+    fn write_journey(&self, out: &mut String, journey: &ObjectJourney) -> std::fmt::Result {
+        writeln!(out, "\nObject {} version {} of {}", journey.object, journey.version, self.log_name(&journey.log))?;
+        if let Ok(log) = LogId::from_hex(&journey.log)
+            && let Ok(object) = ObjectUuid::parse_hyphenated(&journey.object)
+            && let Some(title) = self.titles.get(&log, &object)
+        {
+            writeln!(out, "  unverified title: {title}")?;
+        }
+
+        for step in &journey.steps {
+            writeln!(out, "  {}  {} leaf {}: {}", format_rfc3339(step.time), step.by, step.index, step.what)?;
+        }
+        if journey.steps_omitted > 0 {
+            writeln!(out, "  and {} more steps", journey.steps_omitted)?;
         }
         Ok(())
     }
@@ -183,6 +196,7 @@ impl Report {
 }
 
 impl RosterReport {
+    /// Writes the version of the member list, and then one line for each irregular event in its history.
     fn write_text(&self, out: &mut String) -> std::fmt::Result {
         writeln!(out, "roster version {}, {} active hubs", self.version, self.active_hubs)?;
 
@@ -213,26 +227,8 @@ impl RosterReport {
 impl LogReport {
     /// Writes the report's section on this log.
     fn write_text(&self, out: &mut String) -> std::fmt::Result {
-        let country = self.country.as_deref().unwrap_or("??");
-        let role = match (self.own, self.in_scope) {
-            (true, true) => "own log, in scope",
-            (true, false) => "own log",
-            (false, true) => "in scope",
-            (false, false) => "replica",
-        };
-        writeln!(out, "\nLog {} ({country}, {role}): {}", self.origin, self.verdict)?;
-        writeln!(out, "  {} leaves, {} checkpoints with both signatures", self.size, self.checkpoints)?;
-        if let (Some(root), Some(newest)) = (&self.root, self.newest) {
-            writeln!(out, "  root {root}, newest checkpoint {}", format_rfc3339(newest))?;
-        }
-
-        let kinds: Vec<String> = self.records.leaves.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
-        writeln!(out, "  leaves: {}", kinds.join(", "))?;
-        if !self.records.private_openings.is_empty() {
-            let kinds: Vec<String> =
-                self.records.private_openings.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
-            writeln!(out, "  private openings: {}", kinds.join(", "))?;
-        }
+        self.write_heading(out)?;
+        self.write_record_counts(out)?;
 
         // The bundle lacks the text of other hubs' policies. Their digests appear in the JSON report.
         if self.own {
@@ -246,6 +242,35 @@ impl LogReport {
             writeln!(out, "  {}", departure.describe())?;
         }
         self.write_confirmations(out)
+    }
+
+    /// Writes the log's name, verdict, size and root hash.
+    fn write_heading(&self, out: &mut String) -> std::fmt::Result {
+        let country = self.country.as_deref().unwrap_or("??");
+        let role = match (self.own, self.in_scope) {
+            (true, true) => "own log, in scope",
+            (true, false) => "own log",
+            (false, true) => "in scope",
+            (false, false) => "replica",
+        };
+        writeln!(out, "\nLog {} ({country}, {role}): {}", self.origin, self.verdict)?;
+        writeln!(out, "  {} leaves, {} checkpoints with both signatures", self.size, self.checkpoints)?;
+        if let (Some(root), Some(newest)) = (&self.root, self.newest) {
+            writeln!(out, "  root {root}, newest checkpoint {}", format_rfc3339(newest))?;
+        }
+        Ok(())
+    }
+
+    /// Writes how many leaves and private records of each kind the log has.
+    fn write_record_counts(&self, out: &mut String) -> std::fmt::Result {
+        let kinds: Vec<String> = self.records.leaves.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
+        writeln!(out, "  leaves: {}", kinds.join(", "))?;
+        if !self.records.private_openings.is_empty() {
+            let kinds: Vec<String> =
+                self.records.private_openings.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
+            writeln!(out, "  private openings: {}", kinds.join(", "))?;
+        }
+        Ok(())
     }
 
     /// Writes how many releases the replay confirmed, and counts those that have a command of their own.

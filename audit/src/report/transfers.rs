@@ -7,7 +7,7 @@ use cresset_protocol::log::bundle_signature::Period;
 use serde::Serialize;
 
 use crate::formatting::{format_count, format_thousands};
-use crate::transfers::{ExportedItem, OriginProofStatus, TransferLedger};
+use crate::transfers::{ExportedItem, OriginProofStatus, TransferLedger, TransferRecords};
 
 /// The limitations that the report states for transfers.
 pub(super) const LIMIT: &str = "A Transfer record names objects, but not which of their parts were sent. Only the importing hub marks an object as an \
@@ -42,24 +42,7 @@ impl PartnerReport {
         // A partner whose bundles were replayed gets a report even without transfers.
         let mut sums: BTreeMap<ConsortiumId, Self> = results.keys().map(|id| (*id, Self::default())).collect();
         for (_, log) in ledger.audited_logs() {
-            for (receiver, files) in &log.records.files {
-                sums.entry(*receiver).or_default().files_left += files;
-            }
-
-            for export in log.records.exports.iter().filter(|export| period.contains(UnixSeconds(export.time))) {
-                let sum = sums.entry(export.receiver.consortium).or_default();
-                match export.item {
-                    ExportedItem::View { .. } => sum.objects_left += 1,
-                    ExportedItem::Withdrawal(_) => sum.withdrawals_left += 1,
-                }
-            }
-
-            for import in log.records.imports.values().filter(|import| period.contains(UnixSeconds(import.time))) {
-                let sum = sums.entry(import.partner).or_default();
-                sum.objects_arrived += 1;
-                sum.origins_verified += u64::from(matches!(import.proof, OriginProofStatus::Verified(_)));
-                sum.records_found += u64::from(import.file.is_some());
-            }
+            Self::add_transfers(&mut sums, &log.records, period);
         }
 
         let mut reports = Vec::new();
@@ -72,6 +55,28 @@ impl PartnerReport {
         }
         reports.sort_by(|a, b| a.partner.cmp(&b.partner));
         reports
+    }
+
+    /// Adds one log's files, exports and imports to the sums of their partners.
+    fn add_transfers(sums: &mut BTreeMap<ConsortiumId, Self>, records: &TransferRecords, period: &Period) {
+        for (receiver, files) in &records.files {
+            sums.entry(*receiver).or_default().files_left += files;
+        }
+
+        for export in records.exports.iter().filter(|export| period.contains(UnixSeconds(export.time))) {
+            let sum = sums.entry(export.receiver.consortium).or_default();
+            match export.item {
+                ExportedItem::View { .. } => sum.objects_left += 1,
+                ExportedItem::Withdrawal(_) => sum.withdrawals_left += 1,
+            }
+        }
+
+        for import in records.imports.values().filter(|import| period.contains(UnixSeconds(import.time))) {
+            let sum = sums.entry(import.partner).or_default();
+            sum.objects_arrived += 1;
+            sum.origins_verified += u64::from(matches!(import.proof, OriginProofStatus::Verified(_)));
+            sum.records_found += u64::from(import.file.is_some());
+        }
     }
 
     /// Summarises the exports and imports, and how far they were verified.

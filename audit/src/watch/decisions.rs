@@ -21,7 +21,7 @@ use crate::finding::Findings;
 use crate::formatting::{format_count, format_error, sanitise};
 use crate::policy::PolicyTracker;
 use crate::records::history::{NO_GRANT, find_grant_violation};
-use crate::release::evaluate_release;
+use crate::release::{ReleaseEvaluation, evaluate_release};
 use crate::verdict::Verdict;
 
 /// Checks the private records that the bundle adds to `log`, and advances the log's progress past them.
@@ -40,11 +40,8 @@ pub(super) fn check_private_records(
         for (index, entry) in entries? {
             ensure_valid(entry.leaf.hash() == tree.read_node(0, index)?, "the leaves do not match their checkpoint")?;
             if let Some(opening) = &entry.opening {
-                for (verdict, message) in check_record(reader, progress, &policies, index, &entry.leaf, opening)? {
-                    let kind =
-                        if verdict == Verdict::Invalid { FindingKind::Invalid } else { FindingKind::NotReplayed };
-                    findings.push((kind, reader.entry.origin.clone(), format!("leaf {index}: {}", sanitise(&message))));
-                }
+                let faults = check_record(reader, progress, &policies, index, &entry.leaf, opening)?;
+                report_faults(reader, index, faults, findings);
             } else {
                 progress.unopened.insert(index);
             }
@@ -53,14 +50,27 @@ pub(super) fn check_private_records(
     }
 
     // A later ERASE leaf may excuse a missing record, so report them only at the end of the log.
-    if progress.size == reader.listed.size.0
-        && let Some(&first) = progress.unopened.first()
-    {
+    if progress.size == reader.listed.size.0 {
+        report_missing_records(reader, progress, findings);
+    }
+    Ok(())
+}
+
+/// Turns the faults of the record at `index` into findings.
+fn report_faults(reader: &LogReader<'_>, index: u64, faults: Vec<(Verdict, String)>, findings: &mut NewFindings) {
+    for (verdict, message) in faults {
+        let kind = if verdict == Verdict::Invalid { FindingKind::Invalid } else { FindingKind::NotReplayed };
+        findings.push((kind, reader.entry.origin.clone(), format!("leaf {index}: {}", sanitise(&message))));
+    }
+}
+
+/// Reports the private records that no bundle has shown, and forgets them.
+fn report_missing_records(reader: &LogReader<'_>, progress: &mut PrivateProgress, findings: &mut NewFindings) {
+    if let Some(&first) = progress.unopened.first() {
         let missing = format_count(std::mem::take(&mut progress.unopened).len() as u64, "private record");
         let message = format!("{missing} neither shown nor erased, the first at leaf {first}");
         findings.push((FindingKind::NotReplayed, reader.entry.origin.clone(), message));
     }
-    Ok(())
 }
 
 fn load_policies(reader: &LogReader<'_>) -> IntakeResult<BundleSet> {
@@ -92,38 +102,37 @@ fn check_record(
     if RecordKind::of_share(&opening.share) != Some(RecordKind::Release) {
         return Ok(Vec::new());
     }
+    check_release(reader, progress, policies, index, leaf, opening)
+}
 
+/// Evaluates a hub's logged decision to share an object again, and returns its faults.
+fn check_release(
+    reader: &LogReader<'_>,
+    progress: &mut PrivateProgress,
+    policies: &BundleSet,
+    index: u64,
+    leaf: &Leaf,
+    opening: &Opening,
+) -> IntakeResult<Vec<(Verdict, String)>> {
     let share = match ReleaseShare::decode(&opening.share) {
         Ok(share) => share,
         Err(error) => return Ok(vec![(Verdict::Invalid, format_error(&error))]),
     };
+
+    // The inputs and results of the decision are in a table that only auditors get.
     let audit_part = read_audit_part(reader, index, opening)?;
     let table_bytes = audit_part.as_ref().map(|part| part.audit.as_slice());
 
-    let policy_fault =
-        PolicyTracker::resume(progress.policy.clone()).find_release_fault(&share, Some(reader.chain), policies);
-    let evaluation = evaluate_release(
-        LeafIndex(index),
-        leaf,
-        share,
-        table_bytes,
-        Some(&reader.hub.id),
-        Some(reader.chain),
-        policies,
-    );
-    let mut faults = evaluation.faults;
+    // The decision must name the policy that was in force, and that policy must give the logged results.
+    let chain = Some(reader.chain);
+    let policy_fault = PolicyTracker::resume(progress.policy.clone()).find_release_fault(&share, chain, policies);
+    let evaluation =
+        evaluate_release(LeafIndex(index), leaf, share, table_bytes, Some(&reader.hub.id), chain, policies);
+    let grant_fault = find_history_fault(reader, &evaluation, table_bytes);
 
-    // Giving earlier objects to a new member also needs a grant in the roster.
-    if let Some(table) = evaluation.table
-        && table.is_history()
-    {
-        let grant_fault = match table_bytes.and_then(HistoryRecord::of_table) {
-            Some(record) => find_grant_violation(reader.chain, &evaluation.open.share, &table, &record),
-            None => Some(NO_GRANT.to_owned()),
-        };
-        if let Some(fault) = grant_fault {
-            faults.push((Verdict::Invalid, fault));
-        }
+    let mut faults = evaluation.faults;
+    if let Some(fault) = grant_fault {
+        faults.push((Verdict::Invalid, fault));
     }
     if let Some(fault) = policy_fault {
         faults.push((Verdict::Invalid, fault.to_owned()));
@@ -131,6 +140,19 @@ fn check_record(
 
     progress.releases += 1;
     Ok(faults)
+}
+
+/// Checks that a release of earlier objects to a new member has a grant in the roster.
+fn find_history_fault(
+    reader: &LogReader<'_>,
+    evaluation: &ReleaseEvaluation,
+    table_bytes: Option<&[u8]>,
+) -> Option<String> {
+    let table = evaluation.table.as_ref().filter(|table| table.is_history())?;
+    match table_bytes.and_then(HistoryRecord::of_table) {
+        Some(record) => find_grant_violation(reader.chain, &evaluation.open.share, table, &record),
+        None => Some(NO_GRANT.to_owned()),
+    }
 }
 
 /// Follows the public records on which private ones depend: changes of policy, and erasures.

@@ -74,6 +74,22 @@ impl Intake<'_> {
     fn read_bundle(&mut self, chain: &mut Option<RosterChain>) -> IntakeResult<()> {
         let archive = TarBundle::open(self.path).map_err(|error| IntakeError::Unreadable(format!("it {error}")))?;
         let bundle = Bundle::open_lazily(&archive)?;
+        self.check_consortium_and_date(&bundle)?;
+
+        // The rosters come first, because they hold the keys for everything else.
+        extend_chain(&bundle, chain)?;
+        let chain = chain.as_ref().ok_or_else(|| missing_roster_error(0))?;
+        if chain.is_disputed() {
+            let message = format!("a quorum has signed several rosters of version {}", chain.current().version());
+            self.findings.push((FindingKind::Fork, "roster".to_owned(), message));
+        }
+
+        self.read_logs(&bundle, chain)?;
+        Ok(self.compare_heads(chain)?)
+    }
+
+    /// Rejects a bundle of another consortium, and defers one from the future.
+    fn check_consortium_and_date(&self, bundle: &Bundle<'_>) -> IntakeResult<()> {
         let manifest = bundle.manifest();
         if manifest.consortium != self.consortium {
             return Err(IntakeError::Unreadable(format!("it is of another consortium, {}", manifest.consortium)));
@@ -86,19 +102,17 @@ impl Intake<'_> {
                 format!("it is dated {}; check the hub's clock and this one", format_rfc3339(manifest.created.0));
             return Err(IntakeError::Waiting(Prerequisite::Time(due), message));
         }
+        Ok(())
+    }
 
-        extend_chain(&bundle, chain)?;
-        let chain = chain.as_ref().ok_or_else(|| missing_roster_error(0))?;
-        if chain.is_disputed() {
-            let message = format!("a quorum has signed several rosters of version {}", chain.current().version());
-            self.findings.push((FindingKind::Fork, "roster".to_owned(), message));
-        }
-
-        let signature = VerifiedBundleSignature::verify(&bundle, chain).map_err(IntakeError::Invalid)?;
-        for listed in &manifest.logs {
+    /// Verifies the bundle's signature, and reads each of its logs that a roster lists.
+    fn read_logs(&mut self, bundle: &Bundle<'_>, chain: &RosterChain) -> IntakeResult<()> {
+        let signature = VerifiedBundleSignature::verify(bundle, chain).map_err(IntakeError::Invalid)?;
+        for listed in &bundle.manifest().logs {
             let Some((hub, entry)) = find_log_entry(chain, &listed.log) else { continue };
-            let reader = LogReader { bundle: &bundle, listed, chain, hub, entry };
+            let reader = LogReader { bundle, listed, chain, hub, entry };
             let owner_signature = if listed.own { signature.as_ref() } else { None };
+
             // A fault in one log must not keep the others from being read.
             if let Err(error) = self.read_log(&reader, owner_signature) {
                 self.record_error(error, &entry.origin)?;
@@ -112,8 +126,7 @@ impl Intake<'_> {
                 *newest = log.exported.time.max(*newest);
             }
         }
-
-        Ok(self.compare_heads(chain)?)
+        Ok(())
     }
 
     /// `signature` is the bundle's, if the log's own hub made it.

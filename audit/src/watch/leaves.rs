@@ -53,32 +53,34 @@ impl LogReader<'_> {
         position: u64,
         prerequisite: fn(LogId, u64) -> Prerequisite,
     ) -> IntakeResult<Option<u64>> {
-        let log = self.listed.log;
-
-        // Checkpoint files are named by their tree size.
-        let checkpoint_prefix = format!("logs/{log}/checkpoints/");
-        let sizes = self
-            .bundle
-            .below(&checkpoint_prefix)
-            .filter_map(|path| path.strip_prefix(&checkpoint_prefix)?.parse::<u64>().ok());
-        let Some(end) = sizes.max().filter(|end| *end > position) else { return Ok(None) };
+        let Some(end) = self.find_largest_checkpoint().filter(|end| *end > position) else { return Ok(None) };
         ensure_valid(end <= self.listed.size.0, "a checkpoint lies beyond the end of the log")?;
 
         // An incremental bundle omits old leaves. If that leaves a gap, wait for the bundle that fills it.
-        let leaves_prefix = format!("logs/{log}/tile/entries/");
-        let tiles =
-            self.bundle.below(&leaves_prefix).filter_map(|path| parse_number_path(path.strip_prefix(&leaves_prefix)?));
-        let first_leaf = tiles.map(|(number, _)| number.saturating_mul(TILE_WIDTH)).min().unwrap_or(end);
+        let first_leaf = self.find_first_leaf().unwrap_or(end);
         if first_leaf > position {
             let message = format!(
                 "an earlier bundle with leaves {position} to {} of {} is missing",
                 first_leaf - 1,
                 self.entry.origin
             );
-            return Err(IntakeError::Waiting(prerequisite(log, first_leaf), message));
+            return Err(IntakeError::Waiting(prerequisite(self.listed.log, first_leaf), message));
         }
 
         Ok(Some(end))
+    }
+
+    /// Returns the largest tree size among the names of the bundle's checkpoint files.
+    fn find_largest_checkpoint(&self) -> Option<u64> {
+        let prefix = format!("logs/{}/checkpoints/", self.listed.log);
+        self.bundle.below(&prefix).filter_map(|path| path.strip_prefix(&prefix)?.parse::<u64>().ok()).max()
+    }
+
+    /// Returns the index of the first leaf that the bundle contains.
+    fn find_first_leaf(&self) -> Option<u64> {
+        let prefix = format!("logs/{}/tile/entries/", self.listed.log);
+        let tiles = self.bundle.below(&prefix).filter_map(|path| parse_number_path(path.strip_prefix(&prefix)?));
+        tiles.map(|(number, _)| number.saturating_mul(TILE_WIDTH)).min()
     }
 
     /// The entries of `range` with their indexes, one file at a time. Nothing in them is verified yet.

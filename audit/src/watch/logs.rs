@@ -37,23 +37,9 @@ pub(super) fn check_newest_checkpoint(
 
     let size = reader.listed.size.0;
     let Some(signed) = reader.verify_checkpoint(&reader.paths().checkpoint(), size)? else { return Ok(()) };
-
-    // Remember the largest signed size, and a time by which the hub must have stored that checkpoint.
-    let reached_by = signed.timestamp.0.saturating_add(SIGNING_SECONDS_MAX).min(exported.unwrap_or(u64::MAX));
-    if size == log.largest.size {
-        log.largest.time = log.largest.time.min(reached_by);
-    } else if size > log.largest.size && may_extend(reader, log, signed.timestamp.0) {
-        log.largest = SizeAt { size, time: reached_by };
-        log.newest = signed.timestamp.0;
-    }
-
-    // When a new generation replaces a log, the old one is rightly cut back.
-    let is_current = reader.hub.current_log().is_some_and(|current| current.id == reader.listed.log);
-    if is_current
-        && let Some(time) = exported
-        && time > log.exported.time
-    {
-        log.exported = SizeAt { size, time };
+    record_signed_size(reader, log, signed.timestamp.0, exported);
+    if let Some(time) = exported {
+        record_exported_size(reader, log, time);
     }
 
     // A later export with fewer leaves means that the hub has dropped leaves that it had signed.
@@ -62,10 +48,31 @@ pub(super) fn check_newest_checkpoint(
         findings.push((FindingKind::Rollback, reader.entry.origin.clone(), message));
     }
 
+    // Another root for a size that is already verified means that the hub signed two histories.
     if size <= log.verified.size && tree.root_at(size)? != signed.checkpoint.root {
         return Err(IntakeError::Fork);
     }
     Ok(())
+}
+
+/// Remembers the largest signed size, and a time by which the hub must have stored that checkpoint.
+fn record_signed_size(reader: &LogReader<'_>, log: &mut WatchedLog, signed_at: u64, exported: Option<u64>) {
+    let size = reader.listed.size.0;
+    let reached_by = signed_at.saturating_add(SIGNING_SECONDS_MAX).min(exported.unwrap_or(u64::MAX));
+    if size == log.largest.size {
+        log.largest.time = log.largest.time.min(reached_by);
+    } else if size > log.largest.size && may_extend(reader, log, signed_at) {
+        log.largest = SizeAt { size, time: reached_by };
+        log.newest = signed_at;
+    }
+}
+
+/// Remembers the size in the hub's newest export. A log that a new generation replaced is rightly cut back, so it is skipped.
+fn record_exported_size(reader: &LogReader<'_>, log: &mut WatchedLog, time: u64) {
+    let is_current = reader.hub.current_log().is_some_and(|current| current.id == reader.listed.log);
+    if is_current && time > log.exported.time {
+        log.exported = SizeAt { size: reader.listed.size.0, time };
+    }
 }
 
 /// Verifies the fork evidence that the bundle stores beside the log, and reports each proven fork.
@@ -87,6 +94,7 @@ pub(super) fn append_new_leaves(
     tree: &StoredTree,
     findings: &mut NewFindings,
 ) -> IntakeResult<()> {
+    // Only leaves under a valid signed checkpoint are added.
     let known_size = log.verified.size;
     let Some(end) = reader.find_end_of_new_leaves(known_size, Prerequisite::Leaves)? else { return Ok(()) };
     let path = reader.paths().checkpoint_at(TreeSize(end));
@@ -103,34 +111,52 @@ pub(super) fn append_new_leaves(
         let entries = entries?;
         tree.write_leaves(size, entries.iter().map(|(_, entry)| entry.leaf.hash()))?;
         size += entries.len() as u64;
-
-        for (index, mut entry) in entries {
-            // Private records are checked separately.
-            if !entry.leaf.kind.opening_is_public() {
-                entry.opening = None;
-            }
-            entry.clone().check(&reader.bundle.manifest().consortium, &reader.listed.log).map_err(invalid_error)?;
-            apply_public_record(reader, &mut updated_log, index, &entry, &mut pending_findings);
-        }
-
-        // Heads of invented logs are never compared, so they would stay in the state for ever.
-        updated_log.heads.retain(|id, _| find_log_entry(reader.chain, id).is_some());
+        apply_entries(reader, &mut updated_log, entries, &mut pending_findings)?;
     }
 
     if tree.root_at(end)? != signed.checkpoint.root {
         // Without this check, a hub could make another look forked by exporting false leaves under a genuine checkpoint.
-        ensure_valid(
-            compute_root_from_bundle(reader, known_size, end)? == Some(signed.checkpoint.root),
-            "the leaves do not match their checkpoint",
-        )?;
+        let bundled_root = compute_root_from_bundle(reader, known_size, end)?;
+        ensure_valid(bundled_root == Some(signed.checkpoint.root), "the leaves do not match their checkpoint")?;
         return Err(IntakeError::Fork);
     }
 
+    // The leaves are authentic: make them durable, and adopt the new state.
     tree.sync()?;
     updated_log.verified = SizeAt { size: end, time: signed.timestamp.0 };
     *log = updated_log;
     findings.append(&mut pending_findings);
     Ok(())
+}
+
+/// Checks the public part of each entry, and updates `log` with it.
+fn apply_entries(
+    reader: &LogReader<'_>,
+    log: &mut WatchedLog,
+    entries: Vec<(u64, Entry)>,
+    findings: &mut NewFindings,
+) -> IntakeResult<()> {
+    for (index, mut entry) in entries {
+        // Private records are checked separately.
+        if !entry.leaf.kind.opening_is_public() {
+            entry.opening = None;
+        }
+        entry.clone().check(&reader.bundle.manifest().consortium, &reader.listed.log).map_err(invalid_error)?;
+        if let Some((from, until)) = log.silence.observe(&entry.leaf) {
+            findings.push((FindingKind::PastSilence, reader.entry.origin.clone(), describe_past_silence(from, until)));
+        }
+        apply_public_record(reader, log, index, &entry, findings);
+    }
+
+    // Heads of invented logs are never compared, so they would stay in the state for ever.
+    log.heads.retain(|id, _| find_log_entry(reader.chain, id).is_some());
+    Ok(())
+}
+
+/// Describes a period in which a log did not grow.
+fn describe_past_silence(from: u64, until: u64) -> String {
+    let length = format_duration(until - from);
+    format!("it logged nothing from {} until {} ({length})", format_rfc3339(from), format_rfc3339(until))
 }
 
 /// Superseded keys must not extend a log, because a thief of those keys can backdate a checkpoint.
@@ -152,7 +178,7 @@ fn compute_root_from_bundle(reader: &LogReader<'_>, known: u64, end: u64) -> Int
     Ok(Some(frontier.root()))
 }
 
-/// Updates `log` with what anyone can see of one entry: its time, and its record if that is public.
+/// Updates `log` with an entry's public record, and reports an entry that is invalid, unknown, or proves a fork.
 fn apply_public_record(
     reader: &LogReader<'_>,
     log: &mut WatchedLog,
@@ -162,16 +188,6 @@ fn apply_public_record(
 ) {
     const UNKNOWN: &str = "it has records of a later version; use a newer cresset-audit";
     let mut report = |kind: FindingKind, message: String| findings.push((kind, reader.entry.origin.clone(), message));
-
-    if let Some((from, until)) = log.silence.observe(&entry.leaf) {
-        let message = format!(
-            "it logged nothing from {} until {} ({})",
-            format_rfc3339(from),
-            format_rfc3339(until),
-            format_duration(until - from)
-        );
-        report(FindingKind::PastSilence, message);
-    }
 
     if log.is_closed {
         report(FindingKind::Invalid, "leaves follow the CLOSE of the log".to_owned());

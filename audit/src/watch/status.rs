@@ -84,32 +84,8 @@ impl WatchStatus {
     /// Builds the status from the stored findings and the present conditions. The worst of them gives the verdict.
     pub(super) fn from_state(state: &WatchState, chain: Option<&RosterChain>, limits: &WatchLimits) -> Self {
         let roster = chain.map(RosterChain::effective);
-
-        // Only stored findings have a time. Those before `since` have been dealt with.
-        let mut unsorted = Vec::new();
-        for (kind, subject, message) in find_current_problems(state, roster.as_deref(), limits) {
-            unsorted.push((kind, subject, message, None));
-        }
-        for finding in &state.findings {
-            if limits.since.is_none_or(|since| since.0 <= finding.time) {
-                unsorted.push((finding.kind, finding.subject.clone(), finding.what.clone(), Some(finding.time)));
-            }
-        }
-
-        // `KINDS` is ordered worst first, and so are the findings.
-        let mut findings = Vec::new();
-        let mut worst: Option<Verdict> = None;
-        for (kind, name, verdict) in KINDS {
-            for (_, subject, message, found) in unsorted.iter().filter(|(other_kind, ..)| *other_kind == kind) {
-                findings.push(FindingStatus {
-                    kind: name,
-                    subject: sanitise(subject),
-                    what: sanitise(message),
-                    found: *found,
-                });
-                worst = worst.max(verdict);
-            }
-        }
+        let findings = collect_findings(state, roster.as_deref(), limits);
+        let worst = find_worst_verdict(&findings);
 
         Self {
             format: "cresset-audit-watch/1",
@@ -157,39 +133,69 @@ impl WatchStatus {
 
     /// The status in the text format of Prometheus. The roster's rules keep the label values free of special characters.
     pub fn to_metrics(&self, now: UnixSeconds) -> String {
-        // A sample is the part of a line after the metric's name: labels and value.
-        let by_log = |value: fn(&LogStatus) -> u64| -> Vec<String> {
-            self.logs.iter().map(|log| format!("{{log=\"{}\"}} {}", log.origin, value(log))).collect()
-        };
         let findings = KINDS.map(|(_, kind, _)| {
             let total = self.findings.iter().filter(|finding| finding.kind == kind).count();
             format!("{{kind=\"{kind}\"}} {total}")
         });
         let exports: Vec<String> = self.exports.iter().map(|(hub, time)| format!("{{hub=\"{hub}\"}} {time}")).collect();
+        let scanned = [format!(" {}", now.0)];
+        let checkpoints = self.sample_logs(|log| log.newest);
+        let confirmed = self.sample_logs(|log| log.confirmed_size);
 
-        let gauges = [
-            ("scan_timestamp_seconds", "When the watcher last looked for bundles.", vec![format!(" {}", now.0)]),
-            ("findings", "Findings by kind.", findings.to_vec()),
-            ("bundle_timestamp_seconds", "When a hub exported its newest bundle.", exports),
-            ("checkpoint_timestamp_seconds", "When a log signed its newest checkpoint.", by_log(|log| log.newest)),
-            ("leaves", "Verified leaves.", by_log(|log| log.size)),
-            (
-                "confirmed_leaves",
-                "Leaves that a majority of the other Member States confirm.",
-                by_log(|log| log.confirmed_size),
-            ),
-            ("releases", "Releases whose decisions were checked.", by_log(|log| log.releases)),
-        ];
-
-        let mut text = String::new();
-        for (name, help, samples) in gauges {
-            text += &format!("# HELP cresset_audit_{name} {help}\n# TYPE cresset_audit_{name} gauge\n");
-            for sample in samples {
-                text += &format!("cresset_audit_{name}{sample}\n");
-            }
-        }
-        text
+        [
+            format_gauge("scan_timestamp_seconds", "When the watcher last looked for bundles.", &scanned),
+            format_gauge("findings", "Findings by kind.", &findings),
+            format_gauge("bundle_timestamp_seconds", "When a hub exported its newest bundle.", &exports),
+            format_gauge("checkpoint_timestamp_seconds", "When a log signed its newest checkpoint.", &checkpoints),
+            format_gauge("leaves", "Verified leaves.", &self.sample_logs(|log| log.size)),
+            format_gauge("confirmed_leaves", "Leaves that a majority of the other Member States confirm.", &confirmed),
+            format_gauge("releases", "Releases whose decisions were checked.", &self.sample_logs(|log| log.releases)),
+        ]
+        .concat()
     }
+
+    /// Returns one sample of `value` for each log.
+    fn sample_logs(&self, value: fn(&LogStatus) -> u64) -> Vec<String> {
+        self.logs.iter().map(|log| format!("{{log=\"{}\"}} {}", log.origin, value(log))).collect()
+    }
+}
+
+/// Lists the present problems and the stored findings, worst first like [`KINDS`].
+fn collect_findings(state: &WatchState, roster: Option<&VerifiedRoster>, limits: &WatchLimits) -> Vec<FindingStatus> {
+    // Only stored findings have a time. Those before `since` have been dealt with.
+    let mut unsorted = Vec::new();
+    for (kind, subject, message) in find_current_problems(state, roster, limits) {
+        unsorted.push((kind, subject, message, None));
+    }
+    for finding in &state.findings {
+        if limits.since.is_none_or(|since| since.0 <= finding.time) {
+            unsorted.push((finding.kind, finding.subject.clone(), finding.what.clone(), Some(finding.time)));
+        }
+    }
+
+    let mut findings = Vec::new();
+    for (kind, name, _) in KINDS {
+        for (_, subject, message, found) in unsorted.iter().filter(|(other_kind, ..)| *other_kind == kind) {
+            let subject = sanitise(subject);
+            findings.push(FindingStatus { kind: name, subject, what: sanitise(message), found: *found });
+        }
+    }
+    findings
+}
+
+/// Returns the worst verdict that any of `findings` causes.
+fn find_worst_verdict(findings: &[FindingStatus]) -> Option<Verdict> {
+    let present_kinds = KINDS.iter().filter(|(_, name, _)| findings.iter().any(|finding| finding.kind == *name));
+    present_kinds.filter_map(|(_, _, verdict)| *verdict).max()
+}
+
+/// Formats a gauge. A sample is the part of a line after the metric's name: labels and value.
+fn format_gauge(name: &str, help: &str, samples: &[String]) -> String {
+    let mut text = format!("# HELP cresset_audit_{name} {help}\n# TYPE cresset_audit_{name} gauge\n");
+    for sample in samples {
+        text += &format!("cresset_audit_{name}{sample}\n");
+    }
+    text
 }
 
 /// Returns the findings that describe the present, and end with their cause.
@@ -214,33 +220,43 @@ fn find_current_problems(state: &WatchState, roster: Option<&VerifiedRoster>, li
     }
 
     for hub in roster.active_hubs() {
-        let Some(entry) = hub.current_log() else { continue };
-        let log = state.logs.get(&entry.id).filter(|log| log.largest.size > 0);
-        if log.is_some_and(|log| log.is_closed) {
-            continue;
-        }
-
-        if let Some(&time) = state.exports.get(&hub.domain)
-            && limits.is_overdue(time)
-            && !limits.is_dismissed(time)
-        {
-            findings.push((
-                FindingKind::Overdue,
-                hub.domain.clone(),
-                format!("its newest bundle is from {}", format_rfc3339(time)),
-            ));
-        }
-
-        // A log that no bundle has shown yet counts as silent since the roster was issued.
-        let newest_checkpoint = log.map_or(roster.body().issued.0, |log| log.newest);
-        if let Some(message) = describe_silence(newest_checkpoint, latest_export.unwrap_or(0), limits.now) {
-            findings.push((FindingKind::Silent, entry.origin.clone(), message));
-        }
-        if let Some(message) = log.and_then(describe_backlog) {
-            findings.push((FindingKind::Waiting, entry.origin.clone(), message));
-        }
+        findings.extend(find_hub_problems(state, roster, hub, limits));
     }
     findings
+}
+
+/// Finds out whether a hub is late with its export, has a silent log, or has entries that wait for verification.
+fn find_hub_problems(state: &WatchState, roster: &VerifiedRoster, hub: &HubEntry, limits: &WatchLimits) -> NewFindings {
+    let Some(entry) = hub.current_log() else { return Vec::new() };
+    let log = state.logs.get(&entry.id).filter(|log| log.largest.size > 0);
+    if log.is_some_and(|log| log.is_closed) {
+        return Vec::new();
+    }
+
+    let mut findings = Vec::new();
+    if let Some(message) = describe_overdue_export(state, hub, limits) {
+        findings.push((FindingKind::Overdue, hub.domain.clone(), message));
+    }
+
+    // A log that no bundle has shown yet counts as silent since the roster was issued.
+    let newest_checkpoint = log.map_or(roster.body().issued.0, |log| log.newest);
+    let latest_export = state.exports.values().copied().max().unwrap_or(0);
+    if let Some(message) = describe_silence(newest_checkpoint, latest_export, limits.now) {
+        findings.push((FindingKind::Silent, entry.origin.clone(), message));
+    }
+    if let Some(message) = log.and_then(describe_backlog) {
+        findings.push((FindingKind::Waiting, entry.origin.clone(), message));
+    }
+    findings
+}
+
+/// Says how old a hub's newest bundle is, if another is overdue.
+fn describe_overdue_export(state: &WatchState, hub: &HubEntry, limits: &WatchLimits) -> Option<String> {
+    let time = *state.exports.get(&hub.domain)?;
+    if !limits.is_overdue(time) || limits.is_dismissed(time) {
+        return None;
+    }
+    Some(format!("its newest bundle is from {}", format_rfc3339(time)))
 }
 
 /// Says why a log's newest checkpoint does not show that its hub is running, if it does not.

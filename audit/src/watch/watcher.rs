@@ -74,25 +74,8 @@ impl Watcher {
 
         // A file can fill the gap before one that was read earlier, so repeat until a pass reads nothing.
         loop {
-            let mut has_read = false;
             let rosters_before = self.count_rosters();
-            for (name, (path, stamp)) in files {
-                if !self.should_read(name, now) {
-                    continue;
-                }
-
-                let intake = Intake {
-                    consortium: self.consortium,
-                    directory: &self.directory,
-                    state: &mut self.state,
-                    path,
-                    now,
-                    seen: SeenFile { stamp: *stamp, problem: None, waits_for: Vec::new() },
-                    findings: Vec::new(),
-                };
-                intake.run(&mut self.chain)?;
-                has_read = true;
-            }
+            let has_read = self.read_due_files(files, now)?;
 
             if let Some(chain) = &self.chain
                 && self.count_rosters() != rosters_before
@@ -105,6 +88,29 @@ impl Watcher {
             let state = minicbor::to_vec(&self.state).map_err(io::Error::other)?;
             replace_file(&self.directory.join(STATE_FILE), &state)?;
         }
+    }
+
+    /// Reads each file that is due once, and returns whether there was any.
+    fn read_due_files(&mut self, files: &BundleFiles, now: u64) -> io::Result<bool> {
+        let mut has_read = false;
+        for (name, (path, stamp)) in files {
+            if !self.should_read(name, now) {
+                continue;
+            }
+
+            let intake = Intake {
+                consortium: self.consortium,
+                directory: &self.directory,
+                state: &mut self.state,
+                path,
+                now,
+                seen: SeenFile { stamp: *stamp, problem: None, waits_for: Vec::new() },
+                findings: Vec::new(),
+            };
+            intake.run(&mut self.chain)?;
+            has_read = true;
+        }
+        Ok(has_read)
     }
 
     /// Whether a file is new, or something that it waited for has arrived.
