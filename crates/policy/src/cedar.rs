@@ -210,7 +210,21 @@ impl EntityBuilder {
         ]);
 
         // Cedar has no null. An absent attribute is left out, and rules test for it with `has`.
-        let optional = [
+        for (key, value) in self.list_optional_attributes(class, object) {
+            if let Some(value) = value {
+                attributes.insert(key.to_owned(), value);
+            }
+        }
+        attributes
+    }
+
+    /// Lists the `resource.*` attributes that may be absent.
+    fn list_optional_attributes(
+        &self,
+        class: &MarkingClass,
+        object: &ObjectFacts,
+    ) -> [(&'static str, Option<Expr>); 8] {
+        [
             ("origin", object.origin.map(|origin| Expr::new_entity_uid(self.hub_uid(&origin.hub)))),
             ("logged", object.logged.map(|time| encode_seconds(time.0))),
             ("anchoring", object.anchoring.map(encode_enum)),
@@ -219,14 +233,7 @@ impl EntityBuilder {
             ("groups", class.groups.as_ref().map(encode_groups)),
             ("notBefore", class.not_before.map(|time| encode_seconds(time.0))),
             ("destroyBy", class.destroy_by.map(|time| encode_seconds(time.0))),
-        ];
-        for (key, value) in optional {
-            if let Some(value) = value {
-                attributes.insert(key.to_owned(), value);
-            }
-        }
-
-        attributes
+        ]
     }
 
     /// Builds exactly the context attributes that the schema declares for the action.

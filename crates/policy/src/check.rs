@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use cedar_policy::ffi::DetailedError;
-use cedar_policy::{PolicySet, ValidationMode};
+use cedar_policy::{Policy, PolicySet, ValidationMode, ValidationResult};
 use serde::Serialize;
 
 use self::dead::ParsedPolicy;
@@ -52,15 +52,8 @@ pub fn check(
     // Cedar's parser and validator recurse, so they need a large stack.
     bounds::run_with_large_stack(|| {
         let mut builder = EngineBuilder::new(below.first().ok_or(EngineError::Layers)?)?;
-        let mut baseline_policies = Vec::new();
         for bundle in below {
             builder.add_bundle(bundle)?;
-            // Look for redundancy only against the baseline: a hub may repeat a consortium rule in case it is removed.
-            if bundle.layer == Layer::Baseline
-                && let Ok(policy_set) = bundle.policies.parse::<PolicySet>()
-            {
-                baseline_policies.extend(policy_set.policies().cloned());
-            }
         }
 
         // Load the statements one by one, so that an error in one does not hide the others.
@@ -71,7 +64,7 @@ pub fn check(
 
         // Then compare the rules that loaded with each other.
         let PolicyChecker { builder, policies, mut findings, .. } = checker;
-        findings.extend(dead::find_dead_rules(&policies, &baseline_policies));
+        findings.extend(dead::find_dead_rules(&policies, &parse_baseline_policies(below)));
         findings.extend(one_sided::find_one_sided_rules(&policies));
         findings.sort_by_key(|finding| finding.range.start);
 
@@ -81,6 +74,17 @@ pub fn check(
             findings: findings.into_iter().map(|finding| finding.into_located(source)).collect(),
         })
     })
+}
+
+/// Parses the baseline's rules. Only they make a rule redundant: a hub may repeat a consortium rule in case it is removed.
+fn parse_baseline_policies(bundles: &[PolicyBundle]) -> Vec<Policy> {
+    let mut policies = Vec::new();
+    for bundle in bundles.iter().filter(|bundle| bundle.layer == Layer::Baseline) {
+        if let Ok(policy_set) = bundle.policies.parse::<PolicySet>() {
+            policies.extend(policy_set.policies().cloned());
+        }
+    }
+    policies
 }
 
 impl Statement<'_> {
@@ -125,31 +129,40 @@ impl<'a> PolicyChecker<'a> {
 
         // Cedar only warns of a rule that can never apply. Here it is an error, since its author relies on it.
         let result = self.builder.validator().validate(&parsed, ValidationMode::Strict);
-        for error in result.validation_errors() {
-            self.add_cedar_diagnostic(Severity::Error, statement, &DetailedError::from(error));
-        }
-        for warning in result.validation_warnings().filter(|warning| never_applies(warning)) {
-            self.add_cedar_diagnostic(Severity::Error, statement, &DetailedError::from(warning));
-        }
         if result.validation_errors().next().is_some() || result.validation_warnings().any(never_applies) {
-            return;
+            return self.add_validation_errors(statement, &result);
         }
 
         // Use the engine's own loader, so that whatever passes here also loads in a hub.
         let bundle = PolicyBundle::overlay("", 1, self.layer, statement.text);
         if let Err(error) = self.builder.add_bundle(&bundle) {
-            let (message, hint) = describe_error(&error);
-            let range = match &error {
-                EngineError::Word { word, .. } => statement.find_literal(word),
-                _ => statement.keyword_range(),
-            };
-            return self.findings.push(UnlocatedFinding { severity: Severity::Error, message, hint, range });
+            return self.add_load_error(statement, &error);
         }
 
         for warning in result.validation_warnings() {
             self.add_cedar_diagnostic(Severity::Warning, statement, &DetailedError::from(warning));
         }
         self.policies.extend(parsed.policies().map(|policy| ParsedPolicy { statement, policy: policy.clone() }));
+    }
+
+    /// Records the validator's errors, and its warnings that a rule never applies.
+    fn add_validation_errors(&mut self, statement: Statement<'_>, result: &ValidationResult) {
+        for error in result.validation_errors() {
+            self.add_cedar_diagnostic(Severity::Error, statement, &DetailedError::from(error));
+        }
+        for warning in result.validation_warnings().filter(|warning| never_applies(warning)) {
+            self.add_cedar_diagnostic(Severity::Error, statement, &DetailedError::from(warning));
+        }
+    }
+
+    /// Records why the engine refused a statement, at the offending word if there is one.
+    fn add_load_error(&mut self, statement: Statement<'_>, error: &EngineError) {
+        let (message, hint) = describe_error(error);
+        let range = match error {
+            EngineError::Word { word, .. } => statement.find_literal(word),
+            _ => statement.keyword_range(),
+        };
+        self.findings.push(UnlocatedFinding { severity: Severity::Error, message, hint, range });
     }
 
     /// Records a Cedar diagnostic and those related to it.

@@ -133,7 +133,7 @@ fn to_json(value: &EvalResult) -> Value {
         EvalResult::Long(number) => Value::from(*number),
         EvalResult::String(text) => Value::from(text.as_str()),
         EvalResult::EntityUid(uid) => Value::from(uid.id().unescaped()),
-        EvalResult::Set(set) => set.iter().map(json).collect(),
+        EvalResult::Set(set) => set.iter().map(to_json).collect(),
         other => Value::from(other.to_string()),
     }
 }

@@ -13,7 +13,7 @@ use crate::engine::Engine;
 use crate::input::DecisionInput;
 use crate::obligation::Obligation;
 use crate::plan::CONTAINER_HELD;
-use crate::release::ReleaseAudit;
+use crate::release::{RecordedDecision, ReleaseAudit};
 
 pub use self::{DecisionExplanation as Explained, RuleExplanation as Reason}; // former names
 
@@ -57,27 +57,35 @@ pub fn explain(engine: &Engine, table: &ReleaseAudit, recipient: usize) -> Vec<D
         let Some(input) = table.input(class, recipient) else { continue };
         let is_released = released.contains(&class);
 
-        // A permitted unit is still withheld if the recipient may not have the object's container.
-        let reasons = if !is_released && answer.outcome == Outcome::Permit {
-            explain_rules(engine, &input, &[CONTAINER_HELD.to_owned()])
-        } else {
-            explain_rules(engine, &input, &answer.rules)
-        };
-
-        let mut obligations = BTreeSet::new();
-        if is_released {
-            obligations.extend(&answer.obligations);
+        explanations.push(if is_released {
+            let mut obligations: BTreeSet<Obligation> = answer.obligations.iter().copied().collect();
             if strips_attribution {
                 obligations.insert(STRIP);
             }
-        }
-
-        let outcome = if is_released { Outcome::Permit } else { Outcome::Forbid };
-        explanations.push(DecisionExplanation { units, outcome, reasons, obligations });
+            let reasons = explain_rules(engine, &input, &answer.rules);
+            DecisionExplanation { units, outcome: Outcome::Permit, reasons, obligations }
+        } else {
+            explain_withheld(engine, &input, answer, units)
+        });
     }
 
     explanations.sort_by(|a, b| a.units.cmp(&b.units));
     explanations
+}
+
+/// Explains why `units` are withheld. Even permitted ones are, if the recipient may not have the object's container.
+fn explain_withheld(
+    engine: &Engine,
+    input: &DecisionInput,
+    answer: &RecordedDecision,
+    units: Vec<u32>,
+) -> DecisionExplanation {
+    let reasons = if answer.outcome == Outcome::Permit {
+        explain_rules(engine, input, &[CONTAINER_HELD.to_owned()])
+    } else {
+        explain_rules(engine, input, &answer.rules)
+    };
+    DecisionExplanation { units, outcome: Outcome::Forbid, reasons, obligations: BTreeSet::new() }
 }
 
 /// Explains those of the rules that the engine knows.

@@ -32,30 +32,47 @@ pub struct HistoryScope {
 impl HistoryScope {
     /// The marking classes of a decision table that this grant covers.
     pub fn covered_classes(&self, table: &ReleaseAudit) -> BTreeSet<u32> {
-        let has_group = |groups: &BTreeSet<GroupId>| self.group.is_some_and(|group| groups.contains(&group));
-        let is_marked = |class: &MarkingClass| class.groups.as_ref().is_some_and(has_group);
-        let is_addressed = has_group(&table.situation.addressed_groups);
+        let is_addressed = self.is_group_among(&table.situation.addressed_groups);
 
         // A release that was not addressed to the group counts only if it was not limited by `--only`, and is in
         // scope.
-        let is_in_scope = self.group.is_none() || table.classes.iter().any(is_marked);
+        let is_in_scope = self.group.is_none() || table.classes.iter().any(|class| self.is_marked_for_group(class));
         if !is_addressed && (table.situation.only || !is_in_scope) {
             return BTreeSet::new();
         }
 
         let mut covered = BTreeSet::new();
         for (index, class) in (0u32..).zip(&table.classes) {
-            let is_for_other_groups = class.groups.is_some() && !is_marked(class);
-            let is_tlp_covered = match class.tlp {
-                Tlp::Clear | Tlp::Green => true,
-                Tlp::Amber => self.approver.is_some() && (is_addressed || is_marked(class)),
-                Tlp::AmberStrict | Tlp::Red => false,
-            };
-            if is_tlp_covered && !is_for_other_groups {
+            if self.covers_class(class, is_addressed) {
                 covered.insert(index);
             }
         }
         covered
+    }
+
+    /// Returns whether the grant covers a marking class. `is_addressed` says that the release went to the grant's group.
+    fn covers_class(&self, class: &MarkingClass, is_addressed: bool) -> bool {
+        let is_marked = self.is_marked_for_group(class);
+        let is_for_other_groups = class.groups.is_some() && !is_marked;
+        if is_for_other_groups {
+            return false;
+        }
+
+        match class.tlp {
+            Tlp::Clear | Tlp::Green => true,
+            Tlp::Amber => self.approver.is_some() && (is_addressed || is_marked),
+            Tlp::AmberStrict | Tlp::Red => false,
+        }
+    }
+
+    /// Returns whether the marking names the grant's sharing group.
+    fn is_marked_for_group(&self, class: &MarkingClass) -> bool {
+        class.groups.as_ref().is_some_and(|groups| self.is_group_among(groups))
+    }
+
+    /// Returns whether the grant is for one of `groups`.
+    fn is_group_among(&self, groups: &BTreeSet<GroupId>) -> bool {
+        self.group.is_some_and(|group| groups.contains(&group))
     }
 
     /// The covered classes of an earlier release that went to a hub that was not named. Empty unless the container's is among them.

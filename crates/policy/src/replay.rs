@@ -138,22 +138,9 @@ fn replay_with_current_engine(audit: &ReleaseAudit, bundles: &BundleSet) -> Repl
 fn replay_decisions(audit: &ReleaseAudit, engine: &Engine) -> ReplayResult {
     let mut decisions = 0;
     for (class, marking) in (0u32..).zip(&audit.classes) {
-        for (index, recipient) in audit.recipients.iter().enumerate() {
-            let (Some(input), Some(logged)) = (audit.input(class, index), audit.answer(class, index)) else {
-                return ReplayResult::Malformed { reason: "a decision is missing".to_owned() };
-            };
-
-            // Policy was never asked about what lies outside a history grant, so there is nothing to replay.
-            if audit.is_history() && *logged == RecordedDecision::outside_history_grant() {
-                continue;
-            }
-
-            let replayed = RecordedDecision::from(engine.decide(&input).as_ref());
-            if replayed != *logged {
-                let logged = logged.to_string();
-                return ReplayResult::Differs { class, hub: Some(recipient.hub), logged, found: replayed.to_string() };
-            }
-            decisions += 1;
+        match replay_class(audit, engine, class) {
+            Ok(confirmed) => decisions += confirmed,
+            Err(failure) => return failure,
         }
 
         // Each marking class also has one decision on who may relay its ciphertext.
@@ -167,6 +154,29 @@ fn replay_decisions(audit: &ReleaseAudit, engine: &Engine) -> ReplayResult {
     }
 
     ReplayResult::Confirmed { decisions }
+}
+
+/// Evaluates one marking class again for each recipient. Returns the number of decisions, or the first failure.
+fn replay_class(audit: &ReleaseAudit, engine: &Engine, class: u32) -> Result<usize, ReplayResult> {
+    let mut decisions = 0;
+    for (index, recipient) in audit.recipients.iter().enumerate() {
+        let (Some(input), Some(logged)) = (audit.input(class, index), audit.answer(class, index)) else {
+            return Err(ReplayResult::Malformed { reason: "a decision is missing".to_owned() });
+        };
+
+        // Policy was never asked about what lies outside a history grant, so there is nothing to replay.
+        if audit.is_history() && *logged == RecordedDecision::outside_history_grant() {
+            continue;
+        }
+
+        let replayed = RecordedDecision::from(engine.decide(&input).as_ref());
+        if replayed != *logged {
+            let logged = logged.to_string();
+            return Err(ReplayResult::Differs { class, hub: Some(recipient.hub), logged, found: replayed.to_string() });
+        }
+        decisions += 1;
+    }
+    Ok(decisions)
 }
 
 impl std::fmt::Display for RecordedDecision {

@@ -118,6 +118,7 @@ fn find_minimal_change_sets(
         inputs.iter().flat_map(|input| list_candidate_changes(input, groups)).collect();
     let sorted_changes: Vec<SuggestedChange> = distinct.into_iter().collect();
 
+    // Try single changes first, then pairs, and so on. Each try uses up some of the budget.
     let mut solutions: Vec<Vec<SuggestedChange>> = Vec::new();
     for size in 1..=CHANGES_MAX {
         for changes in list_combinations(&sorted_changes, size) {
@@ -125,8 +126,7 @@ fn find_minimal_change_sets(
                 return solutions;
             }
 
-            // A set that includes a known solution is not minimal.
-            if solutions.iter().any(|solution| solution.iter().all(|change| has_kind(&changes, change))) {
+            if includes_known_solution(&changes, &solutions) {
                 continue;
             }
 
@@ -138,6 +138,11 @@ fn find_minimal_change_sets(
     }
 
     solutions
+}
+
+/// Returns whether `changes` has all the changes of one of `solutions`, and so is not minimal.
+fn includes_known_solution(changes: &[SuggestedChange], solutions: &[Vec<SuggestedChange>]) -> bool {
+    solutions.iter().any(|solution| solution.iter().all(|change| has_kind(changes, change)))
 }
 
 /// Whether `way` has a change of the same variant. Once a stricter label suffices, laxer ones need not be suggested.

@@ -42,41 +42,40 @@ pub(super) fn find_dead_rules(policies: &[ParsedPolicy<'_>], baseline: &[Policy]
 
     let mut faults = Vec::new();
     for (index, (parsed, rule)) in policies.iter().zip(&rules).enumerate() {
-        let mut warn = |message: String, hint: &str| {
+        if let Some((message, hint)) = explain_dead_rule(rule, index, compared_rules, &baseline) {
             let range = parsed.statement.keyword_range();
             faults.push(UnlocatedFinding { severity: Severity::Warning, message, hint: hint.to_owned(), range });
-        };
-
-        if rule.terms.as_deref().is_some_and(contradicts_itself) {
-            warn(
-                "this rule never applies: its conditions exclude each other".to_owned(),
-                "join them with ||, or write two rules",
-            );
-            continue;
-        }
-
-        if let Some(other) = baseline.iter().find(|other| subsumes_rule(other, rule)) {
-            let id = other.policy.annotation("id").unwrap_or_default();
-            warn(
-                format!("this rule is currently redundant: baseline rule `{id}` applies whenever it does"),
-                "keep it if it must apply even when a later release changes the baseline",
-            );
-            continue;
-        }
-
-        // Of two equivalent rules, report the later one.
-        let earlier = compared_rules.iter().take(index);
-        let later = compared_rules.iter().skip(index + 1).filter(|other| !subsumes_rule(rule, other));
-        if let Some(other) = earlier.chain(later).find(|other| subsumes_rule(other, rule)) {
-            let id = other.policy.annotation("id").unwrap_or_default();
-            warn(
-                format!("this rule is redundant: `{id}` applies whenever it does"),
-                "remove it, unless you want its @words shown among the reasons",
-            );
         }
     }
-
     faults
+}
+
+/// Returns a message and a hint if `rule`, which is at `index` among its `siblings`, has no effect.
+fn explain_dead_rule(
+    rule: &AnalysedRule<'_>,
+    index: usize,
+    siblings: &[AnalysedRule<'_>],
+    baseline: &[AnalysedRule<'_>],
+) -> Option<(String, &'static str)> {
+    if rule.terms.as_deref().is_some_and(contradicts_itself) {
+        let message = "this rule never applies: its conditions exclude each other".to_owned();
+        return Some((message, "join them with ||, or write two rules"));
+    }
+
+    if let Some(other) = baseline.iter().find(|other| subsumes_rule(other, rule)) {
+        let id = other.policy.annotation("id").unwrap_or_default();
+        let message = format!("this rule is currently redundant: baseline rule `{id}` applies whenever it does");
+        return Some((message, "keep it if it must apply even when a later release changes the baseline"));
+    }
+
+    // Of two equivalent rules, report the later one.
+    let earlier = siblings.iter().take(index);
+    let later = siblings.iter().skip(index + 1).filter(|other| !subsumes_rule(rule, other));
+    let other = earlier.chain(later).find(|other| subsumes_rule(other, rule))?;
+
+    let id = other.policy.annotation("id").unwrap_or_default();
+    let message = format!("this rule is redundant: `{id}` applies whenever it does");
+    Some((message, "remove it, unless you want its @words shown among the reasons"))
 }
 
 /// Whether the condition requires a subexpression to be both true and false, or an attribute to equal two different values.

@@ -8,6 +8,7 @@ use cresset_protocol::object::schema::Schema;
 
 use super::known_roles::KnownRoles;
 use super::repeats::RestrictedValues;
+use super::restriction::Restriction;
 use super::role_detector::RoleDetector;
 use super::role_tags::RoleTags;
 use super::split::{MarkedUnit, UnitSplitter};
@@ -62,22 +63,13 @@ impl Detectors {
         let mut old_units = take(&mut object.units).into_iter();
         object.units.extend(old_units.by_ref().take(unchanged));
 
+        // One unit may become several, so remember where each old one now starts.
         for old_unit in old_units {
             new_positions.push(object.units.len() as u32);
             for MarkedUnit { mut unit, repeats } in splitter.mark_and_split(old_unit) {
-                match repeats {
-                    Some((source, restriction)) if report.listed.len() < REPEATS_LISTED_MAX => {
-                        report.listed.push(RepeatedValue {
-                            unit: object.units.len() as u32,
-                            type_name: unit.type_name.clone(),
-                            source,
-                            restriction: restriction.describe(),
-                        });
-                    }
-                    Some(_) => report.further += 1,
-                    None => {}
+                if let Some((source, restriction)) = repeats {
+                    report_repeat(&mut report, &unit, object.units.len() as u32, source, &restriction);
                 }
-
                 if needs_coarser_forms(&unit) {
                     coarser::add_coarser_forms(schema, &mut unit, &object.uuid, self);
                 }
@@ -91,6 +83,17 @@ impl Detectors {
         }
         report
     }
+}
+
+/// Reports that `unit`, at `position`, repeats a value of the unit at `source`. Only counts it if the list is full.
+fn report_repeat(report: &mut RepeatedValueReport, unit: &Unit, position: u32, source: u32, restriction: &Restriction) {
+    if report.listed.len() >= REPEATS_LISTED_MAX {
+        report.further += 1;
+        return;
+    }
+
+    let type_name = unit.type_name.clone();
+    report.listed.push(RepeatedValue { unit: position, type_name, source, restriction: restriction.describe() });
 }
 
 fn needs_coarser_forms(unit: &Unit) -> bool {

@@ -133,11 +133,7 @@ fn hash_words(text: impl Iterator<Item = char>) -> impl Iterator<Item = HashedWo
 /// Consumes and hashes the next word, skipping separators, also spelled-out ones such as `(at)` and `dot`.
 fn hash_next_word(text: &mut Peekable<impl Iterator<Item = char>>) -> Option<HashedWord> {
     loop {
-        let mut last_separator = None;
-        while let Some(separator) = text.next_if(|c| !c.is_alphanumeric()) {
-            last_separator = Some(separator);
-        }
-
+        let last_separator = skip_separators(text);
         let first = text.next()?;
         if is_ideograph(first) {
             // These scripts have no spaces between words. Count each character as a word of two letters.
@@ -149,14 +145,26 @@ fn hash_next_word(text: &mut Peekable<impl Iterator<Item = char>>) -> Option<Has
             word = append_folded(word, c);
         }
 
-        // `at` is a separator only between spaces or brackets, because `.at` is also a top-level domain.
-        let is_isolated = matches!(last_separator, Some(' ' | '[' | '(' | '{' | '<'))
-            && matches!(text.peek(), Some(' ' | ']' | ')' | '}' | '>'));
-        let is_separator = is_isolated && SPELLED_OUT.contains(&word.hash);
-        if !is_separator {
+        if !is_spelled_out_separator(word, last_separator, text.peek().copied()) {
             return Some(word);
         }
     }
+}
+
+/// Consumes everything before the next letter or digit, and returns the last character of it.
+fn skip_separators(text: &mut Peekable<impl Iterator<Item = char>>) -> Option<char> {
+    let mut last = None;
+    while let Some(separator) = text.next_if(|c| !c.is_alphanumeric()) {
+        last = Some(separator);
+    }
+    last
+}
+
+/// Returns whether `word` is `at` or `dot` between spaces or brackets. Elsewhere, `.at` is also a top-level domain.
+fn is_spelled_out_separator(word: HashedWord, before: Option<char>, after: Option<char>) -> bool {
+    let is_isolated =
+        matches!(before, Some(' ' | '[' | '(' | '{' | '<')) && matches!(after, Some(' ' | ']' | ')' | '}' | '>'));
+    is_isolated && SPELLED_OUT.contains(&word.hash)
 }
 
 /// Appends `c` to a word's hash in lower case and without its accent, so that `Müller` matches `muller`.

@@ -22,6 +22,8 @@ pub(super) const VALUES_MAX: usize = 1 << 20;
 
 /// Minimum match length in fixed-vocabulary fields, so that a restricted value such as `domain` does not match a type name.
 const STRUCTURAL_CHARS_MIN: usize = 12;
+/// The minimum length with which every match counts.
+const ANY_LENGTH: usize = 0;
 
 pub(super) struct TooManyValues;
 
@@ -67,13 +69,7 @@ impl RestrictedValues {
         let mut restricted = Self::default();
         restricted.add_creator_names(schema, object);
 
-        // Many units share a marking, so compute each marking's restriction once.
-        let mut restrictions: BTreeMap<&Marking, Rc<Restriction>> = BTreeMap::new();
-        for marking in object.units.markings() {
-            let restriction =
-                || Rc::new(Restriction::from_stricter_marking(marking, &object.marking).unwrap_or_default());
-            restrictions.entry(marking).or_insert_with(restriction);
-        }
+        let restrictions = compute_restrictions(object);
         if restrictions.values().all(|restriction| restriction.is_empty()) {
             return Ok(restricted);
         }
@@ -89,15 +85,25 @@ impl RestrictedValues {
 
         // Second pass: if prose mentions a value that is also an indicator, the indicator's own label decides.
         if !restricted.mentions.is_empty() {
-            for (position, unit) in (0..).zip(object.units.iter()) {
-                if let Some(restriction) = restrictions.get(&unit.marking) {
-                    let listing = RestrictionSource { restriction: restriction.clone(), unit: position };
-                    restricted.relabel_mentions(schema, &unit, &listing);
-                }
-            }
+            restricted.relabel_all_mentions(schema, object, &restrictions);
         }
 
         Ok(restricted)
+    }
+
+    /// Relabels the mentions of each unit's value with that unit's own restriction.
+    fn relabel_all_mentions(
+        &mut self,
+        schema: &dyn Schema,
+        object: &CtiObject,
+        restrictions: &BTreeMap<&Marking, Rc<Restriction>>,
+    ) {
+        for (position, unit) in (0..).zip(object.units.iter()) {
+            if let Some(restriction) = restrictions.get(&unit.marking) {
+                let listing = RestrictionSource { restriction: restriction.clone(), unit: position };
+                self.relabel_mentions(schema, &unit, &listing);
+            }
+        }
     }
 
     /// Restricts the creator's names to the own organisation, if any unit must be released without attribution.
@@ -156,7 +162,7 @@ impl RestrictedValues {
 
         let mut indicator = indicator.clone();
         let mut mentioned_keys = Vec::new();
-        scan_text(&self.phrase_index, &value, 0, &mut |key| {
+        scan_text(&self.phrase_index, &value, ANY_LENGTH, &mut |key| {
             // The indicator's value may contain a restricted value, such as a URL with a restricted host.
             if let Some(subject) = self.subjects.get(&key) {
                 indicator.merge(subject);
@@ -165,9 +171,12 @@ impl RestrictedValues {
                 mentioned_keys.push(key);
             }
         });
+        self.replace_stricter_mentions(mentioned_keys, &indicator);
+    }
 
-        // Replace only the mentions that are stricter than the indicator in some respect.
-        for key in mentioned_keys {
+    /// Gives the indicator's restriction to those mentions that are stricter than it in some respect.
+    fn replace_stricter_mentions(&mut self, keys: Vec<u64>, indicator: &RestrictionSource) {
+        for key in keys {
             if let Some(mention) = self.mentions.get_mut(&key)
                 && mention.restriction.merge(&indicator.restriction) != *indicator.restriction
             {
@@ -196,16 +205,9 @@ impl RestrictedValues {
 
             self.scan_attribute(schema, unit, attribute, &mut |key| {
                 let creator = if must_hide_creator { self.creator.get(&key) } else { None };
-                for source in [self.subjects.get(&key), self.mentions.get(&key), creator] {
-                    if let Some(source) = source
-                        && is_new_restriction(source, merged.as_ref(), &unit.marking)
-                    {
-                        match &mut merged {
-                            Some(merged) => merged.merge(source),
-                            None => merged = Some(source.clone()),
-                        }
-                    }
-                }
+                merge_if_stricter(&mut merged, self.subjects.get(&key), &unit.marking);
+                merge_if_stricter(&mut merged, self.mentions.get(&key), &unit.marking);
+                merge_if_stricter(&mut merged, creator, &unit.marking);
             });
         }
 
@@ -234,16 +236,43 @@ impl RestrictedValues {
         if roles.has(FieldRoles::ATTACHMENT)
             && let Ok(bytes) = BASE64_MIME.decode(text.as_bytes())
         {
-            // Search the UTF-8 runs of a binary file. No value is shorter than three bytes.
-            for text in bytes.utf8_chunks().map(|chunk| chunk.valid()).filter(|text| text.len() >= 3) {
-                scan_text(&self.phrase_index, text, 0, on_candidate);
-            }
+            scan_binary(&self.phrase_index, &bytes, on_candidate);
         } else if !roles.has(FieldRoles::VOCABULARY) {
-            scan_text(&self.phrase_index, &text, 0, on_candidate);
+            scan_text(&self.phrase_index, &text, ANY_LENGTH, on_candidate);
         } else if text.len() >= STRUCTURAL_CHARS_MIN && !is_uuid_reference {
             // In a field with a fixed vocabulary, short matches are coincidence.
             scan_text(&self.phrase_index, &text, STRUCTURAL_CHARS_MIN, on_candidate);
         }
+    }
+}
+
+/// Computes what each marking restricts beyond the object's own. Many units share one, so it is computed once.
+fn compute_restrictions(object: &CtiObject) -> BTreeMap<&Marking, Rc<Restriction>> {
+    let mut restrictions = BTreeMap::new();
+    for marking in object.units.markings() {
+        let restriction = || Rc::new(Restriction::from_stricter_marking(marking, &object.marking).unwrap_or_default());
+        restrictions.entry(marking).or_insert_with(restriction);
+    }
+    restrictions
+}
+
+/// Adds `source` to `merged`, unless that or `marking` already covers it.
+fn merge_if_stricter(merged: &mut Option<RestrictionSource>, source: Option<&RestrictionSource>, marking: &Marking) {
+    let Some(source) = source else { return };
+    if !is_new_restriction(source, merged.as_ref(), marking) {
+        return;
+    }
+
+    match merged {
+        Some(merged) => merged.merge(source),
+        None => *merged = Some(source.clone()),
+    }
+}
+
+/// Searches the UTF-8 runs of a binary file. No value is shorter than three bytes.
+fn scan_binary(index: &PhraseIndex, bytes: &[u8], on_candidate: &mut dyn FnMut(u64)) {
+    for text in bytes.utf8_chunks().map(|chunk| chunk.valid()).filter(|text| text.len() >= 3) {
+        scan_text(index, text, ANY_LENGTH, on_candidate);
     }
 }
 

@@ -1,5 +1,7 @@
 //! Determines whether an attribute identifies an attacker, a victim or an unknown person.
 
+use std::net::IpAddr;
+
 use cresset_protocol::object::cti::{Attribute, Unit};
 use cresset_protocol::object::marking::IdentifierRole;
 use cresset_protocol::object::schema::{FieldRoles, Schema};
@@ -51,20 +53,29 @@ impl RoleDetector<'_> {
             return IdentifierRole::Attacker;
         }
 
-        let is_subject = subject.is_some_and(|subject| std::ptr::eq(subject, attribute));
-        let field = FieldContext {
-            unit,
-            attribute,
-            is_version: is_subject && is_dotted_number(&text) && self.has_version_type(unit),
-            is_judged_by_type: is_subject && classify_by_type(self.schema, unit).is_some(),
-            is_published: is_published(&unit.marking, || {
-                (self.schema.unit_role(unit), self.schema.roles(unit, attribute))
-            }),
-        };
-
+        let field = self.describe_field(unit, attribute, subject, &text);
         match decode_variants(&text).map(|reading| self.detect_role_in_text(&reading, &field)).max() {
             Some(role) if role > IdentifierRole::Attacker && !is_public() => role,
             _ => IdentifierRole::Attacker,
+        }
+    }
+
+    /// Gathers what the unit says about an attribute, whose decoded value is `text`.
+    fn describe_field<'f>(
+        &self,
+        unit: &'f Unit,
+        attribute: &'f Attribute,
+        subject: Option<&Attribute>,
+        text: &str,
+    ) -> FieldContext<'f> {
+        let is_subject = subject.is_some_and(|subject| std::ptr::eq(subject, attribute));
+        let look_up_roles = || (self.schema.unit_role(unit), self.schema.roles(unit, attribute));
+        FieldContext {
+            unit,
+            attribute,
+            is_version: is_subject && is_dotted_number(text) && self.has_version_type(unit),
+            is_judged_by_type: is_subject && classify_by_type(self.schema, unit).is_some(),
+            is_published: is_published(&unit.marking, look_up_roles),
         }
     }
 
@@ -94,21 +105,12 @@ impl RoleDetector<'_> {
         text: &str,
         field: &FieldContext<'_>,
     ) -> IdentifierRole {
-        use IdentifierRole::{Attacker, Unknown, Victim};
+        use IdentifierRole::{Attacker, Unknown};
 
         let guess = if field.is_published { Attacker } else { Unknown };
         match identifier {
             IdentifierMatch::Address(address, follows_version) => {
-                // `10.1.2.3` may be a version number, and `10.0.0.0` names no machine.
-                if is_private(address) && (field.is_version || follows_version || is_range_bound(address)) {
-                    Attacker
-                } else if self.internal.contains_address(address) {
-                    Victim
-                } else if is_private(address) {
-                    guess
-                } else {
-                    Attacker
-                }
+                self.classify_address(address, field.is_version || follows_version, guess)
             }
             _ if field.is_judged_by_type => Attacker,
             IdentifierMatch::Mailbox(mailbox) if is_impersonal_mailbox(mailbox) => Attacker,
@@ -125,6 +127,20 @@ impl RoleDetector<'_> {
             IdentifierMatch::BankAccount(number) | IdentifierMatch::PaymentCard(number) => {
                 self.known.find_role(number).unwrap_or(Unknown)
             }
+        }
+    }
+
+    /// Decides whom an IP address belongs to. A private one outside the configured networks gets the role `guess`.
+    fn classify_address(&self, address: IpAddr, may_be_version: bool, guess: IdentifierRole) -> IdentifierRole {
+        // `10.1.2.3` may be a version number, and `10.0.0.0` names no machine.
+        if is_private(address) && (may_be_version || is_range_bound(address)) {
+            IdentifierRole::Attacker
+        } else if self.internal.contains_address(address) {
+            IdentifierRole::Victim
+        } else if is_private(address) {
+            guess
+        } else {
+            IdentifierRole::Attacker
         }
     }
 

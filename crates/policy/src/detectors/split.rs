@@ -78,8 +78,7 @@ impl<'a> UnitSplitter<'a> {
 
     /// Returns the restriction on the whole unit, and the restricted fields that can be split off.
     fn find_restrictions(&self, unit: &Unit, depth: usize) -> (FieldFinding, Vec<(Range<usize>, FieldFinding)>) {
-        let schema = self.role_detector.schema;
-        let subject = find_identifier(schema, unit);
+        let subject = find_identifier(self.role_detector.schema, unit);
         let tagged_role = self.role_tags.find_role(unit);
         let fields = split_into_fields(unit);
 
@@ -92,11 +91,7 @@ impl<'a> UnitSplitter<'a> {
                 continue;
             }
 
-            // Comments and container fields such as the title can be split off, because the rest is useful without them.
-            let is_comment = attributes.first().is_some_and(|first| {
-                first.path.len() == depth + 1 && schema.roles(unit, first).has(FieldRoles::COMMENT)
-            });
-            if fields.len() > 1 && (unit.kind == UnitKind::Container || is_comment) {
+            if fields.len() > 1 && self.can_split_off(unit, attributes, depth) {
                 separable.push((field.clone(), finding));
             } else {
                 unit_finding.restriction = unit_finding.restriction.merge(&finding.restriction);
@@ -105,6 +100,15 @@ impl<'a> UnitSplitter<'a> {
         }
 
         (unit_finding, separable)
+    }
+
+    /// Returns whether the unit is useful without `field`: true of comments, and of container fields such as the title.
+    fn can_split_off(&self, unit: &Unit, field: &[Attribute], depth: usize) -> bool {
+        let schema = self.role_detector.schema;
+        let is_comment = field
+            .first()
+            .is_some_and(|first| first.path.len() == depth + 1 && schema.roles(unit, first).has(FieldRoles::COMMENT));
+        unit.kind == UnitKind::Container || is_comment
     }
 
     /// Returns the restriction that one field needs, for the identifiers in it and for any restricted value that it repeats.
@@ -169,14 +173,9 @@ fn split_off_fields(unit: &mut Unit, depth: usize, fields: Vec<(Range<usize>, Fi
         let field_attributes: Vec<Attribute> = attributes.by_ref().take(field.len()).collect();
         position = field.end;
 
-        // The field's key names the new unit's type, if it is short and plain.
-        let type_name = match field_attributes.first().and_then(|first| key_at(first, depth)) {
-            Some(key) if key.len() <= FIELD_BYTES_MAX && key.is_ascii() => key,
-            _ => "text",
-        };
         let new_unit = Unit {
             kind: UnitKind::Other,
-            type_name: type_name.to_owned(),
+            type_name: choose_type_name(&field_attributes, depth).to_owned(),
             uuid: None,
             marking: restriction.apply_to(&unit.marking),
             attributes: field_attributes,
@@ -186,4 +185,12 @@ fn split_off_fields(unit: &mut Unit, depth: usize, fields: Vec<(Range<usize>, Fi
 
     unit.attributes.extend(attributes);
     new_units
+}
+
+/// Names the type of a split-off field after its key, if that is short and plain.
+fn choose_type_name(field: &[Attribute], depth: usize) -> &str {
+    match field.first().and_then(|first| key_at(first, depth)) {
+        Some(key) if key.len() <= FIELD_BYTES_MAX && key.is_ascii() => key,
+        _ => "text",
+    }
 }

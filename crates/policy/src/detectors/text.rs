@@ -36,27 +36,26 @@ pub(super) fn scan_identifiers(text: &str, found: &mut dyn FnMut(IdentifierMatch
 
     // Most texts are UUIDs, times and hashes: counting digits rules out nearly all searches.
     let digits = text.bytes().filter(u8::is_ascii_digit).count();
+    (digits >= PHONE_DIGITS_MIN && scan_phones(text, found))
+        || (digits >= IBAN_DIGITS_MIN && scan_bank_accounts(text, found))
+        || (digits >= CARD_DIGITS_MIN && scan_payment_cards(text, found))
+}
 
-    let may_have_phone = digits >= PHONE_DIGITS_MIN && text.contains('+');
-    if may_have_phone
+/// Calls `found` for each international phone number until it returns `true`.
+fn scan_phones(text: &str, found: &mut dyn FnMut(IdentifierMatch<'_>) -> bool) -> bool {
+    text.contains('+')
         && find_whole_matches(&PHONE, text).any(|phone| is_phone(phone) && found(IdentifierMatch::Phone(phone)))
-    {
-        return true;
-    }
+}
 
-    let may_have_iban = digits >= IBAN_DIGITS_MIN && text.bytes().any(|c| c.is_ascii_uppercase());
-    if may_have_iban
-        && find_whole_matches(&IBAN, text)
-            .filter_map(find_iban_prefix)
-            .map(IdentifierMatch::BankAccount)
-            .any(&mut *found)
-    {
-        return true;
-    }
+/// Calls `found` for each IBAN until it returns `true`.
+fn scan_bank_accounts(text: &str, found: &mut dyn FnMut(IdentifierMatch<'_>) -> bool) -> bool {
+    text.bytes().any(|c| c.is_ascii_uppercase())
+        && find_whole_matches(&IBAN, text).filter_map(find_iban_prefix).map(IdentifierMatch::BankAccount).any(found)
+}
 
-    let may_have_card = digits >= CARD_DIGITS_MIN;
-    may_have_card
-        && find_whole_matches(&CARD, text).any(|card| is_card(card) && found(IdentifierMatch::PaymentCard(card)))
+/// Calls `found` for each card number until it returns `true`.
+fn scan_payment_cards(text: &str, found: &mut dyn FnMut(IdentifierMatch<'_>) -> bool) -> bool {
+    find_whole_matches(&CARD, text).any(|card| is_card(card) && found(IdentifierMatch::PaymentCard(card)))
 }
 
 /// The length of the shortest E.164 numbers in use.

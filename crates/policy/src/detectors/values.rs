@@ -39,7 +39,11 @@ pub(super) fn for_each_value(
         let value_type = schema.value_type(unit).unwrap_or(ValueType::of(ValueKind::Other));
         collector.add_indicator(&value, value_type, occurrence, is_labelled);
     }
+    collect_mentions(schema, unit, &mut collector);
+}
 
+/// Adds the indicators in a unit's prose, and then its name.
+fn collect_mentions(schema: &dyn Schema, unit: &Unit, collector: &mut ValueCollector<'_>) {
     let mut name: Option<&Attribute> = None;
     for field in unit.attributes.iter().filter(|field| field.coarser_of().is_none()) {
         let roles = schema.roles(unit, field);
@@ -90,22 +94,28 @@ impl ValueCollector<'_> {
             _ => {}
         }
 
-        let is_name = value_type.is_name;
         let is_composite = value_type.second.is_some();
         for reading in decode_variants(value) {
             // A composite value has the form `domain|ip`.
             for part in reading.split(|c| is_composite && c == '|').map(str::trim) {
-                // Names may be shorter than other values, and "Acme GmbH" also appears as "Acme".
-                self.chars_min = if is_name { NAME_CHARS_MIN } else { CHARS_MIN };
-                self.add(occurrence, strip_scheme(part));
-                if is_name && let Some(name) = strip_legal_form(part) {
-                    self.add(ValueOccurrence::Mention, name);
+                if value_type.is_name {
+                    self.add_name(occurrence, part);
+                } else {
+                    self.add(occurrence, strip_scheme(part));
                 }
-
-                self.chars_min = CHARS_MIN;
                 self.add_revealing_parts(part, occurrence, kind, is_labelled);
             }
         }
+    }
+
+    /// Adds a name, which may be shorter than other values. "Acme GmbH" also appears as "Acme".
+    fn add_name(&mut self, occurrence: ValueOccurrence, name: &str) {
+        self.chars_min = NAME_CHARS_MIN;
+        self.add(occurrence, strip_scheme(name));
+        if let Some(short_name) = strip_legal_form(name) {
+            self.add(ValueOccurrence::Mention, short_name);
+        }
+        self.chars_min = CHARS_MIN;
     }
 
     /// Adds parts and encodings that would reveal the value, such as a URL's host.

@@ -29,7 +29,7 @@ pub(super) fn find_impossible_comparison(policy: &Value) -> Option<ImpossibleCom
             }
             map.iter().find_map(|(operator, operand)| find_in_operation(operator, operand))
         }
-        Value::Array(items) => items.iter().find_map(impossible),
+        Value::Array(items) => items.iter().find_map(find_impossible_comparison),
         _ => None,
     }
 }

@@ -112,29 +112,36 @@ fn build_view(
 ) -> PlannedView {
     let mut indices = Vec::new();
     let mut obligations = BTreeMap::<u32, BTreeSet<Obligation>>::new();
-    let mut markings = BTreeSet::new();
     for (index, class) in (0u32..).zip(audit.unit_classes()) {
         let Some(class_obligations) = classes.get(&class) else { continue };
         indices.push(index);
         if !class_obligations.is_empty() {
             obligations.insert(index, class_obligations.clone());
         }
-        // Units of one class can differ in details that rules ignore, so each unit's own marking counts.
-        if let Some(unit) = units.get(index as usize) {
-            markings.insert(&unit.marking);
-        }
     }
-
-    // The container names the author, so if one unit requires stripping attribution, it is stripped from all.
-    if obligations.values().any(|unit_obligations| unit_obligations.contains(&Obligation::StripAttribution)) {
-        for unit in &indices {
-            obligations.entry(*unit).or_default().insert(Obligation::StripAttribution);
-        }
-    }
+    spread_strip_attribution(&mut obligations, &indices);
 
     // The view is handled as strictly as its strictest unit.
-    let marking = markings.into_iter().cloned().reduce(|a, b| a.merge(&b)).unwrap_or_else(|| Marking::new(Tlp::Red));
+    let marking = merge_unit_markings(units, &indices);
     let relay = classes.keys().filter_map(|class| audit.relay.get(*class as usize)).min().copied();
     let carriage = if marking.tlp == Tlp::Red { DeliveryMode::Direct } else { DeliveryMode::Audience };
     PlannedView { hubs, units: indices, carriage, relay: relay.unwrap_or(CarrierScope::Nobody), marking, obligations }
+}
+
+/// Strips attribution from all units if one requires it, because the container names the author.
+fn spread_strip_attribution(obligations: &mut BTreeMap<u32, BTreeSet<Obligation>>, indices: &[u32]) {
+    if obligations.values().any(|unit_obligations| unit_obligations.contains(&Obligation::StripAttribution)) {
+        for unit in indices {
+            obligations.entry(*unit).or_default().insert(Obligation::StripAttribution);
+        }
+    }
+}
+
+/// Merges the markings of the units at `indices`. Units of one class can differ in details that rules ignore.
+fn merge_unit_markings(units: &[PlannedUnit], indices: &[u32]) -> Marking {
+    let mut markings = BTreeSet::new();
+    for unit in indices.iter().filter_map(|index| units.get(*index as usize)) {
+        markings.insert(&unit.marking);
+    }
+    markings.into_iter().cloned().reduce(|a, b| a.merge(&b)).unwrap_or_else(|| Marking::new(Tlp::Red))
 }

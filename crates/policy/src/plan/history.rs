@@ -32,20 +32,8 @@ impl ReleasePlan {
         HISTORY_ENGINE_VERSION.clone_into(&mut audit.engine);
         let granted_classes = find_granted_classes(&audit, earlier, scope);
 
-        // The table needs a decision for every class and recipient. All that the grant does not cover is denied.
+        let decisions = decide_within_grant(engine, &audit, &granted_classes, hubs);
         let context = audit.context();
-        let mut decisions = Vec::with_capacity(audit.decisions.len());
-        for (index, class) in (0u32..).zip(&audit.classes) {
-            for recipient in &audit.recipients {
-                if granted_classes.contains(&index) && hubs.contains(&recipient.hub) && !recipient.named {
-                    let input = DecisionInput::release(class.clone(), recipient.clone(), context.clone());
-                    decisions.push(RecordedDecision::from(engine.decide(&input).as_ref()));
-                } else {
-                    decisions.push(RecordedDecision::outside_history_grant());
-                }
-            }
-        }
-
         (audit.answers, audit.decisions) = deduplicate_with_indices(decisions.into_iter());
         audit.relay = audit.classes.iter().map(|class| engine.relay(class, &context)).collect();
 
@@ -55,6 +43,28 @@ impl ReleasePlan {
         };
         build_plan(engine, audit, units, &find_domain)
     }
+}
+
+/// Returns a decision for every class and recipient. All that the grant does not cover is denied without asking policy.
+fn decide_within_grant(
+    engine: &Engine,
+    audit: &ReleaseAudit,
+    granted_classes: &BTreeSet<u32>,
+    hubs: &BTreeSet<HubId>,
+) -> Vec<RecordedDecision> {
+    let context = audit.context();
+    let mut decisions = Vec::with_capacity(audit.decisions.len());
+    for (index, class) in (0u32..).zip(&audit.classes) {
+        for recipient in &audit.recipients {
+            if granted_classes.contains(&index) && hubs.contains(&recipient.hub) && !recipient.named {
+                let input = DecisionInput::release(class.clone(), recipient.clone(), context.clone());
+                decisions.push(RecordedDecision::from(engine.decide(&input).as_ref()));
+            } else {
+                decisions.push(RecordedDecision::outside_history_grant());
+            }
+        }
+    }
+    decisions
 }
 
 /// The classes of `audit` that `scope` covers, and all of whose units were eligible in the `earlier` release.

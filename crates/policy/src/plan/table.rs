@@ -35,18 +35,10 @@ pub(super) fn build_decision_table(
     let principals = build_principals(recipients, addressing, &classes);
     check_size(&classes, &principals)?;
 
-    let mut decisions = Vec::new();
-    for &class in classes.values() {
-        for hub in &principals {
-            let input = DecisionInput::release(class.clone(), hub.clone(), situation.clone());
-            decisions.push(engine.decide(&input));
-        }
-    }
+    // Decide who may read each class, and who may carry its ciphertext.
+    let (answers, indices) = decide_all(engine, &classes, &principals, &situation);
     let relay = classes.values().map(|class| engine.relay(class, &situation)).collect();
 
-    // The record stores each distinct decision once, and refers to it by index.
-    let (answers, indices) =
-        deduplicate_with_indices(decisions.iter().map(|decision| RecordedDecision::from(decision.as_ref())));
     let audit = ReleaseAudit {
         engine: ENGINE_VERSION.to_owned(),
         schema: engine.schema_digest(),
@@ -69,6 +61,23 @@ pub(super) fn build_decision_table(
     audit.check().map_err(PlanError::TooLarge)?;
     audit.to_bytes().map_err(PlanError::TooLarge)?;
     Ok(audit)
+}
+
+/// Decides on every class for every hub. Returns the distinct decisions, and an index into them for each pair.
+fn decide_all(
+    engine: &Engine,
+    classes: &BTreeMap<Vec<u8>, &MarkingClass>,
+    principals: &[HubPrincipal],
+    situation: &DecisionContext,
+) -> (Vec<RecordedDecision>, Vec<u32>) {
+    let mut decisions = Vec::new();
+    for &class in classes.values() {
+        for hub in principals {
+            let input = DecisionInput::release(class.clone(), hub.clone(), situation.clone());
+            decisions.push(engine.decide(&input));
+        }
+    }
+    deduplicate_with_indices(decisions.iter().map(|decision| RecordedDecision::from(decision.as_ref())))
 }
 
 /// The marking class of each unit of an object, deduplicated: even a million units have only a few classes.

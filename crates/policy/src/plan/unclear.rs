@@ -23,12 +23,7 @@ impl ReleasePlan {
     /// and units that other rules deny to every hub.
     pub fn unclear(&self) -> Vec<UnitsAwaitingReview> {
         // Each unit is listed for one hub at most, and not at all if any hub receives it.
-        let mut skip = vec![false; self.units.len()];
-        for unit in self.hubs.iter().flat_map(|hub| hub.released.iter()) {
-            if let Some(is_skipped) = skip.get_mut(*unit as usize) {
-                *is_skipped = true;
-            }
-        }
+        let mut skip = self.flag_released_units();
 
         let mut by_rule: BTreeMap<(u32, &str), UnitsAwaitingReview> = BTreeMap::new();
         for held in self.hubs.iter().flat_map(|hub| hub.held.iter()) {
@@ -53,6 +48,17 @@ impl ReleasePlan {
             group.units.sort_unstable();
         }
         by_rule.into_values().collect()
+    }
+
+    /// Returns, for each unit, whether any hub receives it.
+    fn flag_released_units(&self) -> Vec<bool> {
+        let mut flags = vec![false; self.units.len()];
+        for unit in self.hubs.iter().flat_map(|hub| hub.released.iter()) {
+            if let Some(is_released) = flags.get_mut(*unit as usize) {
+                *is_released = true;
+            }
+        }
+        flags
     }
 }
 
