@@ -93,8 +93,7 @@ fn render_role_metrics(role: &ProcessRole) -> Result<String, fmt::Error> {
 
     let cut_off = ConstGauge::new(i64::from(is_cut_off));
     let lag = ConstGauge::<f64>::new(lag_s);
-    let lease = if let ProcessRole::Writer(status) = role { status.lease.as_ref() } else { None };
-    let epoch = ConstGauge::<i64>::new(lease.map_or(0, |lease| lease.epoch().try_into().unwrap_or(i64::MAX)));
+    let epoch = ConstGauge::<i64>::new(writer_epoch(role));
 
     let mut registry = Registry::with_prefix("cresset");
     registry.register("role", "Whether this process is the writer, a standby or a gateway process", roles);
@@ -109,4 +108,11 @@ fn render_role_metrics(role: &ProcessRole) -> Result<String, fmt::Error> {
     let mut text = String::new();
     encode_registry(&mut text, &registry)?;
     Ok(text)
+}
+
+/// Returns the epoch of this process's lease on PostgreSQL, or 0 if it holds none.
+fn writer_epoch(role: &ProcessRole) -> i64 {
+    let ProcessRole::Writer(status) = role else { return 0 };
+    let Some(lease) = &status.lease else { return 0 };
+    lease.epoch().try_into().unwrap_or(i64::MAX)
 }

@@ -51,6 +51,21 @@ struct PendingReloads {
     changed: Notify,
 }
 
+impl PendingReloads {
+    /// Returns flags that each change in the database sets, for [`ReplicaView::refresh`] to act on.
+    fn subscribe(replica: &Replica) -> Arc<Self> {
+        let pending = Arc::new(Self { anything: true.into(), ..Self::default() });
+        let flags = pending.clone();
+        replica.on_change(move |changes| {
+            flags.files.fetch_or(changes.files, Ordering::SeqCst);
+            flags.drafts.fetch_or(changes.drafts, Ordering::SeqCst);
+            flags.anything.store(true, Ordering::SeqCst);
+            flags.changed.notify_one();
+        });
+        pending
+    }
+}
+
 impl ReplicaView {
     /// Connects to the database and loads the view. Blocks the thread.
     pub(crate) fn open(
@@ -60,16 +75,8 @@ impl ReplicaView {
     ) -> Result<Self, ReplicaOpenError> {
         let replica = postgres.follow(ReadFrom::Standby)?;
 
-        // Subscribe before loading, so that no change in between is missed. The callback only sets flags for
-        // `refresh`.
-        let pending = Arc::new(PendingReloads { anything: true.into(), ..PendingReloads::default() });
-        let flags = pending.clone();
-        replica.on_change(move |changes| {
-            flags.files.fetch_or(changes.files, Ordering::SeqCst);
-            flags.drafts.fetch_or(changes.drafts, Ordering::SeqCst);
-            flags.anything.store(true, Ordering::SeqCst);
-            flags.changed.notify_one();
-        });
+        // Subscribe before loading, so that no change in between is missed.
+        let pending = PendingReloads::subscribe(&replica);
 
         let membership = read_membership_files(&replica)?;
         let backend = StorageBackend::Replica(replica.clone());

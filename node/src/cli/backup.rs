@@ -21,6 +21,7 @@ use cresset_hub::state::journal;
 use cresset_hub::state::shared_keys::StandbyKeySync;
 use cresset_hub::state::software_keys::SoftwareKeys;
 use cresset_hub::suppression::merge_from_backups;
+use cresset_protocol::ids::ConsortiumId;
 use cresset_provenance::backup::{RestoreError, StagedRestore, latest};
 use cresset_provenance::postgres::Lease;
 use cresset_provenance::postgres::migrate::{
@@ -89,40 +90,57 @@ pub(crate) fn run_restore(config: &Config, arguments: &RestoreArguments, output:
         None => latest(&directory)?.0,
     };
     let data_dir = DataDir::new(&config.hub);
-    let consortium = match (data_dir.consortium(), &arguments.consortium) {
-        (Err(DataDirError::Missing { .. }), Some(argument)) => init::parse_consortium_id(argument)?,
-        (Err(DataDirError::Missing { .. }), None) => return Err(NodeError::ConsortiumUnknown),
-        (known, _) => known?,
-    };
+    let consortium = determine_consortium(&data_dir, arguments)?;
 
     // The backup is verified first, because preparing the target moves surviving data keys out of PostgreSQL.
     let staged = StagedRestore::new(&directory, Some(&name), &config.hub.data_dir, &consortium)?;
     let lease = prepare_target(&config.hub)?;
 
+    // Put the backup in place. Parts that the hub can run without cause only warnings.
     let mut warnings = restore_security_state(&config.hub, &data_dir, &directory, &staged)?;
     let restored = staged.commit()?;
     warnings.extend(restore_warnings(&restored, &config.hub.data_dir));
-    if let Err(error) = cresset_attachments::backup::restore(&directory, &config.attachments_dir()) {
-        let cause = error.with_causes();
-        let target = config.attachments_dir().display().to_string();
-        warnings.push(format!("not all attachments are restored: {cause}; copy the rest of attachments/ to {target}"));
-    }
+    warnings.extend(restore_attachments(config, &directory));
 
     // The backup's roster could belong to another consortium than its manifest claims.
     data_dir.set_consortium(&consortium)?;
     let has_fence = has_fence_file(&config.hub);
 
     if let Some(lease) = lease {
-        migrate::migrate_hub(&config.hub, &lease, MigrationTarget::Postgres)?;
-        lease.release();
-        let copy = config.hub.database_dir();
-        std::fs::remove_dir_all(&copy).map_err(|source| CommandError::file_error(&copy, source))?;
+        move_into_postgres(&config.hub, &lease)?;
     }
 
     let rolled_back = cresset_hub::datasets::restore_notes();
     let response =
         BackupResponse { warnings, rolled_back, ..build_backup_response(&directory, &name, &restored.manifest, 0) };
     Ok(output.print_success(&response, |response| disk::text::render_restore(response, has_fence))?)
+}
+
+/// Returns the consortium id of the data directory, or else that of `--consortium`.
+fn determine_consortium(data_dir: &DataDir, arguments: &RestoreArguments) -> Result<ConsortiumId, NodeError> {
+    match (data_dir.consortium(), &arguments.consortium) {
+        (Err(DataDirError::Missing { .. }), Some(argument)) => init::parse_consortium_id(argument),
+        (Err(DataDirError::Missing { .. }), None) => Err(NodeError::ConsortiumUnknown),
+        (known, _) => Ok(known?),
+    }
+}
+
+/// Restores the attachments, and returns a warning if that fails.
+fn restore_attachments(config: &Config, backups: &Path) -> Option<String> {
+    let error = cresset_attachments::backup::restore(backups, &config.attachments_dir()).err()?;
+    let cause = error.with_causes();
+    let target = config.attachments_dir().display().to_string();
+    Some(format!("not all attachments are restored: {cause}; copy the rest of attachments/ to {target}"))
+}
+
+/// Migrates the restored store to PostgreSQL, releases the lease, and deletes the local copy.
+fn move_into_postgres(hub: &HubConfig, lease: &Lease) -> Result<(), NodeError> {
+    migrate::migrate_hub(hub, lease, MigrationTarget::Postgres)?;
+    lease.release();
+
+    let copy = hub.database_dir();
+    std::fs::remove_dir_all(&copy).map_err(|source| CommandError::file_error(&copy, source))?;
+    Ok(())
 }
 
 /// Restores the wrapped keys, and carries over what the restore must not undo: operator actions, revocations and
@@ -139,15 +157,7 @@ fn restore_security_state(
         warnings.push(format!("operator actions after this backup may be undone; repeat them: {error}"));
     }
 
-    let backup_keys = SoftwareKeys::from_backup(|name| staged.folder(name));
-    if let Some(keys) = backup_keys.snapshot(staged.manifest().created)? {
-        if !data_dir.software_keys().has_place_for(&keys) {
-            let warning = "the backup has wrapped keys for which the configuration names no `software_keys`; \
-                           they are not restored";
-            warnings.push(warning.into());
-        }
-        data_dir.software_keys().restore(&keys)?;
-    }
+    restore_software_keys(data_dir, staged, &mut warnings)?;
 
     // Accounts that were disabled between this backup and the newest stay disabled.
     let (newest_name, _) = latest(backups)?;
@@ -162,6 +172,24 @@ fn restore_security_state(
         ));
     }
     Ok(warnings)
+}
+
+/// Restores the backup's wrapped keys, with a warning if the configuration has no place for some.
+fn restore_software_keys(
+    data_dir: &DataDir,
+    staged: &StagedRestore,
+    warnings: &mut Vec<String>,
+) -> Result<(), NodeError> {
+    let backup_keys = SoftwareKeys::from_backup(|name| staged.folder(name));
+    let Some(keys) = backup_keys.snapshot(staged.manifest().created)? else { return Ok(()) };
+
+    if !data_dir.software_keys().has_place_for(&keys) {
+        let warning = "the backup has wrapped keys for which the configuration names no `software_keys`; \
+                       they are not restored";
+        warnings.push(warning.into());
+    }
+    data_dir.software_keys().restore(&keys)?;
+    Ok(())
 }
 
 fn has_fence_file(hub: &HubConfig) -> bool {

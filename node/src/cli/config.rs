@@ -45,12 +45,7 @@ pub(crate) fn check_config(path: &Path, output: Output) -> NodeCommandResult {
     settings.extend(["storage.database", "storage.key_database"].into_iter().zip(databases));
 
     cresset_lake::check_config(&config.lake).map_err(ConfigError::from)?;
-    settings.extend(config.lake.iter().map(|lake| ("lake", format!("{}: {}", lake.name, lake.location()))));
-    settings.extend(config.siem.iter().map(|siem| ("siem", format!("{}: {}", siem.name, siem.destination()))));
-    if let Some(matching) = &config.matching {
-        settings.push(("matching", format!("answers up to {} values a day for each hub", matching.per_day)));
-    }
-    settings.extend(config.timestamps.iter().map(|authority| ("timestamps", authority.url.clone())));
+    settings.extend(list_optional_services(&config));
 
     // These problems do not fail the check.
     let mut warnings = warn_of_subject_claims(&config);
@@ -69,6 +64,18 @@ pub(crate) fn check_config(path: &Path, output: Output) -> NodeCommandResult {
     let report = ConfigCheckReport { config: path.display().to_string(), settings, warnings };
     output.print(&report, format_report);
     Ok(ExitCode::Ok)
+}
+
+/// Lists the configured data lakes, SIEMs, private matching and time-stamp authorities.
+fn list_optional_services(config: &Config) -> Vec<(&'static str, String)> {
+    let mut settings = Vec::new();
+    settings.extend(config.lake.iter().map(|lake| ("lake", format!("{}: {}", lake.name, lake.location()))));
+    settings.extend(config.siem.iter().map(|siem| ("siem", format!("{}: {}", siem.name, siem.destination()))));
+    if let Some(matching) = &config.matching {
+        settings.push(("matching", format!("answers up to {} values a day for each hub", matching.per_day)));
+    }
+    settings.extend(config.timestamps.iter().map(|authority| ("timestamps", authority.url.clone())));
+    settings
 }
 
 fn format_report(report: &ConfigCheckReport) -> String {

@@ -74,18 +74,21 @@ pub(crate) fn run(path: &Path, output: Output) -> NodeCommandResult {
         checks.extend(environment::check_ports(&config, is_running));
     }
 
-    // External systems. A running daemon reports on them itself.
-    if let Some(status) = status {
-        checks.extend(status.targets.iter().map(targets::check_target));
-        checks.extend(misp::check_misp_servers(&client));
-        checks.extend(blocklist::check_block_lists(&client));
-    } else {
-        checks.extend(config.siem.iter().map(siem::probe_siem));
-    }
+    checks.extend(check_external_systems(&config, &client, status));
 
     let failed = checks.iter().any(|finding| finding.verdict == TokenCheckStatus::Fail);
     output.print(&DoctorOutput { config: path.display().to_string(), checks }, format_report);
     Ok(if failed { ExitCode::Failure } else { ExitCode::Ok })
+}
+
+/// Checks the systems that the hub feeds. A running daemon reports on them itself; otherwise the SIEMs are probed.
+fn check_external_systems(config: &Config, client: &ControlClient, status: Option<&StatusResponse>) -> Vec<Finding> {
+    let Some(status) = status else { return config.siem.iter().map(siem::probe_siem).collect() };
+
+    let mut checks: Vec<Finding> = status.targets.iter().map(targets::check_target).collect();
+    checks.extend(misp::check_misp_servers(client));
+    checks.extend(blocklist::check_block_lists(client));
+    checks
 }
 
 fn format_report(report: &DoctorOutput) -> String {

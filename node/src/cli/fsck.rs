@@ -73,16 +73,27 @@ fn check_stopped_hub(config: &Config, arguments: &FsckArguments, bar: &ProgressB
     let roster = chain.effective();
     let directory = LogDirectory::from_roster(roster.consortium(), roster.body());
     let scope = StoreCheckScope { directory: &directory, own: LogManifest::log_id(&data_dir.manifest()?) };
-    let progress = |progress: FsckProgress<'_>| update_progress(bar, progress.part, progress.done, progress.total);
-    let path = config.hub.database_dir();
 
     // Only PostgreSQL has a lease.
     if let Some(lease) = backend.lease() {
-        let store = Store::open_postgres(lease, &path)?;
+        let progress = |progress: FsckProgress<'_>| update_progress(bar, progress.part, progress.done, progress.total);
+        let store = Store::open_postgres(lease, &config.hub.database_dir())?;
         let keys = store.open_data_keys(&config.hub.erase_dir(), &*key_stores::open(config)?, &wrapping_key()?)?;
         store.attach_data_keys(keys);
         return Ok(build_fsck_response(&store, &scope.check_store(&store, &progress)?));
     }
+    check_embedded_store(config, arguments, &scope, bar)
+}
+
+/// Checks the store in the data directory, or repairs it if the arguments say so.
+fn check_embedded_store(
+    config: &Config,
+    arguments: &FsckArguments,
+    scope: &StoreCheckScope<'_>,
+    bar: &ProgressBar,
+) -> Result<FsckResponse, NodeError> {
+    let progress = |progress: FsckProgress<'_>| update_progress(bar, progress.part, progress.done, progress.total);
+    let path = config.hub.database_dir();
 
     // An embedded store is checked even if its data keys cannot be opened. The report then says why.
     let (keys, not_decrypted) = try_open_data_keys(config)?;

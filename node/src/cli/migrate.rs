@@ -63,16 +63,7 @@ pub(super) fn migrate_hub(hub: &HubConfig, lease: &Lease, to: MigrationTarget) -
     };
     files::check_movable(hub, source, target)?;
 
-    let path = hub.database_dir();
-    let data_keys = hub.erase_dir();
-    let fences = hub.fence_dir();
-    let embedded = EmbeddedStorePaths { database: &path, data_keys: &data_keys, fences: &fences };
-    let moved = match to {
-        MigrationTarget::Postgres => migrate::to_postgres(&embedded, lease, &mut new_progress_reporter()),
-        MigrationTarget::Embedded => migrate::to_embedded(lease, &embedded, &mut new_progress_reporter()),
-    };
-
-    let (totals, file_count) = match moved {
+    let (totals, file_count) = match move_store(hub, lease, to) {
         Ok(totals) => (totals, files::move_files(hub, source, target)?),
         // An earlier run moved the store. Its files may follow only if that was to this target.
         Err(MigrateError::AlreadyMoved) if has_store(hub, lease, to) => {
@@ -81,9 +72,26 @@ pub(super) fn migrate_hub(hub: &HubConfig, lease: &Lease, to: MigrationTarget) -
         Err(error) => return Err(error.into()),
     };
 
-    // On PostgreSQL, standbys get the software keys from the database, and a marker keeps this disk from running
-    // the hub too.
-    let software_keys = StandbyKeySync::restore(&database, hub)?;
+    finish_migration(hub, &database, to)?;
+    Ok(MigrationSummary { backend: to, rows: totals.rows, bytes: totals.bytes, files: file_count })
+}
+
+/// Moves the store, with its data keys and fences, to the back end `to`.
+fn move_store(hub: &HubConfig, lease: &Lease, to: MigrationTarget) -> Result<MigrationTotals, MigrateError> {
+    let path = hub.database_dir();
+    let data_keys = hub.erase_dir();
+    let fences = hub.fence_dir();
+    let embedded = EmbeddedStorePaths { database: &path, data_keys: &data_keys, fences: &fences };
+    match to {
+        MigrationTarget::Postgres => migrate::to_postgres(&embedded, lease, &mut new_progress_reporter()),
+        MigrationTarget::Embedded => migrate::to_embedded(lease, &embedded, &mut new_progress_reporter()),
+    }
+}
+
+/// Sets up or removes what only PostgreSQL needs: the software keys for standbys, and the marker that keeps this
+/// disk from running the hub too.
+fn finish_migration(hub: &HubConfig, database: &StorageBackend, to: MigrationTarget) -> Result<(), NodeError> {
+    let software_keys = StandbyKeySync::restore(database, hub)?;
     match to {
         MigrationTarget::Postgres => {
             if let Some(keys) = software_keys {
@@ -92,11 +100,11 @@ pub(super) fn migrate_hub(hub: &HubConfig, lease: &Lease, to: MigrationTarget) -
             files::write_marker(hub)?;
         }
         MigrationTarget::Embedded => {
-            StandbyKeySync::discard(&database, hub)?;
+            StandbyKeySync::discard(database, hub)?;
             files::remove_marker(hub)?;
         }
     }
-    Ok(MigrationSummary { backend: to, rows: totals.rows, bytes: totals.bytes, files: file_count })
+    Ok(())
 }
 
 /// Whether `backend` holds a hub's store. An empty store also opens, but has no identity.

@@ -147,13 +147,27 @@ fn restore_files(
     // without it would start the log from scratch.
     data_dir.mark_log_begun(&data_dir.manifest()?.value().origin)?;
 
+    restore_encryption_keys(data_dir, keys, file)?;
+    install_welcome(data_dir, keys, arguments)
+}
+
+/// Stores those encryption keys of the recovery file that the data directory lacks.
+fn restore_encryption_keys(
+    data_dir: &DataDir,
+    keys: &dyn KeyStore,
+    file: &recovery::RecoveryFile,
+) -> Result<(), NodeError> {
     let stored_keys = data_dir.encryption_keys(keys, &wrapping_key()?)?;
     for (period, pair) in &file.encryption_keys {
         if stored_keys.iter().all(|(stored_period, _)| stored_period != period) {
             data_dir.add_encryption_key(keys, &wrapping_key()?, *period, pair)?;
         }
     }
+    Ok(())
+}
 
+/// Installs the roster and certificate of `--welcome`. It is optional if the disk still has a certificate.
+fn install_welcome(data_dir: &DataDir, keys: &dyn KeyStore, arguments: &RecoverArguments) -> Result<(), NodeError> {
     let needs_welcome = matches!(data_dir.certificates(), Err(DataDirError::Missing { .. }));
     let Some(welcome) = &arguments.welcome else {
         return if needs_welcome { Err(NodeError::WelcomeMissing) } else { Ok(()) };

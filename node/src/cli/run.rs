@@ -28,6 +28,8 @@ use cresset_hub::membership::MembershipSnapshot;
 use cresset_hub::state::backend::StorageBackend;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::DataDir;
+use cresset_hub::state::folder::StateDirectory;
+use cresset_provenance::postgres::Lease;
 use cresset_tasks::JoinSetExt;
 use cresset_token::KeyStore;
 use futures::FutureExt;
@@ -144,16 +146,17 @@ async fn serve(
             }
             StopReason::DiskIsBack => {
                 tracing::warn!("the disk works again after an error: reopening the database");
-                // A bad sector soon fails again, so back off and serve the stored data in between.
-                let failed_again_soon = started.elapsed() < reopen_pause + REOPENED_IN_VAIN;
-                reopen_pause = if failed_again_soon {
-                    (reopen_pause * 2).clamp(REOPEN_PAUSE_MIN, REOPEN_PAUSE_MAX)
-                } else {
-                    Duration::ZERO
-                };
+                reopen_pause = next_reopen_pause(reopen_pause, started.elapsed());
             }
         }
     }
+}
+
+/// Returns the pause before the database is next reopened. A bad sector soon fails again, so back off and serve the
+/// stored data in between.
+fn next_reopen_pause(pause: Duration, uptime: Duration) -> Duration {
+    let failed_again_soon = uptime < pause + REOPENED_IN_VAIN;
+    if failed_again_soon { (pause * 2).clamp(REOPEN_PAUSE_MIN, REOPEN_PAUSE_MAX) } else { Duration::ZERO }
 }
 
 enum StopReason {
@@ -182,6 +185,7 @@ async fn run_as_writer(
     let (control, _socket_file) = socket::bind_socket(&config.api.socket)?;
 
     run_with_monitoring(config, async |role| {
+        // Wait as a standby until the lease is ours, unless a signal comes first.
         let backend = tokio::select! {
             biased;
             backend = standby::wait_for_lease(&config.hub, &control, role, standby_cause) => backend?,
@@ -190,20 +194,24 @@ async fn run_as_writer(
 
         let result = run_node(config, &backend, keys, control, role, signals, reopen_pause).await;
 
-        // On PostgreSQL, a failure may only be the first sign of a lost lease, after which this process becomes a
-        // standby and does not exit.
+        // Only PostgreSQL has a lease to give back.
         let Some(lease) = backend.lease() else { return result };
-        cresset_tasks::block_in_place(|| {
-            let has_failed = matches!(result, Err(_) | Ok(StopReason::Failed(_)));
-            let lost = if has_failed { lease.wait_lost(LEASE_VERDICT_WAIT) } else { None };
-            lease.release();
-            match lost {
-                Some(reason) => Ok(StopReason::LeaseLost(reason)),
-                None => result,
-            }
-        })
+        cresset_tasks::block_in_place(|| release_lease(lease, result))
     })
     .await
+}
+
+/// Releases the lease after a run. A failure may only be the first sign of a lost lease, after which this process
+/// becomes a standby and does not exit.
+fn release_lease(lease: &Lease, result: Result<StopReason, NodeError>) -> Result<StopReason, NodeError> {
+    let has_failed = matches!(result, Err(_) | Ok(StopReason::Failed(_)));
+    let lost = if has_failed { lease.wait_lost(LEASE_VERDICT_WAIT) } else { None };
+    lease.release();
+
+    match lost {
+        Some(reason) => Ok(StopReason::LeaseLost(reason)),
+        None => result,
+    }
 }
 
 async fn run_as_gateway(
@@ -249,7 +257,7 @@ async fn run_node(
 ) -> Result<StopReason, NodeError> {
     let authority = config.build_timestamp_client()?;
     let mut node = Node::start(config, backend.clone(), keys).await?;
-    let WriterFrontends { features, console, https } = match open_features(config, &node) {
+    let frontends = match open_features(config, &node) {
         Ok(opened) => opened,
         Err(error) => {
             node.stop().await;
@@ -258,23 +266,7 @@ async fn run_node(
     };
     tracing::info!(socket = %config.api.socket.display(), metrics = %config.metrics.listen, "the hub runs");
 
-    let extractors = features.all.iter().flat_map(|feature| feature.extracts()).collect();
-    let extracting = features.context.access.clone().follow_extracts(extractors);
-    role.send_replace(ProcessRole::Writer(Box::new(node.control.status.clone())));
-
-    let mut tasks = ServerTasks::new();
-    let control_api = crate::routes::router(&node, &features, console.clone());
-    tasks.serve_control_api(control, control_api);
-    if let Some((listener, tokens)) = https {
-        tasks.running.spawn_boxed(listener.serve(features.router(tokens), tasks.https_handle.clone()));
-    }
-    tasks.spawn_housekeeping(&node, &features, extracting.boxed());
-    tasks.spawn_features(&node, &features, console, authority);
-
-    // The features would keep the database open after the node has stopped.
-    let domain = domain_or_localhost(&features);
-    drop(features);
-    tasks.spawn_until_stopped(follow_names(node.services.log.membership.subscribe()).boxed());
+    let (mut tasks, domain) = start_servers(&node, frontends, control, authority, role);
     notify("READY=1");
 
     // Run until there is a reason to stop.
@@ -291,6 +283,7 @@ async fn run_node(
         }
     };
 
+    // Tell systemd and the monitoring, and let open requests finish before the node stops.
     let will_exit = matches!(stop_reason, StopReason::Asked | StopReason::Failed(_));
     notify(if will_exit { "STOPPING=1" } else { "RELOADING=1" });
     role.send_replace(ProcessRole::Changing);
@@ -299,6 +292,35 @@ async fn run_node(
     node.stop().await;
     tracing::info!("the hub has stopped");
     Ok(stop_reason)
+}
+
+/// Starts the control API, the HTTPS listener and all background work. Returns their tasks and the hub's domain.
+fn start_servers(
+    node: &Node,
+    frontends: WriterFrontends,
+    control: UnixListener,
+    authority: Option<AuthorityClient>,
+    role: &watch::Sender<ProcessRole>,
+) -> (ServerTasks, String) {
+    let WriterFrontends { features, console, https } = frontends;
+    let extractors = features.all.iter().flat_map(|feature| feature.extracts()).collect();
+    let extracting = features.context.access.clone().follow_extracts(extractors);
+    role.send_replace(ProcessRole::Writer(Box::new(node.control.status.clone())));
+
+    // Operators use the control socket. HTTPS, for all other clients, is optional.
+    let mut tasks = ServerTasks::new();
+    let control_api = crate::routes::router(node, &features, console.clone());
+    tasks.serve_control_api(control, control_api);
+    if let Some((listener, tokens)) = https {
+        tasks.running.spawn_boxed(listener.serve(features.router(tokens), tasks.https_handle.clone()));
+    }
+
+    tasks.spawn_housekeeping(node, &features, extracting.boxed());
+    tasks.spawn_features(node, &features, console, authority);
+    tasks.spawn_until_stopped(follow_names(node.services.log.membership.subscribe()).boxed());
+
+    // The features are dropped here: they would keep the database open after the node has stopped.
+    (tasks, domain_or_localhost(&features))
 }
 
 /// The servers and background tasks that run beside a node. None of them should end before [`Self::shut_down`].
@@ -389,6 +411,7 @@ struct WriterFrontends {
     https: Option<(Listener, Option<TokenVerifier>)>,
 }
 
+/// Constructs the features, the console and the HTTPS listener, without serving anything yet.
 fn open_features(config: &Config, node: &Node) -> Result<WriterFrontends, NodeError> {
     let folder = node.services.accounts_folder.clone();
     let accounts = Arc::new(Accounts::open_as_writer(folder.clone(), &config.hub.fence_dir())?);
@@ -403,15 +426,24 @@ fn open_features(config: &Config, node: &Node) -> Result<WriterFrontends, NodeEr
 
     let folder = folder.with_store(node.services.store.clone());
     let console = features.open_console(node, config, folder.clone())?;
-    let listener =
-        Listener::open(&config.national, folder, &domain_or_localhost(&features), features.context.hub.now())?;
-    node.control
-        .status
-        .https_certificates
-        .national
-        .get_or_init(|| listener.as_ref().and_then(Listener::server_certificate));
-    let announce = |listener| storage::announce_listener(&config.hub, &features.context, storage::NATIONAL, listener);
-    let listener = listener.map(announce).transpose()?;
+    let listener = open_https_listener(config, node, &features, folder)?;
     let tokens = config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?;
     Ok(WriterFrontends { features, console, https: listener.map(|listener| (listener, tokens)) })
+}
+
+/// Opens and announces the HTTPS listener, if one is configured, and adds its certificate to the hub's status.
+fn open_https_listener(
+    config: &Config,
+    node: &Node,
+    features: &Features,
+    folder: StateDirectory,
+) -> Result<Option<Listener>, NodeError> {
+    let domain = domain_or_localhost(features);
+    let listener = Listener::open(&config.national, folder, &domain, features.context.hub.now())?;
+
+    let certificates = &node.control.status.https_certificates;
+    certificates.national.get_or_init(|| listener.as_ref().and_then(Listener::server_certificate));
+
+    let Some(listener) = listener else { return Ok(None) };
+    Ok(Some(storage::announce_listener(&config.hub, &features.context, storage::NATIONAL, listener)?))
 }

@@ -36,15 +36,30 @@ impl Config {
         self.hub.configured_paths = collect_paths_mut(self).into_iter().map(|path| path.clone()).collect();
 
         for keys in std::iter::once(&mut self.hub.keys).chain(&mut self.hub.former_keys) {
-            // A token profile is a file path if it contains a slash, and otherwise a name.
-            if let KeyStoreConfig::Pkcs11(token) = keys
-                && let Some(profile) = &mut token.profile
-                && profile.contains('/')
-            {
-                let file = base.join(&*profile);
-                if file.exists() {
-                    *profile = file.to_string_lossy().into_owned();
-                }
+            resolve_profile_path(keys, base);
+        }
+    }
+}
+
+/// Resolves a token's profile against `base` if it is an existing file. Without a slash, it is a name.
+fn resolve_profile_path(keys: &mut KeyStoreConfig, base: &Path) {
+    let KeyStoreConfig::Pkcs11(token) = keys else { return };
+    let Some(profile) = &mut token.profile else { return };
+
+    let file = base.join(&*profile);
+    if profile.contains('/') && file.exists() {
+        *profile = file.to_string_lossy().into_owned();
+    }
+}
+
+/// Adds the paths in a key store's configuration to `paths`.
+fn collect_key_store_paths<'c>(keys: &'c mut KeyStoreConfig, paths: &mut Vec<&'c mut PathBuf>) {
+    match keys {
+        KeyStoreConfig::File(files) => paths.push(&mut files.directory),
+        KeyStoreConfig::Pkcs11(token) => {
+            paths.extend(&mut token.software_keys);
+            if let PinSource::File(pin) = &mut token.pin {
+                paths.push(&mut pin.path);
             }
         }
     }
@@ -58,15 +73,7 @@ fn collect_paths_mut(config: &mut Config) -> Vec<&mut PathBuf> {
 
     // The current and the former key store.
     for keys in std::iter::once(&mut hub.keys).chain(&mut hub.former_keys) {
-        match keys {
-            KeyStoreConfig::File(files) => paths.push(&mut files.directory),
-            KeyStoreConfig::Pkcs11(token) => {
-                paths.extend(&mut token.software_keys);
-                if let PinSource::File(pin) = &mut token.pin {
-                    paths.push(&mut pin.path);
-                }
-            }
-        }
+        collect_key_store_paths(keys, &mut paths);
     }
 
     // Settings that may be absent. Those that are set are added at the end.

@@ -13,7 +13,7 @@ use super::values::{Labels, saturate_to_i64};
 /// problem.
 pub(super) fn register_transfers(registry: &mut Registry, status: &TransferStatus) {
     let [files, objects, withdrawals, skipped] = std::array::from_fn(|_| Family::<Labels, Counter>::default());
-    let [last_file, missing, set_aside, trouble] = std::array::from_fn(|_| Family::<Labels, Gauge>::default());
+    let [last_file, missing, set_aside] = std::array::from_fn(|_| Family::<Labels, Gauge>::default());
 
     for export in &status.outgoing {
         let labels = transfer_labels(&export.target.name, "out");
@@ -34,12 +34,6 @@ pub(super) fn register_transfers(registry: &mut Registry, status: &TransferStatu
         set_aside.get_or_create(&labels).set(saturate_to_i64(import.set_aside.len() as u64));
     }
 
-    // All series are always exported, so that alert rules can rely on them.
-    for (kind, reason) in ImportProblemKind::ALL {
-        let count = status.incoming.iter().filter(|import| import.has_problem(kind)).count();
-        trouble.get_or_create(&vec![("reason", reason.to_owned())]).set(saturate_to_i64(count as u64));
-    }
-
     registry.register("transfer_files", "Transfer files written or imported", files);
     registry.register("transfer_objects", "Versions of objects sent or imported", objects);
     registry.register("transfer_withdrawals", "Withdrawals sent or carried out", withdrawals);
@@ -47,6 +41,18 @@ pub(super) fn register_transfers(registry: &mut Registry, status: &TransferStatu
     registry.register("transfer_last_file_timestamp_seconds", "POSIX time of the last file; 0 for none", last_file);
     registry.register("transfer_missing_files", "Files whose numbers were not imported", missing);
     registry.register("transfer_set_aside_files", "Refused files that are still in the directory", set_aside);
+    register_import_problems(registry, status);
+}
+
+/// Registers how many incoming transfers have each kind of problem.
+fn register_import_problems(registry: &mut Registry, status: &TransferStatus) {
+    // All series are always exported, so that alert rules can rely on them.
+    let trouble = Family::<Labels, Gauge>::default();
+    for (kind, reason) in ImportProblemKind::ALL {
+        let count = status.incoming.iter().filter(|import| import.has_problem(kind)).count();
+        trouble.get_or_create(&vec![("reason", reason.to_owned())]).set(saturate_to_i64(count as u64));
+    }
+
     registry.register(
         "transfer_trouble",
         "Incoming transfers that are stopped by a fork, fail, have files set aside, miss files or are silent \

@@ -29,32 +29,34 @@ pub(super) fn check_token(config: &Config, data_dir: &DataDir) -> Vec<Finding> {
         KeyStoreConfig::Pkcs11(token) => (format!("token with {}", token.token), diagnose_token(token)),
     };
 
-    let stores = match KeyStores::open(config, cresset_token::open) {
-        Ok(stores) => stores,
-        Err(error) => {
-            findings.push(Finding::fail("token", format!("{location}: {error}"), suggest_remedy(&error)));
-            return findings;
+    match KeyStores::open(config, cresset_token::open) {
+        Ok(stores) => {
+            let keys = stores.to_combined_store();
+            findings.push(describe_key_custody(config, &location, keys.pq_custody()));
+            findings.extend(check_keys(data_dir, &stores, &*keys));
         }
-    };
-    let keys = stores.to_combined_store();
-    findings.push(describe_key_custody(config, &location, keys.pq_custody()));
+        Err(error) => findings.push(Finding::fail("token", format!("{location}: {error}"), suggest_remedy(&error))),
+    }
+    findings
+}
 
-    let Ok(names) = HubKeyNames::standard() else { return findings };
-    let missing = list_missing_keys(&*keys, &names, data_dir);
+/// Checks that all of the hub's keys exist, and then tries them out. `keys` combines both `stores`.
+fn check_keys(data_dir: &DataDir, stores: &KeyStores, keys: &dyn KeyStore) -> Vec<Finding> {
+    let Ok(names) = HubKeyNames::standard() else { return Vec::new() };
+    let missing = list_missing_keys(keys, &names, data_dir);
     if !missing.is_empty() {
         let finding = format!("missing or unusable: {}", missing.join(", "));
         let advice = "is this the right token? Before enrolment, `cresset enrol request` makes what is missing";
-        findings.push(Finding::fail("keys", finding, advice));
-        return findings;
+        return vec![Finding::fail("keys", finding, advice)];
     }
-    findings.push(Finding::ok("keys", "tls, auth, log (both), wrap"));
+    let mut findings = vec![Finding::ok("keys", "tls, auth, log (both), wrap")];
 
     // Wrapping a dummy secret shows which mechanism the token uses.
     if let Ok(wrapped) = keys.wrap(&names.wrapping, PROBE, &[0; 32]) {
         findings.push(Finding::ok("wrapping", cresset_token::wrapping_method(&wrapped)));
     }
-    findings.push(check_signing_speed(&*keys, &names));
-    findings.push(check_encryption_keys(data_dir, &*keys, &names));
+    findings.push(check_signing_speed(keys, &names));
+    findings.push(check_encryption_keys(data_dir, keys, &names));
     if let Some(former) = &stores.former {
         findings.push(check_former_token(data_dir, &*stores.current, &**former));
     }
@@ -89,19 +91,8 @@ fn list_former_token_uses(
     if !authentication_keys(former)?.is_empty() {
         needed.push("the authentication key");
     }
-
-    // The roster says which logs this hub has, and so which log keys to look for.
-    let roster = data_dir.load_roster_chain(system_clock()(), &Verifier).ok().map(|chain| chain.effective());
-    let own_id = data_dir.manifest().ok().map(|manifest| manifest.value().hub);
-    if let (Some(roster), Some(own_id)) = (&roster, own_id)
-        && let Some(hub) = roster.hub(&own_id)
-    {
-        for log in &hub.logs {
-            if !find_signing_periods(former, log)?.is_empty() {
-                needed.push("log keys");
-                break;
-            }
-        }
+    if has_log_keys(data_dir, former)? {
+        needed.push("log keys");
     }
 
     // The encryption keys on disk depend on the former token until the current one can unwrap them.
@@ -111,6 +102,21 @@ fn list_former_token_uses(
         needed.push("the keys that it has wrapped: start the hub once");
     }
     Ok(needed)
+}
+
+/// Returns whether `keys` can sign for any log that the roster lists for this hub.
+fn has_log_keys(data_dir: &DataDir, keys: &dyn KeyStore) -> Result<bool, KeyStoreError> {
+    let Ok(chain) = data_dir.load_roster_chain(system_clock()(), &Verifier) else { return Ok(false) };
+    let Ok(manifest) = data_dir.manifest() else { return Ok(false) };
+    let roster = chain.effective();
+    let Some(hub) = roster.hub(&manifest.value().hub) else { return Ok(false) };
+
+    for log in &hub.logs {
+        if !find_signing_periods(keys, log)?.is_empty() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Problems with the token's PIN, sessions or module. `cresset-pki token doctor` runs the other checks.

@@ -100,18 +100,13 @@ pub(super) fn request_enrolment(
     let jurisdiction = parse_country(jurisdiction)?;
     let country = parse_country(&arguments.country)?;
     let designation = designation_evidence(&files::read(&arguments.evidence, EVIDENCE_BYTES_MAX)?);
-    let roster = match &arguments.founding {
-        Some(path) => {
-            let bytes = files::read_expecting_kind(path, ROSTER_CHAIN_BYTES_MAX, FileKind::Roster)?;
-            Some(verify_roster_file(&consortium, &bytes, now)?)
-        }
-        None => None,
-    };
+    let roster = read_founding_roster(arguments, &consortium, now)?;
 
     let keys = open_or_initialise_token(config, &data_dir, arguments.so_pin_file.as_deref())?;
     let (recovery_key, is_in_file) =
         recovery_key::choose_recovery_key(&data_dir, &arguments.recovery_key_out, arguments.replace_recovery_key, now)?;
 
+    // Sign the request. If the given roster does not list the hub yet, check the request against it.
     let domain = arguments.domain.clone();
     let endpoints = arguments.endpoint.clone();
     let params = EnrolmentParams { country, jurisdiction, domain, endpoints, designation, recovery_key };
@@ -143,6 +138,17 @@ pub(super) fn request_enrolment(
         recovery_key_fingerprint: recovery::fingerprint(&checked.body().recovery_key),
     };
     Ok(output.print_success(&report, format_report)?)
+}
+
+/// Reads and verifies the roster of `--founding`, if that is given.
+fn read_founding_roster(
+    arguments: &EnrolRequestArguments,
+    consortium: &ConsortiumId,
+    now: UnixSeconds,
+) -> Result<Option<Arc<VerifiedRoster>>, NodeError> {
+    let Some(path) = &arguments.founding else { return Ok(None) };
+    let bytes = files::read_expecting_kind(path, ROSTER_CHAIN_BYTES_MAX, FileKind::Roster)?;
+    Ok(Some(verify_roster_file(consortium, &bytes, now)?))
 }
 
 fn open_or_initialise_token(

@@ -51,6 +51,7 @@ pub(super) async fn serve(
         next = signals.wait_for_stop_or_reload(config, "localhost") => return Ok(next),
     };
 
+    // Bind both listeners before either serves a request.
     let hub = view.features.context.hub.clone();
     let domain = hub.domain().unwrap_or_default();
     let folder = view.national_directory(config);
@@ -74,6 +75,7 @@ pub(super) async fn serve(
         servers.spawn_boxed(console.serve(forwarding::forward_all(writer), handle.clone()));
     }
 
+    // Serve until a signal arrives or a server fails.
     notify("READY=1");
     let next = tokio::select! {
         next = signals.wait_for_stop_or_reload(config, &domain) => Ok(next),
@@ -81,6 +83,7 @@ pub(super) async fn serve(
         _ = servers.join_next() => Err(NodeError::Runtime(std::io::Error::other("a server task stopped unexpectedly"))),
     };
 
+    // Let open requests finish.
     role.send_replace(ProcessRole::Changing);
     handle.graceful_shutdown(Some(DRAIN_DEADLINE));
     while servers.join_next().await.is_some() {}
@@ -124,19 +127,23 @@ impl ReplicaViewFactory {
             role.send_replace(ProcessRole::Gateway(view.clone()));
             view.refresh_until_outdated().await;
 
-            // The roster or the keys have changed. Retry until a new view opens, and then switch to its routes.
-            view = loop {
-                match self.open().await {
-                    Ok((next, next_routes)) => {
-                        drop(routes.send_replace(next_routes));
-                        break next;
-                    }
-                    Err(error) => {
-                        tracing::error!(error = error.format_with_causes(), "cannot load the changed roster or keys")
-                    }
+            // The roster or the keys have changed.
+            let (next, next_routes) = self.reopen().await;
+            drop(routes.send_replace(next_routes));
+            view = next;
+        }
+    }
+
+    /// Opens a new view, and retries after any error.
+    async fn reopen(&self) -> (Arc<ReplicaView>, Router) {
+        loop {
+            match self.open().await {
+                Ok(opened) => return opened,
+                Err(error) => {
+                    tracing::error!(error = error.format_with_causes(), "cannot load the changed roster or keys")
                 }
-                tokio::time::sleep(RETRY_PERIOD).await;
-            };
+            }
+            tokio::time::sleep(RETRY_PERIOD).await;
         }
     }
 
