@@ -85,8 +85,13 @@ pub(crate) fn run(arguments: &CrlArguments) -> Result<CommandReport> {
     }
 
     let list = issue_list(&authority, &chain, revoked, now)?;
-    let number = read_crl_number(&list);
-    let count = read_entries(&list).len();
+    Ok(report_list(&list, &added, &path, now))
+}
+
+/// Describes a list that was issued `now`, with the serial numbers that it adds.
+fn report_list(list: &CertificateList, added: &[String], path: &Path, now: UnixSeconds) -> CommandReport {
+    let number = read_crl_number(list);
+    let count = read_entries(list).len();
 
     let until = UnixSeconds(now.0.saturating_add(DAYS * SECONDS_PER_DAY));
     let mut lines = vec![format!("Revocation list {number}, {count} entries, until {}.", clock::format_time(until))];
@@ -95,7 +100,7 @@ pub(crate) fn run(arguments: &CrlArguments) -> Result<CommandReport> {
     let json = json!({
         "number": number, "entries": count, "added": added, "next_update": until.0, "file": path,
     });
-    Ok(CommandReport::new(lines, json))
+    CommandReport::new(lines, json)
 }
 
 /// The current list. Issues a new one if it is missing, due, or lacks a recorded revocation.

@@ -8,6 +8,7 @@ use cresset_crypto::{Verifier, encryption_key_id, hpke_seal};
 use cresset_protocol::ids::{ConsortiumId, HubId};
 use cresset_protocol::limits::ENROLMENT_BYTES_MAX;
 use cresset_protocol::membership::renewal::RenewalRequest;
+use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::membership::welcome::{CertificateDer, WelcomeBundle, WelcomeContent};
 use cresset_protocol::membership::{RosterChain, RosterFile, VerifiedRoster};
 use cresset_protocol::signing::{EncryptionPublicKey, P384PublicKey};
@@ -60,7 +61,11 @@ pub(crate) fn run(arguments: &IssueArguments) -> Result<CommandReport> {
     if let Some(path) = &arguments.welcome {
         files::write(path, &build_welcome(&chain, &applicant, certificates)?.to_bytes())?;
     }
+    Ok(report_issued(arguments, hub, &authority))
+}
 
+/// Says which files were written for `hub`, and what to do next.
+fn report_issued(arguments: &IssueArguments, hub: &HubEntry, authority: &IssuingAuthority) -> CommandReport {
     let mut lines = vec![format!("Issued a certificate for {} ({}), {HUB_DAYS} days.", hub.domain, hub.country)];
     if let Some(path) = &arguments.certificate {
         lines.push(format!("  written to {}", path.display()));
@@ -77,7 +82,7 @@ pub(crate) fn run(arguments: &IssueArguments) -> Result<CommandReport> {
         "hub": hub.id.to_string(), "domain": hub.domain, "days": HUB_DAYS,
         "certificate": arguments.certificate, "welcome": arguments.welcome,
     });
-    Ok(CommandReport::new(lines, json))
+    CommandReport::new(lines, json)
 }
 
 /// The requesting hub, the key to certify, and the key to encrypt the response to.

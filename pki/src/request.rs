@@ -137,18 +137,26 @@ fn write_decision(
     let chain = membership::load(chain)?;
     let roster = chain.settled()?;
     let request = Applicant::load(request_path, &roster.consortium())?;
-    let verdict = decision.verdict;
     let (body, approval) = sign_decision(&Keyholder::open(officer_config)?, &chain, &request, decision)?;
 
-    let (outcome, extension) = match verdict {
-        ApprovalVerdict::Approve => ("approved", "approval"),
-        ApprovalVerdict::Reject => ("rejected", "rejection"),
+    let extension = match body.verdict {
+        ApprovalVerdict::Approve => "approval",
+        ApprovalVerdict::Reject => "rejection",
     };
     let out = match out {
         Some(path) => path.to_owned(),
         None => request_path.with_extension(format!("{}.{extension}", body.role)),
     };
     files::write(&out, &approval.to_bytes())?;
+    Ok(report_decision(&body, &request, &out, roster.body().quorum))
+}
+
+/// Describes an officer's decision that was written to `out`, and says what must happen next.
+fn report_decision(body: &ApprovalBody, request: &Applicant, out: &Path, quorum: u32) -> CommandReport {
+    let outcome = match body.verdict {
+        ApprovalVerdict::Approve => "approved",
+        ApprovalVerdict::Reject => "rejected",
+    };
 
     let mut lines = vec![
         format!("`{}` {outcome} the request of {}.", body.role, request.name()),
@@ -157,10 +165,9 @@ fn write_decision(
     if let Some(due) = body.vet_again {
         lines.push(format!("  to be vetted again {}", clock::format_time(due)));
     }
-    lines.push(match verdict {
+    lines.push(match body.verdict {
         ApprovalVerdict::Approve => format!(
-            "Next: once {} officers have approved, one of them runs `cresset-pki roster next --request ... --approval ...`.",
-            roster.body().quorum
+            "Next: once {quorum} officers have approved, one of them runs `cresset-pki roster next --request ... --approval ...`."
         ),
         ApprovalVerdict::Reject => "Next: give it to the other officers. One rejection stops the request.".to_owned(),
     });
@@ -169,7 +176,7 @@ fn write_decision(
         "role": body.role, "verdict": outcome, "request": HEXLOWER.encode(&body.request), "file": out,
         "vet_again": body.vet_again.map(|due| due.0),
     });
-    Ok(CommandReport::new(lines, json))
+    CommandReport::new(lines, json)
 }
 
 /// Splits an option value such as `NAME=FILE`. `what` describes the expected form in the error.

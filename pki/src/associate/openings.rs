@@ -163,14 +163,7 @@ impl AuditBundleDirectory {
         let mut writer = AuditBundleWriter { directory: out.to_owned(), files: BTreeMap::new() };
         let exporter = self.manifest.logs.iter().find(|listed| listed.own && listed.log != *log).map(|own| own.log);
 
-        // Copy what does not depend on who exports the bundle.
-        for file in &self.manifest.files {
-            let is_private = is_private_file(&file.path, log)
-                || exporter.is_some_and(|exporter| is_private_file(&file.path, &exporter));
-            if !is_private && !file.path.contains("/backup/") {
-                writer.add(&file.path, &self.read(&file.path)?)?;
-            }
-        }
+        self.copy_public_files(&mut writer, log, exporter)?;
 
         // The exporter's log keeps only its public openings.
         if let Some(exporter) = exporter {
@@ -192,6 +185,18 @@ impl AuditBundleDirectory {
         writer.finish(manifest)
     }
 
+    /// Copies what does not depend on who exports the bundle.
+    fn copy_public_files(&self, writer: &mut AuditBundleWriter, log: &LogId, exporter: Option<LogId>) -> Result<()> {
+        for file in &self.manifest.files {
+            let is_private = is_private_file(&file.path, log)
+                || exporter.is_some_and(|exporter| is_private_file(&file.path, &exporter));
+            if !is_private && !file.path.contains("/backup/") {
+                writer.add(&file.path, &self.read(&file.path)?)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Writes the files that accompany a log's leaves: headers, public commitment openings, and the private ones in `decrypted`.
     fn write_sidecars(
         &self,
@@ -208,28 +213,38 @@ impl AuditBundleDirectory {
                 None => Sidecar::default(),
             };
 
-            let mut items = Vec::new();
-            for (position, leaf) in (0u8..=u8::MAX).zip(self.read_leaves(log, tile, width)?) {
-                let index = tile * TILE_WIDTH + u64::from(position);
-                let exported_item = exported.get(position);
-                let header = exported_item.and_then(|item| item.header.clone());
-
-                // A private opening may come only from a backup, never from what the exporting hub knows.
-                let opening = match exported_item.and_then(|item| item.opening.as_ref()) {
-                    Some(opening) if leaf.kind.opening_is_public() => Some(opening.clone()),
-                    _ => decrypted.get(&index).map(|backup| backup.opening.clone()),
-                };
-                if header.is_some() || opening.is_some() {
-                    items.push(SidecarItem { position, header, opening });
-                }
-            }
-
+            let items = build_sidecar_items(tile, &self.read_leaves(log, tile, width)?, &exported, decrypted);
             if !items.is_empty() {
                 writer.add(&path, &Sidecar { items }.to_bytes())?;
             }
         }
         Ok(())
     }
+}
+
+/// Combines, for the leaves of one tile, the exported headers and public openings with the decrypted private ones.
+fn build_sidecar_items(
+    tile: u64,
+    leaves: &[Leaf],
+    exported: &Sidecar,
+    decrypted: &BTreeMap<u64, BackedUpLeaf>,
+) -> Vec<SidecarItem> {
+    let mut items = Vec::new();
+    for (position, leaf) in (0u8..=u8::MAX).zip(leaves) {
+        let index = tile * TILE_WIDTH + u64::from(position);
+        let exported_item = exported.get(position);
+        let header = exported_item.and_then(|item| item.header.clone());
+
+        // A private opening may come only from a backup, never from what the exporting hub knows.
+        let opening = match exported_item.and_then(|item| item.opening.as_ref()) {
+            Some(opening) if leaf.kind.opening_is_public() => Some(opening.clone()),
+            _ => decrypted.get(&index).map(|backup| backup.opening.clone()),
+        };
+        if header.is_some() || opening.is_some() {
+            items.push(SidecarItem { position, header, opening });
+        }
+    }
+    items
 }
 
 /// Whether `path` is a sidecar or an audit record of `log`, which may hold private openings.

@@ -154,28 +154,39 @@ fn finish_ceremony(folder: &CeremonyDirectory) -> Result<CommandReport> {
 
     let transcript = folder.load_transcript()?;
     let ceremony = transcript.verify()?;
-    let consortium = ceremony.draft.consortium();
+    write_public_files(folder, &transcript, &ceremony)?;
+    Ok(report_founded(folder, &ceremony))
+}
 
+/// Writes the certificates, roster, transcript, summary page and id of the new consortium.
+fn write_public_files(folder: &CeremonyDirectory, transcript: &Transcript, ceremony: &CompletedCeremony) -> Result<()> {
+    let consortium = ceremony.draft.consortium();
     let path_of = |name| folder.path.join(name);
     files::write(&path_of(ROOT_FILE), to_pem(&[&ceremony.draft.root])?.as_bytes())?;
     files::write(&path_of(ISSUING_FILE), to_pem(&[&ceremony.draft.issuing])?.as_bytes())?;
     files::write(&path_of(ROSTER_FILE), &ceremony.chain.to_file().to_bytes())?;
-    files::write(&path_of(TRANSCRIPT_FILE), &cresset_protocol::codec::encode(&transcript))?;
-    files::write(&path_of(PAGE_FILE), display::render_summary_page(&ceremony).as_bytes())?;
+    files::write(&path_of(TRANSCRIPT_FILE), &cresset_protocol::codec::encode(transcript))?;
+    files::write(&path_of(PAGE_FILE), display::render_summary_page(ceremony).as_bytes())?;
+
     // Written last, because this file marks the ceremony as finished.
     files::write(&path_of(ID_FILE), format!("{consortium}\n").as_bytes())?;
+    Ok(())
+}
 
+/// Describes the new consortium, and says what its founders do next.
+fn report_founded(folder: &CeremonyDirectory, ceremony: &CompletedCeremony) -> CommandReport {
     let mut lines = vec![format!("Founded {}", display::describe_draft(&ceremony.draft).join("\n"))];
     lines.push(format!("  public files   {}", folder.path.display()));
     if folder.plan.renewal.is_none() {
         lines.push(format!("warning: {NO_RENEWAL_WARNING}"));
     }
-    lines.push(format!("Next: print {}, and have everybody present sign it.", path_of(PAGE_FILE).display()));
+
+    lines.push(format!("Next: print {}, and have everybody present sign it.", folder.path.join(PAGE_FILE).display()));
     lines.push(
         "Give the consortium id to every hub over a second channel; all other files are verified against it."
             .to_owned(),
     );
-    Ok(CommandReport::new(lines, to_json(&ceremony, &folder.path)))
+    CommandReport::new(lines, to_json(ceremony, &folder.path))
 }
 
 fn verify(arguments: &VerifyArguments) -> Result<CommandReport> {

@@ -150,24 +150,33 @@ impl FoundingParts {
         }
 
         // The draft commits to the whole first round, so all of that must be present now.
+        let keys = self.require_first_round(plan)?;
+        let draft = CeremonyDraft::check(&keys, self.require_step(plan, CeremonyRound::Draft, ROOT)?)?;
+        self.verify_signature_steps(&keys, &draft)?;
+
+        if let Some(expected) = consortium {
+            membership::check_consortium(expected, &draft.consortium())?;
+        }
+        Ok(())
+    }
+
+    /// Returns the verified keys of all officers and of the issuing CA. Fails if any is missing.
+    fn require_first_round(&self, plan: &CeremonyPlan) -> Result<CeremonyKeys> {
         let mut officer_steps = Vec::new();
         for role in &plan.officers {
             officer_steps.push(self.require_step(plan, CeremonyRound::Keys, role)?.clone());
         }
         let issuing_step = self.require_step(plan, CeremonyRound::Keys, ISSUING)?;
-        let keys = CeremonyKeys::check(plan.clone(), &officer_steps, issuing_step)?;
-        let draft = CeremonyDraft::check(&keys, self.require_step(plan, CeremonyRound::Draft, ROOT)?)?;
+        Ok(CeremonyKeys::check(plan.clone(), &officer_steps, issuing_step)?)
+    }
 
-        // Officers sign one after another, so some signatures may still be missing.
+    /// Verifies the signatures on the draft. Officers sign one after another, so some may still be missing.
+    fn verify_signature_steps(&self, keys: &CeremonyKeys, draft: &CeremonyDraft) -> Result<()> {
         for officer in &keys.officers {
             if let Some(signature) = self.steps.get(&(CeremonyRound::Signature, officer.role.clone())) {
                 signature.decode_expected(&officer.role, &draft.head)?;
                 signature.check_signature(&officer.role, &StepSigner::Officer(officer.keys.clone()))?;
             }
-        }
-
-        if let Some(expected) = consortium {
-            membership::check_consortium(expected, &draft.consortium())?;
         }
         Ok(())
     }

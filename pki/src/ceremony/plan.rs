@@ -50,43 +50,26 @@ impl CeremonyPlan {
     /// Parses `plan.toml`, and checks everything that can be wrong before any key is made.
     pub(super) fn parse(text: &str) -> Result<Self, CeremonyError> {
         let file: CeremonyPlanFile = toml::from_str(text).map_err(|source| CeremonyError::Plan(Box::new(source)))?;
-        let invalid = |what, value: &str| Err(CeremonyError::Term { what, value: value.to_owned() });
         if !is_name(&file.name) {
-            return invalid("name", &file.name);
+            return Err(term_error("name", &file.name));
         }
 
         let mut officers = file.officers;
         officers.sort_unstable();
-        let officer_count = u32::try_from(officers.len()).unwrap_or(u32::MAX);
-        if officers.is_empty() || officers.len() > OFFICERS_MAX {
-            return invalid("number of officers", &officer_count.to_string());
-        }
-        if let Some(role) = officers.iter().find(|role| !is_role(role) || [ROOT, ISSUING].contains(&role.as_str())) {
-            return invalid("officer's role", role);
-        }
-        if let Some((role, _)) = officers.iter().zip(officers.iter().skip(1)).find(|(role, next)| role == next) {
-            return invalid("officer's role (duplicate)", role);
-        }
-
-        // Without a majority, two separate groups of officers could sign conflicting rosters.
-        let quorum = file.quorum.unwrap_or(officer_count / 2 + 1);
-        if quorum > officer_count || quorum.saturating_mul(2) <= officer_count {
-            return invalid("quorum (must be a majority of the officers)", &quorum.to_string());
-        }
+        check_officers(&officers)?;
+        let quorum = resolve_quorum(file.quorum, &officers)?;
 
         if file.days == 0 || file.days.saturating_mul(SECONDS_PER_DAY) > ROSTER_LIFETIME_SECONDS_MAX {
-            return invalid("validity in days", &file.days.to_string());
+            return Err(term_error("validity in days", file.days));
         }
         let renewal = match &file.desk {
-            Some(desk) => match desk.parse::<CertificateRenewal>() {
-                Ok(renewal) => Some(renewal),
-                Err(_) => return invalid("desk (HOST:PORT or `manual`)", desk),
-            },
+            Some(desk) => Some(desk.parse().map_err(|_| term_error("desk (HOST:PORT or `manual`)", desk))?),
             None => None,
         };
+
         let wire_version = file.wire_version.unwrap_or(1);
         if !(WIRE_VERSIONS.min..=WIRE_VERSIONS.max).contains(&wire_version) {
-            return invalid("wire version (this program does not support it)", &wire_version.to_string());
+            return Err(term_error("wire version (this program does not support it)", wire_version));
         }
 
         Ok(Self { text: text.to_owned(), name: file.name, officers, quorum, days: file.days, renewal, wire_version })
@@ -117,6 +100,35 @@ impl CeremonyPlan {
     pub(super) fn initial_digest(&self) -> TranscriptDigest {
         domain::TRANSCRIPT.digest(&[&TranscriptDigest::default(), self.text.as_bytes()])
     }
+}
+
+/// Checks the number of officers, and that their sorted roles are valid and distinct.
+fn check_officers(officers: &[String]) -> Result<(), CeremonyError> {
+    if officers.is_empty() || officers.len() > OFFICERS_MAX {
+        return Err(term_error("number of officers", officers.len()));
+    }
+    if let Some(role) = officers.iter().find(|role| !is_role(role) || [ROOT, ISSUING].contains(&role.as_str())) {
+        return Err(term_error("officer's role", role));
+    }
+    if let Some((role, _)) = officers.iter().zip(officers.iter().skip(1)).find(|(role, next)| role == next) {
+        return Err(term_error("officer's role (duplicate)", role));
+    }
+    Ok(())
+}
+
+/// Returns the quorum, which must be a majority: otherwise two groups of officers could sign conflicting rosters.
+fn resolve_quorum(planned: Option<u32>, officers: &[String]) -> Result<u32, CeremonyError> {
+    let officer_count = u32::try_from(officers.len()).unwrap_or(u32::MAX);
+    let quorum = planned.unwrap_or(officer_count / 2 + 1);
+    if quorum > officer_count || quorum.saturating_mul(2) <= officer_count {
+        return Err(term_error("quorum (must be a majority of the officers)", quorum));
+    }
+    Ok(quorum)
+}
+
+/// Builds the error for an invalid value in the plan.
+fn term_error(what: &'static str, value: impl ToString) -> CeremonyError {
+    CeremonyError::Term { what, value: value.to_string() }
 }
 
 fn default_validity_days() -> u64 {

@@ -42,14 +42,7 @@ impl CeremonyKeys {
         // Each step is signed with the keys that it announces, which proves that its author holds them.
         let mut officers = Vec::new();
         for (role, step) in plan.officers.iter().zip(officer_steps) {
-            let CeremonyAction::OfficerKeys(officer) = step.decode_expected(role, &plan_digest)?.act else {
-                return Err(CeremonyError::Act(role.clone()));
-            };
-            if officer.role != *role {
-                return Err(CeremonyError::Role { expected: role.clone(), found: officer.role });
-            }
-            step.check_signature(role, &StepSigner::Officer(officer.keys.clone()))?;
-            officers.push(officer);
+            officers.push(check_officer_step(role, step, &plan_digest)?);
         }
 
         let CeremonyAction::IssuingKey(issuing_key) = issuing_step.decode_expected(ISSUING, &plan_digest)?.act else {
@@ -91,6 +84,23 @@ impl CeremonyKeys {
             associates: Vec::new(),
         }
     }
+}
+
+/// Verifies the step in which the officer with `role` announces keys, and returns that officer.
+fn check_officer_step(
+    role: &str,
+    step: &SignedCeremonyStep,
+    plan_digest: &TranscriptDigest,
+) -> Result<Officer, CeremonyError> {
+    let CeremonyAction::OfficerKeys(officer) = step.decode_expected(role, plan_digest)?.act else {
+        return Err(CeremonyError::Act(role.to_owned()));
+    };
+    if officer.role != role {
+        return Err(CeremonyError::Role { expected: role.to_owned(), found: officer.role });
+    }
+
+    step.check_signature(role, &StepSigner::Officer(officer.keys.clone()))?;
+    Ok(officer)
 }
 
 /// The root has certified the issuing CA and written a roster version 0 that matches the plan and keys.

@@ -60,19 +60,7 @@ impl RosterStore {
     fn lock_and_refresh(&self) -> MutexGuard<'_, CachedChain> {
         let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
         let has_failed_before = cache.is_unsaved;
-
-        let mut states = cache.files;
-        for (path, known) in [&self.saved_path, &self.offered_path].into_iter().zip(&mut states) {
-            let state = file_state(path);
-            let previous_state = std::mem::replace(known, state);
-            if state == previous_state || state.is_none() {
-                continue;
-            }
-            if let Err(error) = membership::read(path).and_then(|file| cache.extend(&file.rosters)) {
-                tracing::warn!(%error, file = %path.display(), "cannot use the roster file");
-            }
-        }
-        cache.files = states;
+        self.load_changed_files(&mut cache);
 
         // Every request retries a failed write, but only the first failure is logged here.
         if let Err(error) = cache.save(&self.saved_path)
@@ -81,6 +69,23 @@ impl RosterStore {
             tracing::warn!(%error, "cannot save the roster");
         }
         cache
+    }
+
+    /// Extends the chain from each roster file whose time or size has changed. An unusable file is only logged.
+    fn load_changed_files(&self, cache: &mut CachedChain) {
+        let mut states = cache.files;
+        for (path, known) in [&self.saved_path, &self.offered_path].into_iter().zip(&mut states) {
+            let state = file_state(path);
+            let previous_state = std::mem::replace(known, state);
+            if state == previous_state || state.is_none() {
+                continue;
+            }
+
+            if let Err(error) = membership::read(path).and_then(|file| cache.extend(&file.rosters)) {
+                tracing::warn!(%error, file = %path.display(), "cannot use the roster file");
+            }
+        }
+        cache.files = states;
     }
 }
 

@@ -5,11 +5,12 @@ use std::sync::{Mutex, PoisonError};
 
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
-use cresset_protocol::ids::{RosterVersion, SECONDS_PER_DAY, UnixSeconds};
+use cresset_protocol::ids::{HubId, RosterVersion, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::membership::renewal::RenewalRequest;
 use cresset_protocol::membership::snapshot::RosterValidity;
 use cresset_protocol::membership::welcome::CertificateDer;
 use cresset_protocol::membership::{RosterChain, RosterFile};
+use cresset_protocol::signing::P384PublicKey;
 use data_encoding::HEXLOWER;
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -114,14 +115,8 @@ impl IssuingService {
         crl::check_not_revoked(&authority, hub, key)?;
 
         // Repeated requests get the same certificate, so that a hub cannot fill the register.
-        let is_reusable = |certificate: &&Certificate| {
-            is_recent(certificate)
-                && public_key(certificate).is_ok_and(|certified| certified == *key)
-                && check_issued(certificate, authority.certificate(), clock::now()).is_ok()
-        };
-        let issued = authority.load_issued(hub)?;
-        let certificates = match issued.iter().filter(is_reusable).max_by_key(|certificate| not_after(certificate)) {
-            Some(recent) => authority.build_chain(recent)?,
+        let certificates = match find_reusable_certificate(&authority, hub, key)? {
+            Some(recent) => authority.build_chain(&recent)?,
             None => authority.certify(chain, hub, key)?,
         };
 
@@ -134,6 +129,20 @@ impl IssuingService {
         crate::root::certificates::install(&self.rosters.chain(), &self.ceremony)?;
         IssuingAuthority::with_holder(self.holder.clone(), &self.ceremony)
     }
+}
+
+/// Returns the newest valid certificate for `key` that the hub got recently.
+fn find_reusable_certificate(
+    authority: &IssuingAuthority,
+    hub: &HubId,
+    key: &P384PublicKey,
+) -> Result<Option<Certificate>> {
+    let is_reusable = |certificate: &Certificate| {
+        is_recent(certificate)
+            && public_key(certificate).is_ok_and(|certified| certified == *key)
+            && check_issued(certificate, authority.certificate(), clock::now()).is_ok()
+    };
+    Ok(authority.load_issued(hub)?.into_iter().filter(is_reusable).max_by_key(not_after))
 }
 
 /// Why no hub would get a certificate. Anybody can read this, so details stay in the log.

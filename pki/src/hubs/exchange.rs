@@ -39,28 +39,28 @@ pub(crate) fn exchange(
 ) -> Result<HubExchange> {
     let mut result = HubExchange::default();
     for (address, account) in settings::read()? {
-        let (packet, report) = match exchange_with_hub(&address, &account, consortium, chain.cloned(), own_parts) {
-            Ok(response) => response,
-            Err(error) => {
-                result.warnings.push(sanitise_text(&error.to_string()));
-                continue;
-            }
-        };
-
-        let refusals = report.refusals.iter().take(REFUSALS_SHOWN_MAX);
-        result.warnings.extend(refusals.map(|reason| format!("{address} reports: {}", sanitise_text(reason))));
-        if report.is_isolated {
-            result.warnings.push(format!(
-                "{address} is connected to no other hub: officers who use another hub need your packet as a file, and you need theirs"
-            ));
+        match exchange_with_hub(&address, &account, consortium, chain.cloned(), own_parts) {
+            Ok((packet, report)) => record_response(&mut result, address, packet, &report),
+            Err(error) => result.warnings.push(sanitise_text(&error.to_string())),
         }
-
-        if report.refusals.is_empty() {
-            result.accepted_by.push(address.clone());
-        }
-        result.packets.push((address, packet));
     }
     Ok(result)
+}
+
+/// Adds one hub's packet to `result`, with warnings about what the hub reports.
+fn record_response(result: &mut HubExchange, address: String, packet: Packet, report: &HubReport) {
+    let refusals = report.refusals.iter().take(REFUSALS_SHOWN_MAX);
+    result.warnings.extend(refusals.map(|reason| format!("{address} reports: {}", sanitise_text(reason))));
+    if report.is_isolated {
+        result.warnings.push(format!(
+                "{address} is connected to no other hub: officers who use another hub need your packet as a file, and you need theirs"
+            ));
+    }
+
+    if report.refusals.is_empty() {
+        result.accepted_by.push(address.clone());
+    }
+    result.packets.push((address, packet));
 }
 
 /// Exchanges messages with one hub until neither side has more to send.
@@ -72,6 +72,8 @@ pub(super) fn exchange_with_hub(
     own_parts: &Packet,
 ) -> Result<(Packet, HubReport)> {
     let hub_error = |cause: String| PkiError::Hub { address: address.to_owned(), cause };
+
+    // The first message only says which rosters (signed member lists) we have.
     let mut outgoing = Packet::default();
     let mut request = ProposalMessage::default();
     if let Some(chain) = &chain {
@@ -92,11 +94,10 @@ pub(super) fn exchange_with_hub(
         is_isolated &= report.is_isolated;
         refusals.extend(report.refusals.iter().take(REFUSALS_SHOWN_MAX).cloned());
 
-        // Count what was just sent as known to the hub, so that nothing that it refuses is sent twice.
+        // Next, send only what the hub still lacks.
         at_hub.known_parts.extend(response.known_parts);
-        at_hub.known_parts.extend(request.parts.iter().map(PartDigest::of));
         at_hub.known_rosters.extend(response.known_rosters);
-        at_hub.known_rosters.extend(request.rosters.iter().map(|roster| roster_digest(&roster.body)));
+        mark_as_sent(&mut at_hub, &request);
         let offered_parts = outgoing.parts().map(|part| (PartDigest::of(part), part));
         request = ProposalMessage::reply_to(&at_hub, offered_parts, chain.as_ref());
 
@@ -110,6 +111,12 @@ pub(super) fn exchange_with_hub(
     }
 
     Err(hub_error(format!("it has not finished after {MESSAGES_MAX} messages")))
+}
+
+/// Counts what was just sent as known to the hub, so that nothing that it refuses is sent twice.
+fn mark_as_sent(at_hub: &mut ProposalMessage, request: &ProposalMessage) {
+    at_hub.known_parts.extend(request.parts.iter().map(PartDigest::of));
+    at_hub.known_rosters.extend(request.rosters.iter().map(|roster| roster_digest(&roster.body)));
 }
 
 /// Verifies rosters from the confirmed consortium id on. Returns whether the chain grew.

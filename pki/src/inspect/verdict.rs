@@ -27,8 +27,6 @@ pub(super) const PEM_MARK: &[u8] = b"-----BEGIN CERTIFICATE-----";
 /// Returns the verdict as text, or `None` if no roster check applies. Fails if verification fails.
 pub(super) fn verify_against_roster(bytes: &[u8], chain: &RosterChain) -> Result<Option<String>> {
     let roster = chain.current();
-    let now = clock::now();
-    let version = roster.version();
 
     if bytes.starts_with(super::PEM_MARK) {
         return Ok(Some(describe_certificate_owner(bytes, &roster)?));
@@ -39,21 +37,41 @@ pub(super) fn verify_against_roster(bytes: &[u8], chain: &RosterChain) -> Result
         return Ok(Some(verdict.to_owned()));
     }
 
+    match verify_applicant_file(bytes, &roster)? {
+        Some(verdict) => Ok(Some(verdict)),
+        None => verify_member_file(bytes, chain),
+    }
+}
+
+/// Verifies a request to join, or describes an associate's contact directory. `None` for any other file.
+fn verify_applicant_file(bytes: &[u8], roster: &VerifiedRoster) -> Result<Option<String>> {
+    let now = clock::now();
+    let version = roster.version();
+
     // Several file types share the same outer structure; the body tells them apart.
     if let Ok(request) = EnrolmentRequest::from_bytes(bytes)
         && codec::decode::<EnrolmentBody>(&request.body, ENROLMENT_BYTES_MAX).is_ok()
     {
-        request.check(&roster.consortium(), now, &Verifier)?.check_against(&roster)?;
+        request.check(&roster.consortium(), now, &Verifier)?.check_against(roster)?;
         return Ok(Some(format!("proofs verify, and the hub is not yet in roster version {version}")));
     }
     if AssociateRequest::from_bytes(bytes).is_ok() {
-        CheckedAssociate::read(bytes, &roster.consortium(), now)?.check_against(&roster)?;
+        CheckedAssociate::read(bytes, &roster.consortium(), now)?.check_against(roster)?;
         return Ok(Some(format!("name and key are not yet in roster version {version}")));
     }
     if let Ok(copy) = SealedContactDirectory::from_bytes(bytes) {
-        return Ok(Some(describe_contacts_recipient(&copy, &roster)));
+        return Ok(Some(describe_contacts_recipient(&copy, roster)));
     }
+    Ok(None)
+}
 
+/// Tries each kind of file that members exchange, and verifies the first that parses. `None` if none does.
+fn verify_member_file(bytes: &[u8], chain: &RosterChain) -> Result<Option<String>> {
+    let roster = chain.current();
+    let now = clock::now();
+    let version = roster.version();
+
+    // Requests that a hub signs.
     if let Ok(request) = RenewalRequest::from_bytes(bytes) {
         let body = request.authenticate(&roster, now, &Verifier)?;
         return Ok(Some(format!("signed with the keys that version {version} lists for hub {}", body.hub)));
@@ -63,6 +81,7 @@ pub(super) fn verify_against_roster(bytes: &[u8], chain: &RosterChain) -> Result
         return Ok(Some(format!("signed with the authentication key that version {version} lists")));
     }
 
+    // Statements that an officer signs.
     if let Ok(suspension) = codec::decode::<SignedSuspension>(bytes, STATEMENT_BYTES_MAX)
         && codec::decode::<SuspensionBody>(&suspension.body, STATEMENT_BYTES_MAX).is_ok()
     {
@@ -75,6 +94,7 @@ pub(super) fn verify_against_roster(bytes: &[u8], chain: &RosterChain) -> Result
         return Ok(Some(format!("{word} signed by the officer `{}`", body.role)));
     }
 
+    // A new hub's welcome file, or a proposal for the next roster.
     if let Ok(welcome) = WelcomeBundle::from_bytes(bytes) {
         return Ok(Some(describe_welcome_recipient(&welcome, &roster)));
     }

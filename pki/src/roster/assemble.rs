@@ -65,8 +65,11 @@ fn read_rescue(
         let consent: Consent = codec::decode(&files::read(path, PROVEN_LEAF_BYTES_MAX)?, PROVEN_LEAF_BYTES_MAX)?;
         consents.push(consent);
     }
+    Ok(Some(RescueProof { endorsement, consents: select_consents(consents, previous, successor) }))
+}
 
-    // A majority of the hubs must consent. Keep no more than that, one per log, so that the roster stays small.
+/// Keeps no more consents than the majority of hubs that is needed, one per log, so that the roster stays small.
+fn select_consents(consents: Vec<Consent>, previous: &VerifiedRoster, successor: &RosterDigest) -> Vec<Consent> {
     let needed = previous.active_hubs().count() / 2 + 1;
     let is_valid = |consent: &Consent| consent.agrees_to(previous, successor, &Verifier).is_ok();
     let (mut consents, invalid): (Vec<_>, Vec<_>) = consents.into_iter().partition(is_valid);
@@ -80,5 +83,5 @@ fn read_rescue(
         consents.sort_by_key(|consent| consent.log);
         consents.dedup_by_key(|consent| consent.log);
     }
-    Ok(Some(RescueProof { endorsement, consents }))
+    consents
 }

@@ -158,22 +158,7 @@ fn diff_partners(before: &VerifiedRoster, body: &RosterBody, bytes: &[u8]) -> Ve
 
     for partner in new.all() {
         let old_partner = old.find_by_name(&partner.name);
-        if old_partner != Some(partner) {
-            let old_fields = old_partner.map(|old_partner| partner_fields(old_partner, body));
-            lines.extend(describe_entry(
-                &format!("partner {}", partner.name),
-                old_fields,
-                &partner_fields(partner, body),
-            ));
-        }
-
-        // An unchanged partner can become invalid too, for example when its hub loses a role.
-        let old_fault = old_partner.and_then(|old_partner| old_partner.check(before.body()).err());
-        if let Err(fault) = partner.check(body)
-            && old_fault.as_ref() != Some(&fault)
-        {
-            lines.push(format!("! {fault}"));
-        }
+        lines.extend(diff_partner(old_partner, partner, before.body(), body));
     }
 
     let removed = old.all().iter().filter(|partner| new.find_by_name(&partner.name).is_none());
@@ -181,6 +166,24 @@ fn diff_partners(before: &VerifiedRoster, body: &RosterBody, bytes: &[u8]) -> Ve
     lines.extend(
         old.all().iter().filter_map(|old_partner| withdrawal_warnings::withdrawal_warning(old_partner, &new, body)),
     );
+    lines
+}
+
+/// Describes a new or changed partner, and warns if its entry has become invalid.
+fn diff_partner(old: Option<&Partner>, new: &Partner, old_body: &RosterBody, body: &RosterBody) -> Vec<String> {
+    let mut lines = Vec::new();
+    if old != Some(new) {
+        let old_fields = old.map(|old| partner_fields(old, body));
+        lines.extend(describe_entry(&format!("partner {}", new.name), old_fields, &partner_fields(new, body)));
+    }
+
+    // An unchanged partner can become invalid too, for example when its hub loses a role.
+    let old_fault = old.and_then(|old| old.check(old_body).err());
+    if let Err(fault) = new.check(body)
+        && old_fault.as_ref() != Some(&fault)
+    {
+        lines.push(format!("! {fault}"));
+    }
     lines
 }
 

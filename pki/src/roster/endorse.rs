@@ -3,8 +3,11 @@
 
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
+use cresset_protocol::ids::{ConsortiumId, RosterDigest, RosterVersion};
+use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::rescue::{RootEndorsement, rescue_signing_bytes};
+use cresset_protocol::signing::P384Signature;
 use cresset_token::KeyName;
 use serde_json::json;
 use x509_cert::der::Encode;
@@ -32,32 +35,19 @@ pub(super) fn run(arguments: &EndorseArguments) -> Result<CommandReport> {
     root::review::check_proposal(&chain, &body, &bytes)?;
     let digest = roster_digest(&bytes);
 
+    // The holder sees every change before confirming.
     let holder = Keyholder::open(&arguments.root)?;
     rollback::check_no_rollback(&holder, &chain)?;
     sign::print_proposal(&body, digest, &changes::list_proposed_changes(&chain, &body, &bytes));
     consent::require_confirmation("Sign this version with the root key?", arguments.yes)?;
 
-    // The chain carries the root's certificate only once the founding root has been replaced.
-    let root_certificate = match chain.ca_certificates() {
-        Some(carried) => carried.root.clone(),
-        None => {
-            let certificate = parse_pem(&files::read(&arguments.ceremony.join(ROOT_FILE), PEM_BYTES_MAX)?)?;
-            certificate.to_der().map_err(CertificateError::from)?
-        }
-    };
+    let root_certificate = load_root_certificate(&chain, arguments)?;
     if root::handover::find_root_key(&holder)?.is_some_and(|key| root::review::is_retired(&chain, &key)) {
         return Err(PkiError::WrongAuthority("current root: this root key has been replaced"));
     }
 
-    // Log in before writing the journal, so that a mistyped PIN commits to nothing. The journal refuses a second
-    // roster of this version, and stays locked until this one is signed.
-    let store = holder.store()?;
-    let mut journal = SigningJournal::open(&holder.directory)?;
-    journal.commit(body.version, digest)?;
-    let message = rescue_signing_bytes(&previous.consortium(), body.version, &digest);
-    let signature = store.sign_p384(&KeyName::new(ROOT_KEY)?, &message)?;
-    drop(journal);
-
+    // Sign, and verify the result as the hubs will, so that an unusable file is never written.
+    let signature = sign_once(&holder, &previous.consortium(), body.version, digest)?;
     let endorsement = RootEndorsement { root_certificate, signature };
     endorsement.verify(&previous, body.version, &digest, &Verifier)?;
     files::write(&arguments.out, &codec::encode(&endorsement))?;
@@ -69,4 +59,31 @@ pub(super) fn run(arguments: &EndorseArguments) -> Result<CommandReport> {
     ];
     let json = json!({ "version": body.version.0, "digest": digest.to_string(), "file": arguments.out });
     Ok(CommandReport::new(lines, json))
+}
+
+/// Returns the root's certificate as DER. The chain carries it only once the founding root has been replaced.
+fn load_root_certificate(chain: &RosterChain, arguments: &EndorseArguments) -> Result<Vec<u8>> {
+    if let Some(carried) = chain.ca_certificates() {
+        return Ok(carried.root.clone());
+    }
+
+    let certificate = parse_pem(&files::read(&arguments.ceremony.join(ROOT_FILE), PEM_BYTES_MAX)?)?;
+    Ok(certificate.to_der().map_err(CertificateError::from)?)
+}
+
+/// Signs a roster with the root key, unless the journal shows another roster of this version.
+fn sign_once(
+    holder: &Keyholder,
+    consortium: &ConsortiumId,
+    version: RosterVersion,
+    digest: RosterDigest,
+) -> Result<P384Signature> {
+    // Log in before writing the journal, so that a mistyped PIN commits to nothing.
+    let store = holder.store()?;
+
+    // The journal stays locked until the roster is signed.
+    let mut journal = SigningJournal::open(&holder.directory)?;
+    journal.commit(version, digest)?;
+    let message = rescue_signing_bytes(consortium, version, &digest);
+    Ok(store.sign_p384(&KeyName::new(ROOT_KEY)?, &message)?)
 }

@@ -73,13 +73,7 @@ fn encode(
     // These two describe a single version, so they are never inherited.
     fields.root.clone_from(&changes.root);
     fields.history_groups.clone_from(&changes.history_groups);
-
-    // A grant of history lasts as long as its hub is a member.
-    fields.history.retain(|grant| body.hubs.iter().any(|hub| hub.id == grant.hub && hub.status.in_standing()));
-    if let Some(from) = changes.history_from {
-        fields.history.extend(find_new_hubs(&before, body).into_iter().map(|hub| HistoryGrant { hub, from }));
-        fields.history.sort_by_key(|grant| grant.hub);
-    }
+    update_history_grants(&mut fields, &before, body, changes.history_from);
 
     let mut body = body.clone();
     if let Some(handover) = &changes.root {
@@ -89,6 +83,20 @@ fn encode(
     let bytes = fields.append_to(&partners::encode_changed(chain, &body, partner_changes)?)?;
     root::review::check_proposal(chain, &body, &bytes)?;
     Ok(bytes)
+}
+
+/// Drops the history grants of hubs that are no longer members, and grants new hubs the history since `from`.
+fn update_history_grants(
+    fields: &mut RosterExtensions,
+    before: &VerifiedRoster,
+    body: &RosterBody,
+    from: Option<UnixSeconds>,
+) {
+    fields.history.retain(|grant| body.hubs.iter().any(|hub| hub.id == grant.hub && hub.status.in_standing()));
+    if let Some(from) = from {
+        fields.history.extend(find_new_hubs(before, body).into_iter().map(|hub| HistoryGrant { hub, from }));
+        fields.history.sort_by_key(|grant| grant.hub);
+    }
 }
 
 /// The hubs that `body` lists for the first time.
@@ -125,14 +133,25 @@ pub(super) fn diff_extensions(old: &RosterExtensions, new: &RosterExtensions, bo
     }
 
     // First what only the old version has, then what only the new one has.
-    for (sign, fields, other) in [('-', old, new), ('+', new, old)] {
-        for grant in fields.history.iter().filter(|grant| !other.history.contains(grant)) {
-            lines.push(format!("{sign} history for {}", format_grant(grant, body)));
-        }
-        for (key, value) in fields.unknown.iter().filter(|(key, value)| other.unknown.get(*key) != Some(*value)) {
-            let digest = short_hex(&Sha256::digest(value));
-            lines.push(format!("{sign} field {key} ({digest}), which this release cannot read; upgrade to review it"));
-        }
+    lines.extend(list_exclusive_fields('-', old, new, body));
+    lines.extend(list_exclusive_fields('+', new, old, body));
+    lines
+}
+
+/// Lists the history grants and unknown fields that `fields` has and `other` lacks, each preceded by `sign`.
+fn list_exclusive_fields(
+    sign: char,
+    fields: &RosterExtensions,
+    other: &RosterExtensions,
+    body: &RosterBody,
+) -> Vec<String> {
+    let mut lines = Vec::new();
+    for grant in fields.history.iter().filter(|grant| !other.history.contains(grant)) {
+        lines.push(format!("{sign} history for {}", format_grant(grant, body)));
+    }
+    for (key, value) in fields.unknown.iter().filter(|(key, value)| other.unknown.get(*key) != Some(*value)) {
+        let digest = short_hex(&Sha256::digest(value));
+        lines.push(format!("{sign} field {key} ({digest}), which this release cannot read; upgrade to review it"));
     }
     lines
 }

@@ -67,12 +67,24 @@ pub(super) fn decrypt_changed_groups(
         reviews.push(GroupChangeReview { entry: entry.clone(), content });
     }
 
+    reviews.extend(review_dissolved_groups(prev, body, &recipient, pair));
+    Ok(reviews)
+}
+
+/// Describes the groups that `prev` has and `body` drops.
+fn review_dissolved_groups(
+    prev: &VerifiedRoster,
+    body: &RosterBody,
+    recipient: &StanzaRecipient,
+    pair: &EncryptionKeyPair,
+) -> Vec<GroupChangeReview> {
     let dissolved = prev.body().groups.iter().filter(|old| !body.groups.iter().any(|group| group.id == old.id));
+    let mut reviews = Vec::new();
     for old in dissolved {
-        let before = describe_previous(prev, old, &recipient, pair);
+        let before = describe_previous(prev, old, recipient, pair);
         reviews.push(GroupChangeReview { entry: old.clone(), content: GroupChangeContent::Dissolved(before) });
     }
-    Ok(reviews)
+    reviews
 }
 
 /// A group as it was in the previous roster. It is shown only for comparison, so a failure to decrypt it is ignored.

@@ -64,9 +64,28 @@ pub(super) fn rebuild_groups(
         decrypt_groups(&previous, officer.ok_or(PkiError::Needs("--officer, to open the sharing groups,"))?)?
     };
 
+    // Edit a copy, because the old documents show what has changed.
     let mut documents = old_documents.clone();
     change_names_and_members(chain, body, changes, &mut documents)?;
+    let granted = grant_history(changes, &old_documents, &mut documents)?;
+    change_custody_requirements(changes, &mut documents)?;
+    for document in documents.values_mut() {
+        bump_version_if_changed(chain, old_documents.get(&document.id), document)?;
+    }
 
+    // Even unchanged groups are encrypted again, because hubs or officers may have new keys.
+    let consortium = previous.consortium();
+    let encrypted = documents.values().map(|document| encrypt_group_document(body, &consortium, document, body.issued));
+    body.groups = encrypted.collect::<Result<_, _>>()?;
+    Ok(granted)
+}
+
+/// Sets the requested history dates. Returns the groups that gain a member or are given a date.
+fn grant_history(
+    changes: &GroupChanges,
+    old_documents: &GroupDocuments,
+    documents: &mut GroupDocuments,
+) -> Result<BTreeSet<GroupId>> {
     let mut granted = BTreeSet::new();
     for document in documents.values() {
         if let Some(old) = old_documents.get(&document.id)
@@ -75,25 +94,23 @@ pub(super) fn rebuild_groups(
             granted.insert(document.id);
         }
     }
+
     // A date without `NAME=` is for new hubs, not for a group.
     for text in changes.history_from.iter().filter(|text| text.contains('=')) {
-        granted.insert(set_history(&mut documents, text)?);
+        granted.insert(set_history(documents, text)?);
     }
+    Ok(granted)
+}
 
+/// Sets which groups refuse hubs whose post-quantum keys are not on a token.
+fn change_custody_requirements(changes: &GroupChanges, documents: &mut GroupDocuments) -> Result<()> {
     for name in &changes.refuse_software_keys {
-        find_group(&mut documents, name)?.demand = Some(CustodyRequirement::OnToken);
+        find_group(documents, name)?.demand = Some(CustodyRequirement::OnToken);
     }
     for name in &changes.accept_software_keys {
-        find_group(&mut documents, name)?.demand = None;
+        find_group(documents, name)?.demand = None;
     }
-
-    for document in documents.values_mut() {
-        bump_version_if_changed(chain, old_documents.get(&document.id), document)?;
-    }
-    let consortium = previous.consortium();
-    let encrypted = documents.values().map(|document| encrypt_group_document(body, &consortium, document, body.issued));
-    body.groups = encrypted.collect::<Result<_, _>>()?;
-    Ok(granted)
+    Ok(())
 }
 
 /// Dissolves, renames and creates groups, and sets their members.

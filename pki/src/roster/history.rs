@@ -50,35 +50,43 @@ pub(super) fn show_history(arguments: &ShowArguments) -> Result<CommandReport> {
     let mut versions = Vec::new();
 
     for roster in chain.iter() {
-        let previous = chain.before(roster);
-        let changes = match previous {
-            Some(previous) => list_changes(previous, roster.body(), &roster.signed().body),
-            None => Vec::new(),
-        };
-        let has_conflict = chain.iter().filter(|other| other.version() == roster.version()).count() > 1;
-        let agreed_by = list_consenting_hubs(&chain, roster);
+        let (version_lines, json) = describe_version(&chain, roster);
+        lines.extend(version_lines);
+        versions.push(json);
+    }
+    Ok(CommandReport::new(lines, Value::Array(versions)))
+}
 
-        let issued = clock::format_time(roster.body().issued);
-        lines.push(format!("Version {}, issued {issued}, {}", roster.version(), show::format_signers(roster)));
-        if has_conflict {
-            lines.push("  ! one of two conflicting rosters: officers' keys were misused".to_owned());
-        }
-        if let Some(hubs) = &agreed_by {
-            lines.push(format!("  ! without the old quorum: agreed to by root key, {}", hubs.join(", ")));
-        }
-        match previous {
-            Some(_) => lines.extend(format_changes(&changes)),
-            None => lines.push("  founded".to_owned()),
-        }
+/// Describes who signed one version of the member list, and what it changed, as lines of text and as JSON.
+fn describe_version(chain: &RosterChain, roster: &VerifiedRoster) -> (Vec<String>, Value) {
+    let previous = chain.before(roster);
+    let changes = match previous {
+        Some(previous) => list_changes(previous, roster.body(), &roster.signed().body),
+        None => Vec::new(),
+    };
+    let has_conflict = chain.iter().filter(|other| other.version() == roster.version()).count() > 1;
+    let agreed_by = list_consenting_hubs(chain, roster);
 
-        versions.push(json!({
-            "version": roster.version().0, "digest": roster.digest().to_string(), "issued": roster.body().issued.0,
-            "expires": roster.body().expires.0, "signed_by": show::signers(roster), "twin": has_conflict,
-            "without_quorum": agreed_by, "changes": changes,
-        }));
+    // A heading, then warnings about how the version came about, then its changes.
+    let issued = clock::format_time(roster.body().issued);
+    let mut lines = vec![format!("Version {}, issued {issued}, {}", roster.version(), show::format_signers(roster))];
+    if has_conflict {
+        lines.push("  ! one of two conflicting rosters: officers' keys were misused".to_owned());
+    }
+    if let Some(hubs) = &agreed_by {
+        lines.push(format!("  ! without the old quorum: agreed to by root key, {}", hubs.join(", ")));
+    }
+    match previous {
+        Some(_) => lines.extend(format_changes(&changes)),
+        None => lines.push("  founded".to_owned()),
     }
 
-    Ok(CommandReport::new(lines, Value::Array(versions)))
+    let json = json!({
+        "version": roster.version().0, "digest": roster.digest().to_string(), "issued": roster.body().issued.0,
+        "expires": roster.body().expires.0, "signed_by": show::signers(roster), "twin": has_conflict,
+        "without_quorum": agreed_by, "changes": changes,
+    });
+    (lines, json)
 }
 
 fn format_changes(changes: &[String]) -> Vec<String> {

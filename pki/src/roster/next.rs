@@ -208,11 +208,8 @@ fn select_decisions(
 fn continue_logs(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextArguments) -> Result<Vec<String>> {
     let mut notes = Vec::new();
     for path in &arguments.generation {
-        let request = SuccessionRequest::from_bytes(&files::read_expected_kind(
-            path,
-            STATEMENT_BYTES_MAX,
-            &[FileKind::GenerationRequest],
-        )?)?;
+        let bytes = files::read_expected_kind(path, STATEMENT_BYTES_MAX, &[FileKind::GenerationRequest])?;
+        let request = SuccessionRequest::from_bytes(&bytes)?;
         let checked = request.check(prev, body.issued, &Verifier)?;
         let hub = checked.manifest().hub;
 
@@ -221,15 +218,20 @@ fn continue_logs(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextA
         body.hubs.iter_mut().filter(|entry| entry.id == hub).for_each(|entry| checked.apply(entry, end));
 
         let old_log = checked.before();
-        let reason = match old_log.reason {
-            EndReason::Planned => "as planned",
-            EndReason::Lost => "log entries were lost",
-            EndReason::Forked => "it forked",
-            EndReason::KeyCompromise => "a key was compromised",
-        };
+        let reason = describe_end_reason(old_log.reason);
         notes.push(format!("! log {} ends at size {}: {reason}", old_log.origin, old_log.size));
     }
     Ok(notes)
+}
+
+/// Says why a log ended.
+const fn describe_end_reason(reason: EndReason) -> &'static str {
+    match reason {
+        EndReason::Planned => "as planned",
+        EndReason::Lost => "log entries were lost",
+        EndReason::Forked => "it forked",
+        EndReason::KeyCompromise => "a key was compromised",
+    }
 }
 
 /// Records hubs' departures, and returns what each declares about the data that it held.

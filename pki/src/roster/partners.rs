@@ -4,7 +4,7 @@ use std::path::Path;
 
 use cresset_federation::{Partner, PartnerLinkKind, Partners, PartnersError};
 use cresset_protocol::codec;
-use cresset_protocol::ids::{HubId, SECONDS_PER_DAY, UnixSeconds};
+use cresset_protocol::ids::{ConsortiumId, HubId, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::membership::roster::RosterBody;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use cresset_protocol::object::marking::Tlp;
@@ -55,43 +55,72 @@ fn build_partner(
     body: &RosterBody,
     changes: &PartnerChanges,
 ) -> Result<Partner> {
-    let mut consortium = parse_partner_option(name, &changes.partner, membership::parse_id)?;
-    let mut our_end = parse_partner_option(name, &changes.partner_hub, |text| resolve_hub_and_link(body, text))?;
-    let mut agreement = parse_partner_option(name, &changes.agreement, |path| files::hash_evidence(Path::new(path)))?;
-    let mut ceiling = parse_partner_option(name, &changes.ceiling, parse_ceiling)?;
-    let mut until = parse_partner_option(name, &changes.until, parse_last_day)?;
-    let mut sender = parse_partner_option(name, &changes.partner_sender, parse_sender)?;
-    let is_moved = consortium.is_some() || our_end.is_some();
-
+    let mut terms = PartnerTerms::parse(name, body, changes)?;
+    let is_moved = terms.consortium.is_some() || terms.our_end.is_some();
     if let Some(existing) = existing {
-        consortium.get_or_insert(existing.consortium);
-        agreement.get_or_insert(existing.agreement);
-        ceiling.get_or_insert(existing.ceiling);
-        until.get_or_insert(existing.until);
-        sender.get_or_insert(existing.sender);
-
-        // A bridge stays a bridge, even if the officers forgot to give its new hub the role `bridge`.
-        let (_, link) = our_end.get_or_insert((existing.hub, existing.link));
-        if existing.link == PartnerLinkKind::Bridge {
-            *link = PartnerLinkKind::Bridge;
-        }
+        terms.fill_from(existing);
     }
-
-    let missing = |option| Err(PkiError::PartnerTerm { name: name.to_owned(), option });
-    let Some(consortium) = consortium else { return missing("--partner") };
-    let Some((hub, link)) = our_end else { return missing("--partner-hub") };
-    let Some(agreement) = agreement else { return missing("--agreement") };
-    let Some(ceiling) = ceiling else { return missing("--ceiling") };
-    let Some(until) = until else { return missing("--until") };
-    // Omitting the sender means the same as `any`.
-    let sender = sender.flatten();
-    let partner = Partner { name: name.to_owned(), consortium, hub, link, agreement, ceiling, until, sender };
+    let partner = terms.into_partner(name)?;
 
     // Check the hub only if hub or consortium changes, so that officers can still end the agreement of a suspended hub.
     if is_moved {
         partner.check(body)?;
     }
     Ok(partner)
+}
+
+/// The fields of a [`Partner`], as far as they are known.
+struct PartnerTerms {
+    consortium: Option<ConsortiumId>,
+    our_end: Option<(HubId, PartnerLinkKind)>,
+    agreement: Option<[u8; 32]>,
+    ceiling: Option<Tlp>,
+    until: Option<UnixSeconds>,
+    /// `Some(None)` allows any sender.
+    sender: Option<Option<HubId>>,
+}
+
+impl PartnerTerms {
+    /// Reads the options that name this partner.
+    fn parse(name: &str, body: &RosterBody, changes: &PartnerChanges) -> Result<Self> {
+        Ok(Self {
+            consortium: parse_partner_option(name, &changes.partner, membership::parse_id)?,
+            our_end: parse_partner_option(name, &changes.partner_hub, |text| resolve_hub_and_link(body, text))?,
+            agreement: parse_partner_option(name, &changes.agreement, |path| files::hash_evidence(Path::new(path)))?,
+            ceiling: parse_partner_option(name, &changes.ceiling, parse_ceiling)?,
+            until: parse_partner_option(name, &changes.until, parse_last_day)?,
+            sender: parse_partner_option(name, &changes.partner_sender, parse_sender)?,
+        })
+    }
+
+    /// Takes omitted values from the partner's current entry.
+    fn fill_from(&mut self, existing: &Partner) {
+        self.consortium.get_or_insert(existing.consortium);
+        self.agreement.get_or_insert(existing.agreement);
+        self.ceiling.get_or_insert(existing.ceiling);
+        self.until.get_or_insert(existing.until);
+        self.sender.get_or_insert(existing.sender);
+
+        // A bridge stays a bridge, even if the officers forgot to give its new hub the role `bridge`.
+        let (_, link) = self.our_end.get_or_insert((existing.hub, existing.link));
+        if existing.link == PartnerLinkKind::Bridge {
+            *link = PartnerLinkKind::Bridge;
+        }
+    }
+
+    /// Builds the entry, or names the first required option that is missing.
+    fn into_partner(self, name: &str) -> Result<Partner> {
+        let missing = |option| Err(PkiError::PartnerTerm { name: name.to_owned(), option });
+        let Some(consortium) = self.consortium else { return missing("--partner") };
+        let Some((hub, link)) = self.our_end else { return missing("--partner-hub") };
+        let Some(agreement) = self.agreement else { return missing("--agreement") };
+        let Some(ceiling) = self.ceiling else { return missing("--ceiling") };
+        let Some(until) = self.until else { return missing("--until") };
+
+        // Omitting the sender means the same as `any`.
+        let sender = self.sender.flatten();
+        Ok(Partner { name: name.to_owned(), consortium, hub, link, agreement, ceiling, until, sender })
+    }
 }
 
 /// Parses this partner's value from a repeated `NAME=VALUE` option.

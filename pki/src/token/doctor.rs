@@ -46,9 +46,14 @@ pub(super) fn run(arguments: &TokenDoctorArguments) -> Result<CommandReport> {
         checks.extend(diagnostics.try_out(pin));
     }
 
-    let has_logged_in = checks.iter().any(|check| check.check == "login" && check.verdict == TokenCheckStatus::Ok);
-    let verdict = TokenSuitability::from_checks(&checks, has_logged_in);
     let settings = format_settings(&arguments.module, diagnostics.token(), arguments.profile.as_deref(), &checks);
+    Ok(report_checks(&checks, &settings))
+}
+
+/// Lists the checks and the verdict on the token, with its `settings` unless it is unfit.
+fn report_checks(checks: &[TokenCheck], settings: &str) -> CommandReport {
+    let has_logged_in = checks.iter().any(|check| check.check == "login" && check.verdict == TokenCheckStatus::Ok);
+    let verdict = TokenSuitability::from_checks(checks, has_logged_in);
 
     let mut lines: Vec<String> = checks.iter().flat_map(format_check).collect();
     lines.extend([String::new(), verdict.description().to_owned()]);
@@ -59,7 +64,7 @@ pub(super) fn run(arguments: &TokenDoctorArguments) -> Result<CommandReport> {
 
     let json = json!({ "checks": checks, "suitability": verdict.name(), "settings": settings });
     let report = CommandReport::new(lines, json);
-    Ok(if verdict == TokenSuitability::Unfit { report.with_token_exit_code() } else { report })
+    if verdict == TokenSuitability::Unfit { report.with_token_exit_code() } else { report }
 }
 
 cresset_protocol::states! {

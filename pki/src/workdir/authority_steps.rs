@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use cresset_protocol::membership::roster::HubEntry;
+use cresset_protocol::signing::P384PublicKey;
 use cresset_token::KeyName;
 use cresset_token::csr::certificate_request;
 
@@ -38,6 +39,7 @@ pub(super) fn issue_due_certificates(
     state: &mut ConsortiumState,
     outcome: &mut StepOutcome,
 ) -> Result<()> {
+    // The CA's own certificate comes from the root, so it can only be requested here.
     if state.certificates.is_issuing_due() && state.certificates.issuing_request.is_none() {
         let request = certificate_request(holder.store()?, &KeyName::new(ISSUING_KEY)?, "issuing CA")?;
         state.certificates.issuing_request = Some(request);
@@ -45,6 +47,7 @@ pub(super) fn issue_due_certificates(
         outcome.done.push("Requested the issuing CA's next certificate from the root.".to_owned());
     }
 
+    // Find the hubs that wait for a certificate. An expired CA cannot give them one.
     let roster = state.roster();
     let due: Vec<_> = roster.active_hubs().filter_map(|hub| Some((hub, state.find_key_to_certify(hub)?))).collect();
     if due.is_empty() {
@@ -57,24 +60,38 @@ pub(super) fn issue_due_certificates(
 
     let authority = IssuingAuthority::with_holder(holder, &workdir.exchange)?;
     for (hub, key) in due {
-        let domain = &hub.domain;
-
-        // One hub's revoked key must not hold up the certificates of the others.
-        match crl::check_not_revoked(&authority, &hub.id, &key) {
-            Err(PkiError::Revoked(_)) => {
-                outcome.warnings.push(format!("no certificate for {domain}: its key is revoked, so it needs new keys"));
-                continue;
-            }
-            checked => checked?,
-        }
-
-        let certificates = authority.certify(&state.chain, &hub.id, &key)?;
-        let [leaf, ..] = &certificates;
-        state.certificates.add_hub(parse(leaf)?, &roster);
-        write_welcome_file(state, hub, certificates)?;
-        outcome.done.push(format!("Issued a certificate for {domain}."));
-        outcome.add_reader(domain, "cresset enrol finish PACKET");
+        issue_hub_certificate(&authority, state, hub, &key, outcome)?;
     }
+    Ok(())
+}
+
+/// Certifies one hub's TLS key, and writes the file with which the hub installs the certificate.
+fn issue_hub_certificate(
+    authority: &IssuingAuthority,
+    state: &mut ConsortiumState,
+    hub: &HubEntry,
+    key: &P384PublicKey,
+    outcome: &mut StepOutcome,
+) -> Result<()> {
+    let domain = &hub.domain;
+
+    // One hub's revoked key must not hold up the certificates of the others.
+    match crl::check_not_revoked(authority, &hub.id, key) {
+        Err(PkiError::Revoked(_)) => {
+            outcome.warnings.push(format!("no certificate for {domain}: its key is revoked, so it needs new keys"));
+            return Ok(());
+        }
+        checked => checked?,
+    }
+
+    let roster = state.roster();
+    let certificates = authority.certify(&state.chain, &hub.id, key)?;
+    let [leaf, ..] = &certificates;
+    state.certificates.add_hub(parse(leaf)?, &roster);
+    write_welcome_file(state, hub, certificates)?;
+
+    outcome.done.push(format!("Issued a certificate for {domain}."));
+    outcome.add_reader(domain, "cresset enrol finish PACKET");
     Ok(())
 }
 

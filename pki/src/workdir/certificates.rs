@@ -52,27 +52,35 @@ impl KnownCertificates {
         let issuing = root.and_then(|root| find_newest_issuing(&offered, root));
         let mut known = Self { root: root.cloned(), issuing: issuing.cloned(), ..Self::default() };
 
-        if let Some(issuing) = issuing {
-            for certificate in offered.iter().filter(|certificate| was_issued(certificate, issuing)) {
-                known.add_hub(certificate.clone(), roster);
-            }
-        }
-        // Only the issuing CA's directory has a register.
-        for hub in roster.active_hubs() {
-            for certificate in issuing::read_register(Path::new("."), &hub.id)? {
-                known.add_hub(certificate, roster);
-            }
-        }
-
-        // Anybody can write a request, so only one for the issuing CA's current key counts.
+        known.add_hubs(&offered, issuing, roster)?;
         if let Some(issuing) = issuing
             && known.is_issuing_due()
         {
-            let key = public_key(issuing)?;
-            let requests = inbox.parts(PartKind::ISSUING_REQUEST).map(|(_, der)| der);
-            known.issuing_request = requests.filter(|der| check_request(der, &key).is_ok()).min().map(<[u8]>::to_vec);
+            known.issuing_request = find_issuing_request(inbox, issuing)?;
         }
         Ok(known)
+    }
+
+    /// Adds the offered certificates that `issuing` signed, and those in this directory's register.
+    fn add_hubs(
+        &mut self,
+        offered: &[Certificate],
+        issuing: Option<&Certificate>,
+        roster: &VerifiedRoster,
+    ) -> Result<()> {
+        if let Some(issuing) = issuing {
+            for certificate in offered.iter().filter(|certificate| was_issued(certificate, issuing)) {
+                self.add_hub(certificate.clone(), roster);
+            }
+        }
+
+        // Only the issuing CA's directory has a register.
+        for hub in roster.active_hubs() {
+            for certificate in issuing::read_register(Path::new("."), &hub.id)? {
+                self.add_hub(certificate, roster);
+            }
+        }
+        Ok(())
     }
 
     /// Keeps a trusted certificate if the roster lists its key, and no later one is known for that key.
@@ -105,6 +113,13 @@ impl KnownCertificates {
     pub(super) fn all(&self) -> impl Iterator<Item = &Certificate> {
         self.root.iter().chain(&self.issuing).chain(self.hubs.values())
     }
+}
+
+/// Finds the issuing CA's request for its next certificate. Anybody can write one, so only its current key counts.
+fn find_issuing_request(inbox: &Inbox, issuing: &Certificate) -> Result<Option<Vec<u8>>> {
+    let key = public_key(issuing)?;
+    let requests = inbox.parts(PartKind::ISSUING_REQUEST).map(|(_, der)| der);
+    Ok(requests.filter(|der| check_request(der, &key).is_ok()).min().map(<[u8]>::to_vec))
 }
 
 /// Every certificate that the roster chain, the inbox and `issuing.pem` hold, unverified.

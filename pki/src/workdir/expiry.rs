@@ -2,6 +2,7 @@
 
 use cresset_cli::deadlines::{Deadline, DeadlineKind};
 use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
+use x509_cert::Certificate;
 
 use super::Workdir;
 use super::certificates::HUB_RENEWAL_DAYS;
@@ -44,20 +45,18 @@ pub(super) fn collect_deadlines(workdir: &Workdir, state: &ConsortiumState) -> V
     }
     if let Some(issuing) = &state.certificates.issuing {
         deadlines.push(Deadline::new(DeadlineKind::IssuingCa, "", not_after(issuing)));
-        if let Ok(pem) = files::read(&workdir.exchange.join(crl::FILE), PEM_BYTES_MAX)
-            && let Ok(list) = parse_crl(&pem, issuing)
-            && let Some(until) = list.tbs_cert_list.next_update
-        {
-            deadlines.push(Deadline::new(
-                DeadlineKind::RevocationList,
-                "",
-                UnixSeconds(until.to_unix_duration().as_secs()),
-            ));
-        }
+        deadlines.extend(read_crl_deadline(workdir, issuing));
     }
 
     deadlines.sort_by_key(|deadline| deadline.at);
     deadlines
+}
+
+/// Returns when the revocation list in the exchange folder expires, if there is a valid one.
+fn read_crl_deadline(workdir: &Workdir, issuing: &Certificate) -> Option<Deadline> {
+    let pem = files::read(&workdir.exchange.join(crl::FILE), PEM_BYTES_MAX).ok()?;
+    let until = parse_crl(&pem, issuing).ok()?.tbs_cert_list.next_update?;
+    Some(Deadline::new(DeadlineKind::RevocationList, "", UnixSeconds(until.to_unix_duration().as_secs())))
 }
 
 /// Names the certificates whose dates this key holder does not know.

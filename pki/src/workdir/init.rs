@@ -61,23 +61,13 @@ pub(crate) struct InitArguments {
 
 /// Makes the current directory a key holder's working directory, and runs the first steps of that role.
 pub(crate) fn run(arguments: &InitArguments) -> Result<CommandReport> {
-    if !is_role(&arguments.role) {
-        return Err(PkiError::bad_value("role (lower-case letters, digits, hyphens)", &arguments.role));
-    }
+    check_role(&arguments.role)?;
     let workdir = Workdir { role: arguments.role.clone(), exchange: arguments.exchange.clone() };
-    if let Some(other) = Workdir::find()?.filter(|other| other.role != workdir.role) {
-        return Err(PkiError::OtherWorkdir(format!("`{}`", other.role)));
-    }
     let config = build_holder_config(arguments, &workdir)?;
     create_exchange(&workdir.exchange)?;
 
     // A wrong plan or packet is reported before the token is touched.
-    let inbox = Inbox::read(&workdir, &arguments.files)?;
-    let mut input = MergedInput::verify(&workdir, inbox, arguments.consortium.as_deref())?;
-    let has_files = !arguments.files.is_empty();
-    if has_files && input.state.is_none() && input.founding.excludes_role(&workdir.role) {
-        return Err(PkiError::bad_value("role in this founding plan", &workdir.role));
-    }
+    let mut input = verify_input(arguments, &workdir)?;
     choose_renewal(arguments, &mut input.founding)?;
 
     let mut outcome = StepOutcome::default();
@@ -86,7 +76,7 @@ pub(crate) fn run(arguments: &InitArguments) -> Result<CommandReport> {
 
     // A packet with a roster means that the consortium exists, so a newcomer can only offer keys to it.
     if let Some(mut state) = state
-        && has_files
+        && !arguments.files.is_empty()
     {
         match workdir.role.as_str() {
             ISSUING => {}
@@ -98,6 +88,29 @@ pub(crate) fn run(arguments: &InitArguments) -> Result<CommandReport> {
 
     steps::add_remaining_tasks(&workdir, &mut outcome)?;
     Ok(outcome.into_report(&workdir.packet_path()))
+}
+
+/// Checks that `role` is well formed, and that this directory is not set up for another.
+fn check_role(role: &str) -> Result<()> {
+    if !is_role(role) {
+        return Err(PkiError::bad_value("role (lower-case letters, digits, hyphens)", role));
+    }
+    if let Some(other) = Workdir::find()?.filter(|other| other.role != role) {
+        return Err(PkiError::OtherWorkdir(format!("`{}`", other.role)));
+    }
+    Ok(())
+}
+
+/// Reads and verifies the holder's input, and rejects a named founding plan that lacks the holder's role.
+fn verify_input(arguments: &InitArguments, workdir: &Workdir) -> Result<MergedInput> {
+    let inbox = Inbox::read(workdir, &arguments.files)?;
+    let input = MergedInput::verify(workdir, inbox, arguments.consortium.as_deref())?;
+
+    let joins_founding = !arguments.files.is_empty() && input.state.is_none();
+    if joins_founding && input.founding.excludes_role(&workdir.role) {
+        return Err(PkiError::bad_value("role in this founding plan", &workdir.role));
+    }
+    Ok(input)
 }
 
 /// Writes into the founding plan where hubs renew their certificates: from `--desk`, or else by asking.

@@ -50,15 +50,7 @@ impl MergedInput {
             FoundingParts::default()
         };
 
-        // Tell the user if a named file cannot be verified yet, or brings nothing new.
-        let saved = load_saved_packet(workdir);
-        for source in inbox.sources.iter().filter(|source| source.origin == Origin::Argument) {
-            if chain.is_none() && source.packet.parts().any(|part| !FOUNDING_KINDS.contains(&part.kind)) {
-                let missing = if consortium.is_some() { PacketError::NoRoster } else { PacketError::NoConsortium };
-                source.fail_or_warn(missing.into())?;
-            }
-            warnings.extend(staleness_warning(source, chain.as_ref(), &saved));
-        }
+        warnings.extend(check_named_files(workdir, &inbox, consortium.as_ref(), chain.as_ref())?);
 
         let Some(chain) = chain else { return Ok(Self { consortium, founding, state: None, warnings }) };
         let state = ConsortiumState::verify(workdir, &inbox, chain)?;
@@ -77,6 +69,26 @@ impl MergedInput {
         }
         Ok(())
     }
+}
+
+/// Fails if a file that the user named cannot be verified yet, and returns warnings for those that bring nothing new.
+fn check_named_files(
+    workdir: &Workdir,
+    inbox: &Inbox,
+    consortium: Option<&ConsortiumId>,
+    chain: Option<&RosterChain>,
+) -> Result<Vec<String>> {
+    let saved = load_saved_packet(workdir);
+    let mut warnings = Vec::new();
+    for source in inbox.sources.iter().filter(|source| source.origin == Origin::Argument) {
+        let needs_roster = source.packet.parts().any(|part| !FOUNDING_KINDS.contains(&part.kind));
+        if needs_roster && chain.is_none() {
+            let missing = if consortium.is_some() { PacketError::NoRoster } else { PacketError::NoConsortium };
+            source.fail_or_warn(missing.into())?;
+        }
+        warnings.extend(staleness_warning(source, chain, &saved));
+    }
+    Ok(warnings)
 }
 
 /// Combines the plan and founding steps of the exchange folder with those of the inbox.
@@ -118,14 +130,8 @@ fn merge_roster_chains(
     let mut accepted = Vec::new();
     let mut other_consortium = None;
     for source in std::mem::take(&mut inbox.sources) {
-        let Some(rosters) = source.packet.rosters() else {
-            // Founding steps without a roster were written before the first one.
-            let length = if source.has_any(&FOUNDING_KINDS) { Some(0) } else { None };
-            accepted.push((source, length));
-            continue;
-        };
-        match extend_chain(&mut chain, rosters, id) {
-            Ok(length) => accepted.push((source, Some(length))),
+        match merge_source(&mut chain, &source, id) {
+            Ok(length) => accepted.push((source, length)),
             Err(error @ PkiError::OtherConsortium { .. }) if !is_confirmed && source.origin == Origin::Folder => {
                 other_consortium = Some(error);
             }
@@ -140,11 +146,28 @@ fn merge_roster_chains(
         return Err(error);
     }
 
-    let longest = chain.as_ref().map_or(0, |chain| chain.iter().count());
-    for (source, length) in accepted {
-        inbox.sources.push(Source { is_outdated: length.is_some_and(|length| length < longest), ..source });
-    }
+    inbox.sources = mark_outdated_sources(accepted, chain.as_ref());
     Ok(chain)
+}
+
+/// Extends `chain` from one source. Returns how many rosters its writer knew, if it shows that.
+fn merge_source(chain: &mut Option<RosterChain>, source: &Source, id: &ConsortiumId) -> Result<Option<usize>> {
+    match source.packet.rosters() {
+        Some(rosters) => Ok(Some(extend_chain(chain, rosters, id)?)),
+        // Founding steps without a roster were written before the first one.
+        None if source.has_any(&FOUNDING_KINDS) => Ok(Some(0)),
+        None => Ok(None),
+    }
+}
+
+/// Marks the sources whose writers knew fewer rosters than `chain` has.
+fn mark_outdated_sources(sources: Vec<(Source, Option<usize>)>, chain: Option<&RosterChain>) -> Vec<Source> {
+    let longest = chain.map_or(0, |chain| chain.iter().count());
+    let mut marked = Vec::new();
+    for (source, length) in sources {
+        marked.push(Source { is_outdated: length.is_some_and(|length| length < longest), ..source });
+    }
+    marked
 }
 
 /// Replaces `chain` if the encoded chain continues it, and returns the number of encoded rosters.

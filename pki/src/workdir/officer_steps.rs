@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use cresset_protocol::ids::RosterDigest;
+use cresset_protocol::ids::{PolicyDigest, RosterDigest};
 use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::roster::{HubEntry, RosterBody};
 use data_encoding::HEXLOWER;
@@ -72,29 +72,41 @@ impl OfficerSteps<'_> {
 
         // By index, because saving after each approval borrows the whole state.
         for index in 0..self.state.pending.requests.len() {
-            let Some(pending) = self.state.pending.requests.get_mut(index) else { break };
-            if pending.rejection().is_some() || pending.is_approved(&roster) || pending.approver_roles().contains(role)
-            {
-                continue;
-            }
+            self.approve_request(index, role, &roster, evidence)?;
+        }
+        Ok(())
+    }
 
-            let review = review::review_request(&pending.bytes, &roster, evidence)?;
-            review.lines.iter().for_each(|line| eprintln!("{line}"));
+    /// Shows the request to join at `index`, and signs an approval if it passes all checks and the officer confirms.
+    fn approve_request(
+        &mut self,
+        index: usize,
+        role: &str,
+        roster: &VerifiedRoster,
+        evidence: &[EvidenceDocument],
+    ) -> Result<()> {
+        let Some(pending) = self.state.pending.requests.get_mut(index) else { return Ok(()) };
+        let is_decided = pending.rejection().is_some() || pending.is_approved(roster);
+        if is_decided || pending.approver_roles().contains(role) {
+            return Ok(());
+        }
 
-            let name = pending.applicant.name();
-            if !review.is_fit {
-                self.done.push(format!("Not approved: {name} fails a check. Resolve it and repeat the same command, or use `cresset-pki reject`."));
-            } else if consent::ask_yes_no(&format!("Did {name} read you this digest, and do you approve?")) {
-                let approval = request::sign_decision(
-                    self.holder,
-                    &self.state.chain,
-                    &pending.applicant,
-                    OfficerDecision::approval(),
-                )?;
-                pending.decisions.push(approval);
-                self.done.push(format!("Approved {name}."));
-                self.state.save(self.workdir)?;
-            }
+        let review = review::review_request(&pending.bytes, roster, evidence)?;
+        review.lines.iter().for_each(|line| eprintln!("{line}"));
+
+        let name = pending.applicant.name();
+        if !review.is_fit {
+            self.done.push(format!("Not approved: {name} fails a check. Resolve it and repeat the same command, or use `cresset-pki reject`."));
+        } else if consent::ask_yes_no(&format!("Did {name} read you this digest, and do you approve?")) {
+            let approval = request::sign_decision(
+                self.holder,
+                &self.state.chain,
+                &pending.applicant,
+                OfficerDecision::approval(),
+            )?;
+            pending.decisions.push(approval);
+            self.done.push(format!("Approved {name}."));
+            self.state.save(self.workdir)?;
         }
         Ok(())
     }
@@ -126,6 +138,11 @@ impl OfficerSteps<'_> {
                 "  note: you are the author of this proposal. Sign only if no other officer is making one: each of you can sign only one"
             );
         }
+        self.ask_and_sign(&reviewed, &roster)
+    }
+
+    /// Asks about each of the `reviewed` proposals in turn, and signs the first that the officer confirms.
+    fn ask_and_sign(&mut self, reviewed: &BTreeSet<RosterDigest>, roster: &VerifiedRoster) -> Result<()> {
         let count = reviewed.len();
         if count > 1 {
             eprintln!(
@@ -138,7 +155,7 @@ impl OfficerSteps<'_> {
             let digest = proposal.digest;
             if consent::ask_yes_no(&format!("Sign version {version} ({:.16})?", digest.to_string())) {
                 let signature = officer::sign_roster(self.holder, &roster.consortium(), version, digest)?;
-                proposal.add_signature(&signature, &roster);
+                proposal.add_signature(&signature, roster);
                 self.done.push(format!("Signed version {version} ({digest})."));
                 return self.state.save(self.workdir);
             }
@@ -177,14 +194,34 @@ impl OfficerSteps<'_> {
     /// Shows what a proposal changes, and how that compares with the requests that the officer has.
     fn show_proposal(&self, proposal: &PendingRosterProposal) -> Result<()> {
         let roster = self.state.roster();
-        let pending = &self.state.pending;
-        roster::review_proposal(&self.state.chain, self.holder, &proposal.bytes, false)?;
+        let is_rescue = false;
+        roster::review_proposal(&self.state.chain, self.holder, &proposal.bytes, is_rescue)?;
+        self.compare_with_requests(&proposal.body, &roster);
 
-        // The author could have added any member or key, so each must match a request.
-        for name in find_unapproved_members(&proposal.body, &roster, &pending.requests) {
+        if proposal.body.officers.iter().any(|officer| !roster.body().officers.contains(officer)) {
+            eprintln!("  note: each new officer must have read you the digests of their keys");
+        }
+        if proposal.body.root_certificate != roster.body().root_certificate {
+            eprintln!("  note: the holder of the new root must have read you its key");
+        }
+        if let Some(digest) = proposal.body.policy
+            && roster.body().policy != Some(digest)
+        {
+            self.show_policy(digest)?;
+        }
+
+        eprintln!("  {}", format_quorum_progress("signed", &proposal.signer_roles(), &roster));
+        Ok(())
+    }
+
+    /// Warns of new members and keys that match no request: the proposal's author could have added any.
+    fn compare_with_requests(&self, body: &RosterBody, roster: &VerifiedRoster) {
+        let pending = &self.state.pending;
+        for name in find_unapproved_members(body, roster, &pending.requests) {
             eprintln!("  warning: {name} is added, but you have no request with a quorum of approvals for it");
         }
-        for proposed in &proposal.body.hubs {
+
+        for proposed in &body.hubs {
             let Some(current) = roster.hub(&proposed.id) else { continue };
             let domain = &current.domain;
             if let Some(renewal) = pending.renewals.iter().find(|renewal| renewal.matches_key_change(current, proposed))
@@ -194,28 +231,17 @@ impl OfficerSteps<'_> {
                 eprintln!("  warning: {domain} gets new keys, but you have no request for exactly these");
             }
         }
+    }
 
-        if proposal.body.officers.iter().any(|officer| !roster.body().officers.contains(officer)) {
-            eprintln!("  note: each new officer must have read you the digests of their keys");
-        }
-        if proposal.body.root_certificate != roster.body().root_certificate {
-            eprintln!("  note: the holder of the new root must have read you its key");
-        }
-
-        // The roster names a policy only by its digest, so show the text of a new one.
-        if let Some(digest) = proposal.body.policy
-            && roster.body().policy != Some(digest)
+    /// Shows the text of a policy, which the roster names only by its digest.
+    fn show_policy(&self, digest: PolicyDigest) -> Result<()> {
+        if let Some(bundle) = self.state.pending.policies.get(&digest)
+            && let Some((_, lines)) = policy::inspect(Path::new(""), bundle)?
         {
-            if let Some(bundle) = pending.policies.get(&digest)
-                && let Some((_, lines)) = policy::inspect(Path::new(""), bundle)?
-            {
-                lines.iter().for_each(|line| eprintln!("  {line}"));
-            } else {
-                eprintln!("  warning: the policy bundle {digest} is missing; read it before you sign");
-            }
+            lines.iter().for_each(|line| eprintln!("  {line}"));
+        } else {
+            eprintln!("  warning: the policy bundle {digest} is missing; read it before you sign");
         }
-
-        eprintln!("  {}", format_quorum_progress("signed", &proposal.signer_roles(), &roster));
         Ok(())
     }
 }

@@ -6,7 +6,7 @@ use super::Workdir;
 use super::inbox::{Inbox, Origin, Source};
 use super::merge::MergedInput;
 use super::outcome::{ANY_HUB, StepOutcome};
-use super::state::load_saved_packet;
+use super::state::{ConsortiumState, load_saved_packet};
 use crate::error::{PacketError, Result};
 use crate::hubs::connect::ConnectArguments;
 use crate::report::CommandReport;
@@ -68,12 +68,15 @@ pub(super) fn post_packet(workdir: &Workdir, outcome: &mut StepOutcome) -> Resul
     let mut posted = hubs::exchange(&roster.consortium(), Some(&state.chain), &packet)?;
     posted.warnings.retain(|warning| !outcome.warnings.contains(warning));
     outcome.warnings.append(&mut posted.warnings);
-    if posted.accepted_by.is_empty() {
-        return Ok(());
+    if !posted.accepted_by.is_empty() {
+        remove_reached_readers(workdir, &state, &posted.accepted_by.join(", "), outcome);
     }
+    Ok(())
+}
 
-    // Those whom the hubs reach are taken off the list of who must be given the file.
-    let addresses = posted.accepted_by.join(", ");
+/// Takes those whom the hubs at `addresses` reach off the list of who must be given the file.
+fn remove_reached_readers(workdir: &Workdir, state: &ConsortiumState, addresses: &str, outcome: &mut StepOutcome) {
+    let roster = state.roster();
     if outcome.remove_reader(ANY_HUB) {
         outcome.done.push(format!("Version {} is in force at {addresses}, which passes it on.", roster.version()));
     }
@@ -84,5 +87,4 @@ pub(super) fn post_packet(workdir: &Workdir, outcome: &mut StepOutcome) -> Resul
         let file = files::quote_path(&workdir.packet_path());
         outcome.done.push(format!("Posted to {addresses}. Only officers who use no hub need {file}."));
     }
-    Ok(())
 }

@@ -135,9 +135,14 @@ impl PendingParts {
                 return Ok(());
             }
         }
+        self.add_open_request(source, bytes, &roster)
+    }
 
+    /// Verifies the request of an applicant that is no member yet, and keeps one copy of it.
+    fn add_open_request(&mut self, source: &Source, bytes: &[u8], roster: &VerifiedRoster) -> Result<()> {
         let applicant = Applicant::read(bytes, &roster.consortium())?;
-        applicant.check_against(&roster)?;
+        applicant.check_against(roster)?;
+
         if !self.requests.iter().any(|other| other.applicant.digest() == applicant.digest()) {
             check_capacity(&self.requests, REQUESTS_MAX, "requests to join")?;
             self.requests.push(PendingJoinRequest {

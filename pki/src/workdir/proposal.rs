@@ -52,16 +52,20 @@ pub(super) fn draft_proposal(
         return Ok(None);
     }
 
-    let mut extensions = ExtensionChanges { root, ..Default::default() };
-    // The first hubs of a consortium have nothing to catch up on.
-    if history_days > 0 && !current.hubs().is_empty() {
-        let first_day = (builder.body.issued.0 / SECONDS_PER_DAY).saturating_sub(history_days.into());
-        extensions.history_from = Some(UnixSeconds(first_day * SECONDS_PER_DAY));
-    }
-
+    let history_from = compute_history_start(&current, builder.body.issued, history_days);
+    let extensions = ExtensionChanges { root, history_from, ..Default::default() };
     let bytes = encode_with_changes(chain, &builder.body, &extensions)?;
     let body = chain.check_unsigned(&bytes, clock::now())?;
     Ok(Some(PendingRosterProposal { digest: roster_digest(&bytes), bytes, body, signatures: Default::default() }))
+}
+
+/// Returns the start of the day from which new hubs get earlier objects. The first hubs have nothing to catch up on.
+fn compute_history_start(current: &VerifiedRoster, issued: UnixSeconds, days: u16) -> Option<UnixSeconds> {
+    if days == 0 || current.hubs().is_empty() {
+        return None;
+    }
+    let first_day = (issued.0 / SECONDS_PER_DAY).saturating_sub(days.into());
+    Some(UnixSeconds(first_day * SECONDS_PER_DAY))
 }
 
 /// The body of the next version. Changes are checked one by one, so that one which needs `--exception` does not block the others.

@@ -1,6 +1,7 @@
 //! The root holders' part of `init` and `continue` when the root is replaced.
 
 use cresset_protocol::membership::root_handover::CaCertificates;
+use cresset_protocol::signing::P384PublicKey;
 
 use super::outcome::StepOutcome;
 use super::state::ConsortiumState;
@@ -18,19 +19,7 @@ pub(super) fn offer_new_root(holder: &Keyholder, state: &mut ConsortiumState, ou
         return Ok(());
     }
 
-    // A repeated command reuses its offer, which the old root may have answered already.
-    let earlier_offer =
-        state.new_root.candidates().find(|new| review::parse_certificate_key(&new.root).ok() == own_key).cloned();
-    let new = match earlier_offer {
-        Some(new) => new,
-        None => {
-            let new = handover::create_offer(holder, &state.chain, &old)?;
-            // Rival offers in the same packet could push this one over the reader's limit.
-            state.new_root.offers = vec![new.clone()];
-            new
-        }
-    };
-
+    let new = find_or_create_offer(holder, state, &old, own_key.as_ref())?;
     outcome.done.push(
         "Your packet offers a new root. Read its key to the old root's holder and the officers by telephone:"
             .to_owned(),
@@ -42,6 +31,24 @@ pub(super) fn offer_new_root(holder: &Keyholder, state: &mut ConsortiumState, ou
         outcome.add_holder(OLD_ROOT);
     }
     Ok(())
+}
+
+/// Returns the holder's offer. A repeated command reuses its earlier one, which the old root may have answered already.
+fn find_or_create_offer(
+    holder: &Keyholder,
+    state: &mut ConsortiumState,
+    old: &CaCertificates,
+    own_key: Option<&P384PublicKey>,
+) -> Result<CaCertificates> {
+    let is_own = |offer: &&CaCertificates| review::parse_certificate_key(&offer.root).ok().as_ref() == own_key;
+    if let Some(earlier) = state.new_root.candidates().find(is_own) {
+        return Ok(earlier.clone());
+    }
+
+    // Rival offers in the same packet could push this one over the reader's limit.
+    let new = handover::create_offer(holder, &state.chain, old)?;
+    state.new_root.offers = vec![new.clone()];
+    Ok(new)
 }
 
 /// Signs the handover to the offer that the holder confirms. Does nothing unless the holder has the current root key.

@@ -110,18 +110,13 @@ impl ConsortiumState {
         Ok(packet)
     }
 
-    /// Adds a welcome for every hub with a valid certificate, so that the newest packet also serves a hub that missed one.
+    /// Adds a welcome (a hub's certificate chain, encrypted to that hub) for every hub with a valid certificate, so
+    /// that the newest packet also serves a hub that missed one.
     fn add_welcomes(&self, packet: &mut Packet, saved: &Packet) -> Result<()> {
         let (Some(root), Some(issuing)) = (&self.certificates.root, &self.certificates.issuing) else { return Ok(()) };
         let roster = self.roster();
         let now = clock::now();
-
-        // Encryption is randomised. Keeping the saved welcomes lets a repeated command leave the packet unchanged.
-        let has_same_certificates = packet.of_kind(PartKind::CERTIFICATE).eq(saved.of_kind(PartKind::CERTIFICATE));
-        let mut reusable = Vec::new();
-        if has_same_certificates {
-            reusable.extend(saved.of_kind(PartKind::WELCOME).filter_map(|bytes| WelcomeBundle::from_bytes(bytes).ok()));
-        }
+        let reusable = list_reusable_welcomes(packet, saved);
 
         let der = |certificate: &Certificate| certificate.to_der().map_err(CertificateError::from);
         for hub in roster.active_hubs() {
@@ -152,6 +147,15 @@ impl ConsortiumState {
         let answer = requested.and_then(|(key, _)| self.certificates.hubs.get(&p384_spki_digest(key)));
         answer.or_else(|| self.certificates.newest_for_hub(hub))
     }
+}
+
+/// Returns the saved welcomes if no certificate has changed. Encryption is randomised, so only reusing them lets a
+/// repeated command leave the packet unchanged.
+fn list_reusable_welcomes(packet: &Packet, saved: &Packet) -> Vec<WelcomeBundle> {
+    if !packet.of_kind(PartKind::CERTIFICATE).eq(saved.of_kind(PartKind::CERTIFICATE)) {
+        return Vec::new();
+    }
+    saved.of_kind(PartKind::WELCOME).filter_map(|bytes| WelcomeBundle::from_bytes(bytes).ok()).collect()
 }
 
 /// The packet that the holder wrote last; empty if it is missing or damaged.

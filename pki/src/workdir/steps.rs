@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use cresset_crypto::Verifier;
+use cresset_protocol::ids::ConsortiumId;
+use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::roster::SignedRoster;
 
 use super::inbox::Inbox;
@@ -65,23 +67,34 @@ pub(crate) fn run(arguments: &ContinueArguments) -> Result<CommandReport> {
 
         // Anybody can assemble a roster that has its quorum. The CAs then work under that roster.
         let mut state = assemble_roster(&workdir, state, &mut outcome)?;
-        match workdir.role.as_str() {
-            ISSUING => authority_steps::issue_due_certificates(&workdir, holder, &mut state, &mut outcome)?,
-            ROOT => {
-                root_steps::sign_handover(&holder, &mut state, &mut outcome)?;
-                // A handover renews the issuing CA's certificate too.
-                if state.new_root.handovers.is_empty() {
-                    authority_steps::renew_issuing(&holder, &mut state, &mut outcome)?;
-                }
-            }
-            _ => {}
-        }
+        run_authority_steps(&workdir, holder, &mut state, &mut outcome)?;
         state.save(&workdir)?;
     }
 
     add_remaining_tasks(&workdir, &mut outcome)?;
     online::post_packet(&workdir, &mut outcome)?;
     Ok(outcome.into_report(&workdir.packet_path()))
+}
+
+/// Runs the steps of the issuing CA or of the root. Does nothing for an officer.
+fn run_authority_steps(
+    workdir: &Workdir,
+    holder: Keyholder,
+    state: &mut ConsortiumState,
+    outcome: &mut StepOutcome,
+) -> Result<()> {
+    match workdir.role.as_str() {
+        ISSUING => authority_steps::issue_due_certificates(workdir, holder, state, outcome)?,
+        ROOT => {
+            root_steps::sign_handover(&holder, state, outcome)?;
+            // A handover renews the issuing CA's certificate too.
+            if state.new_root.handovers.is_empty() {
+                authority_steps::renew_issuing(&holder, state, outcome)?;
+            }
+        }
+        _ => {}
+    }
+    Ok(())
 }
 
 /// Stores verified input, runs the holder's founding steps and writes the packet. Returns `None` while there is no roster.
@@ -111,23 +124,33 @@ pub(super) fn store_input_and_run_founding(
         && ceremony::finish_if_complete(&workdir.exchange, &id)?
         && input.state.is_none()
     {
-        let summary = files::quote_path(&workdir.exchange.join("summary.txt"));
-        outcome.done.push(format!("Founded consortium {id}. Print {summary}, and have everybody sign it by hand."));
-        if workdir.role != ISSUING {
-            outcome.add_reader(ISSUING, "cresset-pki continue PACKET --consortium ID");
-        }
+        report_founding(workdir, &id, outcome);
         input = MergedInput::load(workdir)?;
     }
 
-    if let Some(state) = &input.state {
-        state.save(workdir)?;
-    } else {
-        let packet = FoundingParts::read(&workdir.exchange)?.to_packet();
-        if packet.parts().next().is_some() {
-            files::write_if_changed(&workdir.packet_path(), &packet.to_bytes())?;
-        }
+    match &input.state {
+        Some(state) => state.save(workdir)?,
+        None => save_founding_packet(workdir)?,
     }
     Ok(input.state)
+}
+
+/// Says that the consortium is founded, and that the issuing CA needs the packet.
+fn report_founding(workdir: &Workdir, id: &ConsortiumId, outcome: &mut StepOutcome) {
+    let summary = files::quote_path(&workdir.exchange.join("summary.txt"));
+    outcome.done.push(format!("Founded consortium {id}. Print {summary}, and have everybody sign it by hand."));
+    if workdir.role != ISSUING {
+        outcome.add_reader(ISSUING, "cresset-pki continue PACKET --consortium ID");
+    }
+}
+
+/// Writes the plan and steps of an unfinished founding as the holder's packet, if there are any.
+fn save_founding_packet(workdir: &Workdir) -> Result<()> {
+    let packet = FoundingParts::read(&workdir.exchange)?.to_packet();
+    if packet.parts().next().is_some() {
+        files::write_if_changed(&workdir.packet_path(), &packet.to_bytes())?;
+    }
+    Ok(())
 }
 
 /// Completes the outcome with what still waits, and with the key holders who need the packet for it.
@@ -164,6 +187,17 @@ fn assemble_roster(
 
     // What is still open depends on the roster, so verify the input again.
     let state = MergedInput::load(workdir)?.state.unwrap_or(state);
+    add_roster_readers(workdir, &previous, &state, outcome);
+    Ok(state)
+}
+
+/// Lists who must be given the packet with the roster that follows `previous`.
+fn add_roster_readers(
+    workdir: &Workdir,
+    previous: &VerifiedRoster,
+    state: &ConsortiumState,
+    outcome: &mut StepOutcome,
+) {
     let roster = state.roster();
     let has_hubs = previous.active_hubs().next().is_some();
 
@@ -180,5 +214,4 @@ fn assemble_roster(
     if issuing_needs_packet {
         outcome.add_holder(ISSUING);
     }
-    Ok(state)
 }

@@ -83,51 +83,41 @@ impl TaskOverview {
     /// Adds the one task of a key holder who has no verified roster yet: a founding step, or getting what is
     /// missing.
     fn add_founding_task(&mut self, workdir: &Workdir) -> Result<()> {
-        let own_role = vec![workdir.role.clone()];
         let has_consortium_id = super::load_consortium_id()?.is_some();
+        let has_shared_roster = workdir.shared_roster_path().exists();
 
-        match ceremony::load_progress(&workdir.exchange)? {
-            // A ceremony is under way, and waits for the roles in `who`.
-            Some(CeremonyProgress { name, waiting: Some((what, who)), is_first_step, has_renewal })
-                if has_consortium_id || !workdir.shared_roster_path().exists() =>
-            {
-                if !has_renewal {
-                    self.warnings.push(NO_RENEWAL_WARNING.to_owned());
-                }
-                self.reader = if who.contains(&workdir.role) { None } else { who.first().cloned() };
-                self.needs_init = is_first_step && self.reader.is_some();
-                let command = if self.needs_init { "cresset-pki init --role ROLE --module FILE" } else { CONTINUE };
-                self.add_task(
-                    format!("founding of `{name}`: {what} missing from {}", who.join(", ")),
-                    who,
-                    Some(command),
-                );
+        let (what, command) = match ceremony::load_progress(&workdir.exchange)? {
+            Some(progress) if progress.waiting.is_some() && (has_consortium_id || !has_shared_roster) => {
+                self.add_ceremony_task(workdir, progress);
+                return Ok(());
             }
-            Some(_) if has_consortium_id => {
-                self.add_task("founding: all steps are complete".to_owned(), own_role, Some(CONTINUE))
-            }
-            None if has_consortium_id => {
-                self.add_task(
-                    "the roster is missing: ask an officer for a packet".to_owned(),
-                    own_role,
-                    Some(CONTINUE),
-                );
-            }
-            None if !workdir.shared_roster_path().exists() => {
-                self.add_task(
-                    "the founding plan is missing: pass plan.toml or a packet".to_owned(),
-                    own_role,
-                    Some(CONTINUE),
-                );
-            }
+            Some(_) if has_consortium_id => ("founding: all steps are complete", CONTINUE),
+            None if has_consortium_id => ("the roster is missing: ask an officer for a packet", CONTINUE),
+            None if !has_shared_roster => ("the founding plan is missing: pass plan.toml or a packet", CONTINUE),
 
             // The consortium exists, but its files cannot be verified without its id.
-            _ => {
-                let what = "ask an officer to tell you the consortium id; do not take it from the folder".to_owned();
-                self.add_task(what, own_role, Some("cresset-pki continue --consortium ID"));
-            }
-        }
+            _ => (
+                "ask an officer to tell you the consortium id; do not take it from the folder",
+                "cresset-pki continue --consortium ID",
+            ),
+        };
+        self.add_task(what.to_owned(), vec![workdir.role.clone()], Some(command));
         Ok(())
+    }
+
+    /// Adds the step for which a ceremony waits, and chooses who should get the holder's packet next.
+    fn add_ceremony_task(&mut self, workdir: &Workdir, progress: CeremonyProgress) {
+        let CeremonyProgress { name, waiting: Some((what, who)), is_first_step, has_renewal } = progress else {
+            return;
+        };
+        if !has_renewal {
+            self.warnings.push(NO_RENEWAL_WARNING.to_owned());
+        }
+
+        self.reader = if who.contains(&workdir.role) { None } else { who.first().cloned() };
+        self.needs_init = is_first_step && self.reader.is_some();
+        let command = if self.needs_init { "cresset-pki init --role ROLE --module FILE" } else { CONTINUE };
+        self.add_task(format!("founding of `{name}`: {what} missing from {}", who.join(", ")), who, Some(command));
     }
 
     /// Adds everything that waits for officers, and chooses the officer who should get the holder's packet next.
@@ -148,31 +138,33 @@ impl TaskOverview {
         for request in &pending.requests {
             self.add_request(request, &roster, can_propose);
         }
-        for renewal in pending.renewals.iter().filter(|renewal| renewal.new_keys.is_some()) {
-            let file = format_file_suffix(renewal.path.as_deref());
-            self.add_task(format!("{}: asks for new keys{file}", renewal.domain), officers.clone(), propose_command);
-        }
         let successors: BTreeSet<_> = pending.offers.iter().map(|offer| offer.officer.role.as_str()).collect();
-        for role in &successors {
-            self.add_task(
-                format!("{role}: offers new keys"),
-                list_officers_except(&roster, &BTreeSet::from([*role])),
-                propose_command,
-            );
-        }
-        if !state.new_root.handovers.is_empty() {
-            self.add_task("the root hands over to a new root".to_owned(), officers.clone(), propose_command);
-        }
+        self.add_key_change_tasks(state, &successors, propose_command);
 
         self.reader = self.choose_next_officer(&workdir.role, &successors);
 
         // This comes after the choice, because an officer needs nobody's packet to renew the roster.
         if state.is_roster_due() && can_propose {
-            self.add_task(
-                format!("version {} of the roster is due for renewal", roster.version()),
-                officers,
-                propose_command,
-            );
+            let what = format!("version {} of the roster is due for renewal", roster.version());
+            self.add_task(what, officers, propose_command);
+        }
+    }
+
+    /// Adds a task for each hub, officer (in `successors`) and root that wants new keys in the roster.
+    fn add_key_change_tasks(&mut self, state: &ConsortiumState, successors: &BTreeSet<&str>, command: Option<&str>) {
+        let roster = state.roster();
+        let officers = list_officers_except(&roster, &BTreeSet::new());
+
+        for renewal in state.pending.renewals.iter().filter(|renewal| renewal.new_keys.is_some()) {
+            let file = format_file_suffix(renewal.path.as_deref());
+            self.add_task(format!("{}: asks for new keys{file}", renewal.domain), officers.clone(), command);
+        }
+        for role in successors {
+            let other_officers = list_officers_except(&roster, &BTreeSet::from([*role]));
+            self.add_task(format!("{role}: offers new keys"), other_officers, command);
+        }
+        if !state.new_root.handovers.is_empty() {
+            self.add_task("the root hands over to a new root".to_owned(), officers, command);
         }
     }
 
@@ -222,23 +214,7 @@ impl TaskOverview {
         if !state.new_root.offers.is_empty() {
             self.add_task("a new root is offered".to_owned(), vec![OLD_ROOT.to_owned()], Some(CONTINUE));
         }
-
-        if state.certificates.issuing_request.is_some() {
-            self.add_task(
-                "the issuing CA asks for its next certificate".to_owned(),
-                vec![ROOT.to_owned()],
-                Some(CONTINUE),
-            );
-            if is_issuing {
-                self.reader = Some(ROOT.to_owned());
-            }
-        } else if state.certificates.is_issuing_due() {
-            self.add_task(
-                "the issuing CA's certificate is due for renewal".to_owned(),
-                issuing.clone(),
-                Some(CONTINUE),
-            );
-        }
+        self.add_issuing_renewal_task(workdir, state);
 
         // Remind the issuing CA of its service until the first hub has joined.
         if let Some(desk) = desk
@@ -251,6 +227,20 @@ impl TaskOverview {
         }
 
         self.add_hub_certificate_tasks(workdir, state);
+    }
+
+    /// Adds the next step in renewing the issuing CA's certificate: its request, or the root's answer.
+    fn add_issuing_renewal_task(&mut self, workdir: &Workdir, state: &ConsortiumState) {
+        if state.certificates.issuing_request.is_some() {
+            let what = "the issuing CA asks for its next certificate".to_owned();
+            self.add_task(what, vec![ROOT.to_owned()], Some(CONTINUE));
+            if workdir.role == ISSUING {
+                self.reader = Some(ROOT.to_owned());
+            }
+        } else if state.certificates.is_issuing_due() {
+            let what = "the issuing CA's certificate is due for renewal".to_owned();
+            self.add_task(what, vec![ISSUING.to_owned()], Some(CONTINUE));
+        }
     }
 
     /// Adds a task for each hub that needs a certificate, and warns the issuing CA of those whose request it lacks.
