@@ -14,9 +14,9 @@ fn all_seeds() -> Vec<Vec<u8>> {
 }
 
 fuzz_target!(init: seeds::write("partners", &all_seeds()), |data: &[u8]| {
-    if let Ok(partners) = Partners::of(data) {
+    if let Ok(partners) = Partners::from_roster_body(data) {
         let again = partners.append_to(data).expect("partners can be appended to a map");
-        assert_eq!(Partners::of(&again), Ok(partners));
+        assert_eq!(Partners::from_roster_body(&again), Ok(partners));
     }
     if let Ok(key) = ReceiverKey::parse(&String::from_utf8_lossy(data)) {
         assert_eq!(ReceiverKey::parse(&key.to_text()), Ok(key));

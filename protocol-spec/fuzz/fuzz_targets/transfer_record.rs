@@ -11,7 +11,7 @@ use transfer_vector::bytes;
 
 static HONEST: LazyLock<(TransferShare, TransferAudit)> = LazyLock::new(|| {
     let share = TransferShare::decode(&bytes("/record/share")).expect("a share");
-    let audit = TransferAudit::open(&bytes("/record/audit"), &share).expect("its audit part");
+    let audit = TransferAudit::decode_and_verify(&bytes("/record/audit"), &share).expect("its audit part");
     (share, audit)
 });
 
@@ -19,7 +19,7 @@ fuzz_target!(init: seeds::write("transfer_record", &[bytes("/record/share"), byt
     if let Ok(share) = TransferShare::decode(data) {
         assert_eq!(TransferShare::decode(&share.to_bytes()), Ok(share));
     }
-    if let Ok(audit) = TransferAudit::open(data, &HONEST.0) {
+    if let Ok(audit) = TransferAudit::decode_and_verify(data, &HONEST.0) {
         assert_eq!(audit, HONEST.1);
     }
 });

@@ -32,8 +32,8 @@ fn misp_keys() -> Vec<String> {
     let (lists, rest) = parser.split_once("/// The name in warnings.").unwrap();
     let (_, fields) = rest.split_once("/// What a key holds in this model").unwrap();
     let roles = text("crates/protocol/src/object/schema/misp.rs");
-    let (_, roles) = roles.split_once("fn of_subtree").unwrap();
-    let (roles, _) = roles.split_once("fn kind_named").unwrap();
+    let (_, roles) = roles.split_once("fn roles_of_subtree").unwrap();
+    let (roles, _) = roles.split_once("fn classify_attribute_type").unwrap();
     [lists, fields, roles].into_iter().flat_map(code).flat_map(literals).map(str::to_owned).collect()
 }
 

@@ -213,14 +213,14 @@ fn tests_find_third_party_data_in_one_way() {
     let arguments =
         ["grep", "-l", concat!("\"CRESSET_", "TEST_DATA\""), "--", "*.rs", ":!testnet/support", ":!testnet/src"];
     let output = Command::new("git").args(arguments).current_dir(workspace()).output().unwrap();
-    assert_eq!(String::from_utf8(output.stdout).unwrap(), "", "use `cresset_test_support::data`");
+    assert_eq!(String::from_utf8(output.stdout).unwrap(), "", "use `cresset_test_support::find_test_data`");
 }
 
 #[test]
 fn no_test_depends_on_the_path_where_it_was_built() {
     let arguments = ["grep", "-l", concat!("CARGO_", "MANIFEST_DIR"), "--", "*.rs", ":!protocol-spec/fuzz"];
     let output = Command::new("git").args(arguments).current_dir(workspace()).output().unwrap();
-    assert_eq!(String::from_utf8(output.stdout).unwrap(), "", "use `cresset_test_support::repository`");
+    assert_eq!(String::from_utf8(output.stdout).unwrap(), "", "use `cresset_test_support::repository_root`");
 }
 
 #[test]
