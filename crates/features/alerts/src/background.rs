@@ -27,18 +27,9 @@ impl AlertService {
         let mut next_deadline = None::<u64>;
 
         loop {
-            // Subscribers need to know if the index has changed, or if an alert may have become overdue.
-            let detect_change = move |alerts: &Self| -> Result<_, ServiceError> {
-                let index = alerts.refresh_index()?;
-                let now = alerts.now();
-                let deadline_passed = next_deadline.is_some_and(|deadline| deadline <= now);
-                if announced_generation == Some(index.generation) && !deadline_passed {
-                    return Ok(None);
-                }
-                Ok(Some((index.generation, index.next_deadline(now))))
-            };
-
-            match self.run_blocking_with_service(detect_change).await {
+            let change =
+                self.run_blocking_with_service(move |alerts| alerts.detect_change(announced_generation, next_deadline));
+            match change.await {
                 Ok(Some((generation, deadline))) => {
                     announced_generation = Some(generation);
                     next_deadline = deadline;
@@ -54,6 +45,21 @@ impl AlertService {
             // The channel cannot close: its sender, the catalog, lives as long as this service.
             let _ = timeout(TICK, commits.changed()).await;
         }
+    }
+
+    /// Returns the index's generation and next deadline, if the index has changed or an alert may have become overdue.
+    fn detect_change(
+        &self,
+        announced_generation: Option<u64>,
+        next_deadline: Option<u64>,
+    ) -> Result<Option<(u64, Option<u64>)>, ServiceError> {
+        let index = self.refresh_index()?;
+        let now = self.now();
+        let deadline_passed = next_deadline.is_some_and(|deadline| deadline <= now);
+        if announced_generation == Some(index.generation) && !deadline_passed {
+            return Ok(None);
+        }
+        Ok(Some((index.generation, index.next_deadline(now))))
     }
 
     async fn run_receipt_loop(self: &Arc<Self>) {

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use cresset_hub::access::AuthorisedView;
 use cresset_hub::error::ServiceError;
 use cresset_hub::text::format_utc_time;
 use cresset_hub::withdrawal::LocalWithdrawalRequest;
@@ -80,56 +81,86 @@ impl AlertService {
         id: &ObjectUuid,
         form: &EarlyWarningForm,
     ) -> Result<(EarlyWarningDraft, AlertRelease), AlertError> {
+        // The warning is marked at least as strictly as the alert that it forwards.
         let opened = self.reader(author).get(id).map_err(ServiceError::from)?.ok_or_else(no_alert_error)?;
         let source = Alert::from_view(opened.view()).ok_or_else(no_alert_error)?;
         let floor = opened.view().units().first().ok_or_else(no_alert_error)?.marking.clone();
         let now = self.now();
         let members = self.list_early_warning_members();
 
+        // Only members can acknowledge, so a warning that goes to channels alone has no deadline.
         let mut warning = compose_warning(&source, form, opened.handle().stored.0);
         if !members.is_empty() {
             warning.acknowledge_by = default_deadline(source.severity, now);
         }
         warning.faults().into_result()?;
 
-        // Channels receive the object as stored here, so remove the fields that policy would withhold from every hub.
+        // Find out what policy lets through, and to whom.
+        let (release, mut withheld) = self.plan_redacted_warning(&mut warning, &floor, members)?;
+        let is_permitted = self.is_visible_externally(&opened)?;
+        let channels = self.select_channels(warning.tlp, is_permitted, &mut withheld);
+        let hubs = self.sorted_hub_names(release.recipients());
+
+        let elapsed_s = now.saturating_sub(warning.aware_at.unwrap_or(now));
+        let mut draft = EarlyWarningDraft { warning, elapsed_s, hubs, channels, withheld, obstacle: None };
+
+        // Report the first obstacle only.
+        draft.obstacle = if let Some(obstacle) = find_disclosure_obstacle(&release, &floor) {
+            Some(obstacle)
+        } else if let Some(obstacle) = self.find_early_warning_obstacle(id, &source, self.is_own(&opened))? {
+            Some(obstacle)
+        } else {
+            self.find_delivery_obstacle(&draft, &floor)?
+        };
+        Ok((draft, release))
+    }
+
+    /// Plans the release of `warning`, and describes what is withheld.
+    ///
+    /// Channels receive the object as stored here, so the fields that policy would withhold from every hub are removed.
+    fn plan_redacted_warning(
+        &self,
+        warning: &mut Alert,
+        floor: &Marking,
+        members: Vec<HubId>,
+    ) -> Result<(AlertRelease, Vec<String>), ServiceError> {
         let parameters = urgent_parameters(ALERT_MEDIA_TYPE, address_only_to(members));
-        let trial = self.plan_release(&warning, Some(&floor), parameters.clone())?;
+        let trial = self.plan_release(warning, Some(floor), parameters.clone())?;
         let mut withheld = Vec::new();
         for field in find_identifying_fields(&trial) {
-            if clear_optional_field(&mut warning, &field) {
+            if clear_optional_field(warning, &field) {
                 withheld.push(format!("`{field}` is left out: it may identify a victim or a person"));
             }
         }
-        let release = self.plan_release(&warning, Some(&floor), parameters)?;
+
+        let release = self.plan_release(warning, Some(floor), parameters)?;
         withheld.extend(self.describe_withheld(&release));
+        Ok((release, withheld))
+    }
 
-        // Channels get the warning only if policy would show the alert to an external recipient.
-        let external_visibility =
-            self.reader(&AlertAuthor::external_recipient()).visibility(opened.handle()).map_err(ServiceError::from)?;
-        let channels = self.select_channels(warning.tlp, external_visibility.grant().is_some(), &mut withheld);
-        let hubs = self.sorted_hub_names(release.recipients());
+    /// Whether policy would show the alert to an external recipient. Only then do channels get the warning.
+    fn is_visible_externally(&self, alert: &AuthorisedView) -> Result<bool, ServiceError> {
+        let visibility = self.reader(&AlertAuthor::external_recipient()).visibility(alert.handle())?;
+        Ok(visibility.grant().is_some())
+    }
 
-        let obstacle = if let Some(field) = find_identifying_fields(&release).first() {
-            Some(format!("`{field}` may identify a victim or a person; reword it"))
-        } else if has_release_limits(&floor) {
-            Some("the alert is limited to certain countries, hubs or groups, so it cannot be passed on".to_owned())
-        } else if let Some(obstacle) = self.find_early_warning_obstacle(id, &source, self.is_own(&opened))? {
-            Some(obstacle)
-        } else if self.needs_second_person(&warning, Some(&floor))? {
-            Some(NEEDS_SECOND_PERSON.to_owned())
-        } else if hubs.is_empty() && channels.is_empty() {
+    /// Says why a draft cannot go out, if it needs approval or has no recipient.
+    fn find_delivery_obstacle(
+        &self,
+        draft: &EarlyWarningDraft,
+        floor: &Marking,
+    ) -> Result<Option<String>, ServiceError> {
+        if self.needs_second_person(&draft.warning, Some(floor))? {
+            return Ok(Some(NEEDS_SECOND_PERSON.to_owned()));
+        }
+        if draft.hubs.is_empty() && draft.channels.is_empty() {
             let roles = EARLY_WARNING_ROLES.join(" or ");
-            Some(format!(
+            return Ok(Some(format!(
                 "the early warning has no recipient; it needs a member with the roster role {roles}, or a channel for `early-warning` whose ceiling allows {}",
-                warning.tlp
-            ))
-        } else {
-            None
-        };
-
-        let elapsed_s = now.saturating_sub(warning.aware_at.unwrap_or(now));
-        Ok((EarlyWarningDraft { warning, elapsed_s, hubs, channels, withheld, obstacle }, release))
+                draft.warning.tlp
+            )));
+        }
+        Ok(None)
     }
 
     fn find_early_warning_obstacle(
@@ -214,6 +245,17 @@ impl AlertService {
         }
         open
     }
+}
+
+/// Says why a warning would disclose too much, if it would.
+fn find_disclosure_obstacle(release: &AlertRelease, floor: &Marking) -> Option<String> {
+    if let Some(field) = find_identifying_fields(release).first() {
+        return Some(format!("`{field}` may identify a victim or a person; reword it"));
+    }
+    if has_release_limits(floor) {
+        return Some("the alert is limited to certain countries, hubs or groups, so it cannot be passed on".to_owned());
+    }
+    None
 }
 
 /// Builds an early warning, without a deadline, from the alert `source` and the changes in `form`.

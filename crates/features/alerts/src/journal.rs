@@ -4,7 +4,7 @@
 
 use cresset_hub::access::ObjectHandle;
 use cresset_hub::error::ServiceError;
-use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::log::alert::{AlertShare, AlertStep};
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::suite::Suite;
@@ -60,7 +60,6 @@ impl AlertService {
     /// acknowledgements.
     fn collect_lifecycle_steps(&self, index: &AlertIndex, row: &AlertRow) -> Vec<AlertShare> {
         let log = self.publisher.log().id;
-        let version = row.handle.object.version;
 
         // These steps are already in an earlier generation of the log. Logging them again would record the wrong time.
         let is_of_earlier_log = |object: &ObjectHandle| self.is_published_here(object) && object.object.log != log;
@@ -68,35 +67,38 @@ impl AlertService {
             return Vec::new();
         }
 
-        let step = match version.0 {
-            _ if row.cleared => AlertStep::Cleared,
-            1 => AlertStep::Sent,
-            _ => AlertStep::Updated,
-        };
         let mut steps = Vec::new();
         if row.own {
-            steps.push(build_step_share(row, step));
+            steps.push(build_step_share(row, classify_sending_step(row)));
         }
 
         for hub in self.list_acknowledging_hubs(row) {
             let Some(message) = index.find_acknowledgement(row, &hub) else { continue };
-            if is_of_earlier_log(&message.handle) {
-                continue;
+            if !is_of_earlier_log(&message.handle) {
+                steps.push(build_acknowledgement_share(row, hub, message.about_version));
             }
-
-            // A hub cannot acknowledge a version that does not exist yet.
-            let acknowledged_version = match message.about_version {
-                Some(stated) => version.min(ObjectVersion(stated)),
-                None => version,
-            };
-            steps.push(AlertShare {
-                hub: Some(hub),
-                version: acknowledged_version,
-                ..build_step_share(row, AlertStep::Acknowledged)
-            });
         }
         steps
     }
+}
+
+/// Tells whether an alert's current version is its first, an update or its all-clear.
+fn classify_sending_step(row: &AlertRow) -> AlertStep {
+    match row.handle.object.version.0 {
+        _ if row.cleared => AlertStep::Cleared,
+        1 => AlertStep::Sent,
+        _ => AlertStep::Updated,
+    }
+}
+
+/// Builds the log record of an acknowledgement. A hub cannot acknowledge a version that does not exist yet.
+fn build_acknowledgement_share(row: &AlertRow, hub: HubId, stated_version: Option<u64>) -> AlertShare {
+    let current = row.handle.object.version;
+    let version = match stated_version {
+        Some(stated) => current.min(ObjectVersion(stated)),
+        None => current,
+    };
+    AlertShare { hub: Some(hub), version, ..build_step_share(row, AlertStep::Acknowledged) }
 }
 
 fn build_step_share(row: &AlertRow, step: AlertStep) -> AlertShare {

@@ -53,6 +53,24 @@ struct MessageSubject {
     unreached: Vec<String>,
 }
 
+impl MessageSubject {
+    /// Gives `message` the label, the exercise flag and the version that it inherits.
+    fn apply_to(&self, message: &mut Message) {
+        message.tlp = message.tlp.max(self.tlp);
+        message.exercise = self.marking.exercise;
+        message.about_version = Some(self.version);
+    }
+
+    /// Warns of those who miss the message, and of a label `tlp` that its author may not expect.
+    fn into_warnings(self, requested_label: Option<Tlp>, tlp: Tlp) -> Vec<String> {
+        let mut warnings = self.unreached;
+        if requested_label.is_none() && self.tlp > self.marking.tlp {
+            warnings.push(format!("the message inherits {tlp} from a part of the object; name a unit to avoid that"));
+        }
+        warnings
+    }
+}
+
 /// An answer for the other holders of an object.
 struct AnswerCopy {
     message: Message,
@@ -136,21 +154,30 @@ impl AlertService {
             if entries.len() >= limit {
                 break;
             }
-
-            let Some(grant) = find_current_grant(reader, &row.handle)? else { continue };
-            let opened = if row.tlp <= content_ceiling { reader.open(&row.handle)? } else { None };
-            entries.push(MessageEntry {
-                id: row.handle.object.uuid.hyphenated(),
-                kind: row.kind,
-                from: self.sender_name(&row.handle, &grant),
-                own: row.own,
-                tlp: row.tlp,
-                stored: row.handle.stored.0,
-                about: row.about.map(|about| about.hyphenated()),
-                message: opened.and_then(|opened| Message::from_view(opened.view())),
-            });
+            entries.extend(self.read_message_entry(reader, row, content_ceiling)?);
         }
         Ok(entries)
+    }
+
+    /// Builds the list entry of a message; `None` if it is hidden or superseded.
+    fn read_message_entry(
+        &self,
+        reader: &Reader<'_>,
+        row: &MessageRow,
+        content_ceiling: Tlp,
+    ) -> Result<Option<MessageEntry>, ServiceError> {
+        let Some(grant) = find_current_grant(reader, &row.handle)? else { return Ok(None) };
+        let opened = if row.tlp <= content_ceiling { reader.open(&row.handle)? } else { None };
+        Ok(Some(MessageEntry {
+            id: row.handle.object.uuid.hyphenated(),
+            kind: row.kind,
+            from: self.sender_name(&row.handle, &grant),
+            own: row.own,
+            tlp: row.tlp,
+            stored: row.handle.stored.0,
+            about: row.about.map(|about| about.hyphenated()),
+            message: opened.and_then(|opened| Message::from_view(opened.view())),
+        }))
     }
 
     /// Validates and sends a message. Once it is sent, a failure of a later step is only a warning in the result.
@@ -165,47 +192,57 @@ impl AlertService {
         if let Some(subject) = &subject {
             self.check_within_subject(subject, label, &addressing)?;
             addressing = address_only_to(if addressing.only { addressing.to } else { subject.audience.clone() });
-            message.tlp = message.tlp.max(subject.tlp);
-            message.exercise = subject.marking.exercise;
-            message.about_version = Some(subject.version);
+            subject.apply_to(&mut message);
         }
 
-        // Plan the copy before sending, so that nothing is sent if the copy is refused.
+        // Send it, and tell the author of any effect of those inherited limits.
         let parameters = PublishParameters { urgent: false, ..urgent_parameters(MESSAGE_MEDIA_TYPE, addressing) };
         let floor = subject.as_ref().map(|subject| &subject.marking);
         let release = self.plan_message(&message, floor, parameters)?;
-        let copy = if form.all_holders { self.prepare_answer_copy(author, &message, &release)? } else { None };
+        let mut result = self.release_message(author, form, &message, release)?;
+        if let Some(subject) = subject {
+            result.warnings.extend(subject.into_warnings(label, message.tlp));
+        }
+
+        // A false-positive report also takes effect at this hub.
+        if message.kind == MessageKind::FalsePositive
+            && let Some(object) = about
+        {
+            let target = FalsePositiveTarget { object, unit, label, names_recipients: !form.to.is_empty() };
+            result.warnings.extend(self.remove_from_detection(author, &target));
+        }
+        Ok(result)
+    }
+
+    /// Releases a planned message and, if the form asks for it, a copy for the other holders of its object.
+    fn release_message(
+        &self,
+        author: &AlertAuthor,
+        form: &MessageForm,
+        message: &Message,
+        release: AlertRelease,
+    ) -> Result<AlertSendResult, AlertError> {
+        // Plan the copy before sending, so that nothing is sent if the copy is refused.
+        let copy = if form.all_holders { self.prepare_answer_copy(author, message, &release)? } else { None };
         let mut result = self.claim_and_release(author, release)?;
 
         if let Some(copy) = copy {
-            match self.send_answer_copy(author, &message, copy) {
+            match self.send_answer_copy(author, message, copy) {
                 Ok(copy_result) => merge_send_results(&mut result, copy_result),
                 Err(error) => result.warnings.push(format!("the other holders did not get the answer: {error}")),
             }
         } else if form.all_holders {
             result.warnings.push("no further hub is known to hold the object".to_owned());
         }
-
-        if let Some(subject) = subject {
-            result.warnings.extend(subject.unreached);
-            if label.is_none() && subject.tlp > subject.marking.tlp {
-                let tlp = message.tlp;
-                let warning =
-                    format!("the message inherits {tlp} from a part of the object; name a unit to avoid that");
-                result.warnings.push(warning);
-            }
-        }
-
-        if message.kind == MessageKind::FalsePositive
-            && let Some(object) = about
-        {
-            let target = FalsePositiveTarget { object, unit, label, names_recipients: !form.to.is_empty() };
-            match self.add_false_positive(author, &target) {
-                Ok(warning) => result.warnings.extend(warning.map(str::to_owned)),
-                Err(error) => result.warnings.push(format!("the value stays in block lists and streams: {error}")),
-            }
-        }
         Ok(result)
+    }
+
+    /// Removes a reported value from detection at this hub. Returns a warning if it stays.
+    fn remove_from_detection(&self, author: &AlertAuthor, target: &FalsePositiveTarget) -> Option<String> {
+        match self.add_false_positive(author, target) {
+            Ok(warning) => warning.map(str::to_owned),
+            Err(error) => Some(format!("the value stays in block lists and streams: {error}")),
+        }
     }
 
     /// Builds a message and its addressing from a form. The error lists every invalid field.
@@ -217,6 +254,7 @@ impl AlertService {
         let unit = parser.parse_uuid("unit", &form.unit);
         let label = parser.parse_label(&form.label);
 
+        // An invalid field gets a stand-in value, so that all errors are reported together.
         let message = Message {
             id: new_id().hyphenated(),
             kind: parser.require_field("kind", kind).unwrap_or(MessageKind::Request),
@@ -289,14 +327,9 @@ impl AlertService {
         answer: &Message,
         release: &AlertRelease,
     ) -> Result<Option<AnswerCopy>, AlertError> {
-        let no_object = || FieldErrors::of("all_holders", "the request is not about an object");
-        let request_id = parse_optional_uuid(answer.about.as_deref()).ok_or_else(no_object)?;
-        let opened = self.reader(author).get(&request_id).map_err(ServiceError::from)?.ok_or_else(no_object)?;
-        let request = Message::from_view(opened.view()).ok_or_else(no_object)?;
-
-        let about = parse_optional_uuid(request.about.as_deref()).ok_or_else(no_object)?;
+        let (request, about) = self.load_answered_request(author, answer)?;
         let unit = parse_optional_uuid(request.unit.as_deref());
-        let mut subject = self.load_message_subject(author, MessageKind::Request, &about, unit.as_ref())?;
+        let subject = self.load_message_subject(author, MessageKind::Request, &about, unit.as_ref())?;
 
         // An answer may quote its request.
         if request.tlp > subject.tlp {
@@ -304,17 +337,12 @@ impl AlertService {
             return Err(FieldErrors::of("all_holders", reason).into());
         }
 
-        // For another hub's object, the audience so far is only its owner.
-        let is_foreign = self.publisher.find_live_local_version(&about).map_err(ServiceError::from)?.is_none();
-        if is_foreign && subject.unreached.is_empty() {
-            subject.audience.extend(self.publisher.find_other_holders(&about).map_err(ServiceError::from)?);
-        }
-        let answered = BTreeSet::from_iter(release.recipients().copied());
-        let others = &subject.audience - &answered;
+        let others = self.find_unanswered_holders(&about, &subject, release)?;
         if others.is_empty() {
             return Ok(None);
         }
 
+        // The copy is marked as strictly as both the answer and the object.
         let message = Message {
             id: new_id().hyphenated(),
             tlp: answer.tlp.max(subject.tlp),
@@ -330,6 +358,38 @@ impl AlertService {
         // Only a check: the copy is planned again when it is sent.
         self.plan_message(&message, Some(&marking), parameters.clone())?;
         Ok(Some(AnswerCopy { message, marking, parameters }))
+    }
+
+    /// Loads the request that `answer` answers, and the id of the object that the request is about.
+    fn load_answered_request(
+        &self,
+        author: &AlertAuthor,
+        answer: &Message,
+    ) -> Result<(Message, ObjectUuid), AlertError> {
+        let no_object = || FieldErrors::of("all_holders", "the request is not about an object");
+        let request_id = parse_optional_uuid(answer.about.as_deref()).ok_or_else(no_object)?;
+        let opened = self.reader(author).get(&request_id).map_err(ServiceError::from)?.ok_or_else(no_object)?;
+        let request = Message::from_view(opened.view()).ok_or_else(no_object)?;
+        let about = parse_optional_uuid(request.about.as_deref()).ok_or_else(no_object)?;
+        Ok((request, about))
+    }
+
+    /// Finds the hubs that hold the object `about` and do not get `release`.
+    fn find_unanswered_holders(
+        &self,
+        about: &ObjectUuid,
+        subject: &MessageSubject,
+        release: &AlertRelease,
+    ) -> Result<BTreeSet<HubId>, ServiceError> {
+        // For another hub's object, the audience so far is only its owner.
+        let mut holders = subject.audience.clone();
+        let is_foreign = self.publisher.find_live_local_version(about)?.is_none();
+        if is_foreign && subject.unreached.is_empty() {
+            holders.extend(self.publisher.find_other_holders(about)?);
+        }
+
+        let answered = BTreeSet::from_iter(release.recipients().copied());
+        Ok(&holders - &answered)
     }
 
     /// Sends the copy of an answer that is stored. It is derived from the answer, so that it is withdrawn with it.
@@ -354,29 +414,13 @@ impl AlertService {
         id: &ObjectUuid,
         unit: Option<&ObjectUuid>,
     ) -> Result<MessageSubject, AlertError> {
-        let unknown = || FieldErrors::of("about", "there is no such object");
-        let opened = self.reader(author).get(id).map_err(ServiceError::from)?.ok_or_else(unknown)?;
+        let opened = self.reader(author).get(id).map_err(ServiceError::from)?.ok_or_else(unknown_object_error)?;
         let handle = opened.handle();
-        let units = opened.view().units();
+        check_answer_has_request(kind, &opened)?;
+        let marking = find_inherited_marking(&opened, unit)?;
 
-        let is_request = Message::from_view(opened.view()).is_some_and(|message| message.kind == MessageKind::Request);
-        if kind == MessageKind::Answer && !is_request {
-            return Err(FieldErrors::of("about", "must be a request for information").into());
-        }
-
-        let mut marking = units.first().ok_or_else(unknown)?.marking.clone();
-        if unit.is_some() {
-            let found = units.iter().find(|known| known.uuid.as_ref() == unit);
-            marking = marking.merge(&found.ok_or_else(|| FieldErrors::of("unit", "is not in this object"))?.marking);
-        }
-
-        // Each holder comes with the strictest label that it has. Of another hub's object, only the owner counts.
-        let mut holders = if self.is_published_here(handle) {
-            self.publisher.find_unit_recipients(id, unit)?
-        } else {
-            let tlp = units.markings().map(|marking| marking.tlp).fold(Tlp::Clear, Tlp::max);
-            [(handle.origin, tlp)].into()
-        };
+        // Only the holders that are still members can get the message.
+        let mut holders = self.find_addressable_holders(&opened, id, unit)?;
         let snapshot = self.hub.membership();
         holders.retain(|hub, _| snapshot.roster.hub(hub).is_some());
 
@@ -393,6 +437,7 @@ impl AlertService {
             }
         }
 
+        // The text may quote the object, which can raise the label and narrow the audience.
         let (audience, quotable_tlp) = select_audience(&opened, unit, holders);
         if audience.is_empty() {
             return Err(FieldErrors::of("about", "no other hub has this object").into());
@@ -400,6 +445,44 @@ impl AlertService {
         let tlp = marking.tlp.max(quotable_tlp);
         Ok(MessageSubject { version: handle.object.version.0, marking, tlp, audience, unreached })
     }
+
+    /// Maps each holder to the strictest label that it has. Of another hub's object, only the owner counts.
+    fn find_addressable_holders(
+        &self,
+        object: &AuthorisedView,
+        id: &ObjectUuid,
+        unit: Option<&ObjectUuid>,
+    ) -> Result<BTreeMap<HubId, Tlp>, AlertError> {
+        if self.is_published_here(object.handle()) {
+            return Ok(self.publisher.find_unit_recipients(id, unit)?);
+        }
+        let tlp = object.view().units().markings().map(|marking| marking.tlp).fold(Tlp::Clear, Tlp::max);
+        Ok([(object.handle().origin, tlp)].into())
+    }
+}
+
+fn unknown_object_error() -> FieldErrors {
+    FieldErrors::of("about", "there is no such object")
+}
+
+/// Refuses an answer to anything but a request for information.
+fn check_answer_has_request(kind: MessageKind, about: &AuthorisedView) -> Result<(), FieldErrors> {
+    let is_request = Message::from_view(about.view()).is_some_and(|message| message.kind == MessageKind::Request);
+    if kind == MessageKind::Answer && !is_request {
+        return Err(FieldErrors::of("about", "must be a request for information"));
+    }
+    Ok(())
+}
+
+/// Returns the marking of `object`, merged with that of `unit` if one is named.
+fn find_inherited_marking(object: &AuthorisedView, unit: Option<&ObjectUuid>) -> Result<Marking, FieldErrors> {
+    let units = object.view().units();
+    let mut marking = units.first().ok_or_else(unknown_object_error)?.marking.clone();
+    if unit.is_some() {
+        let found = units.iter().find(|known| known.uuid.as_ref() == unit);
+        marking = marking.merge(&found.ok_or_else(|| FieldErrors::of("unit", "is not in this object"))?.marking);
+    }
+    Ok(marking)
 }
 
 /// Selects the holders that may get a message, and the label that it needs for the other parts which it may quote.

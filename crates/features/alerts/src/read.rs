@@ -156,27 +156,31 @@ impl AlertService {
     ) -> Result<Vec<AlertRecipientStatus>, ServiceError> {
         let contacts = reader.duty_contacts()?;
         let index = self.index.lock();
-        let receipt = |hub: &HubId| {
-            let overdue = self.is_late(&index, row, hub);
-            AlertRecipientStatus {
-                hub: self.hub_name(hub),
-                received: if *hub == self.hub.id() {
-                    Some(row.handle.stored.0)
-                } else {
-                    index.find_receipt_time(row, hub)
-                },
-                acknowledged: index.find_acknowledgement(row, hub).map(|message| message.at),
-                overdue,
-                contacts: match contacts.get(hub) {
-                    Some(contacts) if overdue => contacts.iter().map(to_duty_contact).collect(),
-                    _ => Vec::new(),
-                },
-            }
-        };
 
-        let mut receipts: Vec<AlertRecipientStatus> = self.list_acknowledging_hubs(row).iter().map(receipt).collect();
+        let mut receipts = Vec::new();
+        for hub in &self.list_acknowledging_hubs(row) {
+            let mut status = self.build_recipient_status(&index, row, hub);
+            if status.overdue
+                && let Some(contacts) = contacts.get(hub)
+            {
+                status.contacts = contacts.iter().map(to_duty_contact).collect();
+            }
+            receipts.push(status);
+        }
         receipts.sort_by(|a, b| a.hub.cmp(&b.hub));
         Ok(receipts)
+    }
+
+    /// Reports when `hub` received and acknowledged an alert, without its duty contacts.
+    fn build_recipient_status(&self, index: &AlertIndex, row: &AlertRow, hub: &HubId) -> AlertRecipientStatus {
+        let overdue = self.is_late(index, row, hub);
+        AlertRecipientStatus {
+            hub: self.hub_name(hub),
+            received: if *hub == self.hub.id() { Some(row.handle.stored.0) } else { index.find_receipt_time(row, hub) },
+            acknowledged: index.find_acknowledgement(row, hub).map(|message| message.at),
+            overdue,
+            contacts: Vec::new(),
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use cresset_hub::publish::request::PublishQuery;
 use cresset_interop::Warning;
 use cresset_interop::alert::FieldErrors;
 use cresset_policy::Addressing;
-use cresset_policy::plan::HeldUnit;
+use cresset_policy::plan::{HeldUnit, HubPlan};
 use cresset_protocol::ids::HubId;
 use cresset_protocol::object::marking::Marking;
 use serde::Serialize;
@@ -108,6 +108,16 @@ impl AlertService {
 
     /// Describes what is withheld from the intended recipients and why, with one sentence per field and reason.
     pub(crate) fn describe_withheld(&self, release: &AlertRelease) -> Vec<String> {
+        let mut sentences = Vec::new();
+        for ((part, reason), mut countries) in self.group_countries_by_cause(release) {
+            countries.sort();
+            sentences.push(format!("{part} is withheld from {}: {reason}", countries.join(", ")));
+        }
+        sentences
+    }
+
+    /// Maps each withheld part and its reason to the countries of the intended recipients that miss it.
+    fn group_countries_by_cause(&self, release: &AlertRelease) -> BTreeMap<(String, String), Vec<String>> {
         let plan = &release.planned.plan;
         let addressing = &release.parameters.addressing;
         let snapshot = self.hub.membership();
@@ -122,28 +132,32 @@ impl AlertService {
                 continue;
             }
 
-            // For a hub that gets nothing at all, the first reason is enough.
-            let gets_something = hub.view.is_some();
-            let reasons_max = if gets_something { usize::MAX } else { 1 };
-            for unit in hub.held.iter().take(reasons_max) {
-                let part = match plan.units.get(unit.unit as usize) {
-                    Some(field) if gets_something => format!("`{}`", field.type_name),
-                    _ => "everything".to_owned(),
-                };
-                countries_by_cause.entry((part, describe_hold_reason(unit))).or_default().push(hub.country.to_string());
+            for cause in release.list_withheld_parts(hub) {
+                countries_by_cause.entry(cause).or_default().push(hub.country.to_string());
             }
         }
-
-        let mut sentences = Vec::new();
-        for ((part, reason), mut countries) in countries_by_cause {
-            countries.sort();
-            sentences.push(format!("{part} is withheld from {}: {reason}", countries.join(", ")));
-        }
-        sentences
+        countries_by_cause
     }
 }
 
 impl AlertRelease {
+    /// Names each part that is withheld from `hub`, with the reason.
+    fn list_withheld_parts(&self, hub: &HubPlan) -> Vec<(String, String)> {
+        // For a hub that gets nothing at all, the first reason is enough.
+        let gets_something = hub.view.is_some();
+        let reasons_max = if gets_something { usize::MAX } else { 1 };
+
+        let mut parts = Vec::new();
+        for unit in hub.held.iter().take(reasons_max) {
+            let part = match self.planned.plan.units.get(unit.unit as usize) {
+                Some(field) if gets_something => format!("`{}`", field.type_name),
+                _ => "everything".to_owned(),
+            };
+            parts.push((part, describe_hold_reason(unit)));
+        }
+        parts
+    }
+
     pub(crate) fn recipients(&self) -> impl Iterator<Item = &HubId> {
         self.planned.plan.views.iter().flat_map(|view| &view.hubs)
     }

@@ -6,16 +6,16 @@ use cresset_hub::error::ServiceError;
 use cresset_interop::alert::{ALERT_MEDIA_TYPE, Alert, FieldErrors};
 use cresset_policy::Addressing;
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::marking::{Marking, Tlp};
 
 use crate::author::AlertAuthor;
 use crate::compose::AlertFormParser;
 use crate::early_warning::{NEEDS_SECOND_PERSON, find_identifying_fields};
 use crate::error::{AlertError, no_alert_error, not_sent_error};
 use crate::forms::{AlertForm, UpdateForm};
-use crate::release::urgent_parameters;
+use crate::release::{AlertRelease, urgent_parameters};
 use crate::service::AlertService;
-use crate::views::AlertSendResult;
+use crate::views::{AlertEntry, AlertSendResult};
 
 impl AlertService {
     /// Sends an alert as an urgent object, ahead of routine traffic.
@@ -101,6 +101,30 @@ impl AlertService {
         build_next: impl FnOnce(&mut AlertFormParser, Alert) -> Alert,
     ) -> Result<AlertSendResult, AlertError> {
         let _writing = self.writing.lock();
+        let entry = self.find_changeable_alert(author, id)?;
+        let (current, floor) = self.load_current_alert(id)?;
+
+        // Build and validate the next version.
+        let mut parser = AlertFormParser::new(self.now());
+        let alert = build_next(&mut parser, current);
+        parser.faults.into_result()?;
+
+        // Early warnings also go to mail and webhook channels, which the publisher's own checks do not cover.
+        if entry.early_warning {
+            self.check_warning_may_go_out(&alert, floor.as_ref())?;
+        }
+
+        // It goes to the same recipients, and is marked at least as strictly as the current version.
+        let addressing = self.load_remaining_recipients(id)?;
+        let release = self.plan_release(&alert, floor.as_ref(), urgent_parameters(ALERT_MEDIA_TYPE, addressing))?;
+        if entry.early_warning {
+            check_identifies_nobody(&release)?;
+        }
+        Ok(self.release(author, release)?)
+    }
+
+    /// Finds an alert. Fails unless this hub sent it, `author` may change it, and it is still open.
+    fn find_changeable_alert(&self, author: &AlertAuthor, id: &ObjectUuid) -> Result<AlertEntry, AlertError> {
         let entry = self.find_entry(&self.reader(author), id)?.ok_or_else(no_alert_error)?;
         if !entry.own {
             let error = ServiceError::usage("only the hub that sent an alert can update or clear it");
@@ -111,37 +135,42 @@ impl AlertService {
             let error = ServiceError::usage("the all-clear has already been given for this alert");
             return Err(error.hint("send a new alert").into());
         }
+        Ok(entry)
+    }
 
-        // The next version is marked at least as strictly as the current one.
+    /// Loads the current version of an alert of this hub, and its marking.
+    fn load_current_alert(&self, id: &ObjectUuid) -> Result<(Alert, Option<Marking>), AlertError> {
         let view = self.publisher.open_local_version(id).map_err(ServiceError::from)?.and_then(|(_, view)| view);
         let current = view.as_ref().and_then(Alert::from_view).ok_or_else(no_alert_error)?;
         let floor = view.as_ref().and_then(|view| Some(view.units().first()?.marking.clone()));
+        Ok((current, floor))
+    }
 
-        let mut parser = AlertFormParser::new(self.now());
-        let alert = build_next(&mut parser, current);
-        parser.faults.into_result()?;
-
-        // Early warnings also go to mail and webhook channels, which the publisher's own checks do not cover.
-        if entry.early_warning {
-            self.publisher.check_ready().map_err(not_sent_error)?;
-            if self.needs_second_person(&alert, floor.as_ref())? {
-                return Err(not_sent_error(NEEDS_SECOND_PERSON).into());
-            }
+    /// Fails if the publisher is not ready, or if the early warning would need approval.
+    fn check_warning_may_go_out(&self, warning: &Alert, floor: Option<&Marking>) -> Result<(), AlertError> {
+        self.publisher.check_ready().map_err(not_sent_error)?;
+        if self.needs_second_person(warning, floor)? {
+            return Err(not_sent_error(NEEDS_SECOND_PERSON).into());
         }
+        Ok(())
+    }
 
-        // Keep the recipients, except for those that have left the roster.
+    /// Loads an alert's recipients, except for those that have left the roster.
+    fn load_remaining_recipients(&self, id: &ObjectUuid) -> Result<Addressing, AlertError> {
         let mut addressing = self.publisher.load_last_parameters(id)?.addressing;
         let snapshot = self.hub.membership();
         addressing.to.retain(|hub| snapshot.roster.hub(hub).is_some());
-        let release = self.plan_release(&alert, floor.as_ref(), urgent_parameters(ALERT_MEDIA_TYPE, addressing))?;
+        Ok(addressing)
+    }
+}
 
-        if entry.early_warning
-            && let Some(field) = find_identifying_fields(&release).first()
-        {
-            let reason = "may identify a victim or a person, which an early warning must not";
-            return Err(FieldErrors::of(field, reason).into());
+/// Refuses an early warning with a field that may identify somebody.
+fn check_identifies_nobody(release: &AlertRelease) -> Result<(), FieldErrors> {
+    match find_identifying_fields(release).first() {
+        Some(field) => {
+            Err(FieldErrors::of(field, "may identify a victim or a person, which an early warning must not"))
         }
-        Ok(self.release(author, release)?)
+        None => Ok(()),
     }
 }
 

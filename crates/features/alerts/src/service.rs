@@ -137,6 +137,7 @@ impl AlertService {
             }
         };
 
+        // Apply the change feed, saving the position after each page so that a failure resumes there.
         for page in self.access.resume_feed(&cursor, FEED_PAGE)? {
             let page = page?;
             for id in page.objects_in_formats(&FORMATS) {
@@ -167,36 +168,10 @@ impl AlertService {
         index.remove(id);
         let Some(opened) = opened else { return Ok(()) };
 
-        let handle = opened.handle().clone();
-        let own = self.is_own(&opened);
-
         if let Some(alert) = Alert::from_view(opened.view()) {
-            let is_routine = alert.kind == AlertKind::Sensor && alert.acknowledge_by.is_none();
-            index.add_alert(AlertRow {
-                wants_receipt: !self.is_published_here(&handle) && !alert.cleared && !is_routine,
-                is_routine,
-                recipients: if own { self.load_recipients(&handle)? } else { BTreeSet::new() },
-                handle,
-                own,
-                tlp: alert.tlp,
-                exercise: alert.exercise,
-                cleared: alert.cleared,
-                aware_at: alert.aware_at,
-                acknowledge_by: alert.acknowledge_by,
-                warns_of: parse_optional_uuid(alert.warns_of.as_deref()),
-            });
+            index.add_alert(self.build_alert_row(&opened, &alert)?);
         } else if let Some(message) = Message::from_view(opened.view()) {
-            let row = MessageRow {
-                // The sender states this time, so it is capped at the time of arrival.
-                at: message.at.min(handle.stored.0),
-                handle,
-                own,
-                tlp: message.tlp,
-                kind: message.kind,
-                about: parse_optional_uuid(message.about.as_deref()),
-                about_version: message.about_version,
-                deadline: message.deadline,
-            };
+            let row = self.build_message_row(&opened, &message);
 
             // Ignore receipts imported from another consortium, which would be attributed to the importing hub.
             if !(row.is_receipt() && is_from_transfer(&opened)) {
@@ -204,6 +179,43 @@ impl AlertService {
             }
         }
         Ok(())
+    }
+
+    /// Builds the index row of an alert.
+    fn build_alert_row(&self, opened: &AuthorisedView, alert: &Alert) -> Result<AlertRow, ServiceError> {
+        let handle = opened.handle().clone();
+        let own = self.is_own(opened);
+        let is_routine = alert.kind == AlertKind::Sensor && alert.acknowledge_by.is_none();
+        Ok(AlertRow {
+            wants_receipt: !self.is_published_here(&handle) && !alert.cleared && !is_routine,
+            is_routine,
+            recipients: if own { self.load_recipients(&handle)? } else { BTreeSet::new() },
+            handle,
+            own,
+            tlp: alert.tlp,
+            exercise: alert.exercise,
+            cleared: alert.cleared,
+            aware_at: alert.aware_at,
+            acknowledge_by: alert.acknowledge_by,
+            warns_of: parse_optional_uuid(alert.warns_of.as_deref()),
+        })
+    }
+
+    /// Builds the index row of a message.
+    fn build_message_row(&self, opened: &AuthorisedView, message: &Message) -> MessageRow {
+        let handle = opened.handle().clone();
+        let own = self.is_own(opened);
+        MessageRow {
+            // The sender states this time, so it is capped at the time of arrival.
+            at: message.at.min(handle.stored.0),
+            handle,
+            own,
+            tlp: message.tlp,
+            kind: message.kind,
+            about: parse_optional_uuid(message.about.as_deref()),
+            about_version: message.about_version,
+            deadline: message.deadline,
+        }
     }
 
     fn load_recipients(&self, handle: &ObjectHandle) -> Result<BTreeSet<HubId>, ServiceError> {

@@ -1,9 +1,10 @@
 //! Drafts the document of a case or a note, and finds the hubs that may get it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_hub::access::{AuthorisedView, Reader};
 use cresset_hub::error::ServiceError;
+use cresset_hub::inputs::DerivationInput;
 use cresset_hub::publish::may_quote;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::text::format_utc_time;
@@ -47,6 +48,14 @@ struct InheritedLimits {
     holders: BTreeSet<HubId>,
 }
 
+/// What a note inherits from all the objects that it names.
+struct NoteBasis {
+    marking: Marking,
+    holders: BTreeSet<HubId>,
+    inputs: Vec<DerivationInput>,
+    part_markings: Vec<Marking>,
+}
+
 /// The validated fields of a [`NoteForm`].
 struct ParsedNote<'f> {
     text: &'f str,
@@ -63,15 +72,8 @@ impl AlertService {
     /// Drafts a new case, which goes to the named hubs only.
     pub fn draft_case(&self, form: &CaseForm) -> Result<PublishDraft, AlertError> {
         let mut parser = AlertFormParser::new(self.now());
-        let title = form.title.trim();
-        let description = form.description.trim();
-
-        parser.require_field("title", Some(title).filter(|title| !title.is_empty()));
-        check_text(&mut parser.faults, "title", title, TITLE_CHARS_MAX);
-        if title.contains(['\n', '\r']) {
-            parser.faults.add("title", "must be one line");
-        }
-        check_text(&mut parser.faults, "description", description, TEXT_CHARS_MAX);
+        check_case_title(&mut parser, form.title.trim());
+        check_text(&mut parser.faults, "description", form.description.trim(), TEXT_CHARS_MAX);
         let label = parser.parse_label(&form.label);
         let tlp = parser.require_field("label", label).unwrap_or(Tlp::Red);
 
@@ -81,27 +83,38 @@ impl AlertService {
         }
         parser.faults.into_result()?;
 
-        // The hubs tag keeps the case among its participants in later releases too.
-        let participants = hubs.iter().copied().chain([self.hub.id()]).collect();
-        let mut tags = vec![tlp.label().to_lowercase(), CASE_TAG.to_owned(), format_hubs_tag(&participants)];
-        if form.exercise {
-            tags.push("exercise:cresset".to_owned());
-        }
+        let event = self.build_case_event(form, tlp, &hubs);
+        Ok(self.build_addressed_draft(&event, &hubs))
+    }
+
+    /// Builds the MISP event of a new case between this hub and `hubs`.
+    fn build_case_event(&self, form: &CaseForm, tlp: Tlp, hubs: &BTreeSet<HubId>) -> Value {
+        let tags = self.list_case_tags(form, tlp, hubs);
+        let description = form.description.trim();
         let mut reports = Vec::new();
         if !description.is_empty() {
             reports.push(json!({ "name": DESCRIPTION_REPORT, "content": description }));
         }
 
-        let event = json!({
+        json!({
             "uuid": new_case_id().hyphenated(),
-            "info": title,
+            "info": form.title.trim(),
             "date": format_utc_time(self.now()).get(.."2027-01-15".len()),
             "analysis": ONGOING,
             "published": true,
             "Tag": Vec::from_iter(tags.iter().map(|name| json!({ "name": name }))),
             "EventReport": reports,
-        });
-        Ok(self.build_addressed_draft(&event, &hubs))
+        })
+    }
+
+    /// Lists the tags of a new case. The hubs tag keeps the case among its participants in later releases too.
+    fn list_case_tags(&self, form: &CaseForm, tlp: Tlp, hubs: &BTreeSet<HubId>) -> Vec<String> {
+        let participants = hubs.iter().copied().chain([self.hub.id()]).collect();
+        let mut tags = vec![tlp.label().to_lowercase(), CASE_TAG.to_owned(), format_hubs_tag(&participants)];
+        if form.exercise {
+            tags.push("exercise:cresset".to_owned());
+        }
+        tags
     }
 
     /// Drafts a note, or an addition to a case. It is marked at least as strictly as each object that it names, can go only to the
@@ -109,6 +122,33 @@ impl AlertService {
     pub fn draft_note(&self, reader: &Reader<'_>, form: &NoteForm) -> Result<PublishDraft, AlertError> {
         let note = self.parse_note_form(reader, form)?;
 
+        // The author may raise the inherited label, but not lower it.
+        let NoteBasis { marking, holders, inputs, part_markings } = self.load_note_basis(reader, &note)?;
+        if note.label.is_some_and(|label| label < marking.tlp) {
+            return Err(FieldErrors::of("label", format!("is weaker than the inherited {}", marking.tlp)).into());
+        }
+        let recipients = self.select_note_recipients(&note, &marking, holders)?;
+
+        // An edited note keeps its id and its creation time, and by default its label.
+        let id = note.replaces.unwrap_or_else(|| new_note_id(&note.about));
+        let (created, default_label) = match &note.earlier {
+            Some(earlier) => (earlier.at, earlier.tlp),
+            None => (self.now(), Tlp::Clear),
+        };
+        let label = note.label.unwrap_or(default_label);
+        let listed_hubs = self.list_hubs_for_marking(&note, &marking, label, &recipients)?;
+        self.check_label_confirmed(&note, &marking, &part_markings)?;
+
+        // Record the named objects as inputs, so that withdrawing one withdraws the note.
+        let mut event = build_label_fields(&raise_tlp(&marking, label), &listed_hubs);
+        self.add_note_fields(&mut event, &note, &id, created);
+        let mut draft = self.build_addressed_draft(&event.into(), &recipients);
+        draft.query.derived_from = Some(inputs.into_iter().collect());
+        Ok(draft)
+    }
+
+    /// Opens the objects that a note names, and combines their limits.
+    fn load_note_basis(&self, reader: &Reader<'_>, note: &ParsedNote<'_>) -> Result<NoteBasis, AlertError> {
         let subject = open_annotatable(reader, "about", &note.about)?;
         let InheritedLimits { mut marking, mut holders } = self.inherit_limits("about", &subject, note.text)?;
         let mut inputs = vec![subject.handle().as_input()];
@@ -123,35 +163,28 @@ impl AlertService {
             inputs.push(added.handle().as_input());
             part_markings.extend(added.view().units().markings().cloned());
         }
-        if note.label.is_some_and(|label| label < marking.tlp) {
-            return Err(FieldErrors::of("label", format!("is weaker than the inherited {}", marking.tlp)).into());
-        }
+        Ok(NoteBasis { marking, holders, inputs, part_markings })
+    }
 
-        let recipients = self.select_note_recipients(&note, &marking, holders)?;
-        let id = note.replaces.unwrap_or_else(|| new_note_id(&note.about));
-        let (created, default_label) = match &note.earlier {
-            Some(earlier) => (earlier.at, earlier.tlp),
-            None => (self.now(), Tlp::Clear),
-        };
-        let label = note.label.unwrap_or(default_label);
-
-        // The marking lists the recipients, and those of TLP:RED must not learn of each other.
+    /// Lists the hubs that a note's marking names. Fails if recipients of TLP:RED would learn of each other from it.
+    fn list_hubs_for_marking(
+        &self,
+        note: &ParsedNote<'_>,
+        marking: &Marking,
+        label: Tlp,
+        recipients: &BTreeSet<HubId>,
+    ) -> Result<BTreeSet<HubId>, AlertError> {
         let mut listed_hubs = recipients.clone();
         listed_hubs.insert(self.hub.id());
-        listed_hubs.retain(|hub| allows_hub(&marking, hub));
+        listed_hubs.retain(|hub| allows_hub(marking, hub));
+
         let reveals_recipients = recipients.len() > 1 && marking.releasable_to_hubs.as_ref() != Some(&listed_hubs);
         if marking.tlp.max(label) == Tlp::Red && reveals_recipients {
             let field = if note.object.is_some() { "object" } else { "about" };
             let reason = "a TLP:RED note would name its several recipients to each other; send a request";
             return Err(FieldErrors::of(field, reason).into());
         }
-        self.check_label_confirmed(&note, &marking, &part_markings)?;
-
-        let mut event = build_label_fields(&raise_tlp(&marking, label), &listed_hubs);
-        self.add_note_fields(&mut event, &note, &id, created);
-        let mut draft = self.build_addressed_draft(&event.into(), &recipients);
-        draft.query.derived_from = Some(inputs.into_iter().collect());
-        Ok(draft)
+        Ok(listed_hubs)
     }
 
     /// Validates the form of a note, and loads the note that it replaces, if any.
@@ -168,24 +201,14 @@ impl AlertService {
         let mut earlier = None;
         if let Some(id) = &replaces {
             let entry = self.find_replaced_note(reader, &about, id)?;
-            if object.is_none()
-                && let Some(added) = &entry.object
-            {
-                object = ObjectUuid::parse_hyphenated(&added.id).ok();
-            }
+            object = object.or_else(|| find_added_object_id(&entry));
             earlier = Some(entry);
         }
 
-        check_text(&mut parser.faults, "text", text, TEXT_CHARS_MAX);
-        if text.is_empty() && object.is_none() && parser.faults.reason("object").is_none() {
-            parser.faults.add("text", if is_case(&about) { "write a note, or name an object" } else { "is required" });
-        }
-        if object.is_some_and(|object| !is_case(&about) || object == about) {
-            parser.faults.add("object", "only a case takes another object");
-        }
+        let note = ParsedNote { text, about, object, label, replaces, earlier };
+        check_note_content(&mut parser.faults, &note);
         parser.faults.into_result()?;
-
-        Ok(ParsedNote { text, about, object, label, replaces, earlier })
+        Ok(note)
     }
 
     /// Narrows `holders` to the hubs that may get the note. Fails if none is left.
@@ -204,13 +227,7 @@ impl AlertService {
         }
 
         if holders.is_empty() {
-            let (field, reason) = match note.object {
-                Some(_) => {
-                    ("object", "no other hub of the case is known to hold it; its hub has to share it with them")
-                }
-                None => ("about", "no other hub has this object"),
-            };
-            return Err(FieldErrors::of(field, reason).into());
+            return Err(no_recipient_error(note).into());
         }
         Ok(holders)
     }
@@ -287,12 +304,22 @@ impl AlertService {
     /// A text may quote any part of the object, so it is marked like the strictest one, and goes only to the hubs
     /// that have that.
     fn inherit_limits(&self, field: &str, object: &AuthorisedView, text: &str) -> Result<InheritedLimits, AlertError> {
-        let handle = object.handle();
         let units = object.view().units();
         let container = units.first().ok_or_else(|| no_such_object_error(field))?.marking.clone();
         let visible_tlp = object.grant().strictest_tlp();
 
-        // Each holder comes with the strictest label that it has. Only the publisher knows that exactly.
+        let holders = self.find_holder_labels(field, object)?;
+
+        // A label above what the author sees would reveal that hidden parts exist.
+        let quotable_tlp = if text.is_empty() { container.tlp } else { visible_tlp };
+        let tlp = holders.values().map(|tlp| quotable_tlp.min(*tlp)).max().unwrap_or(container.tlp);
+        let holders = holders.into_iter().filter(|(_, held_tlp)| *held_tlp >= tlp).map(|(hub, _)| hub).collect();
+        Ok(InheritedLimits { marking: raise_tlp(&container, tlp), holders })
+    }
+
+    /// Maps each member that holds `object` to the strictest label that it has. Only the publisher knows that exactly.
+    fn find_holder_labels(&self, field: &str, object: &AuthorisedView) -> Result<BTreeMap<HubId, Tlp>, AlertError> {
+        let handle = object.handle();
         let mut holders = if self.is_published_here(handle) {
             self.publisher.find_unit_recipients(&handle.object.uuid, None)?
         } else {
@@ -300,16 +327,13 @@ impl AlertService {
             if object.grant().is_anonymous() && hubs.len() < 2 {
                 return Err(FieldErrors::of(field, "the only recipient would be its source, which is withheld").into());
             }
+            let visible_tlp = object.grant().strictest_tlp();
             hubs.into_iter().map(|hub| (hub, visible_tlp)).collect()
         };
+
         let snapshot = self.hub.membership();
         holders.retain(|hub, _| snapshot.roster.hub(hub).is_some());
-
-        // A label above what the author sees would reveal that hidden parts exist.
-        let quotable_tlp = if text.is_empty() { container.tlp } else { visible_tlp };
-        let tlp = holders.values().map(|tlp| quotable_tlp.min(*tlp)).max().unwrap_or(container.tlp);
-        let holders = holders.into_iter().filter(|(_, held_tlp)| *held_tlp >= tlp).map(|(hub, _)| hub).collect();
-        Ok(InheritedLimits { marking: raise_tlp(&container, tlp), holders })
+        Ok(holders)
     }
 
     /// The note that is to be replaced. The next version keeps its time, object, label and recipients.
@@ -328,6 +352,41 @@ impl AlertService {
             Some(_) => Err(FieldErrors::of("replaces", "only the hub that wrote a note can change it").into()),
             None => Err(FieldErrors::of("replaces", "there is no such note about this object").into()),
         }
+    }
+}
+
+/// Checks that a case's title is one short, non-empty line.
+fn check_case_title(parser: &mut AlertFormParser, title: &str) {
+    parser.require_field("title", Some(title).filter(|title| !title.is_empty()));
+    check_text(&mut parser.faults, "title", title, TITLE_CHARS_MAX);
+    if title.contains(['\n', '\r']) {
+        parser.faults.add("title", "must be one line");
+    }
+}
+
+/// Checks that a note has a valid text, or adds another object to a case.
+fn check_note_content(faults: &mut FieldErrors, note: &ParsedNote<'_>) {
+    check_text(faults, "text", note.text, TEXT_CHARS_MAX);
+    if note.text.is_empty() && note.object.is_none() && faults.reason("object").is_none() {
+        faults.add("text", if is_case(&note.about) { "write a note, or name an object" } else { "is required" });
+    }
+    if note.object.is_some_and(|object| !is_case(&note.about) || object == note.about) {
+        faults.add("object", "only a case takes another object");
+    }
+}
+
+/// Returns the id of the object that `entry` adds to a case, if any.
+fn find_added_object_id(entry: &TimelineEntry) -> Option<ObjectUuid> {
+    ObjectUuid::parse_hyphenated(&entry.object.as_ref()?.id).ok()
+}
+
+/// The error for a note that no other hub may get.
+fn no_recipient_error(note: &ParsedNote<'_>) -> FieldErrors {
+    match note.object {
+        Some(_) => {
+            FieldErrors::of("object", "no other hub of the case is known to hold it; its hub has to share it with them")
+        }
+        None => FieldErrors::of("about", "no other hub has this object"),
     }
 }
 

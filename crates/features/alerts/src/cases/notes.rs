@@ -34,10 +34,21 @@ pub fn list_object_notes(
         return Ok(None);
     }
 
+    let mut notes = read_newest_notes(hub, reader, about)?;
+    notes.reverse();
+    let more = keep_newest(&mut notes);
+    Ok(Some(NoteList { notes, more }))
+}
+
+/// Reads the notes on an object, newest first. Each hub has its own limit, so that it cannot displace the others.
+fn read_newest_notes(
+    hub: &HubInfo,
+    reader: &Reader<'_>,
+    about: &ObjectUuid,
+) -> Result<Vec<TimelineEntry>, ServiceError> {
     let mut events = list_annotations(reader, about)?;
     events.sort_by_key(|event| Reverse((event.handle.stored, event.handle.object.index)));
 
-    // Read the newest first, with a limit for each hub, so that one hub cannot displace the notes of the others.
     let mut notes = Vec::new();
     let mut count_by_hub = BTreeMap::<HubId, usize>::new();
     for event in events {
@@ -50,10 +61,7 @@ pub fn list_object_notes(
             notes.extend(entries.into_iter().rev());
         }
     }
-
-    notes.reverse();
-    let more = keep_newest(&mut notes);
-    Ok(Some(NoteList { notes, more }))
+    Ok(notes)
 }
 
 /// Whether any of the notes on an object that the reader may see is TLP:RED. It opens no note, so no read is logged.
@@ -143,44 +151,68 @@ pub(super) fn read_timeline_entries(
     opened: &AuthorisedView,
 ) -> Result<Vec<TimelineEntry>, ServiceError> {
     let Some(event) = rebuild_event(opened) else { return Ok(Vec::new()) };
-    let handle = opened.handle();
-    let grant = opened.grant();
-    let own = handle.origin == hub.id() && !is_from_transfer(opened);
-
-    let build_entry = |element: &Value, text: &str, object: Option<LinkedObject>| TimelineEntry {
-        id: handle.object.uuid.hyphenated(),
-        kind: if object.is_some() { TimelineEntryKind::Object } else { TimelineEntryKind::Note },
-        from: publisher_name(hub, handle, grant),
-        own,
-        replaceable: own && is_single_note(&event) && grant.shows_all(),
-        tlp: grant.strictest_tlp(),
-        exercise: grant.shows_exercise(),
-        at: parse_misp_time(get_text(element, "created")).unwrap_or(u64::MAX).min(handle.stored.0),
-        changed: get_text(element, "modified") > get_text(element, "created"),
-        text: text.to_owned(),
-        object,
-    };
-
-    let is_about = |element: &&Value| get_uuid(element, "object_uuid").as_ref() == Some(about);
-    let mut notes =
-        iter_live_elements(&event, "Note").filter(is_about).filter(|note| !get_text(note, "note").is_empty());
+    let mut notes = iter_elements_about(&event, "Note", about).filter(|note| !get_text(note, "note").is_empty());
     let mut entries = Vec::new();
 
     // In a case, each relationship adds an object. If the reader may not see the object, its comment is hidden too.
     if is_case(about) {
-        for link in iter_live_elements(&event, "Relationship").filter(is_about).take(ENTRIES_MAX) {
+        for link in iter_elements_about(&event, "Relationship", about).take(ENTRIES_MAX) {
             let comment = if is_single_note(&event) { notes.next() } else { None };
             let Some(object_id) = get_uuid(link, "related_object_uuid") else { continue };
             let Some(object) = describe_linked_object(hub, reader, &object_id)? else { continue };
             let text = comment.map(|note| get_text(note, "note")).unwrap_or_default();
-            entries.push(build_entry(link, text, Some(object)));
+            entries.push(build_timeline_entry(hub, opened, &event, link, text, Some(object)));
         }
     }
 
+    // The notes that no relationship took as its comment are entries of their own.
     for note in notes.take(ENTRIES_MAX) {
-        entries.push(build_entry(note, get_text(note, "note"), None));
+        entries.push(build_timeline_entry(hub, opened, &event, note, get_text(note, "note"), None));
     }
     Ok(entries)
+}
+
+/// Iterates over the live elements under `key` that refer to the object `about`.
+fn iter_elements_about<'v>(
+    event: &'v Value,
+    key: &str,
+    about: &'v ObjectUuid,
+) -> impl Iterator<Item = &'v Value> + use<'v> {
+    iter_live_elements(event, key).filter(move |element| get_uuid(element, "object_uuid").as_ref() == Some(about))
+}
+
+/// Builds the time line entry for one `element`, a note or a relationship, of a MISP `event`.
+fn build_timeline_entry(
+    hub: &HubInfo,
+    opened: &AuthorisedView,
+    event: &Value,
+    element: &Value,
+    text: &str,
+    object: Option<LinkedObject>,
+) -> TimelineEntry {
+    let handle = opened.handle();
+    let grant = opened.grant();
+
+    // An event that this hub only imported is not its own.
+    let own = handle.origin == hub.id() && !is_from_transfer(opened);
+
+    // The author states the time of creation, so it is capped at the time of arrival.
+    let created = get_text(element, "created");
+    let at = parse_misp_time(created).unwrap_or(u64::MAX).min(handle.stored.0);
+
+    TimelineEntry {
+        id: handle.object.uuid.hyphenated(),
+        kind: if object.is_some() { TimelineEntryKind::Object } else { TimelineEntryKind::Note },
+        from: publisher_name(hub, handle, grant),
+        own,
+        replaceable: own && is_single_note(event) && grant.shows_all(),
+        tlp: grant.strictest_tlp(),
+        exercise: grant.shows_exercise(),
+        at,
+        changed: get_text(element, "modified") > created,
+        text: text.to_owned(),
+        object,
+    }
 }
 
 /// Whether an annotation event holds a single note or addition to a case, and not the MISP API's collection of annotations.

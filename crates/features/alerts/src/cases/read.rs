@@ -43,15 +43,7 @@ impl Default for CaseFilter {
 impl AlertService {
     /// Lists the cases that the reader sees, the most recently changed first. No TLP:RED is read.
     pub fn list_cases(&self, reader: &Reader<'_>, filter: &CaseFilter) -> Result<CaseList, ServiceError> {
-        let query = Query { uuids: case_id_range(), ..Query::default() };
-        let mut candidates = Vec::new();
-        for case in reader.list(&query) {
-            let case = case?;
-            if is_case(&case.handle.object.uuid) && case.handle.media_type() == Some(MISP_MEDIA_TYPE) {
-                candidates.push((find_last_update(reader, &case)?, case));
-            }
-        }
-        candidates.sort_by_key(|(updated, _)| Reverse(*updated));
+        let candidates = list_cases_by_last_update(reader)?;
 
         // Read one case beyond the limit, to learn whether there are more.
         let limit = filter.limit.min(CASES_MAX);
@@ -82,7 +74,19 @@ impl AlertService {
         }
         let Some(opened) = reader.get(id)? else { return Ok(None) };
         let Some(event) = rebuild_event(&opened) else { return Ok(None) };
+        let Some(NoteList { notes: timeline, more }) = self.read_case_timeline(reader, id)? else { return Ok(None) };
 
+        let case = VisibleObject { handle: opened.handle().clone(), grant: opened.grant().clone() };
+        Ok(Some(CaseDetail {
+            case: self.build_case_entry(&case, &event, find_last_update(reader, &case)?),
+            description: find_description(&event).to_owned(),
+            timeline,
+            more,
+        }))
+    }
+
+    /// Gathers the newest notes and messages on a case and on its objects; `None` if the case is absent or hidden.
+    fn read_case_timeline(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<NoteList>, ServiceError> {
         // Begin with the notes, additions and messages on the case itself.
         let Some(NoteList { notes: mut timeline, mut more }) = self.list_notes(reader, id)? else { return Ok(None) };
         let objects = Vec::from_iter(timeline.iter().filter_map(|entry| entry.object.clone()));
@@ -95,29 +99,34 @@ impl AlertService {
                 continue;
             }
             let Ok(about) = ObjectUuid::parse_hyphenated(&object.id) else { continue };
-
-            // A case that is added to another is only named there.
-            if !is_case(&about) {
-                if let Some(list) = self.list_notes(reader, &about)? {
-                    for note in list.notes {
-                        timeline.push(TimelineEntry { object: Some(object.clone()), ..note });
-                    }
-                }
-                timeline.extend(self.read_message_entries(reader, &about, Some(object))?);
-            }
+            timeline.extend(self.read_object_entries(reader, &about, object)?);
             more |= keep_newest(&mut timeline);
         }
         more |= keep_newest(&mut timeline);
 
-        let case = VisibleObject { handle: opened.handle().clone(), grant: opened.grant().clone() };
-        let report =
-            iter_live_elements(&event, "EventReport").find(|report| get_text(report, "name") == DESCRIPTION_REPORT);
-        Ok(Some(CaseDetail {
-            case: self.build_case_entry(&case, &event, find_last_update(reader, &case)?),
-            description: report.map_or("", |report| get_text(report, "content")).to_owned(),
-            timeline,
-            more,
-        }))
+        Ok(Some(NoteList { notes: timeline, more }))
+    }
+
+    /// Reads the notes and messages on one object of a case.
+    fn read_object_entries(
+        &self,
+        reader: &Reader<'_>,
+        about: &ObjectUuid,
+        object: &LinkedObject,
+    ) -> Result<Vec<TimelineEntry>, ServiceError> {
+        // A case that is added to another is only named there.
+        if is_case(about) {
+            return Ok(Vec::new());
+        }
+
+        let mut entries = Vec::new();
+        if let Some(list) = self.list_notes(reader, about)? {
+            for note in list.notes {
+                entries.push(TimelineEntry { object: Some(object.clone()), ..note });
+            }
+        }
+        entries.extend(self.read_message_entries(reader, about, Some(object))?);
+        Ok(entries)
     }
 
     /// Reads the messages about a case, or about one `object` in it, as entries of its time line.
@@ -153,6 +162,26 @@ impl AlertService {
             updated,
         }
     }
+}
+
+/// Lists the visible cases with the times of their last updates, newest first.
+fn list_cases_by_last_update(reader: &Reader<'_>) -> Result<Vec<(u64, VisibleObject)>, ServiceError> {
+    let query = Query { uuids: case_id_range(), ..Query::default() };
+    let mut cases = Vec::new();
+    for case in reader.list(&query) {
+        let case = case?;
+        if is_case(&case.handle.object.uuid) && case.handle.media_type() == Some(MISP_MEDIA_TYPE) {
+            cases.push((find_last_update(reader, &case)?, case));
+        }
+    }
+    cases.sort_by_key(|(updated, _)| Reverse(*updated));
+    Ok(cases)
+}
+
+/// Returns the description in a case's event, or an empty text.
+fn find_description(event: &Value) -> &str {
+    let report = iter_live_elements(event, "EventReport").find(|report| get_text(report, "name") == DESCRIPTION_REPORT);
+    report.map_or("", |report| get_text(report, "content"))
 }
 
 fn find_last_update(reader: &Reader<'_>, case: &VisibleObject) -> Result<u64, ServiceError> {

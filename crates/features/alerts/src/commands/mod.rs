@@ -70,17 +70,7 @@ pub fn run(client: &ControlClient, command: &AlertCommand, output: Output) -> Co
                 description: text_or_empty(description),
                 note: text_or_empty(note),
             };
-            if *send {
-                output.print_success(
-                    &client.post(&alert_path(id, "/early-warning"), &form)?,
-                    text::format_early_warning_result,
-                )
-            } else {
-                output.print_success(
-                    &client.post(&alert_path(id, "/early-warning/draft"), &form)?,
-                    text::format_early_warning_draft,
-                )
-            }
+            run_early_warning(client, id, &form, *send, output)
         }
 
         AlertCommand::Ask { about, message } => {
@@ -97,13 +87,40 @@ pub fn run(client: &ControlClient, command: &AlertCommand, output: Output) -> Co
             send_message(client, MessageKind::FalsePositive, &form, output)
         }
         AlertCommand::Messages { about, open, limit } => {
-            let (path, query) = match about {
-                Some(about) => (format!("{MESSAGES}/{}", percent_encode(about)), QueryStringBuilder::default()),
-                None => (MESSAGES.to_owned(), build_filter_query(*open, *limit)),
-            };
-            output.print_success(&client.get_with_query(&path, query)?, text::format_message_list)
+            list_messages(client, about.as_deref(), build_filter_query(*open, *limit), output)
         }
     }
+}
+
+/// Sends an early warning, or without `send` only shows its draft.
+fn run_early_warning(
+    client: &ControlClient,
+    id: &str,
+    form: &EarlyWarningForm,
+    send: bool,
+    output: Output,
+) -> CommandResult {
+    if send {
+        let sent = client.post(&alert_path(id, "/early-warning"), form)?;
+        output.print_success(&sent, text::format_early_warning_result)
+    } else {
+        let draft = client.post(&alert_path(id, "/early-warning/draft"), form)?;
+        output.print_success(&draft, text::format_early_warning_draft)
+    }
+}
+
+/// Prints the messages about one object, or else all that pass `filter`.
+fn list_messages(
+    client: &ControlClient,
+    about: Option<&str>,
+    filter: QueryStringBuilder,
+    output: Output,
+) -> CommandResult {
+    let (path, query) = match about {
+        Some(about) => (format!("{MESSAGES}/{}", percent_encode(about)), QueryStringBuilder::default()),
+        None => (MESSAGES.to_owned(), filter),
+    };
+    output.print_success(&client.get_with_query(&path, query)?, text::format_message_list)
 }
 
 fn build_filter_query(open: bool, limit: usize) -> QueryStringBuilder {

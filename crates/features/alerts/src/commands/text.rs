@@ -5,7 +5,7 @@ use cresset_api::output::COLUMNS;
 use cresset_api::output::table::wrap;
 use cresset_hub::publish::queued;
 use cresset_hub::text::{escape_untrusted, format_time_span, format_utc_time};
-use cresset_interop::alert::{Alert, MessageKind};
+use cresset_interop::alert::{Alert, MessageKind, SensorReport};
 
 use crate::control::{AlertList, MessageList};
 use crate::views::{
@@ -54,7 +54,24 @@ pub(super) fn format_alert_list(list: &AlertList) -> String {
 
 /// Formats an alert for the terminal: its facts and content, its recipients' receipts, and the messages about it.
 pub(super) fn format_alert_detail(detail: &AlertDetail) -> String {
-    let AlertDetail { entry, receipts, early_warnings, deliveries, messages } = detail;
+    let facts = build_fact_table(detail);
+    let mut out = match &detail.entry.alert {
+        Some(alert) => format_alert_content(alert, facts),
+        None => facts.render(),
+    };
+
+    if !detail.receipts.is_empty() {
+        out += &format_receipts(&detail.receipts);
+    }
+    for message_entry in &detail.messages {
+        out += &format!("\n{}", format_message(message_entry));
+    }
+    out
+}
+
+/// Tabulates where an alert came from and what has happened to it.
+fn build_fact_table(detail: &AlertDetail) -> Table {
+    let AlertDetail { entry, early_warnings, deliveries, .. } = detail;
 
     let mut facts = Table::new(2);
     facts.add_row(["id", &format!("{}, version {}", entry.id, entry.version)]);
@@ -73,18 +90,7 @@ pub(super) fn format_alert_detail(detail: &AlertDetail) -> String {
     for delivery in deliveries {
         facts.add_row(["delivered", &format!("{}, {}", delivery.channel, format_utc_time(delivery.at))]);
     }
-
-    let mut out = match &entry.alert {
-        Some(alert) => format_alert_content(alert, facts),
-        None => facts.render(),
-    };
-    if !receipts.is_empty() {
-        out += &format_receipts(receipts);
-    }
-    for message_entry in messages {
-        out += &format!("\n{}", format_message(message_entry));
-    }
-    out
+    facts
 }
 
 /// Formats a table of the recipients, followed by whom to call at those that are overdue.
@@ -154,27 +160,9 @@ fn format_message(entry: &MessageEntry) -> String {
 
 /// Formats an alert's heading, its non-empty fields as further rows of `facts`, and its texts.
 fn format_alert_content(alert: &Alert, mut facts: Table) -> String {
-    let mut add_row = |name: &str, value: String| {
-        if !value.is_empty() {
-            facts.add_row([name, &value]);
-        }
-    };
-
-    add_row("severity", format!("{}, {}", alert.severity, alert.kind));
-    add_row("aware", alert.aware_at.map(format_utc_time).unwrap_or_default());
-    add_row("acknowledge by", alert.acknowledge_by.map(format_utc_time).unwrap_or_default());
-    add_row("sectors", alert.sectors.join(", "));
-    add_row("countries", alert.countries.join(", "));
-    add_row("related", alert.related.join(", "));
-    add_row("source alert", alert.warns_of.clone().unwrap_or_default());
-
+    add_alert_rows(&mut facts, alert);
     if let Some(sensor) = &alert.sensor {
-        add_row("sensor", sensor.kind.clone());
-        add_row("asset", sensor.asset.clone());
-        if let Some((longitude, latitude)) = sensor.geometry.as_ref().and_then(|geometry| geometry.centre()) {
-            add_row("position", format!("latitude {latitude:.4}, longitude {longitude:.4}"));
-        }
-        add_row("imagery", sensor.imagery.join(", "));
+        add_sensor_rows(&mut facts, sensor);
     }
 
     let banner = if alert.exercise { BANNER } else { "" };
@@ -186,6 +174,34 @@ fn format_alert_content(alert: &Alert, mut facts: Table) -> String {
         }
     }
     out
+}
+
+/// Adds a row for each short field of an alert.
+fn add_alert_rows(facts: &mut Table, alert: &Alert) {
+    add_non_empty_row(facts, "severity", &format!("{}, {}", alert.severity, alert.kind));
+    add_non_empty_row(facts, "aware", &alert.aware_at.map(format_utc_time).unwrap_or_default());
+    add_non_empty_row(facts, "acknowledge by", &alert.acknowledge_by.map(format_utc_time).unwrap_or_default());
+    add_non_empty_row(facts, "sectors", &alert.sectors.join(", "));
+    add_non_empty_row(facts, "countries", &alert.countries.join(", "));
+    add_non_empty_row(facts, "related", &alert.related.join(", "));
+    add_non_empty_row(facts, "source alert", alert.warns_of.as_deref().unwrap_or_default());
+}
+
+/// Adds a row for each field of a sensor's report.
+fn add_sensor_rows(facts: &mut Table, sensor: &SensorReport) {
+    add_non_empty_row(facts, "sensor", &sensor.kind);
+    add_non_empty_row(facts, "asset", &sensor.asset);
+    if let Some((longitude, latitude)) = sensor.geometry.as_ref().and_then(|geometry| geometry.centre()) {
+        add_non_empty_row(facts, "position", &format!("latitude {latitude:.4}, longitude {longitude:.4}"));
+    }
+    add_non_empty_row(facts, "imagery", &sensor.imagery.join(", "));
+}
+
+/// Adds a row, unless `value` is empty.
+fn add_non_empty_row(facts: &mut Table, name: &str, value: &str) {
+    if !value.is_empty() {
+        facts.add_row([name, value]);
+    }
 }
 
 fn format_escalation(Escalation { entry, missing }: &Escalation) -> String {
