@@ -97,37 +97,48 @@ pub fn look_up_values(
     let guard = context.publisher.benign().current_guard();
     let is_own = reader.principal().client.kind.is_own();
     let mut rows = Vec::with_capacity(values.len());
-    for (((value, kind), terms), ValueMatches { results, more }) in
-        values.into_iter().zip(kinds).zip(terms).zip(matches)
-    {
-        let countries = BTreeSet::from_iter(results.iter().filter_map(|report| report.country));
-        let origins = BTreeSet::from_iter(results.iter().filter_map(|report| report.imported_from.as_ref()));
+    for (((value, kind), terms), reports) in values.into_iter().zip(kinds).zip(terms).zip(matches) {
+        let row = summarise_reports(&reader, value, kind, &terms, reports)?;
 
-        // If not all objects were counted, the first and the last to arrive may be among the others.
-        let mut times = Vec::from_iter(results.iter().map(|report| report.reported_at));
-        if more {
-            times.extend(find_first_report_time(&reader, &terms, ScanDirection::OldestFirst)?);
-            times.extend(find_first_report_time(&reader, &terms, ScanDirection::NewestFirst)?);
-        }
-
-        let reason = parse_value(&value).ok().and_then(|value| guard.check(&value));
         // Tell only the hub's own staff that a value is a constituent's asset. Otherwise constituents could discover each other.
+        let reason = parse_value(&row.value).ok().and_then(|value| guard.check(&value));
         let reason = reason.filter(|reason| is_own || reason.category != BenignCategory::Own);
+        rows.push(LookupRow { benign: reason.map(|reason| reason.to_string()), ..row });
+    }
+    Ok(LookupTable { values: rows, incomplete: context.access.is_incomplete() })
+}
 
-        rows.push(LookupRow {
-            value,
-            kind: kind.to_owned(),
-            objects: results.len(),
-            more,
-            countries: countries.iter().map(ToString::to_string).collect(),
-            imported_from: origins.into_iter().cloned().collect(),
-            first_report: times.iter().copied().min(),
-            last_report: times.iter().copied().max(),
-            benign: reason.map(|reason| reason.to_string()),
-        });
+/// Summarises who reported a value, and when, as one row of the result. The caller fills in `benign`.
+fn summarise_reports(
+    reader: &Reader<'_>,
+    value: String,
+    kind: &str,
+    terms: &[SearchTerm],
+    reports: ValueMatches<ValueReport>,
+) -> Result<LookupRow, StoreError> {
+    // Name each source once, in sorted order.
+    let ValueMatches { results, more } = reports;
+    let countries = BTreeSet::from_iter(results.iter().filter_map(|report| report.country));
+    let origins = BTreeSet::from_iter(results.iter().filter_map(|report| report.imported_from.as_ref()));
+
+    // If not all objects were counted, the first and the last to arrive may be among the others.
+    let mut times = Vec::from_iter(results.iter().map(|report| report.reported_at));
+    if more {
+        times.extend(find_first_report_time(reader, terms, ScanDirection::OldestFirst)?);
+        times.extend(find_first_report_time(reader, terms, ScanDirection::NewestFirst)?);
     }
 
-    Ok(LookupTable { values: rows, incomplete: context.access.is_incomplete() })
+    Ok(LookupRow {
+        value,
+        kind: kind.to_owned(),
+        objects: results.len(),
+        more,
+        countries: countries.iter().map(ToString::to_string).collect(),
+        imported_from: origins.into_iter().cloned().collect(),
+        first_report: times.iter().copied().min(),
+        last_report: times.iter().copied().max(),
+        benign: None,
+    })
 }
 
 /// Finds the reports of each value, given as its alternative index terms. The values share one budget of objects.

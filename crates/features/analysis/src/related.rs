@@ -102,17 +102,36 @@ pub fn find_related_to_view(
     let Correlation { hits, total, features, looked_up, common, is_cut, is_indexing } =
         reader.find_related_with_names(opened, &context.publisher.benign().current_guard(), resolve, compare)?;
 
-    let reader_without_red = reader.with_all_formats().for_related_objects();
-    let mut related = Vec::new();
-    for hit in &hits {
-        let Some(hit_row) = ObjectRow::from_listed(context, &reader_without_red, &hit.object)? else { continue };
-        let object = hit_row.with_origin(&reader_without_red, &hit.object.handle, &hit.object.grant)?;
-        related.push(RelatedObject::from_hit(object, hit, subjects.get()));
-    }
-
+    let related = describe_hits(context, reader, &hits, subjects.get())?;
     let coverage = RelatedCoverage { terms: features, looked_up, common, cut: is_cut, indexing: is_indexing };
     let object = row.with_origin(reader, opened.handle(), opened.grant())?;
     Ok(RelatedObjects { object, related, total, coverage })
+}
+
+/// Builds a result for each hit that is readable without TLP:RED.
+fn describe_hits(
+    context: &GatewayContext,
+    reader: &Reader<'_>,
+    hits: &[CorrelationHit],
+    subjects: Option<&ReportSubjects<'_>>,
+) -> Result<Vec<RelatedObject>, StoreError> {
+    let reader_without_red = reader.with_all_formats().for_related_objects();
+    let mut related = Vec::new();
+    for hit in hits {
+        let Some(row) = ObjectRow::from_listed(context, &reader_without_red, &hit.object)? else { continue };
+        let object = row.with_origin(&reader_without_red, &hit.object.handle, &hit.object.grant)?;
+        related.push(RelatedObject::from_hit(object, hit, subjects));
+    }
+    Ok(related)
+}
+
+/// Describes a feature that occurs in `objects` objects. A plain tag does not say what kind of thing it names.
+fn describe_feature(feature: &ObjectFeature, objects: usize, subjects: Option<&ReportSubjects<'_>>) -> Mention {
+    let kind = match (feature, subjects) {
+        (ObjectFeature::Topic(topic), Some(subjects)) if subjects.is_only_tagged(topic) => TAG_KIND,
+        _ => feature.kind(),
+    };
+    Mention::new(kind, feature, objects)
 }
 
 impl RelatedObject {
@@ -129,15 +148,11 @@ impl RelatedObject {
             }
         }
 
+        // Each group has its own limit, so that many values cannot crowd out a name.
         let mut reasons = Vec::new();
         for group in [&values, &names, &techniques] {
             for shared in group.iter().take(REASONS_MAX) {
-                // A plain tag does not say what kind of thing it names.
-                let kind = match (&shared.feature, subjects) {
-                    (ObjectFeature::Topic(topic), Some(subjects)) if subjects.is_only_tagged(topic) => TAG_KIND,
-                    _ => shared.feature.kind(),
-                };
-                reasons.push(Mention::new(kind, &shared.feature, shared.objects));
+                reasons.push(describe_feature(&shared.feature, shared.objects, subjects));
             }
         }
 

@@ -162,7 +162,20 @@ fn build_object_table(profile: &SubjectProfile) -> Table {
 
 /// Formats what catalogues say about an entity: its ids, aliases and links to other entities.
 fn format_entity_identity(entity: &EntityProfile) -> String {
-    // Reports under an alias that can also mean another entity are not counted, so such aliases get their own row.
+    let table = build_identity_table(entity);
+    let mut candidates = Table::new(4);
+    for topic in &entity.candidates {
+        candidates.add_row([topic]);
+    }
+
+    let notice = entity.notice.as_deref().map(|notice| escape_untrusted(notice) + "\n").unwrap_or_default();
+    notice
+        + &candidates.render_section("The name is an alias of each of these")
+        + &table.render_section("What catalogues say")
+}
+
+/// Splits an entity's aliases into its own and those that can also mean another entity.
+fn partition_aliases(entity: &EntityProfile) -> (Vec<&str>, Vec<String>) {
     let mut own_aliases = Vec::new();
     let mut shared_aliases = Vec::new();
     for alias in &entity.aliases {
@@ -172,6 +185,13 @@ fn format_entity_identity(entity: &EntityProfile) -> String {
             shared_aliases.push(format!("{} (also {})", alias.name, alias.also_means.join(", ")));
         }
     }
+    (own_aliases, shared_aliases)
+}
+
+/// Tabulates what catalogues say about an entity, such as a threat actor or a technique. Empty rows are left out.
+fn build_identity_table(entity: &EntityProfile) -> Table {
+    // Reports under an alias that can also mean another entity are not counted, so such aliases get their own row.
+    let (own_aliases, shared_aliases) = partition_aliases(entity);
 
     let mut tactics = Vec::new();
     if entity.topic.starts_with("technique:") {
@@ -190,20 +210,12 @@ fn format_entity_identity(entity: &EntityProfile) -> String {
         ("used by", join_topic_names(&entity.used_by)),
         ("catalogues", entity.catalogues.join(", ")),
     ];
+
     let mut table = Table::new(4);
     for (name, value) in rows.iter().filter(|(_, value)| !value.is_empty()) {
         table.add_row([name, value]);
     }
-
-    let mut candidates = Table::new(4);
-    for topic in &entity.candidates {
-        candidates.add_row([topic]);
-    }
-
-    let notice = entity.notice.as_deref().map(|notice| escape_untrusted(notice) + "\n").unwrap_or_default();
-    notice
-        + &candidates.render_section("The name is an alias of each of these")
-        + &table.render_section("What catalogues say")
+    table
 }
 
 /// Joins the names of topics that are written as `KIND:NAME`.

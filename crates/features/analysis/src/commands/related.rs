@@ -60,6 +60,12 @@ fn format_related_object(hit: &RelatedObject) -> String {
     facts.add_row(["reported", &object.reported()]);
     facts.add_row(["here since", &format_utc_time(object.stored_at)]);
 
+    add_overlap_rows(&mut facts, hit);
+    format!("\n{}", facts.render())
+}
+
+/// Adds the score of a related object, and what it shares.
+fn add_overlap_rows(facts: &mut Table, hit: &RelatedObject) {
     facts.add_row(["score", &format!("{:.2}, for {}", hit.score, hit.describe_overlap())]);
     for (number, reason) in hit.iter_significant_reasons().enumerate() {
         let heading = if number == 0 { "shares" } else { "" };
@@ -74,8 +80,6 @@ fn format_related_object(hit: &RelatedObject) -> String {
     if hit.shared_techniques > 0 {
         facts.add_row(["also", &pluralise_count(hit.shared_techniques, "technique")]);
     }
-
-    format!("\n{}", facts.render())
 }
 
 pub(crate) fn format_object_title(object: &ObjectRow) -> String {

@@ -69,39 +69,34 @@ impl ProfileEvidence {
     ) -> Result<(), StoreError> {
         let handle = object.handle();
         let summaries = context.sightings.summarise_for_reader(reader, handle)?;
-
-        // Only attributes take sightings.
-        let mut attributes = HashSet::new();
         if self.sighting_target.is_none() {
-            attributes.extend(object.view().units().of_kind(UnitKind::Attribute).filter_map(|unit| unit.uuid));
+            self.sighting_target = find_sighting_target(subject, object, &matching);
         }
 
-        for indicator in matching {
-            let covering = indicator.observables.iter().find(|value| covers_subject(subject, value));
-            let Some(value) = covering.cloned() else { continue };
-
-            // Do not record a sighting on an enclosing network, which would refresh the score of all its addresses.
-            let is_wider = matches!(value, Observable::Network(_)) && !subject.equals_value(&value);
-            if self.sighting_target.is_none() && !is_wider && attributes.contains(&indicator.uuid) {
-                self.sighting_target = Some((handle.object.uuid, indicator.uuid));
-            }
-            if !indicator.to_detect {
-                continue;
-            }
+        // Only indicators that are marked for detection count towards the score.
+        for indicator in matching.into_iter().filter(|indicator| indicator.to_detect) {
+            let Some(value) = find_covering_value(subject, &indicator).cloned() else { continue };
 
             let report = IndicatorReport::from_indicator(&indicator, reader.reported_at(handle)?);
             let summary = summaries.get(&indicator.uuid).copied().unwrap_or_default();
-            let is_new_holder = self.holders.last().is_none_or(|last| last.handle.object != handle.object);
-            if is_new_holder {
-                self.holders.push(VisibleObject { handle: handle.clone(), grant: object.grant().clone() });
-            }
-            self.reports.push((self.holders.len() - 1, report.with_sightings(summary)));
+            self.add_report(object, report.with_sightings(summary));
 
+            // Objects are visited newest first.
             if self.newest.is_none() {
                 self.newest = Some((handle.clone(), Indicator { observables: vec![value], ..indicator }));
             }
         }
         Ok(())
+    }
+
+    /// Records a report, and the object that holds it. The reports of one object arrive together.
+    fn add_report(&mut self, object: &AuthorisedView, report: IndicatorReport) {
+        let handle = object.handle();
+        let is_new_holder = self.holders.last().is_none_or(|last| last.handle.object != handle.object);
+        if is_new_holder {
+            self.holders.push(VisibleObject { handle: handle.clone(), grant: object.grant().clone() });
+        }
+        self.reports.push((self.holders.len() - 1, report));
     }
 
     fn count_sighting(
@@ -156,6 +151,33 @@ impl ProfileEvidence {
         let reports = self.reports.iter().map(|(holder, report)| (groups.reporter(*holder), *report));
         Ok(Some(assess_reports(reports, context.hub.now().0)))
     }
+}
+
+/// Finds the first of `indicators` that can take a sighting of the subject. Returns the object's UUID and its own.
+fn find_sighting_target(
+    subject: &ProfileSubject,
+    object: &AuthorisedView,
+    indicators: &[Indicator],
+) -> Option<(ObjectUuid, ObjectUuid)> {
+    // Only attributes take sightings.
+    let attributes: HashSet<_> =
+        object.view().units().of_kind(UnitKind::Attribute).filter_map(|unit| unit.uuid).collect();
+
+    for indicator in indicators {
+        let Some(value) = find_covering_value(subject, indicator) else { continue };
+
+        // Do not record a sighting on an enclosing network, which would refresh the score of all its addresses.
+        let is_wider = matches!(value, Observable::Network(_)) && !subject.equals_value(value);
+        if !is_wider && attributes.contains(&indicator.uuid) {
+            return Some((object.handle().object.uuid, indicator.uuid));
+        }
+    }
+    None
+}
+
+/// Finds the first value of `indicator` that covers the subject.
+fn find_covering_value<'i>(subject: &ProfileSubject, indicator: &'i Indicator) -> Option<&'i Observable> {
+    indicator.observables.iter().find(|value| covers_subject(subject, value))
 }
 
 /// Whether one of the indicator's values, or a part of one, is the `sought` value.

@@ -26,11 +26,7 @@ pub(super) fn find_mentions(
     reports: &[VisibleObject],
 ) -> Result<Vec<ObjectRow>, StoreError> {
     let Some(phrase) = Phrase::of(&topic.name) else { return Ok(Vec::new()) };
-
-    // The topic term finds nothing beyond the skipped reports, but it makes the reader leave out published catalogues.
-    let terms = vec![vec![SearchTerm::Words(phrase.clone()), SearchTerm::Topic(topic.clone())]];
-    let skip = reports.iter().map(|report| report.handle.position()).collect();
-    let timeline = TimelineQuery { query: Query { terms, ..Query::default() }, skip, ..TimelineQuery::default() };
+    let timeline = build_mention_query(topic, &phrase, reports);
 
     let mut rows = Vec::new();
     let mut examined = 0;
@@ -48,6 +44,14 @@ pub(super) fn find_mentions(
         Ok(if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     })?;
     Ok(rows)
+}
+
+/// Builds the query for the objects that have `phrase`, other than `reports`.
+fn build_mention_query(topic: &Topic, phrase: &Phrase, reports: &[VisibleObject]) -> TimelineQuery {
+    // The topic term finds nothing beyond the skipped reports, but it makes the reader leave out published catalogues.
+    let terms = vec![vec![SearchTerm::Words(phrase.clone()), SearchTerm::Topic(topic.clone())]];
+    let skip = reports.iter().map(|report| report.handle.position()).collect();
+    TimelineQuery { query: Query { terms, ..Query::default() }, skip, ..TimelineQuery::default() }
 }
 
 /// Whether a unit has the phrase outside a copied description.

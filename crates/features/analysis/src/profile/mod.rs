@@ -20,6 +20,8 @@ use cresset_interop::benign::{BenignCategory, Guard};
 use cresset_interop::observable::CveId;
 use cresset_interop::topic::{Topic, TopicKind};
 use cresset_protocol::ids::SECONDS_PER_DAY;
+use cresset_protocol::object::schema::Schema;
+use cresset_protocol::object::units::Units;
 use cresset_provenance::StoreError;
 
 pub use self::entity::{EntityProfile, TechniqueUse};
@@ -56,6 +58,35 @@ struct ProfileScan<'c> {
     more: bool,
 }
 
+impl<'c> ProfileScan<'c> {
+    fn new(catalogue: &'c ReferenceCatalogue, subject: &ProfileSubject) -> Self {
+        Self {
+            evidence: ProfileEvidence::default(),
+            seen_with: Cooccurrences::new(catalogue, subject.resolve_topic(catalogue)),
+            spellings: BTreeMap::new(),
+            covered: Vec::new(),
+            rows: Vec::new(),
+            more: false,
+        }
+    }
+
+    /// Reports how much the scan has covered.
+    fn measure_coverage(&self, context: &GatewayContext) -> ProfileCoverage {
+        ProfileCoverage {
+            objects: self.rows.len(),
+            more: self.more,
+            seen_with_objects: self.seen_with.objects,
+            incomplete: context.access.is_incomplete(),
+        }
+    }
+
+    /// Keeps only the first `limit` rows, and their spellings.
+    fn truncate_rows(&mut self, limit: usize) {
+        self.rows.truncate(limit);
+        self.spellings.retain(|uuid, names| !names.is_empty() && self.rows.iter().any(|row| row.uuid == *uuid));
+    }
+}
+
 /// Builds the profile of a value, a tag or a topic from the newest objects that the reader may see. Blocks.
 pub fn build_profile(
     context: &GatewayContext,
@@ -68,21 +99,19 @@ pub fn build_profile(
         return Err(QueryError::new("limit", format!("at most {OBJECTS_MAX} objects can be listed")).into());
     }
 
+    // Read the objects that contain the subject.
     let reader = &reader.with_all_formats().for_unmarked_output();
     let catalogue = ReferenceStore::new(context).load_catalogue()?;
     let mut scan = scan_objects(context, reader, &catalogue, &subject)?;
 
+    // Gather the grounds for a verdict: lists of harmless values, the score, and known exploitation.
     let guard = context.publisher.benign().current_guard();
     let benign_reason = find_benign_reason(&guard, reader, &subject, &scan.rows);
     let assessment = scan.evidence.assess_subject(context, reader, scan.more)?;
     let (exploited, mut summary) = describe_exploitation(context, &subject)?;
 
-    let coverage = ProfileCoverage {
-        objects: scan.rows.len(),
-        more: scan.more,
-        seen_with_objects: scan.seen_with.objects,
-        incomplete: context.access.is_incomplete(),
-    };
+    // Decide, and explain who reported it.
+    let coverage = scan.measure_coverage(context);
     let reporters = tally_reporters(&scan.rows);
     let sources = reader.group_by_source(&scan.covered)?;
     summary += &describe_reports(coverage, &reporters);
@@ -93,8 +122,7 @@ pub fn build_profile(
 
     // The counts cover all scanned objects, but only `limit` of them are listed.
     let days = tally_days(&scan.rows);
-    scan.rows.truncate(limit);
-    scan.spellings.retain(|uuid, names| !names.is_empty() && scan.rows.iter().any(|row| row.uuid == *uuid));
+    scan.truncate_rows(limit);
 
     let mut seen_with_topics = scan.seen_with.list_top_topics();
     let (name, entity) = identify_subject(context, reader, &catalogue, &subject, &mut scan, &mut seen_with_topics)?;
@@ -130,38 +158,23 @@ fn scan_objects<'c>(
     let topic_terms = [Vec::from_iter(terms.iter().filter(|term| !matches!(term, SearchTerm::Words(_))).cloned())];
     let topic_matcher = TermMatcher::new(&topic_terms);
 
-    // A value in a bulk list has nothing to do with the other entries, so such a list is not read whole.
-    let whole_units_max = if matches!(subject, ProfileSubject::Value { .. }) { BULK_LIST_UNITS } else { u64::MAX };
-    let query = Query { terms: vec![terms], ..Query::default() };
-    let timeline = TimelineQuery { query, whole_units_max: Some(whole_units_max), ..TimelineQuery::default() };
+    let timeline = build_scan_query(subject, terms);
     let matcher = TermMatcher::new(&timeline.query.terms);
 
-    let mut scan = ProfileScan {
-        evidence: ProfileEvidence::default(),
-        seen_with: Cooccurrences::new(catalogue, subject.resolve_topic(catalogue)),
-        spellings: BTreeMap::new(),
-        covered: Vec::new(),
-        rows: Vec::new(),
-        more: false,
-    };
+    let mut scan = ProfileScan::new(catalogue, subject);
     let mut units_read = 0;
     reader.visit_timeline(&timeline, OBJECTS_MAX, |listed, object| {
+        // Catalogues, and texts copied from them, are not reports.
         let Some(object) = object.filter(|object| !reader.is_catalogue(object)) else {
             return Ok(ControlFlow::Continue(()));
         };
         let schema = context.access.formats().schema(&object.view().share().media_type);
         let units = object.view().units();
-
-        // A name does not count if it is only in a description that was copied from a catalogue.
-        if let ProfileSubject::Name(_, phrase) = subject {
-            let has_name = units.iter().any(|unit| {
-                has_phrase_in_own_text(schema, &unit, phrase) || !topic_matcher.match_unit(schema, &unit).is_empty()
-            });
-            if !has_name {
-                return Ok(ControlFlow::Continue(()));
-            }
+        if is_only_in_copied_text(subject, &topic_matcher, schema, units) {
+            return Ok(ControlFlow::Continue(()));
         }
 
+        // A report beyond the limits shows that the profile is partial.
         if scan.rows.len() >= OBJECTS_MAX || units_read >= UNITS_MAX {
             scan.more = true;
             return Ok(ControlFlow::Break(()));
@@ -176,6 +189,27 @@ fn scan_objects<'c>(
         Ok(ControlFlow::Continue(()))
     })?;
     Ok(scan)
+}
+
+/// Builds the query for the objects that match any of `terms`.
+fn build_scan_query(subject: &ProfileSubject, terms: Vec<SearchTerm>) -> TimelineQuery {
+    // A value in a bulk list has nothing to do with the other entries, so such a list is not read whole.
+    let whole_units_max = if matches!(subject, ProfileSubject::Value { .. }) { BULK_LIST_UNITS } else { u64::MAX };
+    let query = Query { terms: vec![terms], ..Query::default() };
+    TimelineQuery { query, whole_units_max: Some(whole_units_max), ..TimelineQuery::default() }
+}
+
+/// Whether the subject is a name that `units` have only in a description that was copied from a catalogue.
+fn is_only_in_copied_text(
+    subject: &ProfileSubject,
+    topic_matcher: &TermMatcher<'_>,
+    schema: &dyn Schema,
+    units: &Units,
+) -> bool {
+    let ProfileSubject::Name(_, phrase) = subject else { return false };
+    !units.iter().any(|unit| {
+        has_phrase_in_own_text(schema, &unit, phrase) || !topic_matcher.match_unit(schema, &unit).is_empty()
+    })
 }
 
 /// Says why a value is benign, as far as the reader may know it. `objects` are the visible objects that contain the value.

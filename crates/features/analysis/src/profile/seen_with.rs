@@ -52,6 +52,17 @@ struct ObjectContents {
     subject_tag: Option<String>,
 }
 
+impl ObjectContents {
+    /// Adds the values that `unit` states, other than the subject. Vulnerabilities are listed as topics instead.
+    fn add_values(&mut self, subject: &ProfileSubject, schema: &dyn Schema, unit: &Unit) {
+        for value in stated_values(schema, unit) {
+            if !matches!(value, Observable::Vulnerability(_)) && !subject.equals_value(&value) {
+                self.values.insert(value);
+            }
+        }
+    }
+}
+
 /// For each item: how many objects contain it, and the item count of the smallest such object. Smaller objects win ties.
 struct CooccurrenceCounts<T>(BTreeMap<T, (usize, usize)>);
 
@@ -116,6 +127,13 @@ impl<'c> Cooccurrences<'c> {
         self.objects += 1;
 
         let contents = self.read_contents(subject, matcher, schema, view);
+        let subject_names = self.count_other_topics(&contents);
+        self.values.add(contents.values);
+        if subject_names.is_empty() { Vec::from_iter(contents.subject_tag) } else { subject_names }
+    }
+
+    /// Counts an object's topics other than the subject. Returns the names of those that stand for the subject.
+    fn count_other_topics(&mut self, contents: &ObjectContents) -> Vec<String> {
         let subject_spellings =
             self.topic.as_ref().map(|topic| self.catalogue.list_spellings(topic)).unwrap_or_default();
 
@@ -136,9 +154,8 @@ impl<'c> Cooccurrences<'c> {
             }
         }
 
-        self.values.add(contents.values);
         self.topics.add(BTreeSet::from_iter(other_topics));
-        if subject_names.is_empty() { Vec::from_iter(contents.subject_tag) } else { subject_names }
+        subject_names
     }
 
     /// Collects the values and topics that an object states beside the subject.
@@ -149,37 +166,19 @@ impl<'c> Cooccurrences<'c> {
         schema: &dyn Schema,
         view: &VerifiedView,
     ) -> ObjectContents {
-        // In an IntelMQ batch, use only the matching events. `None` is the batch itself, whose tags apply to all events.
-        let is_batch = view.share().media_type == INTELMQ_MEDIA_TYPE;
-        let mut matching_events = BTreeSet::new();
-        if is_batch {
-            for unit in view.units().iter().filter(|unit| !matcher.match_unit(schema, unit).is_empty()) {
-                matching_events.insert(event_in_batch(&unit).cloned());
-            }
-        }
-        let skips_other_events = is_batch && !matching_events.contains(&None);
-
+        let is_unrelated = build_unrelated_event_filter(matcher, schema, view);
         let entity = self.topic.as_ref().and_then(|topic| self.catalogue.find_entity(topic));
         let cited = citations(schema, view.units());
+
         let mut contents = ObjectContents::default();
         for (position, unit) in view.units().iter().enumerate() {
-            if skips_other_events
-                && let Some(event) = event_in_batch(&unit)
-                && !matching_events.contains(&Some(event.clone()))
-            {
-                continue;
-            }
-            if schema.is_deleted(&unit) {
+            if is_unrelated(&unit) || schema.is_deleted(&unit) {
                 continue;
             }
 
+            // A cited source is not a finding, so its values do not count.
             if contents.values.len() <= PER_OBJECT_MAX && !cited.contains(&position) {
-                for value in stated_values(schema, &unit) {
-                    // Vulnerabilities are listed as topics.
-                    if !matches!(value, Observable::Vulnerability(_)) && !subject.equals_value(&value) {
-                        contents.values.insert(value);
-                    }
-                }
+                contents.add_values(subject, schema, &unit);
             }
 
             let unit_topics = topics(schema, &unit);
@@ -240,5 +239,26 @@ impl<'c> Cooccurrences<'c> {
             }
         }
         mentions
+    }
+}
+
+/// Returns a test of whether a unit belongs to an event of an IntelMQ batch that does not match.
+fn build_unrelated_event_filter(
+    matcher: &TermMatcher<'_>,
+    schema: &dyn Schema,
+    view: &VerifiedView,
+) -> impl Fn(&Unit) -> bool {
+    let is_batch = view.share().media_type == INTELMQ_MEDIA_TYPE;
+    let mut matching_events = BTreeSet::new();
+    if is_batch {
+        for unit in view.units().iter().filter(|unit| !matcher.match_unit(schema, unit).is_empty()) {
+            matching_events.insert(event_in_batch(&unit).cloned());
+        }
+    }
+
+    // `None` is the batch itself, whose tags apply to all events.
+    let skips_other_events = is_batch && !matching_events.contains(&None);
+    move |unit| {
+        skips_other_events && event_in_batch(unit).is_some_and(|event| !matching_events.contains(&Some(event.clone())))
     }
 }

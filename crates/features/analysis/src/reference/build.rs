@@ -63,27 +63,31 @@ impl CatalogueBuilder {
         // The other clusters of a galaxy may still join an entity through an alias.
         let similar = if source.is_galaxy() { self.match_clusters(&unmatched, source) } else { BTreeMap::new() };
         for (key, record) in unmatched {
-            let mut position = similar.get(key).copied();
-            if position.is_none()
-                && source.is_galaxy()
-                && let Some(name) = name_identity_key(record.kind, &record.name)
-            {
-                position = self.find_attack_group(&name).filter(|group| !self.is_rejected(*group, &name));
-            }
+            let position = similar.get(key).copied().or_else(|| self.find_group_for_cluster(record, source));
             self.merge_or_create_entity(position, key, record, source);
         }
 
         // Revoked records come last, so that they can join their successors.
         for (key, record) in revoked {
-            let chain = std::iter::successors(source.successors.get(key), |key| source.successors.get(*key));
-            let successor = chain.take(SUCCESSORS_MAX).find_map(|key| self.find_by_uuid_and_kind(key, record.kind));
-            self.merge_or_create_entity(
-                self.find_by_uuid_and_kind(key, record.kind).or(successor),
-                key,
-                record,
-                source,
-            );
+            let position = self.find_entity_for_revoked(key, record.kind, source);
+            self.merge_or_create_entity(position, key, record, source);
         }
+    }
+
+    /// Finds the ATT&CK group that has the name of a galaxy's cluster, unless an operator has rejected that alias.
+    fn find_group_for_cluster(&self, record: &ReferenceRecord, source: &ReferenceSource) -> Option<usize> {
+        if !source.is_galaxy() {
+            return None;
+        }
+        let name = name_identity_key(record.kind, &record.name)?;
+        self.find_attack_group(&name).filter(|group| !self.is_rejected(*group, &name))
+    }
+
+    /// Finds the entity of a revoked record: its own, or else that of its nearest known successor.
+    fn find_entity_for_revoked(&self, key: &str, kind: TopicKind, source: &ReferenceSource) -> Option<usize> {
+        let chain = std::iter::successors(source.successors.get(key), |key| source.successors.get(*key));
+        let successor = chain.take(SUCCESSORS_MAX).find_map(|key| self.find_by_uuid_and_kind(key, kind));
+        self.find_by_uuid_and_kind(key, kind).or(successor)
     }
 
     fn merge_or_create_entity(
@@ -215,19 +219,8 @@ impl CatalogueBuilder {
             self.by_uuid.entry(uuid).or_insert(position);
         }
 
-        // Earlier records take precedence, so this one only fills gaps.
-        if entity.id.is_none() {
-            entity.id.clone_from(&record.id);
-        }
-        entity.former_ids.extend(record.id.clone().filter(|id| Some(id) != entity.id.as_ref()));
         add_once(&mut entity.sources, &source.name);
-        if entity.description.is_empty() {
-            entity.description.clone_from(&record.description);
-        }
-        if entity.tactics.is_empty() && record.kind == TopicKind::Technique {
-            entity.tactics.clone_from(&record.tactics);
-            entity.domain.clone_from(&record.domain);
-        }
+        fill_missing_fields(entity, record);
 
         if let Some(id) = &record.id {
             self.index_name(position, record.kind, id);
@@ -267,6 +260,12 @@ impl CatalogueBuilder {
     /// Adds what a catalogue says that each entity uses, and the columns of its matrices. All entities must exist
     /// by now.
     fn add_uses_and_tactics(&mut self, source: &ReferenceSource) {
+        self.add_uses(source);
+        self.add_tactics(source);
+    }
+
+    /// Adds the techniques and software that a catalogue says that each entity uses.
+    fn add_uses(&mut self, source: &ReferenceSource) {
         for (user, used_keys) in &source.uses {
             // What a revoked entry used no longer counts.
             if source.successors.contains_key(user) {
@@ -282,7 +281,10 @@ impl CatalogueBuilder {
                 add_once(&mut entity.uses_from, &source.name);
             }
         }
+    }
 
+    /// Adds the columns of a catalogue's matrices, each once.
+    fn add_tactics(&mut self, source: &ReferenceSource) {
         for (domain, columns) in source.matrices.values() {
             for (id, name) in columns.iter().filter_map(|uuid| source.tactics.get(uuid)) {
                 let tactic = Tactic { domain: domain.clone(), id: id.clone(), name: name.clone() };
@@ -330,6 +332,21 @@ impl CatalogueBuilder {
             entity.aliases.iter_mut().zip(others).for_each(|(alias, others)| alias.also_means = others);
             entity.aliases.sort_by_cached_key(|alias| alias.name.to_lowercase());
         }
+    }
+}
+
+/// Copies from `record` what `entity` lacks. Earlier records take precedence.
+fn fill_missing_fields(entity: &mut Entity, record: &ReferenceRecord) {
+    if entity.id.is_none() {
+        entity.id.clone_from(&record.id);
+    }
+    entity.former_ids.extend(record.id.clone().filter(|id| Some(id) != entity.id.as_ref()));
+    if entity.description.is_empty() {
+        entity.description.clone_from(&record.description);
+    }
+    if entity.tactics.is_empty() && record.kind == TopicKind::Technique {
+        entity.tactics.clone_from(&record.tactics);
+        entity.domain.clone_from(&record.domain);
     }
 }
 

@@ -90,27 +90,11 @@ impl ReferenceCatalogue {
 
     /// The names by which a title can be said to be about an actor or malware.
     pub(super) fn list_title_names(&self, entity: &Entity) -> Vec<String> {
-        let preferred = entity.topic.name.as_str();
         if entity.topic.kind != TopicKind::Actor {
-            // The galaxies of malware have too many ordinary words to list them. So a single plain word counts only as the
-            // preferred name of an entry in ATT&CK.
-            let word_chars_min = |name: &str| {
-                if name == preferred && entity.id.is_some() { PREFERRED_WORD_CHARS_MIN } else { usize::MAX }
-            };
-            let names = entity.unambiguous_names().filter(|name| is_distinctive(name, word_chars_min(name)));
-            return names.map(str::to_owned).collect();
+            return list_malware_title_names(entity);
         }
-
-        let mut names = Vec::new();
-        for name in entity.unambiguous_names() {
-            for spelling in std::iter::once(name).chain(strip_group_suffix(name)) {
-                // A title with the name of malware need not be about the actor of that name.
-                if is_distinctive(spelling, ALIAS_WORD_CHARS_MIN) && !self.is_malware_name(spelling) {
-                    names.push(spelling.to_owned());
-                    names.extend(join_into_one_word(spelling));
-                }
-            }
-        }
+        let preferred = entity.topic.name.as_str();
+        let mut names = self.list_distinctive_actor_names(entity);
 
         // An ordinary word names an actor only before a word such as "group".
         let bare_name = strip_group_suffix(preferred).unwrap_or(preferred);
@@ -122,6 +106,21 @@ impl ReferenceCatalogue {
 
         names.sort_unstable();
         names.dedup();
+        names
+    }
+
+    /// Lists the spellings of an actor's names that are unlikely to mean anything else.
+    fn list_distinctive_actor_names(&self, actor: &Entity) -> Vec<String> {
+        let mut names = Vec::new();
+        for name in actor.unambiguous_names() {
+            for spelling in std::iter::once(name).chain(strip_group_suffix(name)) {
+                // A title with the name of malware need not be about the actor of that name.
+                if is_distinctive(spelling, ALIAS_WORD_CHARS_MIN) && !self.is_malware_name(spelling) {
+                    names.push(spelling.to_owned());
+                    names.extend(join_into_one_word(spelling));
+                }
+            }
+        }
         names
     }
 
@@ -234,6 +233,17 @@ impl ReferenceCatalogue {
     fn get_entities(&self, positions: impl IntoIterator<Item = usize>) -> Vec<&Entity> {
         positions.into_iter().filter_map(|position| self.entities.get(position)).collect()
     }
+}
+
+/// Lists the names by which a title can be said to be about malware.
+fn list_malware_title_names(entity: &Entity) -> Vec<String> {
+    // The galaxies of malware have too many ordinary words to list them. So a single plain word counts only as the
+    // preferred name of an entry in ATT&CK.
+    let word_chars_min = |name: &str| {
+        if name == entity.topic.name && entity.id.is_some() { PREFERRED_WORD_CHARS_MIN } else { usize::MAX }
+    };
+    let names = entity.unambiguous_names().filter(|name| is_distinctive(name, word_chars_min(name)));
+    names.map(str::to_owned).collect()
 }
 
 /// Lists the sub-techniques that a technique with these `spellings` may have, whether or not a catalogue knows them.

@@ -45,6 +45,7 @@ async fn handle_status(State(store): State<ReferenceStore>) -> ApiResult<Referen
     Ok(Json(block_in_place(|| store.load_catalogue()).map_err(ServiceError::from)?.status()))
 }
 
+/// Imports the catalogue file that is streamed in the request body, and logs the operator's action.
 async fn handle_import(
     State(store): State<ReferenceStore>,
     Extension(action_log): Extension<OperatorActionLog>,

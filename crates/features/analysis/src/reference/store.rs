@@ -70,37 +70,15 @@ impl ReferenceStore {
         let file = parse(file).map_err(import_refused_error)?;
         let complete = file.is_complete;
 
+        // Compare the file with what is loaded, one import at a time.
         let _writing = WRITING.lock();
-        let old = self.load_source(&file.name)?;
-        if old.is_none() && self.rows.list_names(SOURCES)?.len() >= SOURCES_MAX {
-            let problem = format!("{SOURCES_MAX} catalogues are loaded already");
-            return Err(import_refused_error(Problem::hinted(
-                problem,
-                "remove one with `cresset reference remove NAME`",
-            )));
-        }
-
-        let old = old.unwrap_or_else(|| ReferenceSource { name: file.name.clone(), ..ReferenceSource::default() });
+        let old = self.load_or_start_source(&file.name)?;
         let added = file.records.keys().filter(|key| !old.records.contains_key(*key)).count();
         let removed = old.records.keys().filter(|key| complete && !file.records.contains_key(*key)).count();
-
-        let mut new = if complete {
-            if !force {
-                check_successor(&old, &file, removed).map_err(import_refused_error)?;
-            }
-            ReferenceSource { loaded: old.loaded, ..file }
-        } else {
-            let mut merged = old.clone();
-            merged.merge(file);
-            merged
-        };
-        if new.records.len() > RECORDS_MAX || new.count_links() > LINKS_MAX {
-            let problem = format!("it would have more than {RECORDS_MAX} entries or {LINKS_MAX} relationships");
-            return Err(import_refused_error(Problem::hinted(
-                problem,
-                "remove it with `cresset reference remove NAME` first",
-            )));
+        if complete && !force {
+            check_successor(&old, &file, removed).map_err(import_refused_error)?;
         }
+        let mut new = apply_file(&old, file)?;
 
         // Importing the same file again changes nothing, not even the time of loading.
         if new != old {
@@ -113,6 +91,21 @@ impl ReferenceStore {
         drop((old, new));
         self.load_catalogue()?;
         Ok(ReferenceImportResponse { catalogue, complete, added, removed })
+    }
+
+    /// Loads the catalogue `name`, or starts an empty one if there is room for another.
+    fn load_or_start_source(&self, name: &str) -> Result<ReferenceSource, ServiceError> {
+        if let Some(source) = self.load_source(name)? {
+            return Ok(source);
+        }
+        if self.rows.list_names(SOURCES)?.len() >= SOURCES_MAX {
+            let problem = format!("{SOURCES_MAX} catalogues are loaded already");
+            return Err(import_refused_error(Problem::hinted(
+                problem,
+                "remove one with `cresset reference remove NAME`",
+            )));
+        }
+        Ok(ReferenceSource { name: name.to_owned(), ..ReferenceSource::default() })
     }
 
     /// Removes a catalogue.
@@ -128,15 +121,10 @@ impl ReferenceStore {
 
     /// Adds or rejects an alias, or takes such a decision back.
     pub fn record_alias_decision(&self, request: &AliasRequest) -> Result<ReferenceStatus, ServiceError> {
-        let topic = Topic::parse(&request.topic).filter(|topic| NAMED_KINDS.contains(&topic.kind));
-        let Some(topic) = topic else {
-            let reason = format!("{} is not an actor, a malware family or a campaign", quote_input(&request.topic));
-            return Err(ServiceError::usage(reason).hint("write KIND:NAME, such as `actor:APT28`"));
-        };
-        let invalid_alias = || ServiceError::usage("an alias needs a letter or digit, and at most 200 bytes");
-        let alias = validate_name(&request.alias).ok_or_else(invalid_alias)?;
-        let key = name_identity_key(topic.kind, &alias).ok_or_else(invalid_alias)?;
+        let topic = parse_named_topic(&request.topic)?;
+        let (alias, key) = parse_alias(&topic, &request.alias)?;
 
+        // Decisions are recorded under the entity's preferred name.
         let _writing = WRITING.lock();
         let catalogue = self.load_catalogue()?;
         check_unambiguous(&catalogue, &topic)?;
@@ -151,28 +139,18 @@ impl ReferenceStore {
         let count_before = decisions.len();
         decisions.retain(|earlier| !is_superseded(earlier, &catalogue, &topic, &key, request.action));
         let was_decided = decisions.len() < count_before;
-
-        let is_alias =
-            known_aliases.iter().any(|known| name_identity_key(topic.kind, &known.name).as_ref() == Some(&key));
-        let alias_and_topic = format!("{} for {}", quote_input(&alias), quote_input(&topic.name));
-        match request.action {
-            AliasAction::Reset if was_decided => {}
-            AliasAction::Reset => {
-                let unknown =
-                    ServiceError::not_found_text(format!("no operator has added or rejected {alias_and_topic}"));
-                return Err(unknown.hint("`cresset reference list` shows the decisions"));
-            }
-            AliasAction::Reject if !is_alias && !was_decided => {
-                let unknown = ServiceError::not_found_text(format!("no catalogue gives the alias {alias_and_topic}"));
-                return Err(unknown.hint("`cresset lookup --topic KIND:NAME` shows the aliases"));
-            }
-            _ if decisions.len() >= DECISIONS_MAX => {
-                let full = ServiceError::usage(format!("operators have decided on {DECISIONS_MAX} aliases already"));
-                return Err(full.hint("put your own names into a galaxy, and import that"));
-            }
-            action => {
-                decisions.push(AliasDecision { topic: format_topic(&topic), alias, added: action == AliasAction::Add })
-            }
+        if !was_decided {
+            let is_alias =
+                known_aliases.iter().any(|known| name_identity_key(topic.kind, &known.name).as_ref() == Some(&key));
+            check_first_decision(request.action, &topic, &alias, is_alias)?;
+        }
+        if request.action != AliasAction::Reset {
+            check_room_for_decision(&decisions)?;
+            decisions.push(AliasDecision {
+                topic: format_topic(&topic),
+                alias,
+                added: request.action == AliasAction::Add,
+            });
         }
 
         self.write_row(ALIASES.to_owned(), Some(&decisions))?;
@@ -197,6 +175,72 @@ impl ReferenceStore {
             .inspect_err(|error| tracing::warn!(name, %error, "cannot read a stored catalogue; load it again"))
             .ok())
     }
+}
+
+/// Replaces `old` with a complete file, or merges a partial one into it. Refuses a result that is too large.
+fn apply_file(old: &ReferenceSource, file: ReferenceSource) -> Result<ReferenceSource, ServiceError> {
+    let new = if file.is_complete {
+        ReferenceSource { loaded: old.loaded, ..file }
+    } else {
+        let mut merged = old.clone();
+        merged.merge(file);
+        merged
+    };
+
+    if new.records.len() > RECORDS_MAX || new.count_links() > LINKS_MAX {
+        let problem = format!("it would have more than {RECORDS_MAX} entries or {LINKS_MAX} relationships");
+        return Err(import_refused_error(Problem::hinted(
+            problem,
+            "remove it with `cresset reference remove NAME` first",
+        )));
+    }
+    Ok(new)
+}
+
+/// Parses a topic of a kind that can have aliases.
+fn parse_named_topic(text: &str) -> Result<Topic, ServiceError> {
+    Topic::parse(text).filter(|topic| NAMED_KINDS.contains(&topic.kind)).ok_or_else(|| {
+        let reason = format!("{} is not an actor, a malware family or a campaign", quote_input(text));
+        ServiceError::usage(reason).hint("write KIND:NAME, such as `actor:APT28`")
+    })
+}
+
+/// Validates an alias of `topic`, and returns it with the key by which names are compared.
+fn parse_alias(topic: &Topic, text: &str) -> Result<(String, String), ServiceError> {
+    let invalid_alias = || ServiceError::usage("an alias needs a letter or digit, and at most 200 bytes");
+    let alias = validate_name(text).ok_or_else(invalid_alias)?;
+    let key = name_identity_key(topic.kind, &alias).ok_or_else(invalid_alias)?;
+    Ok((alias, key))
+}
+
+/// Checks an action on an alias that no operator has decided on: it must have something to reset or to reject.
+fn check_first_decision(
+    action: AliasAction,
+    topic: &Topic,
+    alias: &str,
+    is_in_catalogue: bool,
+) -> Result<(), ServiceError> {
+    let alias_and_topic = format!("{} for {}", quote_input(alias), quote_input(&topic.name));
+    match action {
+        AliasAction::Reset => {
+            let unknown = ServiceError::not_found_text(format!("no operator has added or rejected {alias_and_topic}"));
+            Err(unknown.hint("`cresset reference list` shows the decisions"))
+        }
+        AliasAction::Reject if !is_in_catalogue => {
+            let unknown = ServiceError::not_found_text(format!("no catalogue gives the alias {alias_and_topic}"));
+            Err(unknown.hint("`cresset lookup --topic KIND:NAME` shows the aliases"))
+        }
+        AliasAction::Add | AliasAction::Reject => Ok(()),
+    }
+}
+
+/// Fails if no further decision can be stored.
+fn check_room_for_decision(decisions: &[AliasDecision]) -> Result<(), ServiceError> {
+    if decisions.len() >= DECISIONS_MAX {
+        let full = ServiceError::usage(format!("operators have decided on {DECISIONS_MAX} aliases already"));
+        return Err(full.hint("put your own names into a galaxy, and import that"));
+    }
+    Ok(())
 }
 
 /// Fails if `topic` can mean several entities.

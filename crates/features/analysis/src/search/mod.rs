@@ -59,29 +59,11 @@ fn read_page(
     mode: MatchMode,
     start: Option<PageStart>,
 ) -> Result<SearchPage, AnalysisError> {
-    let limit = request.page_size()?;
-    let is_ranked = request.sort == SearchSortOrder::Relevance && scan.has_words();
-    let read_unranked = |after| match request.sort {
-        SearchSortOrder::Title => read_page_by_title(scan, mode, after, limit),
-        _ => read_page_by_arrival(scan, mode, after, limit),
-    };
+    let OrderedHits { found, next, total } = read_ordered_hits(scan, request, mode, start)?;
+    let is_ranked = is_ranked_search(scan, request);
 
-    // A cursor is valid only for the kind of order that produced it.
-    let OrderedHits { found, next, total } = match (is_ranked, start) {
-        (true, None) => Ranking::new(scan, mode)?.read_page(GroupStart::FIRST, None, limit)?,
-        (true, Some(PageStart::Ranked(group, below))) => Ranking::new(scan, mode)?.read_page(group, below, limit)?,
-        (false, None) => read_unranked(None)?,
-        (false, Some(PageStart::After(position))) => read_unranked(Some(position))?,
-        _ => return Err(cursor::invalid_cursor_error().into()),
-    };
-
-    let catalogue = ReferenceStore::new(scan.context).load_catalogue()?;
     Ok(SearchPage {
-        ambiguous: request
-            .topics
-            .iter()
-            .filter_map(|topic| catalogue.describe_ambiguity(&Topic::parse(topic)?))
-            .collect(),
+        ambiguous: describe_ambiguous_topics(scan.context, &request.topics)?,
         as_prefixes: mode == MatchMode::Prefixes,
         only_catalogues: mode == MatchMode::Catalogues && !found.is_empty(),
         ranked_in_groups_of: if is_ranked && total.is_none() { Some(RANKED_TOGETHER) } else { None },
@@ -91,6 +73,39 @@ fn read_page(
         indexing: scan.context.access.is_indexing(),
         incomplete: scan.context.access.is_incomplete(),
     })
+}
+
+/// Whether hits are ordered by relevance, which needs words to score.
+fn is_ranked_search(scan: &ObjectScan<'_, '_>, request: &SearchRequest) -> bool {
+    request.sort == SearchSortOrder::Relevance && scan.has_words()
+}
+
+/// Reads the hits of one page. A cursor is valid only for the kind of order that produced it.
+fn read_ordered_hits(
+    scan: &ObjectScan<'_, '_>,
+    request: &SearchRequest,
+    mode: MatchMode,
+    start: Option<PageStart>,
+) -> Result<OrderedHits, AnalysisError> {
+    let limit = request.page_size()?;
+    let read_unranked = |after| match request.sort {
+        SearchSortOrder::Title => read_page_by_title(scan, mode, after, limit),
+        _ => read_page_by_arrival(scan, mode, after, limit),
+    };
+
+    match (is_ranked_search(scan, request), start) {
+        (true, None) => Ok(Ranking::new(scan, mode)?.read_page(GroupStart::FIRST, None, limit)?),
+        (true, Some(PageStart::Ranked(group, below))) => Ok(Ranking::new(scan, mode)?.read_page(group, below, limit)?),
+        (false, None) => read_unranked(None),
+        (false, Some(PageStart::After(position))) => read_unranked(Some(position)),
+        _ => Err(cursor::invalid_cursor_error().into()),
+    }
+}
+
+/// Explains each of `topics` that can mean several entities.
+fn describe_ambiguous_topics(context: &GatewayContext, topics: &[String]) -> Result<Vec<String>, AnalysisError> {
+    let catalogue = ReferenceStore::new(context).load_catalogue()?;
+    Ok(topics.iter().filter_map(|topic| catalogue.describe_ambiguity(&Topic::parse(topic)?)).collect())
 }
 
 fn read_page_by_arrival(
@@ -125,6 +140,8 @@ fn read_page_by_title(
     found.sort_by_cached_key(|(listed, hit)| {
         (hit.object.title.is_empty(), NormalisedWords::of(&hit.object.title), listed.handle.object.uuid)
     });
+
+    // Drop the hits of earlier pages.
     if let Some(after) = after {
         let last = found
             .iter()

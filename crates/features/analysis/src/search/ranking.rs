@@ -7,7 +7,7 @@
 use std::cmp::Reverse;
 use std::ops::ControlFlow;
 
-use cresset_hub::access::{SearchTerm, TermMatcher, TimelineQuery};
+use cresset_hub::access::{AuthorisedView, SearchTerm, TermMatcher, TimelineQuery, VisibleObject};
 use cresset_interop::headline::HeadlineQuery;
 use cresset_provenance::StoreError;
 
@@ -29,6 +29,25 @@ pub(super) struct OrderedHits {
     pub(super) next: Option<PageStart>,
     /// The number of hits on all pages, if known.
     pub(super) total: Option<usize>,
+}
+
+impl OrderedHits {
+    /// Adds the `hits` of the group at `start` that rank after `below`. Sets `next` if they exceed `limit`.
+    fn add_group(&mut self, start: GroupStart, hits: Vec<(Rank, ListedHit)>, below: Option<Rank>, limit: usize) {
+        let mut last_rank = below;
+        for (rank, hit) in hits {
+            let was_on_earlier_page = below.is_some_and(|below| rank >= below);
+            if was_on_earlier_page {
+                continue;
+            }
+            if self.found.len() == limit {
+                self.next = Some(PageStart::Ranked(start, last_rank));
+                return;
+            }
+            self.found.push(hit);
+            last_rank = Some(rank);
+        }
+    }
 }
 
 pub(super) struct Ranking<'r, 's, 'a> {
@@ -75,18 +94,10 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
             let is_only_group = start == GroupStart::FIRST && next_group.is_none();
             page.total = if is_only_group { Some(hits.len()) } else { None };
 
-            let mut last_rank = below;
-            for (rank, hit) in hits {
-                let was_on_earlier_page = below.is_some_and(|below| rank >= below);
-                if was_on_earlier_page {
-                    continue;
-                }
-                if page.found.len() == limit {
-                    page.next = Some(PageStart::Ranked(start, last_rank));
-                    return Ok(page);
-                }
-                page.found.push(hit);
-                last_rank = Some(rank);
+            // Stop if the page fills up within this group.
+            page.add_group(start, hits, below, limit);
+            if page.next.is_some() {
+                return Ok(page);
             }
 
             // This group is used up. Read the next one only if the page has room left.
@@ -129,12 +140,11 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
         in_headlines: bool,
         excluded: &[Vec<SearchTerm>],
     ) -> Result<(), StoreError> {
-        let context = self.scan.context;
         let matcher = TermMatcher::new(excluded);
         let excluded_count = excluded.len();
         let expected = RANKED_TOGETHER + 1 - group.hits.len();
-        // An excluded match may be anywhere in the object, so its beginning alone is not enough then.
 
+        // An excluded match may be anywhere in the object, so its beginning alone is not enough then.
         let timeline = TimelineQuery { accepts_beginning: excluded.is_empty(), ..timeline };
         self.scan.visit_matches(self.mode, timeline, expected, |listed, opened| {
             let Some(opened) = opened else { return Ok(ControlFlow::Continue(())) };
@@ -150,15 +160,21 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
                 return Ok(ControlFlow::Break(()));
             }
 
-            let schema = context.access.formats().schema(&opened.view().share().media_type);
-            let units = opened.view().units();
-            let (score, snippet) = score_object(schema, units, &self.words);
-            let snippet = snippet.or_else(|| Snippet::from_best_match(schema, units, &self.timeline.query.terms));
-            let object = ObjectRow::from_view(context, &opened);
-            let rank = Rank { in_headlines, score, reported: object.reported_at, position: listed.handle.position() };
-            group.hits.push((rank, (listed, ObjectSearchHit { object, snippet })));
+            group.hits.push(self.rank_hit(listed, &opened, in_headlines));
             Ok(ControlFlow::Continue(()))
         })
+    }
+
+    /// Scores a matching object, and builds its hit with a snippet.
+    fn rank_hit(&self, listed: VisibleObject, opened: &AuthorisedView, in_headlines: bool) -> (Rank, ListedHit) {
+        let context = self.scan.context;
+        let schema = context.access.formats().schema(&opened.view().share().media_type);
+        let units = opened.view().units();
+        let (score, snippet) = score_object(schema, units, &self.words);
+        let snippet = snippet.or_else(|| Snippet::from_best_match(schema, units, &self.timeline.query.terms));
+        let object = ObjectRow::from_view(context, opened);
+        let rank = Rank { in_headlines, score, reported: object.reported_at, position: listed.handle.position() };
+        (rank, (listed, ObjectSearchHit { object, snippet }))
     }
 }
 

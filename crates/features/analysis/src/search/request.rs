@@ -81,6 +81,15 @@ pub enum SearchSortOrder {
     Relevance,
 }
 
+impl SearchSortOrder {
+    const fn to_scan_direction(self) -> ScanDirection {
+        match self {
+            Self::Oldest => ScanDirection::OldestFirst,
+            Self::Newest | Self::Title | Self::Relevance => ScanDirection::NewestFirst,
+        }
+    }
+}
+
 impl FromStr for SearchSortOrder {
     type Err = QueryError;
 
@@ -103,19 +112,11 @@ impl SearchRequest {
         catalogue: &ReferenceCatalogue,
         mut terms: Vec<Vec<SearchTerm>>,
     ) -> Result<TimelineQuery, QueryError> {
-        // Every group of terms must match. Each value and topic is a group of its own, while any one sector is
-        // enough.
-        terms.extend(parse_entries("values", &self.values, |value| Ok(parse_value_terms(value).1))?);
-        terms.extend(parse_entries("topics", &self.topics, |text| {
-            parse_topic(text).map(|topic| catalogue.build_search_terms(&topic))
-        })?);
-        let sectors = parse_entries("sectors", &self.sectors, parse_sector)?;
-        if !sectors.is_empty() {
-            terms.push(sectors);
-        }
-
+        terms.extend(self.parse_term_groups(catalogue)?);
         let origins =
             parse_entries("countries", &self.countries, |country| find_hubs_in_country(context, country))?.concat();
+
+        // One period limits when an object arrived here, the other when its source reported it.
         let now = context.hub.now();
         let stored = read_range(("since", self.since.as_deref()), ("until", self.until.as_deref()), now)?;
         let reported = read_range(
@@ -129,14 +130,22 @@ impl SearchRequest {
             reported,
             formats: parse_entries("formats", &self.formats, |name| parse_media_type(context, name))?,
             tlps: parse_entries("tlp", &self.tlp, parse_tlp)?,
-            direction: match self.sort {
-                SearchSortOrder::Oldest => ScanDirection::OldestFirst,
-                SearchSortOrder::Newest | SearchSortOrder::Title | SearchSortOrder::Relevance => {
-                    ScanDirection::NewestFirst
-                }
-            },
+            direction: self.sort.to_scan_direction(),
             ..TimelineQuery::default()
         })
+    }
+
+    /// Parses the groups of terms that must all match. Each value and topic is a group, while any one sector is enough.
+    fn parse_term_groups(&self, catalogue: &ReferenceCatalogue) -> Result<Vec<Vec<SearchTerm>>, QueryError> {
+        let mut groups = parse_entries("values", &self.values, |value| Ok(parse_value_terms(value).1))?;
+        groups.extend(parse_entries("topics", &self.topics, |text| {
+            parse_topic(text).map(|topic| catalogue.build_search_terms(&topic))
+        })?);
+        let sectors = parse_entries("sectors", &self.sectors, parse_sector)?;
+        if !sectors.is_empty() {
+            groups.push(sectors);
+        }
+        Ok(groups)
     }
 
     pub(super) fn page_size(&self) -> Result<usize, QueryError> {

@@ -72,29 +72,35 @@ impl<'s, 'a> ObjectScan<'s, 'a> {
         let mut has_more = false;
 
         // Ask for one hit beyond the limit, to learn whether there are more.
-        self.visit_matches(
-            mode,
-            TimelineQuery { accepts_beginning: true, ..timeline },
-            limit + 1,
-            |listed, opened| {
-                if found.len() == limit {
-                    has_more = true;
-                    return Ok(ControlFlow::Break(()));
-                }
+        let timeline = TimelineQuery { accepts_beginning: true, ..timeline };
+        self.visit_matches(mode, timeline, limit + 1, |listed, opened| {
+            if found.len() == limit {
+                has_more = true;
+                return Ok(ControlFlow::Break(()));
+            }
 
-                // Only an object that was opened for matching has a snippet.
-                if let Some(opened) = opened {
-                    let schema = self.context.access.formats().schema(&opened.view().share().media_type);
-                    let snippet = Snippet::from_best_match(schema, opened.view().units(), &terms);
-                    let object = ObjectRow::from_view(self.context, &opened);
-                    found.push((listed, ObjectSearchHit { object, snippet }));
-                } else if let Some(object) = ObjectRow::from_listed(self.context, &self.reader, &listed)? {
-                    found.push((listed, ObjectSearchHit { object, snippet: None }));
-                }
-                Ok(ControlFlow::Continue(()))
-            },
-        )?;
+            if let Some(hit) = self.build_hit(&listed, opened.as_ref(), &terms)? {
+                found.push((listed, hit));
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
         Ok((found, has_more))
+    }
+
+    /// Builds the hit for an object, if it is readable. Only an object that was opened for matching has a snippet.
+    fn build_hit(
+        &self,
+        listed: &VisibleObject,
+        opened: Option<&AuthorisedView>,
+        terms: &[Vec<SearchTerm>],
+    ) -> Result<Option<ObjectSearchHit>, StoreError> {
+        let Some(opened) = opened else {
+            let row = ObjectRow::from_listed(self.context, &self.reader, listed)?;
+            return Ok(row.map(|object| ObjectSearchHit { object, snippet: None }));
+        };
+        let schema = self.context.access.formats().schema(&opened.view().share().media_type);
+        let snippet = Snippet::from_best_match(schema, opened.view().units(), terms);
+        Ok(Some(ObjectSearchHit { object: ObjectRow::from_view(self.context, opened), snippet }))
     }
 
     /// Adds the origin of each imported object.

@@ -23,35 +23,45 @@ const BACKGROUND: u16 = 1;
 ///
 /// Repetition adds nothing, so that long objects do not win by their length.
 pub(super) fn score_object(schema: &dyn Schema, units: &Units, words: &[Vec<SearchTerm>]) -> (u16, Option<Snippet>) {
-    let mut best_weights = vec![0; words.len()];
-    let mut snippet = None;
-    let mut snippet_weight = 0;
-
+    let mut best = BestMatches { weights: vec![0; words.len()], snippet: None, snippet_weight: 0 };
     for unit in units.iter() {
         for passage in passages(schema, &unit) {
-            let text = PassageText::new(&unit, &passage);
-            for (terms, best) in words.iter().zip(&mut best_weights) {
-                // Descriptions are long, so search one only if it could raise this word's weight.
-                if passage.place == PassageKind::Description && *best >= DESCRIPTION {
-                    continue;
-                }
-
-                let Some(term) = text.find_first_term(terms) else { continue };
-                let weight = weigh_match(&passage, &text, term);
-                *best = weight.max(*best);
-                if weight > snippet_weight {
-                    snippet_weight = weight;
-                    snippet = Some(Snippet::from_match_range(&passage, text.locate_term(term)));
-                }
-            }
+            best.add_passage(&passage, &PassageText::new(&unit, &passage), words);
         }
 
         // No place is worth more than the title.
-        if best_weights.iter().all(|best| *best == TITLE) {
+        if best.weights.iter().all(|weight| *weight == TITLE) {
             break;
         }
     }
-    (best_weights.iter().sum(), snippet)
+    (best.weights.iter().sum(), best.snippet)
+}
+
+/// The highest weight of each word so far, and a snippet of the highest of all.
+struct BestMatches {
+    weights: Vec<u16>,
+    snippet: Option<Snippet>,
+    snippet_weight: u16,
+}
+
+impl BestMatches {
+    /// Searches a passage for each word, and keeps the matches that beat the earlier ones.
+    fn add_passage(&mut self, passage: &Passage<'_>, text: &PassageText<'_>, words: &[Vec<SearchTerm>]) {
+        for (terms, best) in words.iter().zip(&mut self.weights) {
+            // Descriptions are long, so search one only if it could raise this word's weight.
+            if passage.place == PassageKind::Description && *best >= DESCRIPTION {
+                continue;
+            }
+
+            let Some(term) = text.find_first_term(terms) else { continue };
+            let weight = weigh_match(passage, text, term);
+            *best = weight.max(*best);
+            if weight > self.snippet_weight {
+                self.snippet_weight = weight;
+                self.snippet = Some(Snippet::from_match_range(passage, text.locate_term(term)));
+            }
+        }
+    }
 }
 
 fn weigh_match(passage: &Passage<'_>, text: &PassageText<'_>, term: &SearchTerm) -> u16 {

@@ -32,6 +32,22 @@ pub struct Snippet {
     pub after: String,
 }
 
+/// Returns the first term of each group that `text` has, and adds the numbers of those groups to `matched_groups`.
+fn match_groups<'t>(
+    text: &PassageText<'_>,
+    groups: &[&'t Vec<SearchTerm>],
+    matched_groups: &mut BTreeSet<usize>,
+) -> Vec<&'t SearchTerm> {
+    let mut matched_terms = Vec::new();
+    for (number, terms) in groups.iter().enumerate() {
+        if let Some(term) = text.find_first_term(terms) {
+            matched_terms.push(term);
+            matched_groups.insert(number);
+        }
+    }
+    matched_terms
+}
+
 impl Snippet {
     /// Builds a snippet from the visible passage that matches the most words and topics, or else from the first matching value.
     pub(super) fn from_best_match(schema: &dyn Schema, units: &Units, groups: &[Vec<SearchTerm>]) -> Option<Self> {
@@ -59,14 +75,9 @@ impl Snippet {
 
             for passage in passages(schema, &unit) {
                 let text = PassageText::new(&unit, &passage);
-                let mut matched_terms = Vec::new();
-                for (number, terms) in groups.iter().enumerate() {
-                    if let Some(term) = text.find_first_term(terms) {
-                        matched_terms.push(term);
-                        matched_groups.insert(number);
-                    }
-                }
+                let matched_terms = match_groups(&text, &groups, &mut matched_groups);
 
+                // The earlier passage wins a tie. The snippet shows its first matching term.
                 if matched_terms.len() > best_count
                     && let Some(first) = matched_terms.first()
                 {

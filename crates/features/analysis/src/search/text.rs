@@ -94,51 +94,66 @@ fn parse_condition_groups(parts: &[(usize, &str)]) -> Result<Vec<Vec<SearchTextC
     // Without `OR`, brackets cannot change the meaning, and may belong to a value.
     let has_or = parts.iter().any(|(_, part)| *part == OR);
 
-    let mut groups: Vec<Vec<SearchTextCondition>> = Vec::new();
-    let mut pending_or = None;
-    let mut is_in_brackets = false;
-    let mut follows_lone_bracket = false;
-    let mut count = 0;
-
+    let mut parser = GroupParser::default();
     for &(at, part) in parts {
-        if part == OR {
-            if groups.is_empty() || pending_or.replace(at).is_some() {
-                return Err(lone_or_error(at));
-            }
-            continue;
+        if part != OR {
+            parser.add_part(at, part, has_or)?;
+        } else if parser.groups.is_empty() || parser.pending_or.replace(at).is_some() {
+            return Err(lone_or_error(at));
         }
+    }
 
+    match parser.pending_or {
+        Some(at) => Err(lone_or_error(at)),
+        None => Ok(parser.groups),
+    }
+}
+
+/// The state of [`parse_condition_groups`] between two parts.
+#[derive(Default)]
+struct GroupParser {
+    groups: Vec<Vec<SearchTextCondition>>,
+    /// The offset of an `OR` that still lacks its right side.
+    pending_or: Option<usize>,
+    is_in_brackets: bool,
+    follows_lone_bracket: bool,
+    count: usize,
+}
+
+impl GroupParser {
+    /// Parses one part other than `OR`. With `has_or`, it may open or close brackets.
+    fn add_part(&mut self, at: usize, part: &str, has_or: bool) -> Result<(), SyntaxError> {
         let without_opening = if has_or { part.trim_start_matches('(') } else { part };
         let bare = if has_or { without_opening.trim_end_matches(')') } else { part };
         let opens_bracket = without_opening.len() < part.len();
         let closes_bracket = bare.len() < without_opening.len();
         let start = at + part.len() - without_opening.len();
 
-        if let Some(condition) = parse_condition(bare).map_err(|(offset, reason)| (start + offset, reason))? {
-            count += 1;
-            if count > CONDITIONS_MAX {
-                return Err((at, format!("it has more than {CONDITIONS_MAX} words; look up a list instead")));
-            }
-
-            // After `OR`, a condition joins the last group. Otherwise it begins a new one.
-            match (pending_or.take(), groups.last_mut()) {
-                (Some(_), Some(alternatives)) => alternatives.push(condition),
-                (None, Some(_)) if is_in_brackets && !follows_lone_bracket => {
-                    let reason = "brackets can hold only words that `OR` joins; put a phrase in quotes";
-                    return Err((at, reason.to_owned()));
-                }
-                _ => groups.push(vec![condition]),
-            }
-            follows_lone_bracket = false;
-        } else {
-            follows_lone_bracket |= opens_bracket;
+        match parse_condition(bare).map_err(|(offset, reason)| (start + offset, reason))? {
+            Some(condition) => self.add_condition(at, condition)?,
+            None => self.follows_lone_bracket |= opens_bracket,
         }
-        is_in_brackets = (is_in_brackets || opens_bracket) && !closes_bracket;
+        self.is_in_brackets = (self.is_in_brackets || opens_bracket) && !closes_bracket;
+        Ok(())
     }
 
-    match pending_or {
-        Some(at) => Err(lone_or_error(at)),
-        None => Ok(groups),
+    /// After `OR`, a condition joins the last group. Otherwise it begins a new one.
+    fn add_condition(&mut self, at: usize, condition: SearchTextCondition) -> Result<(), SyntaxError> {
+        self.count += 1;
+        if self.count > CONDITIONS_MAX {
+            return Err((at, format!("it has more than {CONDITIONS_MAX} words; look up a list instead")));
+        }
+
+        match (self.pending_or.take(), self.groups.last_mut()) {
+            (Some(_), Some(alternatives)) => alternatives.push(condition),
+            (None, Some(_)) if self.is_in_brackets && !self.follows_lone_bracket => {
+                let reason = "brackets can hold only words that `OR` joins; put a phrase in quotes";
+                return Err((at, reason.to_owned()));
+            }
+            _ => self.groups.push(vec![condition]),
+        }
+        self.follows_lone_bracket = false;
+        Ok(())
     }
 }
 
@@ -165,6 +180,15 @@ fn parse_condition(part: &str) -> Result<Option<SearchTextCondition>, SyntaxErro
         return Ok(None);
     }
     let Some(phrase) = Phrase::of(bare) else { return Ok(None) };
+    parse_phrase_condition(part, phrase).map(Some)
+}
+
+/// Decides whether `part`, whose words are `phrase`, is searched for as words, as a prefix or as a value.
+fn parse_phrase_condition(part: &str, phrase: Phrase) -> Result<SearchTextCondition, SyntaxError> {
+    let bare = part.trim_matches(QUOTES);
+    let value_term = || SearchTerm::Value(SearchValue::read(bare));
+
+    // Refuse a `*` that follows too few characters, or that stands inside a word.
     let last_word = phrase.words().next_back().unwrap_or_default();
     let is_long_enough = last_word.chars().count() >= PREFIX_CHARS_MIN;
     let is_prefix = bare.ends_with('*');
@@ -182,14 +206,14 @@ fn parse_condition(part: &str) -> Result<Option<SearchTextCondition>, SyntaxErro
     let is_plain = !part.contains(QUOTES) && is_long_enough && last_word.chars().all(char::is_alphabetic);
     let terms = match observable {
         _ if is_prefix => vec![SearchTerm::Words(phrase.to_prefix(usize::MAX))],
-        Observable::Text(_) if is_plain => return Ok(Some(SearchTextCondition::Plain(phrase))),
+        Observable::Text(_) if is_plain => return Ok(SearchTextCondition::Plain(phrase)),
         Observable::Text(_) => vec![SearchTerm::Words(phrase)],
         // Search by value only. That also finds mentions in text, and as words these would be just common numbers.
         Observable::Address(_) | Observable::Network(_) | Observable::Digest(_) => vec![value_term()],
         // Search both ways: `Node.js`, for example, is both a domain and a product name.
         _ => vec![value_term(), SearchTerm::Words(phrase)],
     };
-    Ok(Some(SearchTextCondition::Fixed(terms)))
+    Ok(SearchTextCondition::Fixed(terms))
 }
 
 /// Returns the byte offset of the first `*` that a letter or digit follows.

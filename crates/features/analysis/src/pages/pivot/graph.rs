@@ -8,6 +8,7 @@ use cresset_ui::text::formatted;
 use super::link::{PivotLink, display_source, display_title};
 use crate::mention::Mention;
 use crate::related::{RelatedObject, RelatedObjects};
+use crate::row::ObjectRow;
 
 /// Maximum number of objects and shared features in the graph. The table lists all of them.
 const OBJECTS_MAX: usize = 6;
@@ -19,6 +20,9 @@ const TOP: usize = 24;
 const FEATURE_CHARS: usize = 33;
 const TITLE_CHARS: usize = 39;
 const DAY_FORMAT: &str = "%-d %b %Y";
+// The report chart's measures, in pixels.
+const CHART_ROW: usize = 34;
+const CHART_BOTTOM_TRIM: usize = 6;
 
 /// A three-column graph: an object, its values and names, and the other objects that contain them.
 pub(super) struct RelatedGraph {
@@ -67,45 +71,45 @@ impl RelatedGraph {
         let rows = chosen.len().max(hits.len());
         let node_y = |row: usize, count: usize| TOP + ((rows - count) * ROW + (2 * row + 1) * ROW) / 2;
 
+        // Join each shared feature to every object that has it.
         let mut features = Vec::new();
         let mut edges = Vec::new();
         for (row, reason) in chosen.iter().enumerate() {
-            let PivotLink { url, text, is_value, .. } = PivotLink::new(page, reason);
-            let y = node_y(row, chosen.len());
-            let class = if is_value { "s2" } else { "s3" };
+            let feature = RelatedGraphNode::from_feature(page, reason, node_y(row, chosen.len()));
             for (hit_row, hit) in hits.iter().enumerate() {
                 if hit.reasons.contains(reason) {
-                    edges.push((y, node_y(hit_row, hits.len()), class));
+                    edges.push((feature.y, node_y(hit_row, hits.len()), feature.class));
                 }
             }
-            features.push(RelatedGraphNode {
-                y,
-                class,
-                label: truncate_label(&text, FEATURE_CHARS),
-                full_label: text,
-                url,
-            });
+            features.push(feature);
         }
 
         let mut objects = Vec::new();
         for (row, hit) in hits.iter().enumerate() {
-            let full_label = display_title(&hit.object);
-            let label = match hit.object.imported_from.as_deref().or(hit.object.country.as_deref()) {
-                Some(country) => format!("{country} · {full_label}"),
-                None => full_label.clone(),
-            };
-            let y = node_y(row, hits.len());
-            let url = format!("/objects/{}", hit.object.uuid);
-            objects.push(RelatedGraphNode {
-                y,
-                class: "s6",
-                label: truncate_label(&label, TITLE_CHARS),
-                full_label,
-                url,
-            });
+            objects.push(RelatedGraphNode::from_object(&hit.object, node_y(row, hits.len())));
         }
 
         Self { height: TOP + rows * ROW, middle: TOP + rows * ROW / 2, features, objects, edges }
+    }
+}
+
+impl RelatedGraphNode {
+    /// The node of a shared value or name.
+    fn from_feature(page: &Page, feature: &Mention, y: usize) -> Self {
+        let PivotLink { url, text, is_value, .. } = PivotLink::new(page, feature);
+        let class = if is_value { "s2" } else { "s3" };
+        Self { y, class, label: truncate_label(&text, FEATURE_CHARS), full_label: text, url }
+    }
+
+    /// The node of a related object, labelled with its source and title.
+    fn from_object(object: &ObjectRow, y: usize) -> Self {
+        let full_label = display_title(object);
+        let label = match object.imported_from.as_deref().or(object.country.as_deref()) {
+            Some(country) => format!("{country} · {full_label}"),
+            None => full_label.clone(),
+        };
+        let url = format!("/objects/{}", object.uuid);
+        Self { y, class: "s6", label: truncate_label(&label, TITLE_CHARS), full_label, url }
     }
 }
 
@@ -135,30 +139,18 @@ impl ReportChart {
     pub(super) fn new(result: &RelatedObjects) -> Self {
         // The object itself comes last, so that it is drawn on top.
         let objects = Vec::from_iter(result.related.iter().map(|hit| &hit.object).chain([&result.object]));
-        let mut by_time = objects.clone();
-        by_time.sort_by_key(|object| object.reported_at);
-        let (first, last) = match (by_time.first(), by_time.last()) {
-            (Some(earliest), Some(latest)) => (earliest.reported_at, latest.reported_at),
-            _ => (0, 0),
-        };
+        let first = objects.iter().map(|object| object.reported_at).min().unwrap_or(0);
+        let last = objects.iter().map(|object| object.reported_at).max().unwrap_or(0);
 
         // The country that reported first gets the top row.
-        let mut countries = Vec::new();
-        for country in by_time.iter().copied().map(display_source) {
-            if !countries.contains(&country) {
-                countries.push(country);
-            }
-        }
+        let countries = list_sources_by_first_report(objects.clone());
+        let row_y = |row: usize| TOP + row * CHART_ROW;
 
-        let row_y = |row: usize| 24 + row * 34;
         let mut marks = Vec::new();
         for object in objects {
-            let fraction =
-                if first == last { 0.5 } else { (object.reported_at - first) as f64 / (last - first) as f64 };
             let row = countries.iter().position(|country| *country == display_source(object)).unwrap_or(0);
             marks.push(ReportChartPoint {
-                // Leave a margin of 3 % on each side.
-                x: format!("{:.1}%", 3.0 + 94.0 * fraction),
+                x: format_time_position(object.reported_at, first, last),
                 y: row_y(row),
                 is_subject: object.uuid == result.object.uuid,
                 label: display_title(object),
@@ -166,13 +158,31 @@ impl ReportChart {
         }
 
         Self {
-            height: row_y(countries.len()) - 6,
+            height: row_y(countries.len()) - CHART_BOTTOM_TRIM,
             rows: countries.iter().enumerate().map(|(row, country)| (row_y(row), country.clone())).collect(),
             marks,
             from: formatted(first, DAY_FORMAT),
             until: formatted(last, DAY_FORMAT),
         }
     }
+}
+
+/// Lists the sources of `objects`, each once, in the order of their first reports.
+fn list_sources_by_first_report(mut objects: Vec<&ObjectRow>) -> Vec<String> {
+    objects.sort_by_key(|object| object.reported_at);
+    let mut sources = Vec::new();
+    for source in objects.into_iter().map(display_source) {
+        if !sources.contains(&source) {
+            sources.push(source);
+        }
+    }
+    sources
+}
+
+/// Places `time` between `first` and `last` as a percentage, with a margin of 3 % on each side.
+fn format_time_position(time: u64, first: u64, last: u64) -> String {
+    let fraction = if first == last { 0.5 } else { (time - first) as f64 / (last - first) as f64 };
+    format!("{:.1}%", 3.0 + 94.0 * fraction)
 }
 
 fn truncate_label(text: &str, chars: usize) -> String {

@@ -55,7 +55,7 @@ pub(super) async fn show_profile(viewer: Viewer, Path(token): Path<String>, quer
     }
 
     let limit = if query.has("objects", "all") { Some(OBJECTS_MAX) } else { None };
-    let mut profile = load_profile(&viewer, pivot.clone(), limit).await?;
+    let profile = load_profile(&viewer, pivot.clone(), limit).await?;
     // Pad the response time, which would otherwise reveal that hidden objects matched.
     pad_search(started).await;
 
@@ -64,6 +64,11 @@ pub(super) async fn show_profile(viewer: Viewer, Path(token): Path<String>, quer
         return redirect(entity.topic.clone());
     }
 
+    render_profile(&viewer, &token, &query, profile)
+}
+
+/// Renders a loaded profile, with its newest reports first.
+fn render_profile(viewer: &Viewer, token: &str, query: &FormFields, mut profile: SubjectProfile) -> PageResult {
     profile.objects.sort_by_key(|object| std::cmp::Reverse(object.reported_at));
     let entity = profile.entity.as_ref();
     let is_value = !["tag", "name"].contains(&profile.kind.as_str()) && TopicKind::named(&profile.kind).is_none();

@@ -17,6 +17,7 @@ use cresset_ui::{FormFields, Page, PageError, PageResult, Viewer, render_with_st
 
 use super::form::{build_export_response, parse_export_format, parse_search_request, reject_field, run_query};
 use crate::error::AnalysisError;
+use crate::export::ResultExportFormat;
 use crate::lookup::{LookupRequest, LookupRow, look_up_values};
 use crate::pages::navigation::SEARCH;
 use crate::reference::ReferenceStore;
@@ -86,6 +87,7 @@ pub(super) async fn handle_search(viewer: Viewer, mut form: FormFields) -> PageR
         ..parse_search_request(&form)
     };
 
+    // An invalid field is shown on the form, in place of results.
     let outcome =
         run_query(&viewer, &form, move |context, reader| TextSearchResults::run_search(context, reader, &request))
             .await?;
@@ -98,12 +100,7 @@ pub(super) async fn handle_search(viewer: Viewer, mut form: FormFields) -> PageR
     };
 
     if let (Some(results), Some(format)) = (&results, export_format) {
-        // A file has no next page, so refuse rather than export only a part.
-        if results.found.next.is_some() {
-            return Err(PageError::bad_request(format!("The search has more than {} hits.", number(HITS_MAX)))
-                .with_hint("Go back, and export one period or country at a time."));
-        }
-        return build_export_response(&results.found, format, SearchPage::to_csv);
+        return export_hits(&results.found, format);
     }
 
     // The start page's results omit TLP:RED, so a cleared viewer gets links to the newest such objects.
@@ -112,6 +109,25 @@ pub(super) async fn handle_search(viewer: Viewer, mut form: FormFields) -> PageR
         page.closed = viewer.read(|reader| Ok(list_newest_red(&reader.with_red())?)).await?;
     }
     render_with_status(page.form.status(), &page)
+}
+
+/// Responds with the hits as a file. A file has no next page, so this refuses rather than export only a part.
+fn export_hits(found: &SearchPage, format: ResultExportFormat) -> PageResult {
+    if found.next.is_some() {
+        return Err(PageError::bad_request(format!("The search has more than {} hits.", number(HITS_MAX)))
+            .with_hint("Go back, and export one period or country at a time."));
+    }
+    build_export_response(found, format, SearchPage::to_csv)
+}
+
+/// Whether `name` consists of plain words, and some object has them as a phrase.
+fn is_known_phrase(context: &GatewayContext, reader: &Reader<'_>, name: &str) -> Result<bool, AnalysisError> {
+    let is_plain = name.chars().all(|character| character.is_alphanumeric() || " -_.'".contains(character));
+    if !is_plain {
+        return Ok(false);
+    }
+    let request = SearchRequest { text: format!("\"{name}\""), limit: Some(1), ..SearchRequest::default() };
+    Ok(!search(context, reader, &request)?.hits.is_empty())
 }
 
 /// Lists the newest TLP:RED objects without opening them, so no read is logged.
@@ -168,6 +184,7 @@ impl TextSearchResults {
             return Ok(results);
         }
 
+        // Text that is a value, such as an address or a hash, is looked up as that.
         if SearchValue::read(&request.text).kind() != "text" {
             let lookup = LookupRequest { values: vec![request.text.clone()], ..LookupRequest::default() };
             results.value = look_up_values(context, reader, &lookup)?.values.pop();
@@ -178,13 +195,8 @@ impl TextSearchResults {
         results.topics = find_named_topics(context, reader, name)?;
 
         // Text that names no topic may still be a name, if some object has it as a phrase.
-        let is_plain = name.chars().all(|character| character.is_alphanumeric() || " -_.'".contains(character));
-        if is_plain && results.topics.is_empty() && !results.found.hits.is_empty() {
-            let phrase_request =
-                SearchRequest { text: format!("\"{name}\""), limit: Some(1), ..SearchRequest::default() };
-            if !search(context, reader, &phrase_request)?.hits.is_empty() {
-                results.name = Some(name.to_owned());
-            }
+        if results.topics.is_empty() && !results.found.hits.is_empty() && is_known_phrase(context, reader, name)? {
+            results.name = Some(name.to_owned());
         }
         Ok(results)
     }

@@ -89,7 +89,11 @@ impl AttackObjects {
             "relationship" => return self.add_link(object),
             _ => return self.add_structure(uuid, object),
         };
+        self.add_record(uuid, kind, object)
+    }
 
+    /// Adds an actor, malware, campaign or technique, and counts it for its domain.
+    fn add_record(&mut self, uuid: String, kind: TopicKind, object: &AttackObject) -> Option<()> {
         // The kill chain tells the domain best. Otherwise take a stated one, and Enterprise before the others.
         let phases = Vec::from_iter(
             object.kill_chain_phases.iter().flatten().filter(|phase| is_attack_source(&phase.kill_chain_name)),

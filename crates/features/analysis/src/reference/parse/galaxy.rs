@@ -50,11 +50,7 @@ impl GalaxyClusters {
     /// Converts the clusters to a catalogue. Fails if `galaxy` is not a type that names actors, malware, campaigns
     /// or techniques.
     pub(super) fn into_source(self, galaxy: &str, version: &Value) -> Result<ReferenceSource, Problem> {
-        let kind = kind_of_galaxy(galaxy).filter(|kind| *kind != TopicKind::Vulnerability && is_slug(galaxy));
-        let Some(kind) = kind else {
-            let problem = format!("the galaxy {} has no actors, malware, campaigns or techniques", quote_input(galaxy));
-            return Err(Problem::hinted(problem, "import a galaxy such as `threat-actor` or `malpedia`"));
-        };
+        let kind = parse_galaxy_kind(galaxy)?;
 
         // The version may be a number or a string.
         let edition = version.as_f64().map(|number| number as u64).or_else(|| version.as_str()?.parse().ok());
@@ -69,19 +65,7 @@ impl GalaxyClusters {
         for cluster in self.0 {
             let Some(record) = cluster.to_record(kind) else { continue };
             let key = cluster.uuid.as_deref().and_then(normalise_uuid).unwrap_or_else(|| record.name.clone());
-
-            for relation in cluster.related.iter().flatten() {
-                let Some(target) = relation.target.as_deref().and_then(normalise_uuid) else { continue };
-                match relation.type_name.as_deref() {
-                    Some("uses") => {
-                        source.uses.entry(key.clone()).or_default().insert(target);
-                    }
-                    Some("revoked-by") => {
-                        source.successors.insert(key.clone(), target);
-                    }
-                    _ => {}
-                }
-            }
+            cluster.add_relations(&key, &mut source);
             source.add_record(key, record);
         }
         Ok(source)
@@ -89,6 +73,22 @@ impl GalaxyClusters {
 }
 
 impl GalaxyCluster {
+    /// Records in `source`, under the cluster's `key`, what the cluster uses and what replaces it.
+    fn add_relations(&self, key: &str, source: &mut ReferenceSource) {
+        for relation in self.related.iter().flatten() {
+            let Some(target) = relation.target.as_deref().and_then(normalise_uuid) else { continue };
+            match relation.type_name.as_deref() {
+                Some("uses") => {
+                    source.uses.entry(key.to_owned()).or_default().insert(target);
+                }
+                Some("revoked-by") => {
+                    source.successors.insert(key.to_owned(), target);
+                }
+                _ => {}
+            }
+        }
+    }
+
     /// Converts the cluster to a record. Returns `None` if its name is invalid, or if it is a technique without an
     /// ATT&CK id.
     fn to_record(&self, kind: TopicKind) -> Option<ReferenceRecord> {
@@ -102,19 +102,13 @@ impl GalaxyCluster {
             return None;
         }
 
-        // The tactic is the part of a kill chain phase after its last colon.
-        let tactics = iter_strings(&meta.kill_chain).filter_map(|phase| validate_name(phase.rsplit(':').next()?));
-        let mut tactics = Vec::from_iter(tactics.take(ALIASES_MAX));
-        tactics.sort_unstable();
-        tactics.dedup();
-
         Some(ReferenceRecord {
             kind,
             name: validate_name(suffixed.map_or(self.value.as_str(), |(name, _)| name))?,
             id: id.map(str::to_owned),
             aliases: iter_strings(&meta.synonyms).filter_map(validate_name).take(ALIASES_MAX).collect(),
             description: self.description.clone().unwrap_or_default(),
-            tactics,
+            tactics: parse_tactics(&meta.kill_chain),
             domain: None,
             modified: 0,
         })
@@ -148,6 +142,24 @@ impl<'de> Visitor<'de> for GalaxyClusters {
         }
         Ok(self)
     }
+}
+
+/// Returns the kind of entity that a galaxy's type names.
+fn parse_galaxy_kind(galaxy: &str) -> Result<TopicKind, Problem> {
+    let kind = kind_of_galaxy(galaxy).filter(|kind| *kind != TopicKind::Vulnerability && is_slug(galaxy));
+    kind.ok_or_else(|| {
+        let problem = format!("the galaxy {} has no actors, malware, campaigns or techniques", quote_input(galaxy));
+        Problem::hinted(problem, "import a galaxy such as `threat-actor` or `malpedia`")
+    })
+}
+
+/// Lists the tactics of a kill chain, each once. A tactic is the part of a phase after its last colon.
+fn parse_tactics(kill_chain: &Value) -> Vec<String> {
+    let tactics = iter_strings(kill_chain).filter_map(|phase| validate_name(phase.rsplit(':').next()?));
+    let mut tactics = Vec::from_iter(tactics.take(ALIASES_MAX));
+    tactics.sort_unstable();
+    tactics.dedup();
+    tactics
 }
 
 fn iter_strings(value: &Value) -> impl Iterator<Item = &str> {

@@ -29,22 +29,7 @@ struct ReferenceFile {
 
 /// Parses a bundle of ATT&CK or the clusters of a galaxy. Refuses a file that is too large or describes nothing.
 pub(super) fn parse(file: impl Read) -> Result<ReferenceSource, Problem> {
-    let mut file = BufReader::with_capacity(64 << 10, file.take(FILE_BYTES_MAX as u64));
-    if file.fill_buf().is_ok_and(|start| start.starts_with(BYTE_ORDER_MARK)) {
-        file.consume(BYTE_ORDER_MARK.len());
-    }
-
-    let document: ReferenceFile = match serde_json::from_reader(&mut file) {
-        Ok(document) => document,
-        // To the parser, reaching the size limit looks like the end of the file.
-        Err(_) if file.get_ref().limit() == 0 => {
-            return Err(Problem::hinted(format!("it is larger than {} MiB", FILE_BYTES_MAX >> 20), EXPECTED));
-        }
-        Err(error) if error.is_eof() => return Err(Problem::hinted("it is empty or cut short", "download it again")),
-        Err(error) => return Err(Problem::hinted(format!("it cannot be read: {error}"), EXPECTED)),
-    };
-
-    let source = match document {
+    let source = match read_document(file)? {
         ReferenceFile { objects: Some(objects), .. } => objects.into_source()?,
         ReferenceFile { values: Some(clusters), type_name: Some(galaxy), version, .. } => {
             clusters.into_source(&galaxy, &version)?
@@ -57,4 +42,22 @@ pub(super) fn parse(file: impl Read) -> Result<ReferenceSource, Problem> {
         return Err(Problem::hinted("it describes no actor, malware, campaign or technique", EXPECTED));
     }
     Ok(source)
+}
+
+/// Reads the JSON document, up to the size limit.
+fn read_document(file: impl Read) -> Result<ReferenceFile, Problem> {
+    let mut file = BufReader::with_capacity(64 << 10, file.take(FILE_BYTES_MAX as u64));
+    if file.fill_buf().is_ok_and(|start| start.starts_with(BYTE_ORDER_MARK)) {
+        file.consume(BYTE_ORDER_MARK.len());
+    }
+
+    match serde_json::from_reader(&mut file) {
+        Ok(document) => Ok(document),
+        // To the parser, reaching the size limit looks like the end of the file.
+        Err(_) if file.get_ref().limit() == 0 => {
+            Err(Problem::hinted(format!("it is larger than {} MiB", FILE_BYTES_MAX >> 20), EXPECTED))
+        }
+        Err(error) if error.is_eof() => Err(Problem::hinted("it is empty or cut short", "download it again")),
+        Err(error) => Err(Problem::hinted(format!("it cannot be read: {error}"), EXPECTED)),
+    }
 }
