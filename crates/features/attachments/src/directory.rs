@@ -217,22 +217,7 @@ impl AttachmentDirectory {
         self.with_index(|index| {
             let reserved_bytes = file::length_with_chunks(layout, layout.count());
             file::create_directory(&self.path).map_err(|error| self.io_error(error))?;
-
-            // The file must fit both in the quota and on the disk, where incomplete files will still grow.
-            let total_reserved =
-                index.values().map(|item| item.reserved_bytes).fold(reserved_bytes, u64::saturating_add);
-            let over_quota = total_reserved.saturating_sub(self.bytes_max);
-            let bytes_to_write = count_unwritten_bytes(index).saturating_add(reserved_bytes);
-            let over_disk = self.measure_disk_shortfall(bytes_to_write).map_err(|error| self.io_error(error))?;
-
-            // Evict nothing unless that frees enough.
-            let bytes_to_free = over_quota.max(over_disk);
-            let (copies, freeable_bytes) = select_copies_to_evict(index, bytes_to_free, is_held)?;
-            if freeable_bytes < bytes_to_free {
-                let is_over_quota = freeable_bytes < over_quota;
-                return Err(self.no_room_error(reserved_bytes, is_over_quota));
-            }
-            self.evict(index, &copies)?;
+            self.make_room(index, reserved_bytes, is_held)?;
 
             let path = stage.path(&self.path, &id);
             if let Err(error) = ContentFile::create(&path, layout) {
@@ -245,6 +230,23 @@ impl AttachmentDirectory {
             index.insert(id, item.clone());
             Ok(item)
         })
+    }
+
+    /// Evicts copies until a file of `bytes` fits, or fails without evicting any.
+    fn make_room(&self, index: &mut FileIndex, bytes: u64, is_held: LegalHoldCheck<'_>) -> Result<(), ServiceError> {
+        // The file must fit both in the quota and on the disk, where incomplete files will still grow.
+        let total_reserved = index.values().map(|item| item.reserved_bytes).fold(bytes, u64::saturating_add);
+        let over_quota = total_reserved.saturating_sub(self.bytes_max);
+        let bytes_to_write = count_unwritten_bytes(index).saturating_add(bytes);
+        let over_disk = self.measure_disk_shortfall(bytes_to_write).map_err(|error| self.io_error(error))?;
+
+        let bytes_to_free = over_quota.max(over_disk);
+        let (copies, freeable_bytes) = select_copies_to_evict(index, bytes_to_free, is_held)?;
+        if freeable_bytes < bytes_to_free {
+            let is_over_quota = freeable_bytes < over_quota;
+            return Err(self.no_room_error(bytes, is_over_quota));
+        }
+        self.evict(index, &copies)
     }
 
     /// Evicts copies if other disk usage has pushed free space below `free_bytes_min`.

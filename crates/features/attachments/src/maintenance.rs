@@ -139,8 +139,7 @@ impl AttachmentMaintenance {
 
     /// Checks every file against its manifest's status, because a restore can bring back any file, and deletes orphans.
     fn reconcile_files(&self) -> Result<(), ServiceError> {
-        let AttachmentContext { directory, publisher, storage, .. } = &*self.context;
-        let orphaned_since = storage.key_values(Dataset::AttachmentOrphans);
+        let AttachmentContext { directory, publisher, .. } = &*self.context;
 
         // A publication that waits to be sent has no manifest in the catalogue yet.
         let holds = publisher.list_held()?.into_iter().flat_map(|(_, held)| held.objects);
@@ -161,8 +160,12 @@ impl AttachmentMaintenance {
                 }
             }
         }
+        self.forget_former_orphans(&orphans)
+    }
 
-        // Forget the files that are gone, or have a manifest again.
+    /// Forgets the files that are no longer among `orphans`: they are gone, or have a manifest again.
+    fn forget_former_orphans(&self, orphans: &BTreeSet<String>) -> Result<(), ServiceError> {
+        let orphaned_since = self.context.storage.key_values(Dataset::AttachmentOrphans);
         let former = orphaned_since.list_names("")?.into_iter().filter(|name| !orphans.contains(name));
         let removals: Vec<_> = former.map(|name| (name, None)).collect();
         if removals.is_empty() { Ok(()) } else { Ok(orphaned_since.apply(removals)?) }

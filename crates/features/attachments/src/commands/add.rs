@@ -49,7 +49,7 @@ pub struct AddArguments {
     #[arg(long, value_name = "UUID")]
     about: Option<String>,
     /// When the content was recorded: 2026-03-31 (UTC), RFC 3339 or Unix time.
-    #[arg(long, value_name = "TIME", value_parser = period::start)]
+    #[arg(long, value_name = "TIME", value_parser = period::parse_start)]
     recorded: Option<UnixSeconds>,
     /// The terms under which the content may be used.
     #[arg(long, value_name = "TEXT")]
@@ -73,7 +73,7 @@ pub struct AddArguments {
     #[arg(long, value_enum, default_value = "normal")]
     lane: LaneArgument,
     /// Wait this long before sending (90s, 5m, 24h; 0 for no wait). `cresset publish undo` cancels it.
-    #[arg(long, value_name = "DURATION", value_parser = duration::seconds)]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_seconds)]
     hold: Option<u64>,
     /// All hubs, including this one, destroy the attachment at this time (2027-06-30, 2027-06-30T12:00:00Z).
     #[arg(long, value_name = "TIME")]
@@ -120,38 +120,62 @@ pub(super) fn run(client: &ControlClient, arguments: &AddArguments, output: Outp
         None => None,
     };
 
-    // The hub resumes an earlier upload of the same request. A plan is only valid for the upload it was made from.
-    let upload: UploadProgress = client.post(UPLOADS, &request)?;
-    let id = &upload.id;
-    let target = format!("{UPLOADS}/{id}");
-    if approved_plan.is_some() && upload.offset == 0 {
-        client.post::<DropContentResponse>(&format!("{target}/cancel"), &())?;
+    let upload = start_upload(client, arguments, &request)?;
+    upload_unchanged_file(client, path, &file, &request, &upload, output)?;
+
+    match &arguments.plan_out {
+        Some(plan_path) => save_plan(client, &format!("{UPLOADS}/{}", upload.id), plan_path, output),
+        None => finish_upload(client, &upload.id, approved_plan, output),
+    }
+}
+
+/// Starts an upload, or resumes an earlier one of the same request. A plan is only valid for the upload it was made from.
+fn start_upload(
+    client: &ControlClient,
+    arguments: &AddArguments,
+    request: &NewUpload,
+) -> Result<UploadProgress, CommandError> {
+    let path = arguments.file.as_path();
+    let upload: UploadProgress = client.post(UPLOADS, request)?;
+    if arguments.plan.is_some() && upload.offset == 0 {
+        cancel_upload(client, &upload.id)?;
         let hint = "give the same file and options as with --plan-out, within a day";
         return Err(CommandError::input_error(path, "the hub has no upload of this file that matches the plan", hint));
     }
+    Ok(upload)
+}
 
+fn cancel_upload(client: &ControlClient, id: &str) -> Result<DropContentResponse, ClientError> {
+    client.post(&format!("{UPLOADS}/{id}/cancel"), &())
+}
+
+/// Uploads the rest of a file, and cancels the upload if the file has changed meanwhile.
+fn upload_unchanged_file(
+    client: &ControlClient,
+    path: &Path,
+    file: &File,
+    request: &NewUpload,
+    upload: &UploadProgress,
+    output: Output,
+) -> Result<(), CommandError> {
+    let file_error = |source| CommandError::file_error(path, source);
+    let id = &upload.id;
+
+    // If the transfer breaks off, tell the user how to go on.
     print_resume_note(output, upload.offset, upload.size);
     let resume_hint =
         format!("Repeat the command within a day to resume it. `cresset attachment drop {id}` cancels the upload.");
-    let stored_bytes =
-        upload_content(client, path, &file, &upload).inspect_err(|_| print_note(output, &resume_hint))?;
+    let stored_bytes = upload_content(client, path, file, upload).inspect_err(|_| print_note(output, &resume_hint))?;
 
     // A write during the upload could leave the hub with a mix of old and new content.
     let has_changed = stored_bytes != request.size
         || Some(compute_fingerprint(&file.metadata().map_err(file_error)?)) != request.fingerprint;
     if has_changed {
-        client.post::<DropContentResponse>(&format!("{target}/cancel"), &())?;
-        return Err(CommandError::input_error(
-            path,
-            "it changed while it was read",
-            "add it again when it is complete",
-        ));
+        cancel_upload(client, id)?;
+        let hint = "add it again when it is complete";
+        return Err(CommandError::input_error(path, "it changed while it was read", hint));
     }
-
-    match &arguments.plan_out {
-        Some(plan_path) => save_plan(client, &target, plan_path, output),
-        None => finish_upload(client, id, approved_plan, output),
-    }
+    Ok(())
 }
 
 fn open_regular_file(path: &Path) -> Result<File, CommandError> {
@@ -219,15 +243,13 @@ fn upload_content(
     let bar = new_progress_bar("storing", offset, size);
 
     while offset < size {
+        // Send the next part, from the offset that the hub has confirmed.
         let mut part = file.try_clone().map_err(file_error)?;
         part.seek(SeekFrom::Start(offset)).map_err(file_error)?;
         let part = bar.wrap_read(part.take(PART_BYTES.min(size - offset)));
 
-        let response: UploadProgress = match client.upload_stream(
-            &target,
-            QueryStringBuilder::default().with_parameter("offset", Some(offset)),
-            part,
-        ) {
+        let query = QueryStringBuilder::default().with_parameter("offset", Some(offset));
+        let response: UploadProgress = match client.upload_stream(&target, query, part) {
             // The error came from reading the local file, not from the hub.
             Err(ClientError::Http(error)) if error.is_user() => return Err(file_error(io::Error::other(error))),
             response => response?,

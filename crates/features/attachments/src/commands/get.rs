@@ -35,7 +35,7 @@ pub struct GetArguments {
     #[arg(long, requires = "out")]
     force: bool,
     /// Wait at most this long for the fetch (90s, 5m; 0 only starts it), then exit with code 6. The hub keeps fetching.
-    #[arg(long, value_name = "DURATION", value_parser = duration::seconds)]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_seconds)]
     wait: Option<u64>,
 }
 
@@ -49,20 +49,8 @@ struct GetAttachmentOutput {
 
 pub(super) fn run(client: &ControlClient, arguments: &GetArguments, output: Output) -> CommandResult {
     let out = arguments.out.as_deref();
-    if let Some(out) = out
-        && let Ok(found) = out.symlink_metadata()
-    {
-        if !found.is_file() {
-            let hint = "give --out the name of a new file";
-            return Err(CommandError::input_error(out, "it exists and is not a regular file", hint));
-        }
-        if !arguments.force {
-            return Err(CommandError::input_error(
-                out,
-                "the file exists",
-                "choose another name, or replace it with --force",
-            ));
-        }
+    if let Some(out) = out {
+        check_output_path(out, arguments.force)?;
     }
 
     let target = format!("/v1/attachments/{}", percent_encode(&arguments.id));
@@ -74,6 +62,20 @@ pub(super) fn run(client: &ControlClient, arguments: &GetArguments, output: Outp
         &GetAttachmentOutput { attachment, file: out.map(|out| out.display().to_string()) },
         format_result,
     )
+}
+
+/// Refuses to replace anything but a regular file, and that only with `force`.
+fn check_output_path(out: &Path, force: bool) -> Result<(), CommandError> {
+    let Ok(found) = out.symlink_metadata() else { return Ok(()) };
+    if !found.is_file() {
+        let hint = "give --out the name of a new file";
+        return Err(CommandError::input_error(out, "it exists and is not a regular file", hint));
+    }
+    if !force {
+        let hint = "choose another name, or replace it with --force";
+        return Err(CommandError::input_error(out, "the file exists", hint));
+    }
+    Ok(())
 }
 
 fn format_result(result: &GetAttachmentOutput) -> String {
@@ -106,6 +108,7 @@ fn fetch_and_wait(
     let bar = new_progress_bar("fetching", status.bytes_here, status.manifest.size);
 
     while status.state == ContentState::Fetching {
+        // Print a problem only when it first appears.
         if status.problem != printed_problem {
             printed_problem.clone_from(&status.problem);
             if let Some(problem) = &status.problem {
@@ -115,12 +118,7 @@ fn fetch_and_wait(
 
         let time_left = Duration::from_secs(wait_s.unwrap_or(u64::MAX)).saturating_sub(started_at.elapsed());
         if time_left.is_zero() {
-            let cause = format!(
-                "the hub has fetched {} of {}",
-                format_byte_size(status.bytes_here),
-                format_byte_size(status.manifest.size)
-            );
-            return Err(refusal_error(ErrorCode::Busy, cause, "the hub is still fetching; repeat the command later"));
+            return Err(still_fetching_error(&status));
         }
 
         // Each poll for TLP:RED adds an entry to the access log, so those polls slow down over time.
@@ -130,15 +128,21 @@ fn fetch_and_wait(
         bar.set_position(status.bytes_here);
     }
 
-    if status.state == ContentState::Here {
-        return Ok(status);
-    }
+    if status.state == ContentState::Here { Ok(status) } else { Err(fetch_failed_error(status)) }
+}
+
+fn still_fetching_error(status: &AttachmentSummary) -> CommandError {
+    let cause = format!(
+        "the hub has fetched {} of {}",
+        format_byte_size(status.bytes_here),
+        format_byte_size(status.manifest.size)
+    );
+    refusal_error(ErrorCode::Busy, cause, "the hub is still fetching; repeat the command later")
+}
+
+fn fetch_failed_error(status: AttachmentSummary) -> CommandError {
     let cause = status.problem.unwrap_or_else(|| format!("the fetch has ended, and the content is {}", status.state));
-    Err(refusal_error(
-        ErrorCode::Failure,
-        cause,
-        status.hint.as_deref().unwrap_or("repeat the command to fetch it again"),
-    ))
+    refusal_error(ErrorCode::Failure, cause, status.hint.as_deref().unwrap_or("repeat the command to fetch it again"))
 }
 
 /// Downloads content from the hub into a partial file, and renames that to `out` if its SHA-256 matches the
@@ -151,23 +155,12 @@ fn save_to_file(
     arguments: &GetArguments,
     output: Output,
 ) -> Result<(), CommandError> {
+    // A partial file from an earlier run is continued.
     let manifest = &attachment.manifest;
     let path = out.with_file_name(format!("{}.part", manifest.id.hyphenated()));
     let mut part = PartialDownload::open(path.clone()).map_err(|source| CommandError::file_error(&path, source))?;
     print_resume_note(output, part.bytes, manifest.size);
-
-    let mut attempts = 1;
-    while part.bytes < manifest.size {
-        match download(client, target, &mut part, manifest.size) {
-            Err(CommandError::Client(ClientError::Cut)) if attempts < ATTEMPTS => {
-                // Fetching again makes the hub replace a damaged copy, or report why the download broke off.
-                attempts += 1;
-                fetch_and_wait(client, target, arguments.wait, output)?;
-            }
-            Err(error) => return Err(error),
-            Ok(()) => break,
-        }
-    }
+    download_with_retries(client, target, &mut part, manifest.size, arguments.wait, output)?;
 
     let is_intact =
         part.finish(&manifest.sha256, out, arguments.force).map_err(|source| CommandError::file_error(out, source))?;
@@ -175,11 +168,31 @@ fn save_to_file(
         return Ok(());
     }
     let cause = "the content does not have the SHA-256 of its manifest, and was not saved".to_owned();
-    Err(refusal_error(
-        ErrorCode::Integrity,
-        cause,
-        "repeat the command; if it fails again, tell the attachment's origin",
-    ))
+    let hint = "repeat the command; if it fails again, tell the attachment's origin";
+    Err(refusal_error(ErrorCode::Integrity, cause, hint))
+}
+
+/// Downloads what `part` lacks of `size` bytes, and retries if the transfer is cut.
+fn download_with_retries(
+    client: &ControlClient,
+    target: &str,
+    part: &mut PartialDownload,
+    size: u64,
+    wait_s: Option<u64>,
+    output: Output,
+) -> Result<(), CommandError> {
+    let mut attempts = 1;
+    while part.bytes < size {
+        match download(client, target, part, size) {
+            Err(CommandError::Client(ClientError::Cut)) if attempts < ATTEMPTS => {
+                // Fetching again makes the hub replace a damaged copy, or report why the download broke off.
+                attempts += 1;
+                fetch_and_wait(client, target, wait_s, output)?;
+            }
+            result => return result,
+        }
+    }
+    Ok(())
 }
 
 fn download(client: &ControlClient, target: &str, part: &mut PartialDownload, size: u64) -> Result<(), CommandError> {

@@ -95,13 +95,7 @@ fn format_list(list: &AttachmentList) -> String {
 fn format_attachment(attachment: &AttachmentSummary) -> String {
     let manifest = &attachment.manifest;
     let origin = attachment.origin.as_deref().and_then(|name| name.split(' ').next());
-    let state = match attachment.state {
-        ContentState::Fetching | ContentState::Failed => {
-            let percent = attachment.bytes_here.saturating_mul(100) / manifest.size.max(1);
-            format!("{} {percent} %", attachment.state)
-        }
-        state => state.to_string(),
-    };
+    let state = format_state(attachment);
 
     // Other hubs choose the title and the name, so both are cleaned before they reach a terminal.
     let mut out = format!(
@@ -122,4 +116,15 @@ fn format_attachment(attachment: &AttachmentSummary) -> String {
         out.push_str(&format!("  {}\n", escape_untrusted(problem)));
     }
     out
+}
+
+/// Formats the state of the content, with the progress of an unfinished fetch.
+fn format_state(attachment: &AttachmentSummary) -> String {
+    match attachment.state {
+        ContentState::Fetching | ContentState::Failed => {
+            let percent = attachment.bytes_here.saturating_mul(100) / attachment.manifest.size.max(1);
+            format!("{} {percent} %", attachment.state)
+        }
+        state => state.to_string(),
+    }
 }

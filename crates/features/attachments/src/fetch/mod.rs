@@ -246,18 +246,7 @@ impl FetchManager {
         match interruption {
             FetchInterruption::Mismatch(piece) => {
                 self.context.bad_chunks.fetch_add(1, Ordering::Relaxed);
-                let piece_name = match piece {
-                    AttachmentPiece::Digests => "the list of chunks".to_owned(),
-                    AttachmentPiece::Chunk(number) => format!("chunk {number}"),
-                };
-                let message = format!("{piece_name} from {origin} does not match the manifest");
-
-                // The piece may have been damaged only once, so it gets a few more tries.
-                if mismatches.record(piece) <= RETRIES_MAX {
-                    return Ok(Problem::new(message));
-                }
-                let hint = format!("ask the operators of {origin} to run `cresset log fsck`");
-                Err(Problem::hinted(format!("{message}, although it was fetched again {RETRIES_MAX} times"), hint))
+                classify_mismatch(piece, &origin, mismatches)
             }
 
             // Asking again would not change these answers. Other errors of the origin may pass.
@@ -279,6 +268,25 @@ impl FetchManager {
             FetchInterruption::Disk(error) => Ok(self.context.directory.io_error(error).problem()),
         }
     }
+}
+
+/// A piece that does not match may have been damaged only once, so it gets a few more tries (`Ok`) before `Err`.
+fn classify_mismatch(
+    piece: AttachmentPiece,
+    origin: &str,
+    mismatches: &mut MismatchCounter,
+) -> Result<Problem, Problem> {
+    let piece_name = match piece {
+        AttachmentPiece::Digests => "the list of chunks".to_owned(),
+        AttachmentPiece::Chunk(number) => format!("chunk {number}"),
+    };
+    let message = format!("{piece_name} from {origin} does not match the manifest");
+    if mismatches.record(piece) <= RETRIES_MAX {
+        return Ok(Problem::new(message));
+    }
+
+    let hint = format!("ask the operators of {origin} to run `cresset log fsck`");
+    Err(Problem::hinted(format!("{message}, although it was fetched again {RETRIES_MAX} times"), hint))
 }
 
 /// Describes why an origin cannot serve. The text follows the origin's name in a message.

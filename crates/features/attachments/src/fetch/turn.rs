@@ -48,14 +48,9 @@ pub(super) async fn fetch_missing_chunks(
     on_answer: &(dyn Fn() + Sync),
 ) -> Result<bool, FetchInterruption> {
     let mut stream = context.network.fetch_attachments(*origin).await?;
-    let file = block_in_place(|| context.directory.check_free_space().and_then(|()| context.directory.open(item)))?;
+    let file = Arc::new(block_in_place(|| open_partial_file(context, item, manifest.size))?);
     let layout = file.layout;
-    let file = Arc::new(file);
     let object = manifest.id;
-
-    if layout.size() != manifest.size {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "its size differs from the size in the manifest").into());
-    }
 
     // The manifest's root vouches for the digests, and they vouch for each chunk, including any left by a crash.
     let digests_request = AttachmentRequest { object, chunks: None };
@@ -80,6 +75,16 @@ pub(super) async fn fetch_missing_chunks(
     Ok(stored_chunks == layout.count())
 }
 
+/// Opens the file of a fetch, if the disk has room and the file is laid out for `size` bytes.
+fn open_partial_file(context: &AttachmentContext, item: &FileEntry, size: u64) -> io::Result<ContentFile> {
+    context.directory.check_free_space()?;
+    let file = context.directory.open(item)?;
+    if file.layout.size() != size {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "its size differs from the size in the manifest"));
+    }
+    Ok(file)
+}
+
 /// The chunks that a file still lacks: those from `first` to its end.
 struct MissingChunks {
     object: ObjectUuid,
@@ -87,6 +92,45 @@ struct MissingChunks {
     first: u32,
     /// The verified digests of all chunks of the file.
     digests: Arc<Vec<u8>>,
+}
+
+impl MissingChunks {
+    /// Requests chunks from `next` on while chunk `current` is still arriving. Returns the first that is not requested.
+    async fn request_ahead(
+        &self,
+        stream: &mut AttachmentStream,
+        current: u32,
+        mut next: u32,
+        deadline: Instant,
+    ) -> u32 {
+        let total = self.layout.count();
+        while next < total && next - current <= CHUNKS_PER_REQUEST_MAX && Instant::now() < deadline {
+            let count = CHUNKS_PER_REQUEST_MAX.min(total - next);
+            let range = ChunkRange { first: next, count };
+            // If the origin has closed the stream, reading the response reports why.
+            let _ = stream.ask(&AttachmentRequest { object: self.object, chunks: Some(range) }).await;
+            next += count;
+        }
+        next
+    }
+
+    /// Builds the job that verifies and writes a chunk, and then returns its buffer to `spare_buffers`.
+    fn build_write_job(
+        &self,
+        number: u32,
+        chunk: Vec<u8>,
+        spare_buffers: Arc<Mutex<Vec<Vec<u8>>>>,
+    ) -> impl FnOnce(&ContentFile) -> Result<(), WriteError> + use<> {
+        let digests = self.digests.clone();
+        move |file| {
+            if !chunks::matches_digest(&digests, number, &chunk) {
+                return Err(WriteError::BadChunk(number));
+            }
+            file.write_chunk(number, &chunk)?;
+            spare_buffers.lock().push(chunk);
+            Ok(())
+        }
+    }
 }
 
 /// Requests chunks until none is missing or the turn is over, and has `writer` verify and store each one.
@@ -104,20 +148,13 @@ async fn receive_chunks(
     let mut next_to_request = missing.first;
 
     for number in missing.first..total {
-        // Pipeline the requests: send the next one while the current response is still arriving.
-        while next_to_request < total && next_to_request - number <= CHUNKS_PER_REQUEST_MAX && Instant::now() < deadline
-        {
-            let count = CHUNKS_PER_REQUEST_MAX.min(total - next_to_request);
-            let range = ChunkRange { first: next_to_request, count };
-            // If the origin has closed the stream, reading the response reports why.
-            let _ = stream.ask(&AttachmentRequest { object: missing.object, chunks: Some(range) }).await;
-            next_to_request += count;
-        }
+        next_to_request = missing.request_ahead(stream, number, next_to_request, deadline).await;
         if number == next_to_request {
             // The turn is over, and every requested chunk has arrived.
             break;
         }
 
+        // Let urgent traffic go first, then read one chunk.
         context.log.urgency.wait_for_urgent_work().await;
         let mut chunk = spare_buffers.lock().pop().unwrap_or_default();
         chunk.resize(missing.layout.sealed_bytes(number), 0);
@@ -127,17 +164,7 @@ async fn receive_chunks(
             on_answer();
         }
 
-        let digests = missing.digests.clone();
-        let spare_buffers = spare_buffers.clone();
-        let verify_and_write = move |file: &ContentFile| {
-            if !chunks::matches_digest(&digests, number, &chunk) {
-                return Err(WriteError::BadChunk(number));
-            }
-            file.write_chunk(number, &chunk)?;
-            spare_buffers.lock().push(chunk);
-            Ok(())
-        };
-        writer.push(verify_and_write).await?;
+        writer.push(missing.build_write_job(number, chunk, spare_buffers.clone())).await?;
     }
 
     Ok(())

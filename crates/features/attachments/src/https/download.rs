@@ -7,6 +7,7 @@ use axum::http::header::{
     ACCEPT_RANGES, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, ETAG, IF_RANGE,
     RANGE, X_CONTENT_TYPE_OPTIONS,
 };
+use axum::http::response::Builder;
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::Response;
 use cresset_gateway::body::LazyBodyMarker;
@@ -53,21 +54,8 @@ impl AttachmentDownload {
     /// Builds the response. The body is aborted at a damaged chunk or when the attachment is withdrawn.
     pub async fn into_response(self) -> Result<Response, ServiceError> {
         let Self { content, requested_range, has_body } = self;
-        let manifest = &content.manifest;
         let size = content.manifest.size;
-
-        // Put the TLP label in the file name, because the content itself has none.
-        let label = manifest.tlp.label().replace([':', '+'], "-");
-        let file_name = format!("{label}_{}", safe_file_name(&manifest.description.name));
-        let builder = Response::builder()
-            // The content is untrusted, so never use a type that a browser would render.
-            .header(CONTENT_TYPE, "application/octet-stream")
-            .header(CONTENT_DISPOSITION, format!("attachment; filename=\"{file_name}\""))
-            .header(X_CONTENT_TYPE_OPTIONS, "nosniff")
-            .header(CACHE_CONTROL, "no-store")
-            .header(ACCEPT_RANGES, "bytes")
-            .header(ETAG, entity_tag(&content))
-            .extension(LazyBodyMarker(BUFFERED_BYTES));
+        let builder = build_download_headers(&content);
 
         let (builder, range) = match requested_range {
             RequestedRange::Whole => (builder, 0..size),
@@ -85,6 +73,23 @@ impl AttachmentDownload {
         let body = if has_body { stream_body(content, range).await? } else { Body::empty() };
         builder.body(body).map_err(ServiceError::internal)
     }
+}
+
+/// Starts a response with the headers that every download has.
+fn build_download_headers(content: &OpenedAttachment) -> Builder {
+    // Put the TLP label in the file name, because the content itself has none.
+    let label = content.manifest.tlp.label().replace([':', '+'], "-");
+    let file_name = format!("{label}_{}", safe_file_name(&content.manifest.description.name));
+
+    Response::builder()
+        // The content is untrusted, so never use a type that a browser would render.
+        .header(CONTENT_TYPE, "application/octet-stream")
+        .header(CONTENT_DISPOSITION, format!("attachment; filename=\"{file_name}\""))
+        .header(X_CONTENT_TYPE_OPTIONS, "nosniff")
+        .header(CACHE_CONTROL, "no-store")
+        .header(ACCEPT_RANGES, "bytes")
+        .header(ETAG, entity_tag(content))
+        .extension(LazyBodyMarker(BUFFERED_BYTES))
 }
 
 fn entity_tag(content: &OpenedAttachment) -> String {

@@ -147,17 +147,7 @@ impl AttachmentRoutes {
         }
 
         if method == Method::GET || method == Method::HEAD {
-            let upload = self.attachments.uploads().resume(owner, &id).await.map_err(to_http_error)?;
-            let (upload, publication) = Arc::clone(&self).finish_if_complete(caller, upload).await?;
-
-            let mut headers = build_progress_headers(&upload);
-            let metadata = self.attachments.uploads().tus_metadata(owner, &id).map_err(to_http_error)?;
-            if let Some(text) = metadata
-                && let Ok(metadata) = HeaderValue::from_str(&text)
-            {
-                headers.insert(METADATA, metadata);
-            }
-            return Ok((headers, Json(build_progress_json(&upload, publication))).into_response());
+            return self.report_progress(caller, owner, &id).await;
         }
 
         require_version(&head.headers)?;
@@ -171,6 +161,21 @@ impl AttachmentRoutes {
         } else {
             Err(HttpError::bad_request("X-HTTP-Method-Override must be PATCH, HEAD or DELETE."))
         }
+    }
+
+    /// Reports how far an upload has come, after publishing it if it is complete.
+    async fn report_progress(self: Arc<Self>, caller: Caller, owner: Uploader, id: &ObjectUuid) -> Reply {
+        let upload = self.attachments.uploads().resume(owner, id).await.map_err(to_http_error)?;
+        let (upload, publication) = Arc::clone(&self).finish_if_complete(caller, upload).await?;
+
+        let mut headers = build_progress_headers(&upload);
+        let metadata = self.attachments.uploads().tus_metadata(owner, id).map_err(to_http_error)?;
+        if let Some(text) = metadata
+            && let Ok(metadata) = HeaderValue::from_str(&text)
+        {
+            headers.insert(METADATA, metadata);
+        }
+        Ok((headers, Json(build_progress_json(&upload, publication))).into_response())
     }
 
     /// Appends the body of a `PATCH` request to an upload, and maps errors to the statuses that tus prescribes.
@@ -187,8 +192,8 @@ impl AttachmentRoutes {
         }
 
         let offset = parse_byte_count(headers, OFFSET)?;
-        self.attachments.uploads().append(owner, id, offset, body.into_data_stream()).await.map_err(|error| match error
-        {
+        let appended = self.attachments.uploads().append(owner, id, offset, body.into_data_stream()).await;
+        appended.map_err(|error| match error {
             // Tell the client where to resume.
             AppendError::Offset(durable_offset) | AppendError::Interrupted(durable_offset) => {
                 HttpError::new(StatusCode::CONFLICT, format!("The upload continues at byte {durable_offset}."))
@@ -223,21 +228,22 @@ impl AttachmentRoutes {
             let response = self.attachments.uploads().finish(owner, &upload.id, FinishUploadOptions::default()).await?;
 
             // Finishing can be repeated, but only the request that published the upload is logged.
-            let record_access = || {
-                self.access
-                    .reader(account.principal(), OutputTarget::INTERACTIVE, Weak::new())
-                    .record_access(AccessAction::Published, &upload.id)
-            };
-            if !upload.is_finished
-                && let Err(error) = block_in_place(record_access)
-            {
-                tracing::error!(%error, "cannot record a published attachment in the access log");
+            if !upload.is_finished {
+                block_in_place(|| self.log_publication(&account, &upload.id));
             }
             Ok::<_, ServiceError>(response)
         });
 
         let response = finishing.await.map_err(|error| HttpError::internal(&error))?.map_err(to_http_error)?;
         Ok((UploadStatus { is_finished: true, ..upload }, Some(response)))
+    }
+
+    /// Records in the access log that `account` has published an attachment.
+    fn log_publication(&self, account: &Account, id: &ObjectUuid) {
+        let reader = self.access.reader(account.principal(), OutputTarget::INTERACTIVE, Weak::new());
+        if let Err(error) = reader.record_access(AccessAction::Published, id) {
+            tracing::error!(%error, "cannot record a published attachment in the access log");
+        }
     }
 }
 

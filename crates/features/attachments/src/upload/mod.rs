@@ -209,12 +209,7 @@ impl UploadService {
     /// Registers a new upload and reserves its disk space, or finds the unfinished upload that `request` repeats.
     /// Returns the upload's id.
     fn create_or_find_upload(&self, uploader: Uploader, request: NewUpload) -> Result<ObjectUuid, ServiceError> {
-        if request.query.dry_run {
-            return Err(ServiceError::usage("a dry run uploads nothing"));
-        }
-        if request.fingerprint.as_ref().is_some_and(|fingerprint| fingerprint.len() > FINGERPRINT_BYTES_MAX) {
-            return Err(ServiceError::usage(format!("a fingerprint must not exceed {FINGERPRINT_BYTES_MAX} bytes")));
-        }
+        check_upload_request(&request)?;
 
         // Refuse a file that could not be released before any of its content is sent.
         let id = new_id()?;
@@ -222,6 +217,7 @@ impl UploadService {
         let now = self.context.log.now();
         self.plan_with_placeholders(uploader, id, &request, &request.query)?;
 
+        // A repeated request resumes its upload, and so does not count against the limits.
         let _changing = self.changing.lock();
         let mut unfinished = self.register.list_slots()?;
         unfinished.retain(|slot| slot.entry().answer.is_none() && slot.entry().expires > now.0);
@@ -229,12 +225,7 @@ impl UploadService {
         if let Some(existing_id) = self.find_resumable(&own_slots, &request)? {
             return Ok(existing_id);
         }
-
-        if own_slots.len() >= PER_UPLOADER_MAX || unfinished.len() >= UPLOADS_MAX {
-            let message =
-                format!("at most {PER_UPLOADER_MAX} uploads of one user and {UPLOADS_MAX} in all may be unfinished");
-            return Err(ServiceError::retryable_error(message).hint("finish or cancel some; they expire after a day"));
-        }
+        check_upload_limits(own_slots.len(), unfinished.len())?;
 
         // Create the file first, and delete it again if its record cannot be stored.
         let secret = UploadSecret { key: random_bytes().map_err(ServiceError::internal)?, upload: request };
@@ -327,6 +318,7 @@ impl UploadService {
         offset: u64,
         mut body: AppendBody,
     ) -> Result<UploadStatus, AppendError> {
+        // The client must continue exactly where the stored content ends.
         let before = block_in_place(|| self.read_status(&mut guard))?;
         let interrupt = guard.interrupt.clone();
         if before.offset != offset {
@@ -341,9 +333,7 @@ impl UploadService {
             };
         }
 
-        let extend_expiry =
-            |slot: &UploadSlot| block_in_place(|| self.register.extend_expiry(slot, self.context.log.now()));
-        extend_expiry(&guard.slot)?;
+        self.extend_expiry(&guard.slot)?;
 
         // Only accounts count against the limit on concurrent appends. An operator needs no permit.
         let permits = u32::from(matches!(uploader, Uploader::Account { .. }));
@@ -351,21 +341,35 @@ impl UploadService {
             return Err(AppendError::Interrupted(offset));
         };
 
-        let appended = self.open_session(&mut guard)?.append(body, &interrupt).await;
-        let end = appended.map_err(|error| {
-            // The next request opens the session again, from what is durable.
-            *guard.session = None;
-            self.context.directory.io_error(error)
-        })?;
+        let end = self.append_to_session(&mut guard, body, &interrupt).await?;
 
         // Receiving may have taken hours, so extend the expiry once more.
-        extend_expiry(&guard.slot)?;
+        self.extend_expiry(&guard.slot)?;
         let after = self.read_status(&mut guard)?;
         match end {
             UploadBodyEnd::Complete => Ok(after),
             UploadBodyEnd::Interrupted => Err(AppendError::Interrupted(after.offset)),
             UploadBodyEnd::TooLong => Err(AppendError::TooLong(after.size)),
         }
+    }
+
+    fn extend_expiry(&self, slot: &UploadSlot) -> Result<(), AppendError> {
+        block_in_place(|| self.register.extend_expiry(slot, self.context.log.now()))?;
+        Ok(())
+    }
+
+    /// Stores `body`. After an error, the next request opens the session again, from what is durable.
+    async fn append_to_session(
+        &self,
+        guard: &mut UploadGuard,
+        body: AppendBody,
+        interrupt: &CancellationToken,
+    ) -> Result<UploadBodyEnd, ServiceError> {
+        let appended = self.open_session(guard)?.append(body, interrupt).await;
+        appended.map_err(|error| {
+            *guard.session = None;
+            self.context.directory.io_error(error)
+        })
     }
 
     fn build_manifest(&self, guard: &mut UploadGuard) -> Result<(Manifest, UploadSecret), ServiceError> {
@@ -398,31 +402,16 @@ impl UploadService {
         }
 
         let (manifest, UploadSecret { key, upload }) = self.build_manifest(guard)?;
-        if options.sha256.as_ref().is_some_and(|expected| !expected.eq_ignore_ascii_case(&manifest.sha256)) {
-            self.discard(&manifest.id)?;
-            let error = ServiceError::integrity(
-                "the SHA-256 of the uploaded content does not match the file, so the upload was deleted",
-            );
-            return Err(error.hint("the file may have changed during the upload; add it again"));
-        }
+        self.verify_or_discard(&manifest, options.sha256.as_deref())?;
 
         let publisher = &self.context.publisher;
         let item = self.open_session(guard)?.item.clone();
 
-        // An account's organisation becomes the owner of the attachment.
-        let claim = match uploader {
-            Uploader::Operator(_) => None,
-            Uploader::Account { organisation, .. } => {
-                let version = Some(ObjectVersion(1));
-                Some(OwnershipClaim { organisation, object: manifest.id, media_type: ATTACHMENT_MEDIA_TYPE, version })
-            }
-        };
-
         // Complete the file before publishing, because a peer may request the content as soon as it has the manifest.
         let prepare = || {
             self.context.directory.mark_complete(&item)?;
-            if let Some(claim) = &claim {
-                publisher.claim_object(claim)?;
+            if let Some(claim) = build_ownership_claim(uploader, manifest.id) {
+                publisher.claim_object(&claim)?;
             }
             Ok(())
         };
@@ -435,6 +424,45 @@ impl UploadService {
         *guard.session = None;
         Ok(response)
     }
+
+    /// Deletes the upload and fails if its content does not have the SHA-256 that the client expects.
+    fn verify_or_discard(&self, manifest: &Manifest, sha256: Option<&str>) -> Result<(), ServiceError> {
+        if sha256.is_some_and(|expected| !expected.eq_ignore_ascii_case(&manifest.sha256)) {
+            self.discard(&manifest.id)?;
+            let error = ServiceError::integrity(
+                "the SHA-256 of the uploaded content does not match the file, so the upload was deleted",
+            );
+            return Err(error.hint("the file may have changed during the upload; add it again"));
+        }
+        Ok(())
+    }
+}
+
+/// Refuses a dry run, and a fingerprint that is too long.
+fn check_upload_request(request: &NewUpload) -> Result<(), ServiceError> {
+    if request.query.dry_run {
+        return Err(ServiceError::usage("a dry run uploads nothing"));
+    }
+    if request.fingerprint.as_ref().is_some_and(|fingerprint| fingerprint.len() > FINGERPRINT_BYTES_MAX) {
+        return Err(ServiceError::usage(format!("a fingerprint must not exceed {FINGERPRINT_BYTES_MAX} bytes")));
+    }
+    Ok(())
+}
+
+/// Refuses a further upload if the user or the hub has too many unfinished ones.
+fn check_upload_limits(own: usize, total: usize) -> Result<(), ServiceError> {
+    if own >= PER_UPLOADER_MAX || total >= UPLOADS_MAX {
+        let message =
+            format!("at most {PER_UPLOADER_MAX} uploads of one user and {UPLOADS_MAX} in all may be unfinished");
+        return Err(ServiceError::retryable_error(message).hint("finish or cancel some; they expire after a day"));
+    }
+    Ok(())
+}
+
+/// An account's organisation becomes the owner of the attachment. An operator makes no claim.
+fn build_ownership_claim(uploader: Uploader, object: ObjectUuid) -> Option<OwnershipClaim<'static>> {
+    let Uploader::Account { organisation, .. } = uploader else { return None };
+    Some(OwnershipClaim { organisation, object, media_type: ATTACHMENT_MEDIA_TYPE, version: Some(ObjectVersion(1)) })
 }
 
 fn upload_not_found_error() -> ServiceError {

@@ -141,34 +141,45 @@ impl UploadSession {
                 break UploadBodyEnd::TooLong;
             }
 
-            // A piece may span several chunks.
-            let mut rest: &[u8] = &piece;
-            while !rest.is_empty() {
-                let chunk_end = layout.bytes_before(pipeline.next + 1);
-                let room_in_chunk = (chunk_end - offset) as usize;
-                let (in_chunk, beyond_chunk) = rest.split_at(rest.len().min(room_in_chunk));
-                buffer.extend_from_slice(in_chunk);
-                offset += in_chunk.len() as u64;
-                rest = beyond_chunk;
-
-                // Store the last chunk only after the body ends, because an oversized body must be rejected.
-                if offset == chunk_end && offset < layout.size() {
-                    let chunk = self.prepend_stored_tail(
-                        pipeline.next,
-                        std::mem::replace(&mut buffer, chunks::allocate_buffer()),
-                    )?;
-                    pipeline.push(chunk).await?;
-                }
-            }
+            self.split_into_chunks(&piece, offset, &mut buffer, pipeline).await?;
+            offset += piece.len() as u64;
         };
 
+        // Store the last chunk only after the body ends, because an oversized body must be rejected.
         let has_last_chunk = offset == layout.size() && pipeline.next < layout.count();
         if has_last_chunk && end != UploadBodyEnd::TooLong {
-            let chunk =
-                self.prepend_stored_tail(pipeline.next, std::mem::replace(&mut buffer, chunks::allocate_buffer()))?;
-            pipeline.push(chunk).await?;
+            pipeline.push(self.take_chunk(pipeline.next, &mut buffer)?).await?;
         }
         Ok((end, buffer))
+    }
+
+    /// Adds `piece`, which begins at `offset`, to `buffer`, and pushes each chunk that it completes, except the file's last.
+    async fn split_into_chunks(
+        &mut self,
+        mut piece: &[u8],
+        mut offset: u64,
+        buffer: &mut Vec<u8>,
+        pipeline: &mut UploadPipeline,
+    ) -> io::Result<()> {
+        let layout = self.file.layout;
+        while !piece.is_empty() {
+            let chunk_end = layout.bytes_before(pipeline.next + 1);
+            let room_in_chunk = (chunk_end - offset) as usize;
+            let (in_chunk, beyond_chunk) = piece.split_at(piece.len().min(room_in_chunk));
+            buffer.extend_from_slice(in_chunk);
+            offset += in_chunk.len() as u64;
+            piece = beyond_chunk;
+
+            if offset == chunk_end && offset < layout.size() {
+                pipeline.push(self.take_chunk(pipeline.next, buffer)?).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the complete chunk `number` out of `buffer`, with any beginning that an earlier request has stored.
+    fn take_chunk(&self, number: u32, buffer: &mut Vec<u8>) -> io::Result<Vec<u8>> {
+        self.prepend_stored_tail(number, std::mem::replace(buffer, chunks::allocate_buffer()))
     }
 
     /// Prepends the bytes that earlier appends stored for chunk `number`, if any.
