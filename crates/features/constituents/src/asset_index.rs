@@ -142,31 +142,34 @@ impl ObjectAssetIndex {
     pub(crate) fn match_hosts(&self, assets: &Assets) -> Vec<AssetMatchReason> {
         let mut match_by_report = BTreeMap::new();
         for asset in assets.entries() {
-            // The hosts are sorted, so those within one asset are adjacent.
-            let Some((first, last)) = HostSortKey::range_for_asset(asset) else { continue };
-            let start = self.hosts.partition_point(|host| host.key < first);
-            let hosts = self.hosts.get(start..).unwrap_or_default().iter().take_while(|host| host.key <= last);
-
             // Use the same check as `Reader` does for victims. A network may start inside an asset and end outside it.
-            for host in hosts.filter(|host| assets.covers(&host.value)) {
+            for host in self.find_hosts_in_range(asset).iter().filter(|host| assets.covers(&host.value)) {
                 match_by_report.entry(host.report).or_insert((asset, host));
             }
         }
+        match_by_report.into_values().filter_map(|(asset, host)| self.build_reason(asset, host)).collect()
+    }
 
-        let mut reasons = Vec::new();
-        for (asset, host) in match_by_report.into_values() {
-            let Some(report) = self.reports.get(host.report) else { continue };
-            reasons.push(AssetMatchReason {
-                asset: asset.to_string(),
-                status: if report.is_victim { AssetMatchStatus::Victim } else { AssetMatchStatus::Listed },
-                value: report.value.clone().unwrap_or_else(|| host.value.to_string()),
-                detail: report.kind.clone(),
-                time: report.time.clone(),
-                exercise: report.is_exercise,
-                vulnerabilities: Vec::new(),
-                fixes: Vec::new(),
-            });
-        }
-        reasons
+    /// Returns the hosts that begin within `asset`. The hosts are sorted, so those are adjacent.
+    fn find_hosts_in_range(&self, asset: &Asset) -> &[IndexedHost] {
+        let Some((first, last)) = HostSortKey::range_for_asset(asset) else { return &[] };
+        let start = self.hosts.partition_point(|host| host.key < first);
+        let end = self.hosts.partition_point(|host| host.key <= last);
+        self.hosts.get(start..end).unwrap_or_default()
+    }
+
+    /// Describes the match of `host` with `asset`.
+    fn build_reason(&self, asset: &Asset, host: &IndexedHost) -> Option<AssetMatchReason> {
+        let report = self.reports.get(host.report)?;
+        Some(AssetMatchReason {
+            asset: asset.to_string(),
+            status: if report.is_victim { AssetMatchStatus::Victim } else { AssetMatchStatus::Listed },
+            value: report.value.clone().unwrap_or_else(|| host.value.to_string()),
+            detail: report.kind.clone(),
+            time: report.time.clone(),
+            exercise: report.is_exercise,
+            vulnerabilities: Vec::new(),
+            fixes: Vec::new(),
+        })
     }
 }

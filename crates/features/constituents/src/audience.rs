@@ -79,7 +79,8 @@ impl ConcernService {
 
         let (accounts, matcher) = self.load_matcher();
         let products = self.load_exploited_products()?;
-        let mut views = ObjectViewCache::new(&self.access, &products, &handle, true);
+        let is_current = true;
+        let mut views = ObjectViewCache::new(&self.access, &products, &handle, is_current);
         let viewer = reader.principal();
         let output = reader.output();
 
@@ -99,10 +100,7 @@ impl ConcernService {
             }
         }
 
-        rows.sort_by_cached_key(|(account, reasons, _)| {
-            let most_severe = reasons.iter().map(|reason| reason.status).min();
-            (most_severe, account.organisation.name.to_lowercase(), account.name.clone())
-        });
+        sort_by_severity(&mut rows);
         let exploited = self.exploited.load_catalogue()?;
         Ok(Some(ConcernedAccounts { object, rows, exploited }))
     }
@@ -135,4 +133,12 @@ impl ConcernService {
         found.extend(matcher.find_by_hosts(subjects).into_iter().filter(|id| accounts.get(id).is_some_and(has_host)));
         Ok(found.iter().filter_map(|id| accounts.get(id)).cloned().collect())
     }
+}
+
+/// Sorts accounts by their most severe match, and then by name.
+fn sort_by_severity(rows: &mut [(Arc<Account>, Reasons, ReasonVisibility)]) {
+    rows.sort_by_cached_key(|(account, reasons, _)| {
+        let most_severe = reasons.iter().map(|reason| reason.status).min();
+        (most_severe, account.organisation.name.to_lowercase(), account.name.clone())
+    });
 }

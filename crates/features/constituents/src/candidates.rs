@@ -28,21 +28,7 @@ pub(crate) fn find_for_assets(
     exploited: &ExploitedProducts,
     stored: RangeInclusive<u64>,
 ) -> Result<Candidates, StoreError> {
-    let mut hosts = Vec::new();
-    let mut products = Vec::new();
-    let mut has_as_number = false;
-    for asset in assets.entries() {
-        match asset {
-            Asset::Network(range) => hosts.extend(range.networks().iter().map(ToString::to_string)),
-            Asset::Domain(name) => hosts.extend([name.clone(), format!("*.{name}")]),
-            Asset::AutonomousSystem(_) => {
-                has_as_number = true;
-                hosts.push(asset.to_string());
-            }
-            Asset::Product(text) => products.extend(RegisteredProduct::parse(text)),
-        }
-    }
-    let host_terms = Vec::from_iter(hosts.iter().map(|text| SearchTerm::Value(SearchValue::read(text))));
+    let (host_terms, products) = split_assets(assets);
 
     // Hosts count in any format. Products count in advisories, and in reports through their exploited vulnerabilities.
     let cve_terms = build_exploited_cve_terms(&products, exploited);
@@ -61,10 +47,26 @@ pub(crate) fn find_for_assets(
     }
 
     // AS numbers in IntelMQ events are not indexed, so every batch is a candidate for an account that registered an AS.
-    if has_as_number {
+    if assets.entries().iter().any(|asset| matches!(asset, Asset::AutonomousSystem(_))) {
         queries.push(Query { format: Some(INTELMQ_MEDIA_TYPE.to_owned()), stored, ..Query::default() });
     }
     collect_candidates(queries.iter().flat_map(|query| reader.scan(query)))
+}
+
+/// Splits assets into search terms for their hosts, and their products.
+fn split_assets(assets: &Assets) -> (Vec<SearchTerm>, Vec<RegisteredProduct>) {
+    let mut hosts = Vec::new();
+    let mut products = Vec::new();
+    for asset in assets.entries() {
+        match asset {
+            Asset::Network(range) => hosts.extend(range.networks().iter().map(ToString::to_string)),
+            Asset::Domain(name) => hosts.extend([name.clone(), format!("*.{name}")]),
+            Asset::AutonomousSystem(_) => hosts.push(asset.to_string()),
+            Asset::Product(text) => products.extend(RegisteredProduct::parse(text)),
+        }
+    }
+    let host_terms = hosts.iter().map(|text| SearchTerm::Value(SearchValue::read(text))).collect();
+    (host_terms, products)
 }
 
 fn build_exploited_cve_terms(products: &[RegisteredProduct], exploited: &ExploitedProducts) -> Vec<SearchTerm> {

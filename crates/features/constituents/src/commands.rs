@@ -8,6 +8,7 @@ use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_protocol::ids::UnixSeconds;
 use serde::Serialize;
 
+use crate::audience::ConcernedAccount;
 use crate::control::{ConcernedAccountsResponse, ConcernsResponse, PreviewRequest, PreviewResponse};
 use crate::item::{ObjectHead, ReasonVisibility};
 use crate::preview::{PREVIEWED_MAX, ProductPreview};
@@ -38,7 +39,7 @@ pub struct ConcernsArguments {
     #[arg(long, conflicts_with_all = ["object", "account", "since", "cursor", "limit"])]
     product: Vec<String>,
     /// Only objects that were stored since then: a duration (24h, 7d), a year, month or day (2026-12-01), or a time, in UTC.
-    #[arg(long, value_name = "DATE", conflicts_with = "object", value_parser = cresset_cli::period::start)]
+    #[arg(long, value_name = "DATE", conflicts_with = "object", value_parser = cresset_cli::period::parse_start)]
     since: Option<UnixSeconds>,
     /// Continue an earlier list of objects.
     #[arg(long, conflicts_with = "object")]
@@ -130,18 +131,9 @@ fn format_audience(response: &ConcernedAccountsResponse) -> String {
         0 => ".\n".to_owned(),
         excluded => format!("; {excluded} of them may not read it.\n"),
     };
+
     for account in &response.constituents {
-        let name = if account.name == account.organisation {
-            String::new()
-        } else {
-            format!(", {}", escape_untrusted(&account.name))
-        };
-        text += &format!(
-            "\n{}{name} ({}){}\n",
-            escape_untrusted(&account.organisation),
-            account.account,
-            visibility_remark(Some(account.readable))
-        );
+        text += &format_account_heading(account);
         text += &format_reasons(&account.reasons);
     }
     if response.total > response.constituents.len() {
@@ -150,6 +142,22 @@ fn format_audience(response: &ConcernedAccountsResponse) -> String {
     text
 }
 
+/// Names an account's organisation, and the account too if its name differs.
+fn format_account_heading(account: &ConcernedAccount) -> String {
+    let name = if account.name == account.organisation {
+        String::new()
+    } else {
+        format!(", {}", escape_untrusted(&account.name))
+    };
+    format!(
+        "\n{}{name} ({}){}\n",
+        escape_untrusted(&account.organisation),
+        account.account,
+        visibility_remark(Some(account.readable))
+    )
+}
+
+/// Formats, for the terminal, the reports and exploited vulnerabilities that match one account's assets.
 fn format_concerns(response: &ConcernsResponse) -> String {
     let name = format!("{} ({})", escape_untrusted(&response.organisation), response.account);
     if response.assets == 0 {
@@ -173,6 +181,7 @@ fn format_concerns(response: &ConcernsResponse) -> String {
         let line = format!("{}: {} (registered: {})", reason.value, reason.vulnerability_ids(), reason.asset);
         text += &format!("  {}\n", escape_untrusted(&line));
     }
+
     if response.found.more {
         text += &format!("\nTo see older objects, add --cursor {}\n", response.found.cursor);
     }

@@ -1,7 +1,7 @@
 //! Lists the objects that concern one account. They are found through the index, so a new account also sees older objects.
 
 use cresset_gateway::accounts::Account;
-use cresset_hub::access::Reader;
+use cresset_hub::access::{ObjectHandle, Reader};
 use cresset_hub::catalog::Cursor;
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
@@ -128,14 +128,7 @@ impl ConcernService {
         account: &Account,
         selection: &ConcernSelection,
     ) -> Result<ConcernList, ServiceError> {
-        // The cursor is that of the objects, followed by the arrival of the last exploited entry that the client has.
-        let (cursor, known_arrival) = match selection.cursor.as_deref().and_then(|text| text.split_once(EXPLOITED_MARK))
-        {
-            Some((cursor, arrival)) => {
-                (Some(cursor.to_owned()), Some(arrival.parse::<u64>().map_err(|_| invalid_cursor_error())?))
-            }
-            None => (selection.cursor.clone(), None),
-        };
+        let (cursor, known_arrival) = split_exploited_mark(selection.cursor.as_deref())?;
         let selection = ConcernSelection { cursor, ..selection.clone() };
 
         // A client that has no entry yet gets those that arrived since its last object.
@@ -182,10 +175,7 @@ impl ConcernService {
     ) -> Result<ConcernList, ServiceError> {
         let access = &self.access;
         let mut builder = ConcernListBuilder::new(selection)?;
-        let (time, after) = match split_cursor(selection)? {
-            Some((time, text)) => (time, access.decode_cursor(text)?.ok_or_else(invalid_cursor_error)?),
-            None => (0, Cursor::START),
-        };
+        let (time, after) = self.decode_feed_cursor(selection)?;
 
         // An object that follows the cursor in the feed can have a slightly earlier time of storage.
         let since = selection.since.max(time.saturating_sub(COMMIT_DELAY_MAX_S));
@@ -193,23 +183,17 @@ impl ConcernService {
 
         // Only the change feed records the storage order. Read it near each candidate, and skip the stretches in between.
         let mut position = Cursor::START;
-        while let Some(&(earliest, _)) = pending.keys().next() {
-            if reader.is_cancelled() {
-                break;
-            }
+        while let Some(&(earliest, _)) = pending.keys().next()
+            && !reader.is_cancelled()
+        {
             position = access.cursor_at(UnixSeconds(earliest))?.max(position);
             let page = access.feed(position, CHANGES).next_page()?;
             let is_last_page = !page.more;
             position = page.next;
 
             for (cursor, handle) in page.into_stored_versions() {
-                let key = (handle.stored.0, handle.object.uuid);
-                let is_candidate = pending.get(&key).is_some_and(|candidate| candidate.object == handle.object);
-                if !is_candidate {
-                    continue;
-                }
-                pending.remove(&key);
-                if cursor <= after {
+                // Skip other objects, and those that the client has already.
+                if !take_candidate(&mut pending, &handle) || cursor <= after {
                     continue;
                 }
 
@@ -227,6 +211,32 @@ impl ConcernService {
         }
         Ok(builder.page)
     }
+
+    /// Decodes the selection's cursor into a time of storage and a position in the change feed.
+    fn decode_feed_cursor(&self, selection: &ConcernSelection) -> Result<(u64, Cursor), ServiceError> {
+        match split_cursor(selection)? {
+            Some((time, text)) => Ok((time, self.access.decode_cursor(text)?.ok_or_else(invalid_cursor_error)?)),
+            None => Ok((0, Cursor::START)),
+        }
+    }
+}
+
+/// Removes exactly this version from `pending`, and returns whether it was there.
+fn take_candidate(pending: &mut Candidates, handle: &ObjectHandle) -> bool {
+    let key = (handle.stored.0, handle.object.uuid);
+    let is_candidate = pending.get(&key).is_some_and(|candidate| candidate.object == handle.object);
+    if is_candidate {
+        pending.remove(&key);
+    }
+    is_candidate
+}
+
+/// Splits a cursor into that of the objects, and the arrival of the last exploited entry that the client has.
+fn split_exploited_mark(cursor: Option<&str>) -> Result<(Option<String>, Option<u64>), ServiceError> {
+    let Some((objects, arrival)) = cursor.and_then(|text| text.split_once(EXPLOITED_MARK)) else {
+        return Ok((cursor.map(str::to_owned), None));
+    };
+    Ok((Some(objects.to_owned()), Some(arrival.parse().map_err(|_| invalid_cursor_error())?)))
 }
 
 fn split_cursor(selection: &ConcernSelection) -> Result<Option<(u64, &str)>, ServiceError> {

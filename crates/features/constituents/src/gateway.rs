@@ -161,19 +161,23 @@ async fn feed(
     let account = caller.clone();
     let read = move |reader: &Reader<'_>| Ok(concerns.list_oldest_first(reader, &account, &selection)?);
     let found = padded_search(read_as(&access, caller, OUTPUT, read)).await?;
+    Ok(render_feed(found, options.format.unwrap_or(ConcernFeedFormat::Json)))
+}
 
+/// Renders a page of the feed, with its label and its cursor as headers.
+fn render_feed(found: ConcernList, format: ConcernFeedFormat) -> Response {
     let headers = [
         ("cache-control", "no-store".to_owned()),
         ("x-tlp", find_strictest_tlp(&found).label().to_owned()),
         ("x-next-cursor", found.cursor.clone()),
         ("x-more", found.more.to_string()),
     ];
-    Ok(match options.format.unwrap_or(ConcernFeedFormat::Json) {
+    match format {
         ConcernFeedFormat::Json => (headers, Json(found)).into_response(),
         ConcernFeedFormat::Csv => {
             (headers, [(CONTENT_TYPE, "text/csv; charset=utf-8")], render_concerns_csv(&found, false)).into_response()
         }
-    })
+    }
 }
 
 /// Shows the objects that concern your organisation as a web page, newest first.

@@ -114,9 +114,7 @@ impl HostsExtract {
 
             let values = match identifiers {
                 Some(identifiers) => identifiers.to_vec(),
-                None if unit.type_name == REFERENCE => continue,
-                None if is_batch => of_unit_in(schema, &unit).into_iter().chain(parse_source_asn(&unit)).collect(),
-                None => Vec::from_iter(of_unit_in(schema, &unit)),
+                None => list_unit_values(schema, &unit, is_batch),
             };
             if values.is_empty() || schema.is_deleted(&unit) {
                 continue;
@@ -124,17 +122,26 @@ impl HostsExtract {
 
             let mut report = HostReport::from_unit(schema, &unit, identifiers.is_some());
             let draws_on = if is_batch { report.complete_from_event(&unit, index, &mut last_attack) } else { None };
-            let hosts = Vec::from_iter(values.iter().filter(|value| is_host(value)).map(Observable::to_string));
-            if !hosts.is_empty() {
-                // The unit's value is worth storing only if it differs from a host.
-                report.value.take_if(|value| hosts.iter().all(|host| host.as_str() == value.as_str()));
-                emit(index, draws_on, HostRow::Hosts(report, hosts));
+            if let Some(row) = report.into_row(&values) {
+                emit(index, draws_on, row);
             }
         }
     }
 }
 
 impl HostReport {
+    /// Builds the row for the hosts among `values`, if there are any.
+    fn into_row(mut self, values: &[Observable]) -> Option<HostRow> {
+        let hosts = Vec::from_iter(values.iter().filter(|value| is_host(value)).map(Observable::to_string));
+        if hosts.is_empty() {
+            return None;
+        }
+
+        // The unit's value is worth storing only if it differs from a host.
+        self.value.take_if(|value| hosts.iter().all(|host| host.as_str() == value.as_str()));
+        Some(HostRow::Hosts(self, hosts))
+    }
+
     fn from_unit(schema: &dyn Schema, unit: &Unit, is_victim: bool) -> Self {
         let texts = FieldRoles::FREE_TEXT | FieldRoles::PROSE | FieldRoles::TITLE;
         let is_plain = |field: &&Attribute| field.coarser_of().is_none() && !schema.roles(unit, field).has(texts);
@@ -176,6 +183,18 @@ impl HostReport {
         self.kind = kinds.join(", ");
         self.time = get_event_field(unit, "time.source");
     }
+}
+
+/// Lists the values of a unit that is not about a victim. A link is only a reference, and has none.
+fn list_unit_values(schema: &dyn Schema, unit: &Unit, is_batch: bool) -> Vec<Observable> {
+    if unit.type_name == REFERENCE {
+        return Vec::new();
+    }
+    let mut values = Vec::from_iter(of_unit_in(schema, unit));
+    if is_batch {
+        values.extend(parse_source_asn(unit));
+    }
+    values
 }
 
 fn extract_cve_ids(schema: &dyn Schema, unit: &Unit) -> Vec<String> {

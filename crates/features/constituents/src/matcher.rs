@@ -46,28 +46,38 @@ impl AssetMatcher {
                 if let Asset::Product(text) = asset {
                     products.entry(text.as_str()).or_default().push(account.id);
                 }
-                for key in to_index_keys(asset) {
-                    if let AssetIndexKey::Network(_, mask) = key {
-                        matcher.masks.insert(mask);
-                    }
-                    matcher.accounts.entry(key).or_default().push(account.id);
-                }
+                matcher.index_hosts(asset, account.id);
             }
         }
 
         // Each distinct product is indexed once, however many accounts have registered it.
         for (text, accounts) in products {
-            let Some(product) = RegisteredProduct::parse(text) else { continue };
-            let position = matcher.products.len();
-            for key in product.lookup_keys().into_iter().chain(product.possible_order_numbers()) {
-                matcher.by_key.entry(key).or_default().push(position);
-            }
-            for key in product.leading_keys() {
-                matcher.by_leading_key.entry(key).or_default().push(position);
-            }
-            matcher.products.push((text.to_owned(), accounts));
+            matcher.index_product(text, accounts);
         }
         matcher
+    }
+
+    /// Indexes an account under the networks, the AS number or the domain of one asset.
+    fn index_hosts(&mut self, asset: &Asset, account: AccountId) {
+        for key in to_index_keys(asset) {
+            if let AssetIndexKey::Network(_, mask) = key {
+                self.masks.insert(mask);
+            }
+            self.accounts.entry(key).or_default().push(account);
+        }
+    }
+
+    /// Indexes a product, with the accounts that have registered it.
+    fn index_product(&mut self, text: &str, accounts: Vec<AccountId>) {
+        let Some(product) = RegisteredProduct::parse(text) else { return };
+        let position = self.products.len();
+        for key in product.lookup_keys().into_iter().chain(product.possible_order_numbers()) {
+            self.by_key.entry(key).or_default().push(position);
+        }
+        for key in product.leading_keys() {
+            self.by_leading_key.entry(key).or_default().push(position);
+        }
+        self.products.push((text.to_owned(), accounts));
     }
 
     pub(crate) fn is_empty(&self) -> bool {

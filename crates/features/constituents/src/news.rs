@@ -69,6 +69,7 @@ impl ConcernService {
         }
         let Some(current) = reader.current_handle(&handle.object.uuid)? else { return Ok(Vec::new()) };
 
+        // Narrow the accounts down through the index of their assets.
         let products = self.load_exploited_products()?;
         let is_current = current.object == handle.object;
         let mut views = ObjectViewCache::new(&self.access, &products, handle, is_current);
@@ -83,6 +84,7 @@ impl ConcernService {
             return Ok(Vec::new());
         }
 
+        // Find the newest earlier version that was not withdrawn.
         let versions = reader.versions(&handle.object.uuid)?;
         let previous =
             versions.iter().rfind(|other| other.object.version < handle.object.version && !other.is_withdrawn);
@@ -92,21 +94,29 @@ impl ConcernService {
         // Compare both versions as each account sees them, so that a hidden change notifies nobody.
         let mut recipients = Vec::new();
         for account in candidates.iter().filter_map(|id| accounts.get(id)).filter(|account| account.is_enabled()) {
-            let reasons = views.match_as_account(account)?;
-            if reasons.is_empty() {
-                continue;
-            }
-
-            let previous_reasons = match &mut previous_views {
-                Some(previous_views) => previous_views.match_as_account(account)?,
-                None => Vec::new(),
-            };
-            if has_new_fact(&reasons, &previous_reasons) {
+            if has_news_for(account, &mut views, previous_views.as_mut())? {
                 recipients.push(account.id);
             }
         }
         Ok(recipients)
     }
+}
+
+/// Whether `account` sees a match in the `current` version of an object that the `previous` one lacked.
+fn has_news_for(
+    account: &Account,
+    current: &mut ObjectViewCache<'_>,
+    previous: Option<&mut ObjectViewCache<'_>>,
+) -> Result<bool, StoreError> {
+    let reasons = current.match_as_account(account)?;
+    if reasons.is_empty() {
+        return Ok(false);
+    }
+    let previous_reasons = match previous {
+        Some(previous) => previous.match_as_account(account)?,
+        None => Vec::new(),
+    };
+    Ok(has_new_fact(&reasons, &previous_reasons))
 }
 
 /// One detail of an asset match. Only details new in a version notify, so merely removing a vulnerability notifies nobody.

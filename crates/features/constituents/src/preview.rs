@@ -58,6 +58,28 @@ impl ProductPreview {
         self.advisories + self.unaffected + self.exploited == 0
     }
 
+    /// Counts an advisory if it mentions `product`. Breaks at the first one beyond the limit.
+    fn count_advisory(&mut self, advisory: &Advisory, product: &RegisteredProduct) -> ControlFlow<()> {
+        if !advisory.mentions_product(product) {
+            return ControlFlow::Continue(());
+        }
+        self.more = self.advisories + self.unaffected == ADVISORIES_MAX;
+        if self.more {
+            return ControlFlow::Break(());
+        }
+
+        // The first reason is the most severe.
+        match advisory.match_product(&self.product, product).first() {
+            Some(reason) => {
+                self.advisories += 1;
+                self.affected += usize::from(reason.status == AssetMatchStatus::Affected);
+                self.add_name(&reason.value);
+            }
+            None => self.unaffected += 1,
+        }
+        ControlFlow::Continue(())
+    }
+
     fn add_name(&mut self, name: &str) {
         if self.names.len() < NAMES_MAX && !self.names.iter().any(|known| known == name) {
             self.names.push(name.to_owned());
@@ -128,26 +150,7 @@ impl ConcernService {
         preview: &mut ProductPreview,
     ) -> Result<(), StoreError> {
         let terms = build_product_terms(std::slice::from_ref(product));
-        self.visit_advisories(reader, exploited, terms, |advisory| {
-            if !advisory.mentions_product(product) {
-                return ControlFlow::Continue(());
-            }
-            preview.more = preview.advisories + preview.unaffected == ADVISORIES_MAX;
-            if preview.more {
-                return ControlFlow::Break(());
-            }
-
-            // The first reason is the most severe.
-            match advisory.match_product(&preview.product, product).first() {
-                Some(reason) => {
-                    preview.advisories += 1;
-                    preview.affected += usize::from(reason.status == AssetMatchStatus::Affected);
-                    preview.add_name(&reason.value);
-                }
-                None => preview.unaffected += 1,
-            }
-            ControlFlow::Continue(())
-        })?;
+        self.visit_advisories(reader, exploited, terms, |advisory| preview.count_advisory(advisory, product))?;
 
         for listed in exploited.find_matching(product) {
             preview.exploited += listed.entries.len();
@@ -169,24 +172,34 @@ impl ConcernService {
         // A misspelt word often begins correctly, so gather the advisories that have a word with the same
         // beginning.
         for word in product.words().filter(|word| word.len() > 1).take(NEAR_WORDS_MAX) {
-            let Some(mut phrase) = Phrase::of(word) else { continue };
-            if word.chars().count() >= NEAR_PREFIX_CHARS {
-                phrase = phrase.to_prefix(NEAR_PREFIX_CHARS);
-            }
+            self.collect_names_near_word(reader, exploited, word, &mut names)?;
+        }
+        Ok(select_most_similar(product, names))
+    }
 
-            let start = beginning(word, NEAR_PREFIX_CHARS);
-            let mut seen = 0;
-            self.visit_advisories(reader, exploited, vec![SearchTerm::Words(phrase)], |advisory| {
-                // Only visible names count towards the limit: a hidden note may have made the advisory a candidate.
-                if advisory.keys().any(|key| key.starts_with(start)) {
-                    names.extend(advisory.labels().map(str::to_owned));
-                    seen += 1;
-                }
-                if seen < NEAR_ADVISORIES_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-            })?;
+    /// Adds to `names` the products of the advisories that have a word that begins like `word`.
+    fn collect_names_near_word(
+        &self,
+        reader: &Reader<'_>,
+        exploited: &ExploitedProducts,
+        word: &str,
+        names: &mut BTreeSet<String>,
+    ) -> Result<(), StoreError> {
+        let Some(mut phrase) = Phrase::of(word) else { return Ok(()) };
+        if word.chars().count() >= NEAR_PREFIX_CHARS {
+            phrase = phrase.to_prefix(NEAR_PREFIX_CHARS);
         }
 
-        Ok(select_most_similar(product, names))
+        let start = beginning(word, NEAR_PREFIX_CHARS);
+        let mut seen = 0;
+        self.visit_advisories(reader, exploited, vec![SearchTerm::Words(phrase)], |advisory| {
+            // Only visible names count towards the limit: a hidden note may have made the advisory a candidate.
+            if advisory.keys().any(|key| key.starts_with(start)) {
+                names.extend(advisory.labels().map(str::to_owned));
+                seen += 1;
+            }
+            if seen < NEAR_ADVISORIES_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })
     }
 
     /// Visits the visible advisories that may have one of the terms, newest first, until `visit` breaks.

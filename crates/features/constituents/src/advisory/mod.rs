@@ -69,6 +69,21 @@ impl AdvisoryVulnerability {
             get_array(vulnerability, "remediations").map(|entry| Remediation::from_csaf(entry, tree, groups));
         Self { id, statuses, remediations: remediations.collect() }
     }
+
+    /// Gathers the products that have no status, so that they can still match, as uncertain.
+    fn from_unstated_products(document: &Value, tree: &AdvisoryProductTree, findings: &[Self]) -> Self {
+        let mut products_with_status = Vec::new();
+        for (vulnerability, finding) in get_array(document, "vulnerabilities").zip(findings) {
+            products_with_status.extend(finding.statuses.iter().map(|(product, _)| *product));
+            if let Some(product_status) = vulnerability.get("product_status") {
+                products_with_status.extend(tree.find_positions(product_status, "recommended"));
+            }
+        }
+
+        let remaining = tree.find_entries_without_status(products_with_status.into_iter());
+        let statuses = remaining.into_iter().map(|product| (product, ProductStatus::Nothing)).collect();
+        Self { id: None, statuses, remediations: Vec::new() }
+    }
 }
 
 impl Remediation {
@@ -104,20 +119,10 @@ impl Advisory {
         }
 
         let mut findings = Vec::new();
-        let mut products_with_status = Vec::new();
         for vulnerability in get_array(document, "vulnerabilities") {
-            let finding = AdvisoryVulnerability::from_csaf(vulnerability, &tree, &group_positions);
-            products_with_status.extend(finding.statuses.iter().map(|(product, _)| *product));
-            if let Some(product_status) = vulnerability.get("product_status") {
-                products_with_status.extend(tree.find_positions(product_status, "recommended"));
-            }
-            findings.push(finding);
+            findings.push(AdvisoryVulnerability::from_csaf(vulnerability, &tree, &group_positions));
         }
-
-        // The remaining products can still match, as uncertain, through a vulnerability without an id.
-        let remaining = tree.find_entries_without_status(products_with_status.into_iter());
-        let statuses = remaining.into_iter().map(|product| (product, ProductStatus::Nothing)).collect();
-        let unstated = AdvisoryVulnerability { id: None, statuses, remediations: Vec::new() };
+        let unstated = AdvisoryVulnerability::from_unstated_products(document, &tree, &findings);
         Self { tree, title, groups, findings, unstated, is_exercise, match_cache: Mutex::default() }
     }
 
@@ -239,11 +244,19 @@ impl Advisory {
             }
         }
 
-        // Vulnerabilities with the same verdict share one reason, which lists each fix once.
+        let reasons = self.collect_reasons(asset, &comparisons);
+        if reasons.is_empty() {
+            return Vec::from_iter(self.match_without_status(asset, &comparisons));
+        }
+        reasons
+    }
+
+    /// Assesses each vulnerability. Those with the same verdict share one reason, which lists each fix once.
+    fn collect_reasons(&self, asset: &str, comparisons: &[Option<ProductComparison<'_>>]) -> Vec<AssetMatchReason> {
         let mut reasons = BTreeMap::<ProductVerdict, AssetMatchReason>::new();
         let mut seen_fixes = HashSet::new();
         for finding in &self.findings {
-            let Some((verdict, products)) = self.assess_vulnerability(finding, &comparisons) else { continue };
+            let Some((verdict, products)) = self.assess_vulnerability(finding, comparisons) else { continue };
             let label = self.first_label(&products);
             let reason = reasons.entry(verdict).or_insert_with(|| self.build_reason(asset, verdict, label));
             if let Some(id) = &finding.id {
@@ -254,10 +267,6 @@ impl Advisory {
                     reason.fixes.push(remediation.fix.clone());
                 }
             }
-        }
-
-        if reasons.is_empty() {
-            return Vec::from_iter(self.match_without_status(asset, &comparisons));
         }
         reasons.into_values().collect()
     }

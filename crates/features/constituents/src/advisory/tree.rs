@@ -183,16 +183,7 @@ impl AdvisoryProductTree {
         for text in [branch.vendor, branch.family.unwrap_or_default(), versioned_name, full_name] {
             self.keys.extend(build_lookup_keys(text));
         }
-
-        // Order numbers come from the identification helper, and from brackets in the product's own name.
-        let helper = product.get("product_identification_helper").unwrap_or(&Value::Null);
-        for number in get_array(helper, "model_numbers").chain(get_array(helper, "skus")).filter_map(Value::as_str) {
-            listed.numbers.extend(parse_order_number(number));
-            self.keys.extend(parse_order_number(number));
-        }
-        if let Some(own_name) = listed.names.first() {
-            listed.numbers.extend_from_slice(&own_name.numbers);
-        }
+        self.add_order_numbers(product, &mut listed);
 
         // A version in the product's name is a series, or just a part of the name, as in `Windows 8.1`. Keep both readings.
         if branch.product.is_some()
@@ -210,6 +201,18 @@ impl AdvisoryProductTree {
         self.insert_entry(product, parts);
     }
 
+    /// Adds the order numbers from a product's identification helper, and from brackets in its own name.
+    fn add_order_numbers(&mut self, product: &Value, listed: &mut ListedProduct) {
+        let helper = product.get("product_identification_helper").unwrap_or(&Value::Null);
+        for number in get_array(helper, "model_numbers").chain(get_array(helper, "skus")).filter_map(Value::as_str) {
+            listed.numbers.extend(parse_order_number(number));
+            self.keys.extend(parse_order_number(number));
+        }
+        if let Some(own_name) = listed.names.first() {
+            listed.numbers.extend_from_slice(&own_name.numbers);
+        }
+    }
+
     /// Adds a product, with its CPE name and package URLs as further names. Returns its part for an entry of the
     /// tree, or none if it has no name at all.
     ///
@@ -221,10 +224,7 @@ impl AdvisoryProductTree {
         stated: Option<&str>,
         guessed: Option<&str>,
     ) -> Vec<(usize, ComponentRelation)> {
-        let helper = product.get("product_identification_helper").unwrap_or(&Value::Null);
-        let fields = ["cpe", "purl"].into_iter().filter_map(|key| helper.get(key)).chain(get_array(helper, "purls"));
-        let identifiers: Vec<Product> = fields.filter_map(|text| Product::read(text.as_str()?)).collect();
-
+        let identifiers = parse_identifiers(product);
         for identifier in &identifiers {
             listed.names.push(ListedName::from_identifier(identifier));
             self.keys
@@ -260,6 +260,13 @@ impl AdvisoryProductTree {
         self.by_id.insert(id.to_owned(), self.entries.len());
         self.entries.push(ProductTreeEntry { label: get_text(product, "name").unwrap_or(id).to_owned(), parts });
     }
+}
+
+/// Parses the CPE name and the package URLs of a CSAF product.
+fn parse_identifiers(product: &Value) -> Vec<Product> {
+    let helper = product.get("product_identification_helper").unwrap_or(&Value::Null);
+    let fields = ["cpe", "purl"].into_iter().filter_map(|key| helper.get(key)).chain(get_array(helper, "purls"));
+    fields.filter_map(|text| Product::read(text.as_str()?)).collect()
 }
 
 /// A relationship of CSAF 2.0, or a product path of 2.1.

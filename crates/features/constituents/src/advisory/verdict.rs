@@ -93,23 +93,11 @@ impl MatchUncertainty {
 pub(super) fn most_severe_verdict(hits: &[Hit<'_>]) -> Option<(ProductVerdict, BTreeSet<usize>)> {
     // In a direct hit, the registered product is the component itself, and not something that contains or hosts it.
     let direct = Vec::from_iter(hits.iter().filter(|hit| hit.relation == ComponentRelation::Itself));
-    let direct_entries: HashSet<usize> = direct.iter().map(|hit| hit.entry).collect();
     let is_known_safe = direct.iter().copied().any(Hit::is_known_safe);
-    let lists_affected =
-        direct.iter().any(|hit| matches!(hit.status, ProductStatus::Affected | ProductStatus::LastAffected));
 
     let mut verdicts = BTreeMap::<ProductVerdict, BTreeSet<usize>>::new();
     let mut contradictions = HashMap::new();
-    for hit in hits {
-        // For firmware that is named after its device, the firmware's version decides.
-        if hit.relation == ComponentRelation::Platform && direct_entries.contains(&hit.entry) {
-            continue;
-        }
-        // A fixed version adds nothing if the affected ones are listed too.
-        if hit.relation == ComponentRelation::Itself && hit.status == ProductStatus::Fixed && lists_affected {
-            continue;
-        }
-
+    for hit in select_decisive_hits(hits, &direct) {
         let Some((mut status, mut doubt)) = decide_verdict(hit.status, hit.relation, hit.comparison) else { continue };
         if status == AssetMatchStatus::Affected && doubt.is_none() {
             // The doubt depends only on these two properties, and an advisory may list thousands of versions.
@@ -128,6 +116,22 @@ pub(super) fn most_severe_verdict(hits: &[Hit<'_>]) -> Option<(ProductVerdict, B
     verdicts.pop_first()
 }
 
+/// Leaves out the hits that add nothing to the `direct` ones.
+fn select_decisive_hits<'h, 'a>(hits: &'h [Hit<'a>], direct: &[&Hit<'_>]) -> Vec<&'h Hit<'a>> {
+    let direct_entries: HashSet<usize> = direct.iter().map(|hit| hit.entry).collect();
+    let lists_affected =
+        direct.iter().any(|hit| matches!(hit.status, ProductStatus::Affected | ProductStatus::LastAffected));
+
+    let is_redundant = |hit: &Hit<'_>| match hit.relation {
+        // For firmware that is named after its device, the firmware's version decides.
+        ComponentRelation::Platform => direct_entries.contains(&hit.entry),
+        // A fixed version adds nothing if the affected ones are listed too.
+        ComponentRelation::Itself => hit.status == ProductStatus::Fixed && lists_affected,
+        ComponentRelation::Whole => false,
+    };
+    hits.iter().filter(|hit| !is_redundant(hit)).collect()
+}
+
 /// Why a product that counts as affected may not be, given the `others` that have the same name.
 fn find_contradiction(affected: ProductComparison<'_>, others: &[&Hit<'_>]) -> Option<MatchUncertainty> {
     let affected_models: HashSet<&[String]> = others
@@ -143,24 +147,27 @@ fn find_contradiction(affected: ProductComparison<'_>, others: &[&Hit<'_>]) -> O
         if is_unaffected_model && affected.fit != NameFit::OrderNumber {
             return Some(MatchUncertainty::Model);
         }
-        if !affected.has_version {
-            continue;
-        }
-
-        // All versions are said to be affected, and yet the registered one is fixed or exempt.
-        let is_fixed = hit.status == ProductStatus::Fixed && other.is_older == Some(false);
-        let is_exempt = hit.status == ProductStatus::NotAffected && other.is_bounded && other.is_inside == Some(true);
-        if !affected.is_bounded && (is_fixed || is_exempt) {
-            return Some(MatchUncertainty::Fix);
-        }
-
-        // With `<7.2.8` and `<7.4.3`, version 7.2.9 has the fix of its own branch.
-        let is_nearer_branch = affected.nearness.is_some() && other.nearness > affected.nearness;
-        if is_nearer_branch && hit.is_affected() && other.is_inside == Some(false) {
+        if affected.has_version && suggests_fix(affected, hit) {
             return Some(MatchUncertainty::Fix);
         }
     }
     None
+}
+
+/// Whether `hit` suggests that the registered version is fixed, although it counts as `affected`.
+fn suggests_fix(affected: ProductComparison<'_>, hit: &Hit<'_>) -> bool {
+    let other = hit.comparison;
+
+    // All versions are said to be affected, and yet the registered one is fixed or exempt.
+    let is_fixed = hit.status == ProductStatus::Fixed && other.is_older == Some(false);
+    let is_exempt = hit.status == ProductStatus::NotAffected && other.is_bounded && other.is_inside == Some(true);
+    if !affected.is_bounded && (is_fixed || is_exempt) {
+        return true;
+    }
+
+    // With `<7.2.8` and `<7.4.3`, version 7.2.9 has the fix of its own branch.
+    let is_nearer_branch = affected.nearness.is_some() && other.nearness > affected.nearness;
+    is_nearer_branch && hit.is_affected() && other.is_inside == Some(false)
 }
 
 /// Decides what the `status` of a listed product means for the registered one. Returns `None` if that is not

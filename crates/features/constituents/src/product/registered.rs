@@ -91,6 +91,17 @@ impl Spelling {
         }
         Some(Self { may_be_model: is_number, ..Self::new(rest, version.or(Some(last))) })
     }
+
+    /// Guesses other readings of a plain name: with its last word as a version, and with its abbreviations spelt out.
+    fn guess_alternatives(name: &str, version: Option<&str>) -> Vec<Self> {
+        let mut guesses = Vec::from_iter(Self::guess_trailing_version(name, version));
+        let long_name = expand_short_names(name);
+        if long_name != name {
+            guesses.push(Self::new(&long_name, version));
+            guesses.extend(Self::guess_trailing_version(&long_name, version));
+        }
+        guesses
+    }
 }
 
 impl RegisteredProduct {
@@ -106,15 +117,7 @@ impl RegisteredProduct {
         let written = Spelling::new(&name, version);
 
         // People write plain names loosely, so other readings are tried too. Identifiers are exact.
-        let mut guesses = Vec::new();
-        if is_plain {
-            guesses.extend(Spelling::guess_trailing_version(&name, version));
-            let long_name = expand_short_names(&name);
-            if long_name != name {
-                guesses.push(Spelling::new(&long_name, version));
-                guesses.extend(Spelling::guess_trailing_version(&long_name, version));
-            }
-        }
+        let guesses = if is_plain { Spelling::guess_alternatives(&name, version) } else { Vec::new() };
 
         let vendor = product.vendor.as_deref().unwrap_or_default();
         let package_type = product.package_type.as_deref().unwrap_or_default();
@@ -217,24 +220,28 @@ impl RegisteredProduct {
             return if is_same { Some(NameFit::Whole) } else { None };
         }
 
+        // Identifiers are not abbreviated, so two that differ name different products.
+        let fit = self.match_vendor_and_words(registered, name)?;
+        let has_plain_name = self.product.notation == ProductNotation::Name || name.notation == ProductNotation::Name;
+        let allows_partial_fit = has_plain_name && !self.is_package() && !name.is_package();
+        if allows_partial_fit || fit == NameFit::Whole { Some(fit) } else { None }
+    }
+
+    /// Compares two names, either of which may state its vendor apart or as its first words.
+    fn match_vendor_and_words(&self, registered: &[Word], name: &ListedName) -> Option<NameFit> {
         let has_vendor = !self.vendor.is_empty();
-        let fit = if has_vendor && name.vendors.is_empty() {
+        if has_vendor && name.vendors.is_empty() {
             // The listed name may begin with the vendor. Without the vendor, only an exact fit counts.
             let with_vendor = mark_suffixes_optional([self.vendor.as_slice(), registered].concat());
             let exact_fit = match_words(registered, name, false).filter(|fit| *fit == NameFit::Whole);
             match_words(&with_vendor, name, false).max(exact_fit)
         } else if has_vendor && !name.vendors.iter().any(|vendor| is_same_vendor(&self.vendor, vendor)) {
-            return None;
+            None
         } else {
             // The registered name may begin with the vendor.
             let as_written = match_words(registered, name, has_vendor);
             as_written.max(match_after_vendor(registered, name)).max(match_after_longer_vendor(registered, name))
-        };
-
-        // Identifiers are not abbreviated, so two that differ name different products.
-        let has_plain_name = self.product.notation == ProductNotation::Name || name.notation == ProductNotation::Name;
-        let allows_partial_fit = has_plain_name && !self.is_package() && !name.is_package();
-        if allows_partial_fit || fit == Some(NameFit::Whole) { fit } else { None }
+        }
     }
 }
 
@@ -287,7 +294,6 @@ fn match_after_longer_vendor(registered: &[Word], name: &ListedName) -> Option<N
 /// Compares the words of a registered name with a listed name. `has_vendor` says that the vendors are known to
 /// agree.
 fn match_words(registered: &[Word], name: &ListedName, has_vendor: bool) -> Option<NameFit> {
-    let is_all_optional = |words: &[Word]| words.iter().all(|word| word.is_optional);
     let listed = name.words.as_slice();
 
     // A vendor's name alone fits each of its products in part.
@@ -306,16 +312,24 @@ fn match_words(registered: &[Word], name: &ListedName, has_vendor: bool) -> Opti
         return Some(NameFit::Part);
     }
 
-    // The registered name may be the more specific one, and so a member of the listed series.
-    let is_member = match name.role {
+    if is_member_of_series(registered, name, has_vendor) { Some(NameFit::Series) } else { None }
+}
+
+fn is_all_optional(words: &[Word]) -> bool {
+    words.iter().all(|word| word.is_optional)
+}
+
+/// Whether the registered name is the more specific one, and so a member of the listed series.
+fn is_member_of_series(registered: &[Word], name: &ListedName, has_vendor: bool) -> bool {
+    let listed = name.words.as_slice();
+    match name.role {
         NameRole::General => !is_all_optional(listed) && can_align(listed, registered, |at, _| at == listed.len()),
         NameRole::Own | NameRole::Loose => {
             let begins_alike =
                 registered.first().is_some_and(|first| listed.iter().any(|word| word.text == first.text));
             (has_vendor || begins_alike) && name.list_series().iter().any(|series| is_subsequence(series, registered))
         }
-    };
-    if is_member { Some(NameFit::Series) } else { None }
+    }
 }
 
 /// Whether two names differ only in optional words and spacing.

@@ -92,31 +92,7 @@ impl ProductVersionSet {
             return is_below_nearest_bound(constraints, version);
         }
 
-        // Each exact version is an alternative, and so is each interval from a lower bound to the next upper one.
-        let mut alternatives = Vec::new();
-        let mut open_lower_bound = None;
-        let mut is_allowed = Some(true);
-        for (operator, bound) in constraints {
-            let is_satisfied = operator.is_satisfied_by(version, bound);
-            match operator {
-                IsNot => is_allowed = three_valued_and(is_allowed, is_satisfied),
-                Is => alternatives.push(is_satisfied),
-                AtLeast | Above => alternatives.extend(open_lower_bound.replace(is_satisfied)),
-                Below | UpTo => {
-                    alternatives.push(three_valued_and(open_lower_bound.take().unwrap_or(Some(true)), is_satisfied))
-                }
-            }
-        }
-        alternatives.extend(open_lower_bound);
-
-        let is_inside = if alternatives.is_empty() || alternatives.contains(&Some(true)) {
-            Some(true)
-        } else if alternatives.contains(&None) {
-            None
-        } else {
-            Some(false)
-        };
-        three_valued_and(is_allowed, is_inside)
+        satisfies_constraints(constraints, version)
     }
 
     /// Like [`Self::contains`], for the version in a product's name: `V7.4` includes 7.4.1 and 7.4 SP1.
@@ -147,6 +123,37 @@ impl ProductVersionSet {
             (Above, last) => compare_versions(version, last).map(Ordering::is_le),
             _ => Some(false),
         }
+    }
+}
+
+/// Each exact version is an alternative, and so is each interval from a lower bound to the next upper one.
+fn satisfies_constraints(constraints: &[(VersionOperator, String)], version: &str) -> Option<bool> {
+    let mut alternatives = Vec::new();
+    let mut open_lower_bound = None;
+    let mut is_allowed = Some(true);
+    for (operator, bound) in constraints {
+        let is_satisfied = operator.is_satisfied_by(version, bound);
+        match operator {
+            IsNot => is_allowed = three_valued_and(is_allowed, is_satisfied),
+            Is => alternatives.push(is_satisfied),
+            AtLeast | Above => alternatives.extend(open_lower_bound.replace(is_satisfied)),
+            Below | UpTo => {
+                alternatives.push(three_valued_and(open_lower_bound.take().unwrap_or(Some(true)), is_satisfied))
+            }
+        }
+    }
+    alternatives.extend(open_lower_bound);
+    three_valued_and(is_allowed, meets_any_alternative(&alternatives))
+}
+
+/// Whether some alternative holds, or there is none. `None` if that depends on an unknown one.
+fn meets_any_alternative(alternatives: &[Option<bool>]) -> Option<bool> {
+    if alternatives.is_empty() || alternatives.contains(&Some(true)) {
+        Some(true)
+    } else if alternatives.contains(&None) {
+        None
+    } else {
+        Some(false)
     }
 }
 
@@ -192,46 +199,60 @@ fn parse_constraints(text: &str) -> Option<Vec<(VersionOperator, String)>> {
         is_build_word = POST_RELEASES.contains(&word);
         if is_build_word || is_build_number {
             bounds.last_mut()?.1.extend([" ", word]);
-            continue;
-        }
-
-        // An operator may stand alone, and then waits for its version.
-        let (operator, version) = VersionOperator::split_prefix(word);
-        pending_operator = operator.or(pending_operator);
-
-        // An exact version may turn out to be a bound: before `~`, which stands for "to", or before "earlier" or
-        // "later".
-        let last = bounds.last_mut().map(|(operator, _)| operator).filter(|operator| **operator == Is);
-        match (version, last) {
-            ("", _) | ("~", None) => {}
-            ("~", Some(last)) => *last = AtLeast,
-            (word, Some(last)) if DOWNWARDS.contains(&word) => *last = UpTo,
-            (word, Some(last)) if UPWARDS.contains(&word) => *last = AtLeast,
-            (version, last) if is_version(version) && !may_be_range(version) => {
-                // In `8.x < 8.2`, the first version is a bound too.
-                if !is_list
-                    && matches!(pending_operator, Some(Below | UpTo))
-                    && let Some(last) = last
-                {
-                    *last = AtLeast;
-                }
-                bounds.push((pending_operator.take().unwrap_or(Is), version.to_owned()));
-            }
-            // `2.1 SP3` is one version.
-            (word, _) if word.contains(|c: char| c.is_ascii_digit()) && !is_version(word) => {
-                bounds.last_mut()?.1.extend([" ", word]);
-            }
-            _ => return None,
+        } else {
+            add_range_word(&mut bounds, &mut pending_operator, word, is_list)?;
         }
     }
 
-    // `vers` ranges are sorted, but hand-written ones may not be: `<2.0, >=1.0`.
-    if let [(Below | UpTo, upper), (AtLeast | Above, lower)] = bounds.as_slice()
+    put_lower_bound_first(&mut bounds);
+    if pending_operator.is_some() { None } else { Some(bounds) }
+}
+
+/// Adds one word of a version range, such as `<=`, `8.2` or `earlier`, to `bounds`. `None` if it is not understood.
+fn add_range_word(
+    bounds: &mut Vec<(VersionOperator, String)>,
+    pending_operator: &mut Option<VersionOperator>,
+    word: &str,
+    is_list: bool,
+) -> Option<()> {
+    // An operator may stand alone, and then waits for its version.
+    let (operator, version) = VersionOperator::split_prefix(word);
+    *pending_operator = operator.or(*pending_operator);
+
+    // An exact version may turn out to be a bound: before `~`, which stands for "to", or before "earlier" or
+    // "later".
+    let last = bounds.last_mut().map(|(operator, _)| operator).filter(|operator| **operator == Is);
+    match (version, last) {
+        ("", _) | ("~", None) => {}
+        ("~", Some(last)) => *last = AtLeast,
+        (word, Some(last)) if DOWNWARDS.contains(&word) => *last = UpTo,
+        (word, Some(last)) if UPWARDS.contains(&word) => *last = AtLeast,
+        (version, last) if is_version(version) && !may_be_range(version) => {
+            // In `8.x < 8.2`, the first version is a bound too.
+            if !is_list
+                && matches!(pending_operator, Some(Below | UpTo))
+                && let Some(last) = last
+            {
+                *last = AtLeast;
+            }
+            bounds.push((pending_operator.take().unwrap_or(Is), version.to_owned()));
+        }
+        // `2.1 SP3` is one version.
+        (word, _) if word.contains(|c: char| c.is_ascii_digit()) && !is_version(word) => {
+            bounds.last_mut()?.1.extend([" ", word]);
+        }
+        _ => return None,
+    }
+    Some(())
+}
+
+/// `vers` ranges are sorted, but hand-written ones may not be: `<2.0, >=1.0`.
+fn put_lower_bound_first(bounds: &mut [(VersionOperator, String)]) {
+    if let [(Below | UpTo, upper), (AtLeast | Above, lower)] = &*bounds
         && compare_versions(lower, upper) == Some(Ordering::Less)
     {
         bounds.reverse();
     }
-    if pending_operator.is_some() { None } else { Some(bounds) }
 }
 
 pub(crate) fn is_version(word: &str) -> bool {
@@ -362,35 +383,43 @@ fn compare_versions(version: &str, other: &str) -> Option<Ordering> {
 
     let version_parts = split_into_parts(version)?;
     let other_parts = split_into_parts(other)?;
-    let pre_release_rank = |word: &str| PRE_RELEASES.iter().position(|known| *known == word);
 
     for at in 0..version_parts.len().max(other_parts.len()) {
         let order = match (version_parts.get(at).copied(), other_parts.get(at).copied()) {
             // A wildcard, as in `8.x`, matches all the remaining parts.
             (_, Some(VersionPart::Word("x" | "*"))) => return Some(Ordering::Equal),
-            (one, other) if one == other => Ordering::Equal,
 
-            // A missing number counts as 0.
-            (Some(VersionPart::Number(one)), Some(VersionPart::Number(other))) => one.cmp(&other),
-            (Some(VersionPart::Number(one)), None) => one.cmp(&0),
             // A constituent that registered `7.2` may run any 7.2.x, so the order against `7.2.4` is unknown.
             (None, Some(VersionPart::Number(1..))) if has_numeric_prefix(other, version) => return None,
-            (None, Some(VersionPart::Number(other))) => 0.cmp(&other),
-
-            // A pre-release comes before its release, and a service pack after it. Other words have no order.
-            (Some(VersionPart::Word(one)), Some(VersionPart::Word(other))) => {
-                pre_release_rank(one)?.cmp(&pre_release_rank(other)?)
-            }
-            (Some(VersionPart::Word(one)), None) if POST_RELEASES.contains(&one) => Ordering::Greater,
-            (Some(VersionPart::Word(one)), _) => pre_release_rank(one).map(|_| Ordering::Less)?,
-            (_, Some(VersionPart::Word(other))) => pre_release_rank(other).map(|_| Ordering::Greater)?,
-            (None, None) => Ordering::Equal,
+            (part, other_part) => compare_parts(part, other_part)?,
         };
         if order.is_ne() {
             return Some(order);
         }
     }
     Some(Ordering::Equal)
+}
+
+/// Compares the parts at one position of two versions. Returns `None` if they have no order.
+fn compare_parts(part: Option<VersionPart<'_>>, other: Option<VersionPart<'_>>) -> Option<Ordering> {
+    use VersionPart::{Number, Word};
+    let pre_release_rank = |word: &str| PRE_RELEASES.iter().position(|known| *known == word);
+
+    match (part, other) {
+        (None, None) => Some(Ordering::Equal),
+        _ if part == other => Some(Ordering::Equal),
+
+        // A missing number counts as 0.
+        (Some(Number(one)), Some(Number(other))) => Some(one.cmp(&other)),
+        (Some(Number(one)), None) => Some(one.cmp(&0)),
+        (None, Some(Number(other))) => Some(0.cmp(&other)),
+
+        // A pre-release comes before its release, and a service pack after it. Other words have no order.
+        (Some(Word(one)), Some(Word(other))) => Some(pre_release_rank(one)?.cmp(&pre_release_rank(other)?)),
+        (Some(Word(one)), None) if POST_RELEASES.contains(&one) => Some(Ordering::Greater),
+        (Some(Word(one)), _) => pre_release_rank(one).map(|_| Ordering::Less),
+        (_, Some(Word(other))) => pre_release_rank(other).map(|_| Ordering::Greater),
+    }
 }
 
 #[cfg(test)]

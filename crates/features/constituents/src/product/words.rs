@@ -108,14 +108,16 @@ pub(super) fn find_vendor_ends(name: &[Word], vendor: &[Word]) -> Vec<usize> {
         }
     }
 
-    // It may also follow each legal form after that. `S.p.A.` has three words.
-    while let Some(&end) = ends.last() {
-        let Some(next) = (end + 1..=end + 3).rfind(|next| name.get(end..*next).is_some_and(is_company_form)) else {
-            break;
-        };
+    // It may also follow each legal form after that.
+    while let Some(next) = ends.last().and_then(|end| find_company_form_end(name, *end)) {
         ends.push(next);
     }
     ends
+}
+
+/// Finds the end of a legal form that begins at `start`. It has up to three words, like `S.p.A.`.
+fn find_company_form_end(name: &[Word], start: usize) -> Option<usize> {
+    (start + 1..=start + 3).rfind(|end| name.get(start..*end).is_some_and(is_company_form))
 }
 
 /// Whether `prefix` is some leading words of the vendor, joined.
@@ -145,41 +147,54 @@ pub(super) fn can_align(sought: &[Word], name: &[Word], may_skip: impl Fn(usize,
     let mut reached_next = 0_u64;
 
     for at in 0..=sought.len() {
-        let mut reached_after_next = 0;
-        for (position, word) in name.iter().enumerate() {
-            if reached & (1 << position) == 0 {
-                continue;
-            }
-            if word.is_optional || may_skip(at, word) {
-                reached |= 1 << (position + 1);
-            }
-            if sought.get(at).map(Word::first_byte) != Some(word.first_byte()) {
-                continue;
-            }
-
-            // Match one word with one, one with two, or two with one.
-            if has_same_letters(sought.get(at..at + 1), name.get(position..position + 1)) {
-                reached_next |= 1 << (position + 1);
-            }
-            if has_same_letters(sought.get(at..at + 1), name.get(position..position + 2)) {
-                reached_next |= 1 << (position + 2);
-            }
-            if has_same_letters(sought.get(at..at + 2), name.get(position..position + 1)) {
-                reached_after_next |= 1 << (position + 1);
-            }
-        }
+        reached = skip_words(reached, name, |word| word.is_optional || may_skip(at, word));
 
         // After the last sought word, the end of `name` must be reachable.
         let Some(word) = sought.get(at) else { return reached & (1 << name.len()) != 0 };
+        let (after_one, after_two) = match_next_words(reached, sought, at, name);
+        reached_next |= after_one;
 
         // An optional word may also be left out.
         reached = if word.is_optional { reached_next | reached } else { reached_next };
-        reached_next = reached_after_next;
+        reached_next = after_two;
         if reached == 0 && reached_next == 0 {
             break;
         }
     }
     false
+}
+
+/// Adds to the bit set `reached` the positions in `name` that follow by passing over skippable words.
+fn skip_words(mut reached: u64, name: &[Word], is_skippable: impl Fn(&Word) -> bool) -> u64 {
+    for (position, word) in name.iter().enumerate() {
+        if reached & (1 << position) != 0 && is_skippable(word) {
+            reached |= 1 << (position + 1);
+        }
+    }
+    reached
+}
+
+/// Matches `sought` from `at` on at each `reached` position. Returns the positions after one sought word, and after two.
+fn match_next_words(reached: u64, sought: &[Word], at: usize, name: &[Word]) -> (u64, u64) {
+    let mut after_one = 0;
+    let mut after_two = 0;
+    for (position, word) in name.iter().enumerate() {
+        if reached & (1 << position) == 0 || sought.get(at).map(Word::first_byte) != Some(word.first_byte()) {
+            continue;
+        }
+
+        // Match one word with one, one with two, or two with one.
+        if has_same_letters(sought.get(at..at + 1), name.get(position..position + 1)) {
+            after_one |= 1 << (position + 1);
+        }
+        if has_same_letters(sought.get(at..at + 1), name.get(position..position + 2)) {
+            after_one |= 1 << (position + 2);
+        }
+        if has_same_letters(sought.get(at..at + 2), name.get(position..position + 1)) {
+            after_two |= 1 << (position + 1);
+        }
+    }
+    (after_one, after_two)
 }
 
 /// Whether both runs of words exist, and are equal when joined.
