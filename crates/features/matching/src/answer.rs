@@ -7,7 +7,7 @@ use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_interop::matching::{
     EncodedGroupElement, LIFETIME_S, MatchBody, MatchMessage, MatchRejectionReason, answer_ids,
 };
-use cresset_protocol::ids::{HubId, ObjectUuid, SECONDS_PER_DAY};
+use cresset_protocol::ids::{HubId, ObjectUuid, SECONDS_PER_DAY, UnixSeconds};
 
 use crate::records::{QueryDecision, QuotaUsage, ReceivedQueryRecord, to_write_change};
 use crate::send::OutgoingMatchObject;
@@ -95,18 +95,7 @@ impl MatchingService {
         let Some(MatchMessage { id, at, body: MatchBody::Query { elements }, .. }) = self.open_message(handle)? else {
             return Ok(true);
         };
-        let query = known.unwrap_or_else(|| ReceivedQueryRecord {
-            id: id.hyphenated(),
-            hub: handle.origin.to_string(),
-            at: handle.stored.0,
-            until: at.0.min(handle.stored.0).saturating_add(LIFETIME_S),
-            size: elements.len(),
-            reply: generate_reply_id(&id).0,
-            decision: QueryDecision::Open,
-            by: None,
-            is_closed: false,
-            withheld: None,
-        });
+        let query = known.unwrap_or_else(|| build_query_record(handle, &id, at, elements.len()));
 
         let action = self.choose_reply_action(&handle.origin, &query, &elements, &usage)?;
         self.apply_reply_action(action, handle.origin, id, query, usage)
@@ -172,6 +161,7 @@ impl MatchingService {
         elements: &[EncodedGroupElement],
         usage: &QuotaUsage,
     ) -> Result<ReplyAction, ServiceError> {
+        // A refusal that was decided earlier stands.
         if let QueryDecision::Refused(cause) = &query.decision {
             return Ok(ReplyAction::Refuse(MatchRejectionReason::from_name(cause)));
         }
@@ -180,11 +170,7 @@ impl MatchingService {
         // A hub that is not a recipient of the current offer waits if it will get the next one.
         let Some((offered, key)) = self.current_offer()?.filter(|(offer, _)| offer.recipients.contains(&query.hub))
         else {
-            return match self.offer_recipients() {
-                Ok(recipients) if recipients.contains(asker) => Ok(ReplyAction::Wait),
-                Err(error) if error.kind != ErrorKind::Invalid => Err(error),
-                _ => Ok(ReplyAction::Refuse(MatchRejectionReason::NoOffer)),
-            };
+            return self.choose_action_without_offer(asker);
         };
         if !self.is_recently_validated(&offered) {
             return Ok(ReplyAction::Wait);
@@ -200,14 +186,22 @@ impl MatchingService {
         }
 
         // One invalid element makes the whole query invalid, and no operator is asked about it.
-        let evaluated: Option<Vec<EncodedGroupElement>> =
-            elements.iter().map(|element| key.blind_evaluate(element)).collect();
+        let evaluated: Option<Vec<_>> = elements.iter().map(|element| key.blind_evaluate(element)).collect();
         let offer = ObjectUuid::parse_hyphenated(&offered.id).map_err(ServiceError::internal)?;
         Ok(match evaluated {
             None => ReplyAction::Refuse(MatchRejectionReason::Invalid),
             Some(_) if needs_person => ReplyAction::AskPerson,
             Some(evaluated) => ReplyAction::Answer(offer, evaluated),
         })
+    }
+
+    /// Makes `asker` wait if it will get the next offer, and refuses it otherwise.
+    fn choose_action_without_offer(&self, asker: &HubId) -> Result<ReplyAction, ServiceError> {
+        match self.offer_recipients() {
+            Ok(recipients) if recipients.contains(asker) => Ok(ReplyAction::Wait),
+            Err(error) if error.kind != ErrorKind::Invalid => Err(error),
+            _ => Ok(ReplyAction::Refuse(MatchRejectionReason::NoOffer)),
+        }
     }
 
     /// Stores the quota charge and the decision atomically before replying, so that a query is charged exactly once despite
@@ -248,6 +242,27 @@ impl MatchingService {
     fn count_pending_elements(&self, hub: &str) -> Result<u64, ServiceError> {
         let queries: Vec<ReceivedQueryRecord> = self.records.load_with_prefix(&format!("{hub}/"))?;
         Ok(queries.iter().filter(|query| query.awaits_approval(self.now())).map(|query| query.size as u64).sum())
+    }
+}
+
+/// Builds the record of a query that has just arrived, and is not decided yet.
+fn build_query_record(
+    handle: &ObjectHandle,
+    id: &ObjectUuid,
+    sent_at: UnixSeconds,
+    size: usize,
+) -> ReceivedQueryRecord {
+    ReceivedQueryRecord {
+        id: id.hyphenated(),
+        hub: handle.origin.to_string(),
+        at: handle.stored.0,
+        until: sent_at.0.min(handle.stored.0).saturating_add(LIFETIME_S),
+        size,
+        reply: generate_reply_id(id).0,
+        decision: QueryDecision::Open,
+        by: None,
+        is_closed: false,
+        withheld: None,
     }
 }
 

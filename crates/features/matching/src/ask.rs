@@ -12,6 +12,7 @@ use zeroize::Zeroizing;
 use crate::oprf::{self, Blind};
 use crate::records::{HolderOutcome, KEPT_S, QueryPlaintext, SentQuery, decode, to_delete_change};
 use crate::secrets::new_seed;
+use crate::send::OutgoingMatchObject;
 use crate::service::{MatchingService, new_id};
 use crate::values::{VALUES_MAX, blind_value, read_values, unblind_tag};
 use crate::views::MatchQueryForm;
@@ -40,15 +41,7 @@ impl MatchingService {
         let outgoing = self.plan_message(id, MatchBody::Query { elements }, holders.clone())?;
         outgoing.require_recipients()?;
 
-        let mut outcomes = Vec::new();
-        for hub in &holders {
-            let outcome = match outgoing.find_withholding_reason(hub) {
-                Some(reason) => HolderOutcome::NotAsked(reason),
-                None => HolderOutcome::Waiting,
-            };
-            outcomes.push((hub.to_string(), outcome));
-        }
-
+        // The values and their blinding seed are stored as secrets that expire.
         let at = self.now();
         let plaintext_json = Zeroizing::new(serde_json::to_vec(&question).map_err(ServiceError::internal)?);
         let record = SentQuery {
@@ -58,7 +51,7 @@ impl MatchingService {
             size,
             question: self.secrets.put(&plaintext_json, at.saturating_add(KEPT_S))?,
             blinds: self.secrets.put(seed.as_slice(), at.saturating_add(LIFETIME_S))?,
-            holders: outcomes,
+            holders: list_initial_outcomes(&outgoing, &holders),
             reveals: Vec::new(),
         };
 
@@ -114,7 +107,7 @@ impl MatchingService {
         // Ignore the reply unless this hub asked its sender, and still waits for it.
         let _asking = self.asking.lock();
         let hub = handle.origin.to_string();
-        let Some(mut record) = self.records.get::<SentQuery>(&query.hyphenated())? else { return Ok(true) };
+        let Some(record) = self.records.get::<SentQuery>(&query.hyphenated())? else { return Ok(true) };
         let Some(position) = record.holders.iter().position(|(id, outcome)| *id == hub && outcome.is_open()) else {
             return Ok(true);
         };
@@ -127,7 +120,16 @@ impl MatchingService {
             MatchBody::Offer { .. } | MatchBody::Query { .. } => None,
         };
         let Some(outcome) = outcome else { return Ok(true) };
+        self.store_outcome(record, position, outcome)
+    }
 
+    /// Records the outcome for the queried hub at `position`, and returns whether it is final.
+    fn store_outcome(
+        &self,
+        mut record: SentQuery,
+        position: usize,
+        outcome: HolderOutcome,
+    ) -> Result<bool, ServiceError> {
         // Store the outcome, and wake those who wait for results.
         let Some((_, stored_outcome)) = record.holders.get_mut(position) else { return Ok(true) };
         let is_final = !outcome.is_open();
@@ -171,18 +173,41 @@ impl MatchingService {
             return Ok(Some(HolderOutcome::Invalid));
         }
 
-        let mut matches = Vec::new();
-        for (position, (value, element)) in question.values.iter().zip(elements).enumerate() {
-            let Some(tag) = unblind_tag(&Blind::from_seed(&seed, position), &value.key, element) else {
-                return Ok(Some(HolderOutcome::Invalid));
-            };
-            if tags.binary_search(&tag).is_ok() {
-                matches.push(position);
-            }
-        }
-
-        Ok(Some(HolderOutcome::Answered { offer_at: at.min(handle.stored).0, matches }))
+        Ok(Some(match find_offered_values(&question, &seed, elements, &tags) {
+            Some(matches) => HolderOutcome::Answered { offer_at: at.min(handle.stored).0, matches },
+            None => HolderOutcome::Invalid,
+        }))
     }
+}
+
+/// Marks each hub as awaited, or as not asked if policy withholds the query from it.
+fn list_initial_outcomes(outgoing: &OutgoingMatchObject, holders: &BTreeSet<HubId>) -> Vec<(String, HolderOutcome)> {
+    let mut outcomes = Vec::new();
+    for hub in holders {
+        let outcome = match outgoing.find_withholding_reason(hub) {
+            Some(reason) => HolderOutcome::NotAsked(reason),
+            None => HolderOutcome::Waiting,
+        };
+        outcomes.push((hub.to_string(), outcome));
+    }
+    outcomes
+}
+
+/// Unblinds `elements`, and returns the positions of the values that are among `tags`. `None` if an element is invalid.
+fn find_offered_values(
+    question: &QueryPlaintext,
+    seed: &[u8; 32],
+    elements: &[EncodedGroupElement],
+    tags: &[u64],
+) -> Option<Vec<usize>> {
+    let mut matches = Vec::new();
+    for (position, (value, element)) in question.values.iter().zip(elements).enumerate() {
+        let tag = unblind_tag(&Blind::from_seed(seed, position), &value.key, element)?;
+        if tags.binary_search(&tag).is_ok() {
+            matches.push(position);
+        }
+    }
+    Some(matches)
 }
 
 /// Validates and normalises the values and the reason of a query.

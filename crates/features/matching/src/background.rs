@@ -146,11 +146,14 @@ impl MatchingService {
             return Ok(());
         }
         let has_new_messages = self.collect_new_messages(inbox)?;
-        if !has_new_messages && !retry_postponed {
-            return Ok(());
+        if has_new_messages || retry_postponed {
+            self.process_waiting_messages(inbox);
         }
+        Ok(())
+    }
 
-        // A message stays in the inbox until it is finished. One that fails does not hold up the others.
+    /// Processes each message, which stays in the inbox until it is finished. One that fails does not hold up the others.
+    fn process_waiting_messages(&self, inbox: &mut Inbox) {
         let mut problem = None;
         inbox.waiting.retain(|id| {
             if self.stop.is_cancelled() {
@@ -167,7 +170,6 @@ impl MatchingService {
 
         self.message_health.set_problem(problem);
         self.message_health.set_backlog(inbox.waiting.len() as u64);
-        Ok(())
     }
 
     /// Adds new messages to the inbox and returns whether there were any.

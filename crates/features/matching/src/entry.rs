@@ -21,24 +21,7 @@ pub(crate) fn extract_values(line: &str) -> Result<Vec<Observable>, InexactValue
     // Strip a trailing comment.
     let line = line.split_once(" # ").map_or(line, |(before, _)| before);
     let cells = split_cells(line);
-
-    // Only exact values can be matched, so ranges, wildcards and networks are refused.
-    let mut indicators = Vec::new();
-    let mut texts = Vec::new();
-    for cell in &cells {
-        match infer_observable(cell) {
-            Observable::Text(_) if is_address_range(cell) => return Err(InexactValue::Network),
-            Observable::Text(_) if is_wildcard(cell, cells.len() == 1) => return Err(InexactValue::Wildcard),
-            text @ Observable::Text(_) => {
-                indicators.extend(in_text(cell));
-                texts.push(text);
-            }
-            indicator => indicators.push(indicator),
-        }
-    }
-    if indicators.iter().any(|found| matches!(found, Observable::Network(_))) {
-        return Err(InexactValue::Network);
-    }
+    let (indicators, texts) = classify_cells(&cells)?;
 
     // If one cell is an indicator, assume that the text cells are its type, date or comment.
     let is_row = cells.len() > 1 && !indicators.is_empty();
@@ -56,6 +39,28 @@ pub(crate) fn extract_values(line: &str) -> Result<Vec<Observable>, InexactValue
         values.extend(texts);
     }
     Ok(values)
+}
+
+/// Sorts cells into indicators and texts. Only exact values can be matched, so ranges, wildcards and networks are refused.
+fn classify_cells(cells: &[String]) -> Result<(Vec<Observable>, Vec<Observable>), InexactValue> {
+    let mut indicators = Vec::new();
+    let mut texts = Vec::new();
+    for cell in cells {
+        match infer_observable(cell) {
+            Observable::Text(_) if is_address_range(cell) => return Err(InexactValue::Network),
+            Observable::Text(_) if is_wildcard(cell, cells.len() == 1) => return Err(InexactValue::Wildcard),
+            text @ Observable::Text(_) => {
+                indicators.extend(in_text(cell));
+                texts.push(text);
+            }
+            indicator => indicators.push(indicator),
+        }
+    }
+
+    if indicators.iter().any(|found| matches!(found, Observable::Network(_))) {
+        return Err(InexactValue::Network);
+    }
+    Ok((indicators, texts))
 }
 
 /// The cells that are not empty, without the quotation marks around them.

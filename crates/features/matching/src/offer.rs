@@ -14,6 +14,7 @@ use crate::config::MatchingConfig;
 use crate::oprf::OprfKey;
 use crate::records::{OfferRecord, to_delete_change};
 use crate::secrets::new_seed;
+use crate::send::OutgoingMatchObject;
 use crate::service::{MatchableCandidates, MatchingService, new_id};
 use crate::sources::OfferTags;
 use crate::views::OwnOffer;
@@ -146,6 +147,7 @@ impl MatchingService {
         candidates: &mut MatchableCandidates,
         recipients: BTreeSet<HubId>,
     ) -> Result<OfferRecord, ServiceError> {
+        // Hash every matchable value under a new key.
         let reader = self.offer_reader(config.account.as_deref())?;
         let sources = self.list_offer_sources(&reader, candidates)?;
         let seed = new_seed()?;
@@ -172,8 +174,7 @@ impl MatchingService {
         self.secrets.destroy(old.map(|old| old.key).as_slice())?;
         let key = self.secrets.put(seed.as_slice(), at.saturating_add(LIFETIME_S))?;
 
-        // The record is stored before the offer is sent, so that every sent offer has a key.
-        let mut record = OfferRecord {
+        let record = OfferRecord {
             id: id.hyphenated(),
             at,
             key,
@@ -188,11 +189,16 @@ impl MatchingService {
             held_back,
             is_cut,
         };
+        self.send_offer(record, outgoing)
+    }
+
+    /// Sends an offer. Its record is stored first, so that every sent offer has a key.
+    fn send_offer(&self, mut record: OfferRecord, outgoing: OutgoingMatchObject) -> Result<OfferRecord, ServiceError> {
         self.records.put(&record)?;
         self.release(outgoing)?;
         record.is_sent = true;
         self.records.put(&record)?;
-        tracing::info!(offer = record.id, size, "sent a new offer for private matching");
+        tracing::info!(offer = record.id, size = record.size, "sent a new offer for private matching");
 
         // Queries may be waiting for this offer.
         self.message_health.wake();

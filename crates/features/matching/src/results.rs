@@ -93,26 +93,11 @@ impl MatchingService {
         // Outcomes and reveals refer to a value by its position in the query.
         let mut values = Vec::new();
         for (position, value) in question.values.into_iter().enumerate() {
-            let mut matching_hubs = Vec::new();
-            for (name, _, outcome) in &holders {
-                if matched_positions(outcome).binary_search(&position).is_ok() {
-                    matching_hubs.push(name.clone());
-                }
-            }
+            let matching_hubs = list_matching_hubs(&holders, position);
             let verdict = compute_verdict(query, !matching_hubs.is_empty());
             values.push(ValueView { value: value.text, kind: value.kind, verdict, hubs: matching_hubs });
         }
-
-        let mut revealed = Vec::new();
-        for reveal in &query.reveals {
-            let Some(view) = values.get(reveal.value) else { continue };
-            revealed.push(RevealedValue {
-                value: view.value.clone(),
-                to: self.find_hub_name(&reveal.hub),
-                object: reveal.object.clone(),
-                request: reveal.request.clone(),
-            });
-        }
+        let revealed = self.list_revealed_values(query, &values);
 
         let hubs =
             holders.into_iter().map(|(name, id, outcome)| build_holder_view(name, outcome, is_awaited, offers.get(id)));
@@ -128,6 +113,27 @@ impl MatchingService {
             revealed,
         })
     }
+
+    /// Lists the values of a query that were revealed, and to whom.
+    fn list_revealed_values(&self, query: &SentQuery, values: &[ValueView]) -> Vec<RevealedValue> {
+        let mut revealed = Vec::new();
+        for reveal in &query.reveals {
+            let Some(view) = values.get(reveal.value) else { continue };
+            revealed.push(RevealedValue {
+                value: view.value.clone(),
+                to: self.find_hub_name(&reveal.hub),
+                object: reveal.object.clone(),
+                request: reveal.request.clone(),
+            });
+        }
+        revealed
+    }
+}
+
+/// Names the hubs at which the value at `position` has matched.
+fn list_matching_hubs(holders: &[(HubName, &String, &HolderOutcome)], position: usize) -> Vec<HubName> {
+    let matching = holders.iter().filter(|(_, _, outcome)| matched_positions(outcome).binary_search(&position).is_ok());
+    matching.map(|(name, ..)| name.clone()).collect()
 }
 
 fn build_holder_view(

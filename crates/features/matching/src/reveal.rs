@@ -100,14 +100,8 @@ impl MatchingService {
             return Ok(self.describe_reveal(&observable, &holder, previous.object.clone()));
         }
 
-        self.check_ready()?;
-        let object = new_id();
-        let document = build_reveal_event(&object, &observable, self.now());
-        let outgoing = self.plan_document(MISP_MEDIA_TYPE, &document, hub)?;
-        // Fails if policy withholds the object from the hub.
-        outgoing.require_recipients()?;
-        self.release(outgoing)?;
-
+        // Otherwise publish a new object, and record it in place of any earlier one.
+        let object = self.send_value(&observable, hub)?;
         query.reveals.retain(|reveal| !is_same_reveal(reveal));
         let record = RevealRecord { value: position, hub: holder.clone(), object: object.hyphenated(), request: None };
         query.reveals.push(record);
@@ -115,6 +109,17 @@ impl MatchingService {
         reader.record_access(AccessAction::Published, &object)?;
 
         Ok(self.describe_reveal(&observable, &holder, object.hyphenated()))
+    }
+
+    /// Publishes a value to `hub` as a new object, and returns its id. Fails if policy withholds it from that hub.
+    fn send_value(&self, value: &Observable, hub: HubId) -> Result<ObjectUuid, ServiceError> {
+        self.check_ready()?;
+        let object = new_id();
+        let document = build_reveal_event(&object, value, self.now());
+        let outgoing = self.plan_document(MISP_MEDIA_TYPE, &document, hub)?;
+        outgoing.require_recipients()?;
+        self.release(outgoing)?;
+        Ok(object)
     }
 
     fn describe_reveal(&self, value: &Observable, holder: &str, object: String) -> RevealedValue {
@@ -149,7 +154,11 @@ pub fn find_local_matches(
     let Some(value) = indicators(schema, opened.view()).next().map(|indicator| indicator.value) else {
         return Ok(None);
     };
+    list_own_objects(&reader, own_hub, value).map(Some)
+}
 
+/// Lists the first objects of `own_hub` that contain `value`.
+fn list_own_objects(reader: &Reader<'_>, own_hub: HubId, value: String) -> Result<LocalMatches, ServiceError> {
     // List one object beyond the limit, to learn whether there are more.
     let query =
         Query { origins: vec![own_hub], terms: vec![vec![SearchTerm::Exact(value.clone())]], ..Query::default() };
@@ -162,7 +171,7 @@ pub fn find_local_matches(
 
     let more = objects.len() > OBJECTS_MAX;
     objects.truncate(OBJECTS_MAX);
-    Ok(Some(LocalMatches { value, objects, more }))
+    Ok(LocalMatches { value, objects, more })
 }
 
 /// Builds the MISP event that carries a revealed value. `to_ids` is false, because a question is not advice to block. The value is

@@ -14,9 +14,10 @@ use cresset_interop::observable::of_unit_in;
 use cresset_policy::{Client, ExportSurface};
 use cresset_protocol::hash::sha256;
 use cresset_protocol::ids::{HubId, SECONDS_PER_DAY};
-use cresset_protocol::object::cti::{ObjectKind, UnitKind};
+use cresset_protocol::object::cti::{ObjectKind, Unit, UnitKind};
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Pap, Tlp};
-use cresset_protocol::object::schema::UnitRole;
+use cresset_protocol::object::schema::{Schema, UnitRole};
+use cresset_protocol::object::view::VerifiedView;
 
 use crate::oprf::OprfKey;
 use crate::service::{MatchableCandidates, MatchingService};
@@ -37,6 +38,32 @@ pub(crate) struct OfferTags {
     pub(crate) tags: Vec<u64>,
     pub(crate) held_back: usize,
     pub(crate) is_cut: bool,
+}
+
+/// Collects the keyed hashes of up to `limit` distinct values.
+struct TagCollector<'k> {
+    key: &'k OprfKey,
+    limit: usize,
+    seen: HashSet<[u8; 12]>,
+    result: OfferTags,
+}
+
+impl TagCollector<'_> {
+    /// Adds the values of a unit. Marks the result as cut at the first one that does not fit.
+    fn add_unit(&mut self, schema: &dyn Schema, unit: &Unit) {
+        for value in of_unit_in(schema, unit).into_iter().filter_map(to_matching_key) {
+            // Deduplicate first: SHA-256 is 100 times cheaper than an OPRF evaluation, and many URLs share a host.
+            let short_hash = sha256(&[value.as_bytes()]).first_chunk().copied().unwrap_or_default();
+            if !self.seen.insert(short_hash) {
+                continue;
+            }
+            if self.result.tags.len() == self.limit {
+                self.result.is_cut = true;
+                return;
+            }
+            self.result.tags.push(compute_tag(self.key, &value));
+        }
+    }
 }
 
 impl MatchingService {
@@ -146,8 +173,7 @@ impl MatchingService {
         let is_offerable =
             |marking: &Marking| may_offer(marking, now) && !excludes_any_recipient(marking, &snapshot, recipients);
 
-        let mut result = OfferTags::default();
-        let mut seen = HashSet::<[u8; 12]>::new();
+        let mut collector = TagCollector { key, limit, seen: HashSet::new(), result: OfferTags::default() };
         for source in sources {
             let Some(opened) = reader.open_uncached(&source.handle)? else { continue };
             let view = opened.view();
@@ -157,41 +183,48 @@ impl MatchingService {
                 continue;
             }
 
-            // An object's top-level restrictions apply to each of its parts, whatever the parser reported.
-            let container = view.units().iter().find(|unit| unit.kind == UnitKind::Container);
-            let is_container_offerable = container.is_some_and(|unit| is_offerable(&unit.marking));
-
-            let schema = self.access.formats().schema(&view.share().media_type);
-
-            for unit in view.units().iter() {
-                let is_live_indicator = schema.unit_role(&unit) == UnitRole::Indicator && !schema.is_deleted(&unit);
-                if !is_live_indicator || !unit.marking.purposes.contains(MATCHABLE_PURPOSE) {
-                    continue;
-                }
-                if !is_container_offerable || !is_offerable(&unit.marking) {
-                    result.held_back += 1;
-                    continue;
-                }
-                if self.stop.is_cancelled() {
-                    return Err(ServiceError::retryable_error("the hub is stopping"));
-                }
-
-                for value in of_unit_in(schema, &unit).into_iter().filter_map(to_matching_key) {
-                    // Deduplicate first: SHA-256 is 100 times cheaper than an OPRF evaluation, and many URLs share a host.
-                    let short_hash = sha256(&[value.as_bytes()]).first_chunk().copied().unwrap_or_default();
-                    if !seen.insert(short_hash) {
-                        continue;
-                    }
-                    if result.tags.len() == limit {
-                        return Ok(OfferTags { is_cut: true, ..result });
-                    }
-                    result.tags.push(compute_tag(key, &value));
-                }
+            self.collect_object_tags(view, &is_offerable, &mut collector)?;
+            if collector.result.is_cut {
+                break;
             }
         }
-
-        Ok(result)
+        Ok(collector.result)
     }
+
+    /// Hashes the matchable indicators of one object until `collector` is full, and counts those that markings hold back.
+    fn collect_object_tags(
+        &self,
+        view: &VerifiedView,
+        is_offerable: &dyn Fn(&Marking) -> bool,
+        collector: &mut TagCollector<'_>,
+    ) -> Result<(), ServiceError> {
+        // An object's top-level restrictions apply to each of its parts, whatever the parser reported.
+        let container = view.units().iter().find(|unit| unit.kind == UnitKind::Container);
+        let is_container_offerable = container.is_some_and(|unit| is_offerable(&unit.marking));
+
+        let schema = self.access.formats().schema(&view.share().media_type);
+        for unit in view.units().iter().filter(|unit| is_matchable_indicator(schema, unit)) {
+            if !is_container_offerable || !is_offerable(&unit.marking) {
+                collector.result.held_back += 1;
+                continue;
+            }
+            if self.stop.is_cancelled() {
+                return Err(ServiceError::retryable_error("the hub is stopping"));
+            }
+
+            collector.add_unit(schema, &unit);
+            if collector.result.is_cut {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether `unit` is an indicator that is not deleted and is marked as matchable.
+fn is_matchable_indicator(schema: &dyn Schema, unit: &Unit) -> bool {
+    let is_live_indicator = schema.unit_role(unit) == UnitRole::Indicator && !schema.is_deleted(unit);
+    is_live_indicator && unit.marking.purposes.contains(MATCHABLE_PURPOSE)
 }
 
 /// Whether the marking allows a value to be offered for matching. These restrictions apply regardless of policy.

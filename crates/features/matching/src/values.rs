@@ -72,19 +72,7 @@ pub(crate) fn read_values(entries: &[String]) -> Result<Vec<QueriedValue>, Value
     let mut keys = BTreeSet::new();
 
     for (position, entry) in (1..).zip(entries.iter().map(|entry| entry.trim())) {
-        if entry.is_empty() || entry.starts_with('#') {
-            continue;
-        }
-        if entry.len() > VALUE_BYTES_MAX {
-            return Err(ValueError::TooLong(position));
-        }
-
-        // One entry can hold several values, such as the cells of a spreadsheet row.
-        let found = extract_values(entry).map_err(|inexact| match inexact {
-            InexactValue::Network => ValueError::Network(position),
-            InexactValue::Wildcard => ValueError::Wildcard(position),
-        })?;
-        for observable in found {
+        for observable in parse_entry(position, entry)? {
             let key = observable.key();
             if keys.insert(key.clone()) {
                 values.push(QueriedValue { text: observable.to_string(), kind: observable.kind().to_owned(), key });
@@ -97,6 +85,20 @@ pub(crate) fn read_values(entries: &[String]) -> Result<Vec<QueriedValue>, Value
     }
 
     Ok(values)
+}
+
+/// Parses one entry, which can hold several values, such as the cells of a spreadsheet row. A comment has none.
+fn parse_entry(position: usize, entry: &str) -> Result<Vec<Observable>, ValueError> {
+    if entry.is_empty() || entry.starts_with('#') {
+        return Ok(Vec::new());
+    }
+    if entry.len() > VALUE_BYTES_MAX {
+        return Err(ValueError::TooLong(position));
+    }
+    extract_values(entry).map_err(|inexact| match inexact {
+        InexactValue::Network => ValueError::Network(position),
+        InexactValue::Wildcard => ValueError::Wildcard(position),
+    })
 }
 
 /// Returns the key under which another hub would query a stored value, or `None` if it cannot be queried.

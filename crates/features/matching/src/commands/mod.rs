@@ -39,7 +39,7 @@ pub enum MatchCommand {
         /// The id of the query.
         id: String,
         /// Wait this long for hubs that have not answered (10s, 5m).
-        #[arg(long, value_name = "DURATION", value_parser = duration::seconds, default_value = "0")]
+        #[arg(long, value_name = "DURATION", value_parser = duration::parse_seconds, default_value = "0")]
         wait: u64,
     },
     /// Reveal a matched value to one hub, as TLP:AMBER+STRICT, and ask that hub about it.
@@ -91,7 +91,7 @@ pub struct AskArguments {
     #[arg(long, value_name = "HUB,..", value_delimiter = ',')]
     to: Vec<String>,
     /// Wait this long for the answers (10s, 5m; 0 for no wait).
-    #[arg(long, value_name = "DURATION", value_parser = duration::seconds, default_value = "5s")]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_seconds, default_value = "5s")]
     wait: u64,
 }
 

@@ -128,14 +128,25 @@ pub(super) fn format_overview(overview: &MatchingOverview) -> String {
     }
     out += &hubs.render_section("Other hubs");
 
+    out += &format_sent_queries(overview);
+    out += &format_received_queries(overview);
+    for reveal in &overview.revealed {
+        out += &format_incoming_reveal(reveal);
+    }
+    out
+}
+
+fn format_sent_queries(overview: &MatchingOverview) -> String {
     let mut queries = Table::new(4);
     for query in &overview.queries {
         let count = pluralise_count(query.values, "value");
         let verdict = hyphens_to_spaces(query.verdict.name());
         queries.add_row([&query.id, &format_utc_time(query.at), &count, &verdict, &query.reason]);
     }
-    out += &queries.render_section("Your queries");
+    queries.render_section("Your queries")
+}
 
+fn format_received_queries(overview: &MatchingOverview) -> String {
     let mut received = Table::new(4);
     for query in &overview.received {
         received.add_row([
@@ -146,12 +157,7 @@ pub(super) fn format_overview(overview: &MatchingOverview) -> String {
             &format_state(query),
         ]);
     }
-    out += &received.render_section("Queries of other hubs");
-
-    for reveal in &overview.revealed {
-        out += &format_incoming_reveal(reveal);
-    }
-    out
+    received.render_section("Queries of other hubs")
 }
 
 fn format_peer_offer(offer: Option<OfferMetadata>) -> String {
