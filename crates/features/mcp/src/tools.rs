@@ -1,6 +1,6 @@
 //! The descriptions and implementations of the MCP tools.
 
-use cresset_analysis::lookup::{LookupRequest, look_up_values};
+use cresset_analysis::lookup::{self, LookupRequest};
 use cresset_analysis::profile::{ProfileRequest, build_profile};
 use cresset_analysis::related::find_related;
 use cresset_analysis::search::{CONDITIONS_MAX, SearchRequest, search};
@@ -194,7 +194,7 @@ fn search_objects(context: &GatewayContext, reader: &Reader<'_>, arguments: &Too
 
 fn look_up_values(context: &GatewayContext, reader: &Reader<'_>, arguments: &ToolArguments) -> McpToolResult {
     let request = LookupRequest { values: arguments.get_texts("values"), ..LookupRequest::default() };
-    Ok(Some(json!(look_up_values(context, reader, &request)?)))
+    Ok(Some(json!(lookup::look_up_values(context, reader, &request)?)))
 }
 
 fn profile_subject(context: &GatewayContext, reader: &Reader<'_>, arguments: &ToolArguments) -> McpToolResult {

@@ -70,14 +70,7 @@ pub(crate) fn read_units_page(
 
     // A cursor begins with the object's version, because its positions mean nothing in another version.
     let prefix = format!("{}-", authorised.handle().object.version.0);
-    let start = match cursor {
-        None => UnitPageCursor::default(),
-        Some(text) => text
-            .strip_prefix(&prefix)
-            .and_then(UnitPageCursor::parse)
-            .filter(|position| position.unit < units.len())
-            .ok_or_else(stale_cursor_error)?,
-    };
+    let start = find_page_start(cursor, &prefix, units.len())?;
 
     let mut page = ObjectUnitsPage { object, total_units: units.len(), units: Vec::new(), next: None };
     let mut room = PAGE_BYTES;
@@ -96,6 +89,13 @@ pub(crate) fn read_units_page(
     }
 
     Ok(page)
+}
+
+/// Decodes a cursor, which must have the version's `prefix` and point at one of its units.
+fn find_page_start(cursor: Option<&str>, prefix: &str, unit_count: usize) -> Result<UnitPageCursor, QueryError> {
+    let Some(text) = cursor else { return Ok(UnitPageCursor::default()) };
+    let position = text.strip_prefix(prefix).and_then(UnitPageCursor::parse);
+    position.filter(|position| position.unit < unit_count).ok_or_else(stale_cursor_error)
 }
 
 fn stale_cursor_error() -> QueryError {
