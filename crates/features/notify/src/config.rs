@@ -217,18 +217,26 @@ impl ChannelConfig {
 
         // Early warnings and digests leave the organisation, so stricter rules apply to their channels.
         if self.sends_early_warnings() {
-            let outside = "`early-warning` goes outside your organisation";
-            self.require(self.subscribe.len() == 1, "subscribe", format!("{outside}; give it a channel of its own"))?;
-            self.require(self.ceiling <= Tlp::Amber, "ceiling", format!("{outside}; the highest is `amber`"))?;
-            let is_unfiltered = self.severity.is_none() && self.sectors.is_empty();
-            self.require(is_unfiltered, "subscribe", "`severity` and `sectors` do not apply to `early-warning`")?;
+            self.validate_early_warnings()?;
         }
         self.validate_digests()?;
 
         if let Some(sector) = self.sectors.iter().find(|sector| !SECTORS.contains(&sector.as_str())) {
             return Err(self.setting_error("sectors", format!("unknown sector `{sector}`; use {}", SECTORS.join(", "))));
         }
+        self.validate_watch_list()
+    }
 
+    /// A channel for early warnings carries nothing else, has no filter, and goes up to TLP:AMBER.
+    fn validate_early_warnings(&self) -> Result<(), ConfigError> {
+        let outside = "`early-warning` goes outside your organisation";
+        self.require(self.subscribe.len() == 1, "subscribe", format!("{outside}; give it a channel of its own"))?;
+        self.require(self.ceiling <= Tlp::Amber, "ceiling", format!("{outside}; the highest is `amber`"))?;
+        let is_unfiltered = self.severity.is_none() && self.sectors.is_empty();
+        self.require(is_unfiltered, "subscribe", "`severity` and `sectors` do not apply to `early-warning`")
+    }
+
+    fn validate_watch_list(&self) -> Result<(), ConfigError> {
         let has_watch_list = !self.watch.is_empty();
         let is_paired = self.is_subscribed_to(NotificationTopic::Watch) == has_watch_list;
         self.require(is_paired, "watch", "list values here and `watch` in `subscribe`, or neither")?;
@@ -289,25 +297,13 @@ impl ChannelConfig {
 
     /// Validates the settings of a mail channel. `server` is `HOST:PORT`.
     fn parse_mail_route(&self, server: &str) -> Result<MailRoute, ConfigError> {
-        let invalid =
-            || self.setting_error("smtp", format!("invalid server `{server}`; use a form like mail.example:587"));
-        let (host, port) = server.rsplit_once(':').ok_or_else(invalid)?;
-        let port = port.parse::<u16>().map_err(|_| invalid())?;
-        if Host::parse(host).is_err() {
-            return Err(invalid());
-        }
+        let (host, port) = self.parse_mail_server(server)?;
 
         // Port 465 speaks TLS from the start (RFC 8314). Other ports upgrade with STARTTLS.
         let security = self.tls.unwrap_or(if port == 465 { SmtpSecurity::Tls } else { SmtpSecurity::Starttls });
         self.require(security != SmtpSecurity::None || is_loopback(host), "tls", "`none` is for loopback only")?;
 
-        let is_proxy_valid = self.proxy.is_none() || self.token_url.is_some();
-        self.require(is_proxy_valid, "proxy", "applies to webhooks and `token_url` only")?;
-        self.require(self.format.is_none(), "format", "applies to webhooks only")?;
-        self.validate_oauth()?;
-        let is_paired = self.user.is_some() == self.key_file.is_some();
-        self.require(is_paired, "user", "set both `user` and `key_file`, or neither")?;
-
+        self.validate_mail_options()?;
         let has_recipients = (1..=RECIPIENTS_MAX).contains(&self.to.len());
         self.require(has_recipients, "to", format!("list 1 to {RECIPIENTS_MAX} addresses"))?;
         let sender = self.from.as_ref().ok_or_else(|| self.setting_error("from", "missing"))?;
@@ -319,6 +315,26 @@ impl ChannelConfig {
             from: self.parse_mailbox("from", sender)?,
             to: self.to.iter().map(|address| self.parse_mailbox("to", address)).collect::<Result<_, _>>()?,
         })
+    }
+
+    /// Splits and validates `HOST:PORT`.
+    fn parse_mail_server<'s>(&self, server: &'s str) -> Result<(&'s str, u16), ConfigError> {
+        let invalid =
+            || self.setting_error("smtp", format!("invalid server `{server}`; use a form like mail.example:587"));
+        let (host, port) = server.rsplit_once(':').ok_or_else(invalid)?;
+        let port = port.parse::<u16>().map_err(|_| invalid())?;
+        Host::parse(host).map_err(|_| invalid())?;
+        Ok((host, port))
+    }
+
+    /// Refuses the settings of webhooks, and an incomplete login.
+    fn validate_mail_options(&self) -> Result<(), ConfigError> {
+        let is_proxy_valid = self.proxy.is_none() || self.token_url.is_some();
+        self.require(is_proxy_valid, "proxy", "applies to webhooks and `token_url` only")?;
+        self.require(self.format.is_none(), "format", "applies to webhooks only")?;
+        self.validate_oauth()?;
+        let is_paired = self.user.is_some() == self.key_file.is_some();
+        self.require(is_paired, "user", "set both `user` and `key_file`, or neither")
     }
 
     fn parse_mailbox(&self, key: &'static str, text: &str) -> Result<Mailbox, ConfigError> {

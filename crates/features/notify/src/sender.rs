@@ -54,28 +54,32 @@ impl OutboxSender {
             self.requeue_at = Instant::now() + Duration::from_secs(DEFERRAL_S);
         }
 
-        let mut progress = StepProgress::Idle;
-        if let Some(mut entry) = block_in_place(|| outbox.load_first_entry())? {
-            match deliver_entry(channel, &transport, &mut entry).await {
-                Ok(()) => block_in_place(|| outbox.remove(&entry.position))?,
-
-                // The server works, so set this entry aside and go on with the others.
-                Err(Rejected(error)) => {
-                    tracing::warn!(channel = channel.config.name, error, "a notification was rejected; retrying later");
-                    block_in_place(|| outbox.defer(&entry))?;
-                    channel.handle.set_problem(Some(Problem::new(error)));
-                }
-                Err(failure) => return Err(failure),
-            }
-            progress = StepProgress::More;
-        }
-
+        let progress = send_first_entry(channel, &transport).await?;
         if outbox.backlog() == 0 {
             channel.handle.set_problem(None);
         }
         self.transport = Some(transport);
         Ok(progress)
     }
+}
+
+/// Sends the first entry of the outbox, if there is one, and removes or defers it.
+async fn send_first_entry(channel: &Channel, transport: &Transport) -> Result<StepProgress, DeliveryError> {
+    let outbox = &channel.outbox;
+    let Some(mut entry) = block_in_place(|| outbox.load_first_entry())? else { return Ok(StepProgress::Idle) };
+
+    match deliver_entry(channel, transport, &mut entry).await {
+        Ok(()) => block_in_place(|| outbox.remove(&entry.position))?,
+
+        // The server works, so set this entry aside and go on with the others.
+        Err(Rejected(error)) => {
+            tracing::warn!(channel = channel.config.name, error, "a notification was rejected; retrying later");
+            block_in_place(|| outbox.defer(&entry))?;
+            channel.handle.set_problem(Some(Problem::new(error)));
+        }
+        Err(failure) => return Err(failure),
+    }
+    Ok(StepProgress::More)
 }
 
 /// Sends a test message to every recipient, and records the outcome in the channel's health.
@@ -102,15 +106,7 @@ async fn deliver_entry(channel: &Channel, transport: &Transport, entry: &mut Out
     let Some(notice) = block_in_place(|| compose_notice(&channel.config, &channel.sources, &entry.item))? else {
         return Ok(());
     };
-
-    if channel.config.sends_early_warnings() {
-        let releases = channel.sources.alerts.check_may_release();
-        releases.map_err(|reason| Unavailable(format!("the hub cannot release data at the moment: {reason}")))?;
-    }
-    // Hold digests back during an emergency stop. Its usual cause is a wrong marking, and a sent digest cannot be recalled.
-    if matches!(entry.item, OutboxItem::Digest { .. }) && channel.sources.hub.membership().stopped.is_some() {
-        return Err(Unavailable("releases are stopped; `cresset orders` shows who stopped them".to_owned()));
-    }
+    check_may_send(channel, &entry.item)?;
 
     // A digest goes to the constituent's own address, in place of the channel's recipients.
     let recipients = match &notice.to {
@@ -138,13 +134,33 @@ async fn deliver_entry(channel: &Channel, transport: &Transport, entry: &mut Out
         }
     }
 
-    // An early warning counts as delivered only if the notice included its content.
+    if !entry.accepted.is_empty() {
+        record_early_warning(channel, &notice)?;
+    }
+    outcome
+}
+
+/// Holds back what leaves the organisation while the hub may not release data.
+fn check_may_send(channel: &Channel, item: &OutboxItem) -> Result<(), DeliveryError> {
+    if channel.config.sends_early_warnings() {
+        let releases = channel.sources.alerts.check_may_release();
+        releases.map_err(|reason| Unavailable(format!("the hub cannot release data at the moment: {reason}")))?;
+    }
+
+    // Hold digests back during an emergency stop. Its usual cause is a wrong marking, and a sent digest cannot be recalled.
+    if matches!(item, OutboxItem::Digest { .. }) && channel.sources.hub.membership().stopped.is_some() {
+        return Err(Unavailable("releases are stopped; `cresset orders` shows who stopped them".to_owned()));
+    }
+    Ok(())
+}
+
+/// Records the delivery of an early warning, which counts only if the notice included its content.
+fn record_early_warning(channel: &Channel, notice: &Notice) -> Result<(), DeliveryError> {
     if channel.config.sends_early_warnings()
         && !notice.is_withheld
-        && !entry.accepted.is_empty()
         && let Some(warning) = notice.id.as_deref().and_then(|id| ObjectUuid::parse_hyphenated(id).ok())
     {
         block_in_place(|| channel.sources.alerts.record_delivery(&warning, &channel.config.name))?;
     }
-    outcome
+    Ok(())
 }

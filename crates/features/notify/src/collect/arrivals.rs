@@ -65,13 +65,8 @@ fn collect_alerts<'a>(
             continue;
         };
 
-        // Once an alert was reported, report all its updates, even at a lower severity.
         let reported_key = format!("reported/{id}");
-        let is_due = match channel.outbox.load_state::<u64>(&reported_key)? {
-            Some(version) => version != entry.version,
-            None => is_selected(&channel.config, &entry),
-        };
-        if is_due {
+        if is_report_due(channel, &reported_key, &entry)? {
             state.push(encode_state_row(reported_key, &entry.version));
             items.push(OutboxItem::Alert { id, version: entry.version });
         }
@@ -81,6 +76,14 @@ fn collect_alerts<'a>(
         state.push(encode_state_row(HIDDEN, &hidden));
     }
     Ok((items, state))
+}
+
+/// Whether this version must be reported. Once an alert was reported, all its updates are, even at a lower severity.
+fn is_report_due(channel: &Channel, reported_key: &str, entry: &AlertEntry) -> Result<bool, ServiceError> {
+    Ok(match channel.outbox.load_state::<u64>(reported_key)? {
+        Some(version) => version != entry.version,
+        None => is_selected(&channel.config, entry),
+    })
 }
 
 fn is_selected(config: &ChannelConfig, entry: &AlertEntry) -> bool {

@@ -48,8 +48,13 @@ pub(super) fn collect_digests(channel: &Channel) -> Result<bool, ServiceError> {
     if is_early || outbox.backlog() >= BACKLOG_MAX {
         return Ok(false);
     }
+    run_digest_round(channel, now)
+}
 
-    let embargoed_before: BTreeMap<String, PendingEmbargo<String>> = outbox.load_state(EMBARGOED)?.unwrap_or_default();
+/// Queues one summary (digest) for each account that has news. Returns whether more changes remain.
+fn run_digest_round(channel: &Channel, now: u64) -> Result<bool, ServiceError> {
+    let embargoed_before: BTreeMap<String, PendingEmbargo<String>> =
+        channel.outbox.load_state(EMBARGOED)?.unwrap_or_default();
     let mut round = DigestRound {
         channel,
         only_account: resolve_configured_account(channel)?,
@@ -57,6 +62,8 @@ pub(super) fn collect_digests(channel: &Channel) -> Result<bool, ServiceError> {
         pairs: 0,
         embargoed: embargoed_before.clone(),
     };
+
+    // Gather the news from its three sources.
     round.add_ended_embargoes(&embargoed_before, now)?;
     let page = round.add_feed_changes()?;
     let exploited_position = round.add_exploited_vulnerabilities()?;

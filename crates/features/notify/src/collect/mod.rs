@@ -41,23 +41,23 @@ async fn run_until_replaced(channel: Arc<Channel>, stop: &CancellationToken) -> 
         tasks.spawn_boxed(poll_conditions(channel.clone(), topic));
     }
 
-    // Only a failed task ends this: the tasks of topics without a subscription return at once.
-    let first_failure = async {
-        while let Some(result) = tasks.join_next().await {
-            if let Err(error) = result {
-                tracing::error!(%error, "a notification task failed");
-                return;
-            }
-        }
-        std::future::pending().await
-    };
-
     // `run_until_cancelled` gives `None` if its token was cancelled first.
-    let until_replaced = channel.replaced.run_until_cancelled(first_failure);
+    let until_replaced = channel.replaced.run_until_cancelled(wait_for_failure(&mut tasks));
     let was_replaced = matches!(stop.run_until_cancelled(until_replaced).await, Some(None));
 
     tasks.shutdown().await;
     was_replaced
+}
+
+/// Returns only when a task fails: the tasks of topics without a subscription end at once.
+async fn wait_for_failure(tasks: &mut JoinSet<()>) {
+    while let Some(result) = tasks.join_next().await {
+        if let Err(error) = result {
+            tracing::error!(%error, "a notification task failed");
+            return;
+        }
+    }
+    std::future::pending().await
 }
 
 /// Collects alerts, early warnings and requests as soon as they are stored.

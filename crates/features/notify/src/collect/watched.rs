@@ -38,35 +38,55 @@ pub(super) fn collect_watched_objects(channel: &Channel) -> Result<bool, Service
     let embargoed_before: BTreeMap<String, PendingEmbargo<usize>> =
         channel.outbox.load_state(EMBARGOED)?.unwrap_or_default();
     let mut embargoed = embargoed_before.clone();
-    let mut handles = select_candidates(sources, &page.stored)?;
+    let objects = find_objects_to_report(sources, &page.stored, &mut embargoed)?;
 
-    // The feed does not report the end of an embargo, so such objects are looked up again.
-    let reader = sources.reader();
-    let now = sources.hub.now().0;
-    for (id, _) in embargoed_before.iter().filter(|(_, embargo)| embargo.ends <= now) {
-        if let Ok(uuid) = ObjectUuid::parse_hyphenated(id)
-            && let Some(handle) = reader.current_handle(&uuid)?
-        {
-            handles.push(handle);
-        } else {
-            embargoed.remove(id);
-        }
-    }
-
-    let mut objects = Vec::new();
-    for handle in &handles {
-        let id = handle.object.uuid.hyphenated();
-        if adds_watched_value(sources, &reader, handle, &mut embargoed)? && !objects.contains(&id) {
-            objects.push(id);
-        }
-    }
-
+    // Store the notices together with the new feed position and the pending embargoes.
     let items = objects.chunks(OBJECTS_PER_NOTICE).map(|chunk| OutboxItem::Watched { objects: chunk.to_vec() });
     let mut state = Vec::new();
     if embargoed != embargoed_before {
         state.push(encode_state_row(EMBARGOED, &embargoed));
     }
     page.commit(items.collect(), state)
+}
+
+/// Lists, each once, the objects that add a watched value: among `stored`, and among those whose embargo has ended.
+fn find_objects_to_report(
+    sources: &ChannelSources,
+    stored: &[ObjectHandle],
+    embargoed: &mut BTreeMap<String, PendingEmbargo<usize>>,
+) -> Result<Vec<String>, ServiceError> {
+    let mut handles = select_candidates(sources, stored)?;
+    let reader = sources.reader();
+    handles.extend(find_ended_embargoes(&reader, embargoed, sources.hub.now().0)?);
+
+    let mut objects = Vec::new();
+    for handle in &handles {
+        let id = handle.object.uuid.hyphenated();
+        if adds_watched_value(sources, &reader, handle, embargoed)? && !objects.contains(&id) {
+            objects.push(id);
+        }
+    }
+    Ok(objects)
+}
+
+/// Looks up the objects whose embargo has ended, which the feed does not report. Forgets those that are gone.
+fn find_ended_embargoes(
+    reader: &Reader<'_>,
+    embargoed: &mut BTreeMap<String, PendingEmbargo<usize>>,
+    now: u64,
+) -> Result<Vec<ObjectHandle>, ServiceError> {
+    let ended = Vec::from_iter(embargoed.iter().filter(|(_, embargo)| embargo.ends <= now).map(|(id, _)| id.clone()));
+    let mut handles = Vec::new();
+    for id in ended {
+        if let Ok(uuid) = ObjectUuid::parse_hyphenated(&id)
+            && let Some(handle) = reader.current_handle(&uuid)?
+        {
+            handles.push(handle);
+        } else {
+            embargoed.remove(&id);
+        }
+    }
+    Ok(handles)
 }
 
 /// Uses the index to leave out the objects that cannot match, so that they need not be opened.

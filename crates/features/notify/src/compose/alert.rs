@@ -14,15 +14,7 @@ const CONTACTS_TLP: Tlp = Tlp::Amber;
 /// Composes the notice for an alert or early warning, its update or its all-clear.
 pub(super) fn compose_alert_notice(config: &ChannelConfig, hub: &str, entry: &AlertEntry) -> Notice {
     let topic = if config.sends_early_warnings() { NotificationTopic::EarlyWarning } else { NotificationTopic::Alerts };
-    let kind = if entry.cleared {
-        "All-clear"
-    } else if entry.version > 1 {
-        "Update"
-    } else if entry.early_warning {
-        "Early warning"
-    } else {
-        "Alert"
-    };
+    let kind = describe_alert_kind(entry);
 
     // Above the channel's TLP ceiling, the notice only says that something has arrived.
     let mut notice = start_notice(hub, topic, entry, kind);
@@ -36,7 +28,24 @@ pub(super) fn compose_alert_notice(config: &ChannelConfig, hub: &str, entry: &Al
         None => notice.mark_content_withheld(),
     }
 
-    // Recipients outside the organisation have no access to the console.
+    add_next_steps(&mut notice, config, hub, entry);
+    notice
+}
+
+fn describe_alert_kind(entry: &AlertEntry) -> &'static str {
+    if entry.cleared {
+        "All-clear"
+    } else if entry.version > 1 {
+        "Update"
+    } else if entry.early_warning {
+        "Early warning"
+    } else {
+        "Alert"
+    }
+}
+
+/// Says how to learn more. Recipients outside the organisation have no access to the console.
+fn add_next_steps(notice: &mut Notice, config: &ChannelConfig, hub: &str, entry: &AlertEntry) {
     let id = &entry.id;
     if config.sends_early_warnings() {
         notice.add_paragraph(format!("For details, contact the duty officer of {hub} and quote {id}."));
@@ -45,32 +54,15 @@ pub(super) fn compose_alert_notice(config: &ChannelConfig, hub: &str, entry: &Al
         let ack = if is_settled { String::new() } else { format!("\nAcknowledge it with: cresset alert ack {id}") };
         notice.add_paragraph(format!("Read it in the console, or with: cresset alert show {id}{ack}"));
     }
-    notice
 }
 
 /// Composes the notice for an alert that was not acknowledged in time, with whom to call.
 pub(super) fn compose_overdue_notice(config: &ChannelConfig, hub: &str, escalation: &Escalation) -> Notice {
-    let Escalation { entry, missing } = escalation;
+    let entry = &escalation.entry;
     let mut notice = start_notice(hub, NotificationTopic::Overdue, entry, "Alert not acknowledged in time");
 
     match content_within_ceiling(config, entry) {
-        Some(alert) => {
-            // Duty contacts are personal data: the channel must be fit for them, and they raise the notice's TLP.
-            let shows_contacts = CONTACTS_TLP <= config.ceiling;
-            if shows_contacts && missing.iter().any(|receipt| !receipt.contacts.is_empty()) {
-                notice.tlp = notice.tlp.max(CONTACTS_TLP);
-            }
-
-            notice.set_title(&alert.title);
-            notice.add_field("From", country_or_placeholder(&entry.from));
-            notice.add_field("Due", &entry.acknowledge_by.map(format_utc_time).unwrap_or_default());
-            notice.add_paragraph("No acknowledgement from:");
-            let lines: Vec<_> = missing.iter().map(|receipt| format_missing_hub(config, entry, receipt)).collect();
-            notice.add_list(&lines);
-
-            let hubs: Vec<_> = missing.iter().map(|receipt| &receipt.hub).collect();
-            notice.content = json!({ "from": entry.from, "alert": alert, "missing": hubs });
-        }
+        Some(alert) => add_overdue_details(&mut notice, config, escalation, alert),
         None => notice.mark_content_withheld(),
     }
 
@@ -80,6 +72,27 @@ pub(super) fn compose_overdue_notice(config: &ChannelConfig, hub: &str, escalati
         notice.add_paragraph(format!("Acknowledge it with: cresset alert ack {}", entry.id));
     }
     notice
+}
+
+/// Adds the alert's title and deadline, and the hubs that have not acknowledged it.
+fn add_overdue_details(notice: &mut Notice, config: &ChannelConfig, escalation: &Escalation, alert: &Alert) {
+    let Escalation { entry, missing } = escalation;
+
+    // Duty contacts are personal data: the channel must be fit for them, and they raise the notice's TLP.
+    let shows_contacts = CONTACTS_TLP <= config.ceiling;
+    if shows_contacts && missing.iter().any(|receipt| !receipt.contacts.is_empty()) {
+        notice.tlp = notice.tlp.max(CONTACTS_TLP);
+    }
+
+    notice.set_title(&alert.title);
+    notice.add_field("From", country_or_placeholder(&entry.from));
+    notice.add_field("Due", &entry.acknowledge_by.map(format_utc_time).unwrap_or_default());
+    notice.add_paragraph("No acknowledgement from:");
+    let lines: Vec<_> = missing.iter().map(|receipt| format_missing_hub(config, entry, receipt)).collect();
+    notice.add_list(&lines);
+
+    let hubs: Vec<_> = missing.iter().map(|receipt| &receipt.hub).collect();
+    notice.content = json!({ "from": entry.from, "alert": alert, "missing": hubs });
 }
 
 /// Names a hub that has not acknowledged, with its duty contacts if the channel may carry them.

@@ -41,8 +41,23 @@ pub(super) fn compose_digest(
         return Ok(None);
     }
 
-    let items = load_items(sources, &account, objects)?;
-    let exploited = sources.concerns.list_exploited_by_cve(&account, objects)?;
+    let Some(mut notice) = compose_content(config, sources, &account, id, objects)? else { return Ok(None) };
+    notice.to = to;
+    Ok(Some(notice))
+}
+
+/// Composes the notice about the reports and exploited vulnerabilities in `objects` that match an account's assets.
+/// Returns `None` if none does any more.
+fn compose_content(
+    config: &ChannelConfig,
+    sources: &ChannelSources,
+    account: &Account,
+    id: &str,
+    objects: &[String],
+) -> Result<Option<Notice>, ServiceError> {
+    // The channel carries content only up to its TLP ceiling.
+    let items = load_items(sources, account, objects)?;
+    let exploited = sources.concerns.list_exploited_by_cve(account, objects)?;
     let carried: Vec<&ConcernItem> = items.iter().filter(|item| item.object.label() <= config.ceiling).collect();
 
     // The notice gets the strictest label of what it carries or, if it carries nothing, of what it withholds.
@@ -59,7 +74,6 @@ pub(super) fn compose_digest(
     notice.is_exercise =
         exploited.is_empty() && items.iter().flat_map(|item| &item.reasons).all(|reason| reason.exercise);
     notice.is_withheld = carried_tlp.is_none();
-    notice.to = to;
     notice.set_title(&account.organisation.name);
 
     let mut entries: Vec<String> = items.iter().map(|item| format_item(item, config.ceiling)).collect();

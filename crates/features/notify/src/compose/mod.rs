@@ -44,13 +44,7 @@ pub(crate) fn compose_notice(
             digest::compose_digest(config, sources, account, objects, *since)
         }
         OutboxItem::Conditions { topic, keys } => {
-            // Report only the queued conditions that still hold.
-            let mut texts = Vec::new();
-            for condition in sources.conditions.list_conditions(*topic)? {
-                if keys.contains(&condition.key) {
-                    texts.push(escape_untrusted(&condition.text));
-                }
-            }
+            let texts = describe_lasting_conditions(sources, *topic, keys)?;
             if texts.is_empty() {
                 return Ok(None);
             }
@@ -58,6 +52,21 @@ pub(crate) fn compose_notice(
             Ok(Some(compose_conditions_notice(config, &hub, *topic, &texts)))
         }
     }
+}
+
+/// Describes the queued conditions that still hold.
+fn describe_lasting_conditions(
+    sources: &ChannelSources,
+    topic: NotificationTopic,
+    keys: &[String],
+) -> Result<Vec<String>, ServiceError> {
+    let mut texts = Vec::new();
+    for condition in sources.conditions.list_conditions(topic)? {
+        if keys.contains(&condition.key) {
+            texts.push(escape_untrusted(&condition.text));
+        }
+    }
+    Ok(texts)
 }
 
 /// Composes the notice for another hub's request, answer or report. Its text is left out above the channel's TLP

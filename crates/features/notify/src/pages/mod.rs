@@ -90,20 +90,13 @@ async fn handle_show(
 async fn handle_action(State(notifier): Service, viewer: Viewer, Path(name): Path<String>, form: Form) -> PageResult {
     let mut fields = form.fields;
     viewer.require_operator()?;
-    let mut page = ChannelPage::new(&notifier, &viewer, &name)?;
+    let page = ChannelPage::new(&notifier, &viewer, &name)?;
 
     let action = fields.text("action").to_owned();
     let new_subscription = match action.as_str() {
         "save" => Some(parse_subscription(&mut fields)),
         "reset" => None,
-        "test" => {
-            let status = notifier.send_test_message(&name).await?;
-            let Some(error) = status.target.error.clone() else { return redirect_with_confirmation(&name, &action) };
-
-            page.form.add_error("", format!("The test message was not accepted: {error}"));
-            page.channel = ChannelRow::new(status, &viewer);
-            return render_with_status(page.form.status(), &page);
-        }
+        "test" => return handle_test(&notifier, &viewer, &name, page).await,
         _ => return Err(PageError::bad_request("Choose whether to save, reset or test the subscription.")),
     };
 
@@ -122,6 +115,16 @@ async fn handle_action(State(notifier): Service, viewer: Viewer, Path(name): Pat
     }
 
     render_with_status(fields.status(), &ChannelPage { form: fields, ..page })
+}
+
+/// Sends a test message, and shows the page with the error if it is not accepted.
+async fn handle_test(notifier: &Notifier, viewer: &Viewer, name: &str, mut page: ChannelPage) -> PageResult {
+    let status = notifier.send_test_message(name).await?;
+    let Some(error) = status.target.error.clone() else { return redirect_with_confirmation(name, "test") };
+
+    page.form.add_error("", format!("The test message was not accepted: {error}"));
+    page.channel = ChannelRow::new(status, viewer);
+    render_with_status(page.form.status(), &page)
 }
 
 /// `name` is a validated channel name, so it needs no escaping.

@@ -113,19 +113,7 @@ impl Mailer {
         let mailer = self.clone();
         let recipient = recipient.to_owned();
         let session = cresset_tasks::spawn_blocking(move || {
-            let mut connection = mailer.connect(&addresses, login)?;
-            connection.send(message.envelope(), &message.formatted()).map_err(|error| match error.status() {
-                Some(_) => {
-                    Rejected(format!("the mail server rejects mail to {recipient}: {}", format_smtp_error(&error)))
-                }
-                None => Unavailable(format!(
-                    "the connection to the mail server was interrupted: {}",
-                    format_smtp_error(&error)
-                )),
-            })?;
-            // The server has accepted the mail, so its reply to QUIT does not matter.
-            connection.abort();
-            Ok::<_, DeliveryError>(())
+            submit_message(mailer.connect(&addresses, login)?, &message, &recipient)
         });
 
         let outcome = tokio::time::timeout(SESSION_TIMEOUT, session).await.map_err(|_| OutboundError::Timeout)?;
@@ -184,6 +172,20 @@ impl Mailer {
         }
         Ok(connection)
     }
+}
+
+/// Sends one mail over an open session, and closes that. Blocks.
+fn submit_message(mut connection: SmtpConnection, message: &Message, recipient: &str) -> Result<(), DeliveryError> {
+    connection.send(message.envelope(), &message.formatted()).map_err(|error| match error.status() {
+        Some(_) => Rejected(format!("the mail server rejects mail to {recipient}: {}", format_smtp_error(&error))),
+        None => {
+            Unavailable(format!("the connection to the mail server was interrupted: {}", format_smtp_error(&error)))
+        }
+    })?;
+
+    // The server has accepted the mail, so its reply to QUIT does not matter.
+    connection.abort();
+    Ok(())
 }
 
 /// lettre does not support a custom verifier, and its own rejects self-signed certificates. It therefore checks only the handshake

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use aws_lc_rs::hmac;
-use axum::http::{Method, StatusCode};
+use axum::http::{HeaderMap, Method, StatusCode};
 use cresset_gateway::connector::parse_retry_after;
 use cresset_gateway::outbound::{OutboundClient, OutboundError, read_secret};
 use data_encoding::{BASE64, BASE64_NOPAD};
@@ -77,21 +77,25 @@ impl Webhook {
             return Err(Unavailable("the webhook redirects; put its real address in `url`".to_owned()));
         }
 
-        let status = response.status;
-        match status {
-            status if status.is_success() => Ok(()),
-            // A web application firewall may block individual messages, such as one that quotes an exploit.
-            StatusCode::BAD_REQUEST
-            | StatusCode::FORBIDDEN
-            | StatusCode::PAYLOAD_TOO_LARGE
-            | StatusCode::UNPROCESSABLE_ENTITY => Err(Rejected(format!("the webhook rejects a message with {status}"))),
-            _ => {
-                let reason = format!("the webhook responds with {status}");
-                Err(match parse_retry_after(&response.headers) {
-                    Some(pause) => Throttled(reason, pause),
-                    None => Unavailable(reason),
-                })
-            }
+        check_response_status(response.status, &response.headers)
+    }
+}
+
+/// Tells from a webhook's status whether it accepted the notice, rejected only this one, or is unavailable.
+fn check_response_status(status: StatusCode, headers: &HeaderMap) -> Result<(), DeliveryError> {
+    match status {
+        status if status.is_success() => Ok(()),
+        // A web application firewall may block individual messages, such as one that quotes an exploit.
+        StatusCode::BAD_REQUEST
+        | StatusCode::FORBIDDEN
+        | StatusCode::PAYLOAD_TOO_LARGE
+        | StatusCode::UNPROCESSABLE_ENTITY => Err(Rejected(format!("the webhook rejects a message with {status}"))),
+        _ => {
+            let reason = format!("the webhook responds with {status}");
+            Err(match parse_retry_after(headers) {
+                Some(pause) => Throttled(reason, pause),
+                None => Unavailable(reason),
+            })
         }
     }
 }
