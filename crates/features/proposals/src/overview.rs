@@ -53,13 +53,6 @@ impl ProposalOverview {
         is_isolated: bool,
         now: UnixSeconds,
     ) -> Self {
-        let mut certificates = Vec::new();
-        for hub in roster.active_hubs() {
-            let expires = parts.certificates.get(&hub.id).map(|slot| slot.value.0);
-            certificates.push(CertificateExpiry { hub: format!("{} {}", hub.country, hub.domain), expires });
-        }
-        certificates.sort_by(|a, b| a.hub.cmp(&b.hub));
-
         let mut warnings = Vec::new();
         if let Some(error) = import_error {
             warnings.push(error.to_owned());
@@ -75,21 +68,47 @@ impl ProposalOverview {
             roster_version: roster.version().0,
             roster_expires: roster.body().expires.0,
             waiting: list_waiting_items(parts, roster, now),
-            certificates,
+            certificates: list_certificate_expiries(parts, roster),
             warnings,
         }
     }
 }
 
+/// Lists when the certificate of each active hub expires, sorted by hub.
+fn list_certificate_expiries(parts: &OpenParts, roster: &VerifiedRoster) -> Vec<CertificateExpiry> {
+    let mut certificates = Vec::new();
+    for hub in roster.active_hubs() {
+        let expires = parts.certificates.get(&hub.id).map(|slot| slot.value.0);
+        certificates.push(CertificateExpiry { hub: format!("{} {}", hub.country, hub.domain), expires });
+    }
+    certificates.sort_by(|a, b| a.hub.cmp(&b.hub));
+    certificates
+}
+
 /// Lists the open proposals, admissions and renewals, each with the officers who can take its next step.
 fn list_waiting_items(parts: &OpenParts, roster: &VerifiedRoster, now: UnixSeconds) -> Vec<WaitingItem> {
-    let quorum = roster.body().quorum as usize;
-
     // An officer can sign only one proposal.
     let signatures = parts.proposals.keys().flat_map(|digest| parts.list_signatures(*digest));
     let all_signers = Vec::from_iter(signatures.map(|signature| signature.role.clone()));
     let free_to_sign = list_officers_except(roster, &all_signers);
 
+    let mut items = list_proposal_items(parts, roster, &free_to_sign);
+    items.extend(list_admission_items(parts, roster, &free_to_sign));
+    for slot in parts.renewals.values() {
+        let state = "needs a signed roster".to_owned();
+        items.push(build_request_item("New keys", &slot.value, state, free_to_sign.clone()));
+    }
+
+    // Any other change renews the roster too, so a renewal is listed only if nothing else is pending.
+    if items.iter().all(|item| item.who.is_empty()) && parts.proposals.is_empty() {
+        items.extend(build_roster_renewal_item(roster, free_to_sign, now));
+    }
+    items
+}
+
+/// Lists the proposed rosters with their signatures so far.
+fn list_proposal_items(parts: &OpenParts, roster: &VerifiedRoster, free_to_sign: &[String]) -> Vec<WaitingItem> {
+    let quorum = roster.body().quorum as usize;
     let mut items = Vec::new();
     for (digest, slot) in &parts.proposals {
         let signers: Vec<_> = parts.list_signatures(*digest).map(|signature| signature.role.as_str()).collect();
@@ -97,12 +116,17 @@ fn list_waiting_items(parts: &OpenParts, roster: &VerifiedRoster, now: UnixSecon
             what: format!("Roster version {}", slot.value.version),
             digest: digest.to_string(),
             state: format!("signed by {} ({} of {quorum})", signers.join(", "), signers.len()),
-            who: if signers.len() < quorum { free_to_sign.clone() } else { Vec::new() },
+            who: if signers.len() < quorum { free_to_sign.to_vec() } else { Vec::new() },
             expires: None,
         });
     }
+    items
+}
 
-    // An admission needs a quorum of approvals first, and then a signed roster.
+/// Lists the requests to join. An admission needs a quorum of approvals first, and then a signed roster.
+fn list_admission_items(parts: &OpenParts, roster: &VerifiedRoster, free_to_sign: &[String]) -> Vec<WaitingItem> {
+    let quorum = roster.body().quorum as usize;
+    let mut items = Vec::new();
     for (digest, slot) in &parts.requests {
         let rejected = parts.list_officers_with_verdict(digest, ApprovalVerdict::Reject);
         let approved = parts.list_officers_with_verdict(digest, ApprovalVerdict::Approve);
@@ -112,33 +136,31 @@ fn list_waiting_items(parts: &OpenParts, roster: &VerifiedRoster, now: UnixSecon
             let undecided = list_officers_except(roster, &approved);
             (format!("approved by {} ({} of {quorum})", approved.join(", "), approved.len()), undecided)
         } else {
-            (format!("approved by {}; needs a signed roster", approved.join(", ")), free_to_sign.clone())
+            (format!("approved by {}; needs a signed roster", approved.join(", ")), free_to_sign.to_vec())
         };
         items.push(build_request_item("Admission", &slot.value, state, who));
     }
+    items
+}
 
-    for slot in parts.renewals.values() {
-        items.push(build_request_item(
-            "New keys",
-            &slot.value,
-            "needs a signed roster".to_owned(),
-            free_to_sign.clone(),
-        ));
-    }
-
-    // Any other change renews the roster too, so a renewal is listed only if nothing else is pending.
+/// Builds the reminder to renew the roster, if it expires soon.
+fn build_roster_renewal_item(
+    roster: &VerifiedRoster,
+    free_to_sign: Vec<String>,
+    now: UnixSeconds,
+) -> Option<WaitingItem> {
     let expires = roster.body().expires;
     let is_due = expires.0.saturating_sub(now.0) < DeadlineKind::Roster.notice_days() * SECONDS_PER_DAY;
-    if is_due && items.iter().all(|item| item.who.is_empty()) && parts.proposals.is_empty() {
-        items.push(WaitingItem {
-            what: format!("Renewal of roster version {}", roster.version()),
-            digest: roster.digest().to_string(),
-            state: if expires <= now { "overdue: the roster has expired" } else { "due" }.to_owned(),
-            who: free_to_sign,
-            expires: Some(expires.0),
-        });
+    if !is_due {
+        return None;
     }
-    items
+    Some(WaitingItem {
+        what: format!("Renewal of roster version {}", roster.version()),
+        digest: roster.digest().to_string(),
+        state: if expires <= now { "overdue: the roster has expired" } else { "due" }.to_owned(),
+        who: free_to_sign,
+        expires: Some(expires.0),
+    })
 }
 
 fn list_officers_except(roster: &VerifiedRoster, roles: &[String]) -> Vec<String> {

@@ -33,15 +33,7 @@ pub(crate) async fn run_peer_exchanges(service: Arc<ProposalService>) {
     let mut last_error = None;
 
     loop {
-        let refreshing = service.clone();
-        let error = run_blocking(move || refreshing.refresh()).await.err().map(|error| error.message);
-        // A lasting error is logged only once.
-        if error != last_error
-            && let Some(message) = &error
-        {
-            tracing::warn!(error = %message, "cannot store the officers' open proposals");
-        }
-        last_error = error;
+        last_error = refresh_parts(service.clone(), last_error).await;
 
         // Stop the tasks of disconnected hubs, and remove ended tasks from the set.
         let connected = service.connected_hubs();
@@ -58,6 +50,15 @@ pub(crate) async fn run_peer_exchanges(service: Arc<ProposalService>) {
         }
         sleep(POLL_PERIOD).await;
     }
+}
+
+/// Refreshes the open parts, and returns the error if that fails. A lasting error is logged only once.
+async fn refresh_parts(service: Arc<ProposalService>, last_error: Option<String>) -> Option<String> {
+    let message = run_blocking(move || service.refresh()).await.err()?.message;
+    if last_error.as_ref() != Some(&message) {
+        tracing::warn!(error = %message, "cannot store the officers' open proposals");
+    }
+    Some(message)
 }
 
 async fn keep_peer_in_sync(service: Arc<ProposalService>, hub: HubId) {

@@ -176,13 +176,7 @@ impl ProposalService {
         let parts: Vec<PacketPart> = match &state.verified {
             Some(_) => state.parts.iter().map(|(_, part)| part.clone()).collect(),
             // On first use, the parts come from the database.
-            None => {
-                let rows = self.rows.read_range("", "", usize::MAX)?;
-                let parts: Vec<PacketPart> =
-                    rows.iter().filter_map(|(_, bytes)| codec::decode(bytes, MESSAGE_BYTES_MAX).ok()).collect();
-                state.saved = parts.iter().map(PartDigest::of).collect();
-                parts
-            }
+            None => self.load_saved_parts(state)?,
         };
 
         // Merging into an empty set drops the parts that no longer verify.
@@ -193,6 +187,15 @@ impl ProposalService {
         // Makes the peer tasks compare their parts again.
         self.generation.fetch_add(1, Ordering::SeqCst);
         Ok(verifier)
+    }
+
+    /// Loads the stored parts, and records in `state` that they are saved.
+    fn load_saved_parts(&self, state: &mut State) -> Result<Vec<PacketPart>, ServiceError> {
+        let rows = self.rows.read_range("", "", usize::MAX)?;
+        let parts: Vec<PacketPart> =
+            rows.iter().filter_map(|(_, bytes)| codec::decode(bytes, MESSAGE_BYTES_MAX).ok()).collect();
+        state.saved = parts.iter().map(PartDigest::of).collect();
+        Ok(parts)
     }
 
     fn save(&self, state: &mut State) -> Result<(), ServiceError> {
