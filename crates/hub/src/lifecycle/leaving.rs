@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_protocol::ids::{Binding, LeafIndex, LogId, UnixSeconds};
+use cresset_protocol::ids::{Binding, LeafIndex, LogId, ObjectUuid, UnixSeconds};
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::manifest::EndReason;
 use cresset_protocol::log::public::{CloseShare, DestructionStatus, EraseCause, ErasedExtent, PublicShare};
@@ -137,15 +137,7 @@ fn destroy_received_objects(
 ) -> Result<DestructionStatus, LeavingError> {
     let at = lifecycle.log.now();
     let are_holds_stated = lifecycle.store.cursors.cursor(STATED)?.is_some();
-
-    // A hold that comes with the decision to leave replaces an earlier one on the same object.
-    let mut grounds = BTreeMap::new();
-    for hold in lifecycle.sync.withdrawals.legal_holds()? {
-        grounds.insert(hold.uuid, hold.ground);
-    }
-    for hold in &leaving.holds {
-        grounds.insert(hold.object, hold.ground.clone());
-    }
+    let grounds = collect_hold_grounds(lifecycle, leaving)?;
 
     let mut destruction = DestructionStatus::Complete;
     lifecycle.store.destroy_foreign_objects(&lifecycle.me, |record, leaf| {
@@ -158,19 +150,39 @@ fn destroy_received_objects(
             }
         }
 
-        let statement = SlotStatement::Erase {
-            target: LeafRef { log: record.object.log, index: record.object.index, leaf },
-            extent: ErasedExtent::PayloadAndOpening,
-            cause: EraseCause::Leaving,
-            at,
-            kept_on: hold.cloned(),
-        };
-        let statement = codec::encode(&statement);
-        if hold.is_some() { ObjectDisposition::Kept(statement) } else { ObjectDisposition::Destroyed(statement) }
+        let target = LeafRef { log: record.object.log, index: record.object.index, leaf };
+        build_disposition(target, hold, at)
     })?;
 
     lifecycle.store.cursors.set_cursor(STATED, &[])?;
     Ok(destruction)
+}
+
+/// Maps each object under a legal hold to its ground. A hold in the decision to leave replaces an earlier one.
+fn collect_hold_grounds(
+    lifecycle: &LifecycleService,
+    leaving: &LeaveDecision,
+) -> Result<BTreeMap<ObjectUuid, String>, LeavingError> {
+    let mut grounds = BTreeMap::new();
+    for hold in lifecycle.sync.withdrawals.legal_holds()? {
+        grounds.insert(hold.uuid, hold.ground);
+    }
+    for hold in &leaving.holds {
+        grounds.insert(hold.object, hold.ground.clone());
+    }
+    Ok(grounds)
+}
+
+/// Keeps an object under a legal `hold` and destroys any other, with a statement of that for the log.
+fn build_disposition(target: LeafRef, hold: Option<&String>, at: UnixSeconds) -> ObjectDisposition {
+    let statement = codec::encode(&SlotStatement::Erase {
+        target,
+        extent: ErasedExtent::PayloadAndOpening,
+        cause: EraseCause::Leaving,
+        at,
+        kept_on: hold.cloned(),
+    });
+    if hold.is_some() { ObjectDisposition::Kept(statement) } else { ObjectDisposition::Destroyed(statement) }
 }
 
 /// Discards the statements made after restoring a backup from before the CLOSE. The log already records the destruction.

@@ -2,7 +2,7 @@
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::ObjectStatus;
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
 use crate::catalog::ownership::{has_unknown_recipients, is_complete_copy};
 use crate::catalog::{Catalog, CurrentVersion};
@@ -48,6 +48,26 @@ pub(super) fn collect_warnings(catalog: &Catalog) -> Result<Vec<String>, StoreEr
     let mut unknown_recipients =
         Loss::new("the record of the recipients is lost, so a restriction may miss hubs that got TLP:RED parts");
 
+    for_each_own_object(catalog, |uuid, copies| {
+        match catalog.current(uuid)? {
+            CurrentVersion::Withdrawn(newest) if newest.is_content_lost() => lost.add(uuid),
+            _ if has_unknown_recipients(catalog, copies)? => unknown_recipients.add(uuid),
+            CurrentVersion::Live(newest) if newest.header.is_none() && !is_complete_copy(catalog, &newest)? => {
+                partial.add(uuid);
+            }
+            _ => {}
+        }
+        Ok(())
+    })?;
+
+    Ok([lost, partial, unknown_recipients].iter().filter_map(Loss::format_warning).collect())
+}
+
+/// Calls `visit` with the stored copies of each object that this hub has published.
+fn for_each_own_object(
+    catalog: &Catalog,
+    mut visit: impl FnMut(&ObjectUuid, &[ObjectRecord]) -> Result<(), StoreError>,
+) -> Result<(), StoreError> {
     let mut next_page = Some(ObjectUuid([0; 16]));
     while let Some(start) = next_page.take() {
         let records = catalog.store.catalog.records_from(&start, RECORDS_PER_READ)?;
@@ -56,22 +76,12 @@ pub(super) fn collect_warnings(catalog: &Catalog) -> Result<Vec<String>, StoreEr
         for copies in records.chunk_by(|one, other| one.object.uuid == other.object.uuid) {
             let Some(uuid) = copies.first().map(|copy| copy.object.uuid) else { continue };
             next_page = next_uuid(&uuid);
-            if copies.iter().all(|copy| copy.standing != ObjectStatus::Own) {
-                continue;
-            }
-
-            match catalog.current(&uuid)? {
-                CurrentVersion::Withdrawn(newest) if newest.is_content_lost() => lost.add(&uuid),
-                _ if has_unknown_recipients(catalog, copies)? => unknown_recipients.add(&uuid),
-                CurrentVersion::Live(newest) if newest.header.is_none() && !is_complete_copy(catalog, &newest)? => {
-                    partial.add(&uuid);
-                }
-                _ => {}
+            if copies.iter().any(|copy| copy.standing == ObjectStatus::Own) {
+                visit(&uuid, copies)?;
             }
         }
     }
-
-    Ok([lost, partial, unknown_recipients].iter().filter_map(Loss::format_warning).collect())
+    Ok(())
 }
 
 /// The UUID that follows in byte order, or `None` after the last one.

@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_protocol::envelope::EnvelopeHeader;
-use cresset_protocol::ids::{HubId, LeafIndex, TreeSize};
+use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, TreeSize};
 use cresset_protocol::log::leaf::Leaf;
 use cresset_provenance::envelopes::EnvelopeRetention;
-use cresset_provenance::{Store, StoreError};
+use cresset_provenance::{SpooledBytes, Store, StoreError};
 
 use super::LifecycleService;
 use crate::ingest::{self, ArrivalRoute, ReceivedBody, ReceivedEnvelope};
@@ -110,39 +110,11 @@ async fn recover_range(
     leaves: Range<u64>,
     queried_hubs: &BTreeSet<HubId>,
 ) -> Result<(), StoreError> {
-    let mut recovered = 0;
-    let mut missing = Vec::new();
-    let mut position = leaves.start;
-    while position < leaves.end {
-        let entries =
-            lifecycle.store.logs.entries(&lifecycle.log.id, position..leaves.end.min(position + ENTRIES_PER_READ))?;
-        if entries.is_empty() {
-            break;
-        }
-
-        for (index, entry) in (position..).map(LeafIndex).zip(&entries) {
-            let Some(wire) = entry.header.as_deref() else { continue };
-            let Ok(header) = EnvelopeHeader::from_wire(wire, &lifecycle.log.consortium, &lifecycle.log.id) else {
-                continue;
-            };
-
-            if recover_envelope(lifecycle, index, entry.leaf, header).await? {
-                recovered += 1;
-            } else {
-                missing.push(index);
-            }
-        }
-        position += entries.len() as u64;
-    }
+    let (recovered, missing) = recover_envelopes(lifecycle, &leaves).await?;
     cresset_tasks::block_in_place(|| rebuild_queue::push(&lifecycle.log, &lifecycle.log.id, leaves.clone()))?;
 
     // Missing envelopes stay pending until every active hub has been asked.
-    let others_may_have_it = lifecycle
-        .membership
-        .snapshot()
-        .active_hubs()
-        .iter()
-        .any(|hub| hub.id != lifecycle.me && !queried_hubs.contains(&hub.id));
+    let others_may_have_it = has_unasked_hub(lifecycle, queried_hubs);
     let next = match missing.first() {
         Some(index) if others_may_have_it => index.0,
         _ => leaves.end,
@@ -155,6 +127,46 @@ async fn recover_range(
     // Set before the range, so that a reader who sees an empty range finds the result.
     *lifecycle.log.state.recovered_envelopes.lock() = Some(found);
     save_pending_range(&lifecycle.store, next, end)
+}
+
+/// Whether some other active hub is not among `queried_hubs`.
+fn has_unasked_hub(lifecycle: &LifecycleService, queried_hubs: &BTreeSet<HubId>) -> bool {
+    let snapshot = lifecycle.membership.snapshot();
+    snapshot.active_hubs().iter().any(|hub| hub.id != lifecycle.me && !queried_hubs.contains(&hub.id))
+}
+
+/// Tries to recover the envelope (encrypted content) of each log entry in `leaves`. Returns how many are back, and
+/// which are missing.
+async fn recover_envelopes(
+    lifecycle: &Arc<LifecycleService>,
+    leaves: &Range<u64>,
+) -> Result<(u64, Vec<LeafIndex>), StoreError> {
+    let log = &lifecycle.log;
+    let mut recovered = 0;
+    let mut missing = Vec::new();
+
+    // Read the log a page at a time.
+    let mut position = leaves.start;
+    while position < leaves.end {
+        let entries = lifecycle.store.logs.entries(&log.id, position..leaves.end.min(position + ENTRIES_PER_READ))?;
+        if entries.is_empty() {
+            break;
+        }
+
+        for (index, entry) in (position..).map(LeafIndex).zip(&entries) {
+            // Only an entry with a readable header has an envelope to look for.
+            let Some(wire) = entry.header.as_deref() else { continue };
+            let Ok(header) = EnvelopeHeader::from_wire(wire, &log.consortium, &log.id) else { continue };
+
+            if recover_envelope(lifecycle, index, entry.leaf, header).await? {
+                recovered += 1;
+            } else {
+                missing.push(index);
+            }
+        }
+        position += entries.len() as u64;
+    }
+    Ok((recovered, missing))
 }
 
 /// Fetches the envelope of one leaf if necessary, and stores its content. Returns whether the envelope is back.
@@ -215,33 +227,38 @@ async fn ensure_envelope_stored(
 ) -> Result<bool, StoreError> {
     let digest = header.digest();
     if lifecycle.store.envelopes.holds_envelope(&digest)? {
-        // The body survived, but its row in the database may be lost.
-        if lifecycle.store.envelopes.status(&digest)?.is_none()
-            && let Some(body) = lifecycle.store.envelopes.envelope(&digest)?
-        {
-            lifecycle.store.envelopes.take_back_envelope(&digest, body.into())?;
-        }
+        restore_envelope_row(&lifecycle.store, &digest)?;
         return Ok(true);
     }
 
     for peer in lifecycle.network.peers().into_iter().filter(|peer| !peer.limited) {
         match fetch_envelope(&lifecycle.sync, peer.hub, header).await {
-            Ok(Some(body)) => {
-                let stored =
-                    cresset_tasks::block_in_place(|| lifecycle.store.envelopes.take_back_envelope(&digest, body));
-                return match stored {
-                    Ok(()) => Ok(true),
-                    // What was erased on purpose must not come back.
-                    Err(StoreError::Erased) => Ok(false),
-                    Err(error) => Err(error),
-                };
-            }
+            Ok(Some(body)) => return store_fetched_envelope(&lifecycle.store, &digest, body),
             Ok(None) => tracing::warn!(hub = %peer.hub, "a hub sent the wrong envelope"),
             Err(error) => tracing::debug!(hub = %peer.hub, %error, "cannot fetch an envelope"),
         }
     }
 
     Ok(false)
+}
+
+/// Restores the database row of an envelope whose body survived on disk, if that row is lost.
+fn restore_envelope_row(store: &Store, digest: &HeaderDigest) -> Result<(), StoreError> {
+    if store.envelopes.status(digest)?.is_none()
+        && let Some(body) = store.envelopes.envelope(digest)?
+    {
+        store.envelopes.take_back_envelope(digest, body.into())?;
+    }
+    Ok(())
+}
+
+/// Stores a fetched envelope. Returns false if it was erased on purpose, and so must not come back.
+fn store_fetched_envelope(store: &Store, digest: &HeaderDigest, body: SpooledBytes) -> Result<bool, StoreError> {
+    match cresset_tasks::block_in_place(|| store.envelopes.take_back_envelope(digest, body)) {
+        Ok(()) => Ok(true),
+        Err(StoreError::Erased) => Ok(false),
+        Err(error) => Err(error),
+    }
 }
 
 fn load_pending_range(store: &Store) -> Result<Option<(u64, u64)>, StoreError> {

@@ -79,24 +79,21 @@ pub async fn run(lifecycle: Arc<LifecycleService>) {
 
         // A log for which a successor was requested must not grow, so its writer stays paused.
         match lifecycle.log.data_dir.awaits_next_generation() {
-            Ok(false) => {}
-            Ok(true) => {
-                lifecycle.log.state.set_status(LogStatus::Ending);
-                continue;
-            }
-            Err(error) => {
-                tracing::error!(%error, "cannot determine whether this log has ended; signing stays stopped");
-                continue;
-            }
+            Ok(false) => resume_writer(&lifecycle).await,
+            Ok(true) => lifecycle.log.state.set_status(LogStatus::Ending),
+            Err(error) => tracing::error!(%error, "cannot determine whether this log has ended; signing stays stopped"),
         }
+    }
+}
 
-        match cresset_tasks::block_in_place(|| lifecycle.log.writer.resume()) {
-            Ok(()) => lifecycle.log.state.set_status(LogStatus::Writer),
-            Err(error) => {
-                tracing::error!(%error, "the log is recovered, but its writer does not start; retrying");
-                tokio::time::sleep(RETRY).await;
-                lifecycle.log.state.peer_is_ahead.notify_one();
-            }
+/// Resumes the log writer. If that fails, schedules another round of recovery.
+async fn resume_writer(lifecycle: &LifecycleService) {
+    match cresset_tasks::block_in_place(|| lifecycle.log.writer.resume()) {
+        Ok(()) => lifecycle.log.state.set_status(LogStatus::Writer),
+        Err(error) => {
+            tracing::error!(%error, "the log is recovered, but its writer does not start; retrying");
+            tokio::time::sleep(RETRY).await;
+            lifecycle.log.state.peer_is_ahead.notify_one();
         }
     }
 }

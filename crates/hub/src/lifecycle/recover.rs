@@ -169,22 +169,8 @@ async fn recover_openings(
     // Each hub is asked only for what the hubs before it could not supply.
     let mut remaining = list_backup_candidates(lifecycle)?;
     for peer in lifecycle.network.peers().into_iter().filter(|peer| !peer.limited) {
-        let mut not_restored = Vec::new();
-        for batch in remaining.chunks(ENVELOPE_RANGES_PER_REQUEST_MAX) {
-            let availability = probe_stored_backups(lifecycle, peer.hub, batch).await.unwrap_or_else(|error| {
-                tracing::warn!(hub = %peer.hub, %error, "cannot find out which backups a hub stores");
-                vec![false; batch.len()]
-            });
-
-            for (candidate, is_available) in batch.iter().zip(availability) {
-                if is_available && restore_backup(lifecycle, peer.hub, candidate, recovery_key).await? {
-                    report.backups += 1;
-                } else {
-                    not_restored.push(*candidate);
-                }
-            }
-        }
-        remaining = not_restored;
+        remaining =
+            restore_backups_from_hub(lifecycle, peer.hub, &remaining, recovery_key, &mut report.backups).await?;
     }
 
     // The local journal may have openings that no backup has yet.
@@ -196,6 +182,32 @@ async fn recover_openings(
 
     count_openings(lifecycle, &mut report)?;
     Ok(report)
+}
+
+/// Restores those of `candidates` that `hub` has, counts them in `restored`, and returns the others.
+async fn restore_backups_from_hub(
+    lifecycle: &Arc<LifecycleService>,
+    hub: HubId,
+    candidates: &[BackupCandidate],
+    recovery_key: &EncryptionKeyPair,
+    restored: &mut u64,
+) -> Result<Vec<BackupCandidate>, StoreError> {
+    let mut not_restored = Vec::new();
+    for batch in candidates.chunks(ENVELOPE_RANGES_PER_REQUEST_MAX) {
+        let availability = probe_stored_backups(lifecycle, hub, batch).await.unwrap_or_else(|error| {
+            tracing::warn!(%hub, %error, "cannot find out which backups a hub stores");
+            vec![false; batch.len()]
+        });
+
+        for (candidate, is_available) in batch.iter().zip(availability) {
+            if is_available && restore_backup(lifecycle, hub, candidate, recovery_key).await? {
+                *restored += 1;
+            } else {
+                not_restored.push(*candidate);
+            }
+        }
+    }
+    Ok(not_restored)
 }
 
 fn list_backup_candidates(lifecycle: &LifecycleService) -> Result<Vec<BackupCandidate>, StoreError> {
@@ -229,6 +241,7 @@ async fn restore_backup(
     candidate: &BackupCandidate,
     recovery_key: &EncryptionKeyPair,
 ) -> Result<bool, StoreError> {
+    // Fetch the envelope, and check that it is the one that the log names.
     let bytes_max = DELIVERY_BYTES_MAX + HEADER_BYTES_MAX as u64 + 2;
     let mut envelope = Vec::new();
     if let Err(error) = lifecycle.network.fetch_envelope(hub, candidate.header, bytes_max, &mut envelope).await {
@@ -240,6 +253,7 @@ async fn restore_backup(
         return Ok(false);
     };
 
+    // Decrypt and parse it.
     let opened = open_direct(&header, &candidate.leaf, Cursor::new(body), StanzaChoice::Search, recovery_key);
     let (opening, payload) = match opened.and_then(|opened| Ok((opened.opening, opened.payload.into_vec()?))) {
         Ok(opened) => opened,
@@ -257,6 +271,7 @@ async fn restore_backup(
         }
     };
 
+    // Keep only what the log's leaves confirm.
     let mut leaves = keep_matching_leaves(lifecycle, backup.leaves);
     // The opening of the backup's own leaf is in the envelope, not in the payload.
     let audit = Backup::slot_audit(&payload, &opening);

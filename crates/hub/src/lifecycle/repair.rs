@@ -111,6 +111,13 @@ impl GapFiller<'_> {
         let intact: Vec<_> = cresset_tasks::block_in_place(|| (gap.start + 1..gap.end).rev().map_while(read).collect());
         let range = gap.start..gap.end - intact.len() as u64;
 
+        let mut entries = self.fetch_range(hub, log, range).await?;
+        entries.extend(intact.into_iter().rev().map(CheckedEntry::into_entry));
+        Ok(cresset_tasks::block_in_place(|| self.store.logs.fill_gap(&log, gap, &entries))?)
+    }
+
+    /// Fetches and checks the entries of `range` from one hub.
+    async fn fetch_range(&self, hub: HubId, log: LogId, range: Range<u64>) -> Result<Vec<Entry>, RepairError> {
         // No proof is needed with a tree head that ends at the gap: the store checks each leaf against its tree.
         let request =
             EntriesRequest { log, from: LeafIndex(range.start), to: LeafIndex(range.end), head: TreeSize(range.end) };
@@ -131,9 +138,7 @@ impl GapFiller<'_> {
                 entries.push(entry.check(&self.consortium, &log)?.into_entry());
             }
         }
-
-        entries.extend(intact.into_iter().rev().map(CheckedEntry::into_entry));
-        Ok(cresset_tasks::block_in_place(|| self.store.logs.fill_gap(&log, gap, &entries))?)
+        Ok(entries)
     }
 }
 

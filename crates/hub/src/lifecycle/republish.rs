@@ -75,14 +75,7 @@ fn republish_object(lifecycle: &LifecycleService, closed: &ClosedPublish) -> Res
 
     // An imported object carries its origin's proof, and is planned from the stored view as it is.
     if view.share().origin_proof.is_some() {
-        let foreign = ForeignView::from_stored(&lifecycle.publisher, &closed.object).map_err(permanent_error)?;
-        let plans =
-            imported::plan_imports(&lifecycle.publisher, vec![foreign], &parameters).map_err(classify_publish_error)?;
-        return execute_plans(
-            lifecycle,
-            plans.into_iter().collect::<Result<_, _>>().map_err(classify_publish_error)?,
-            &parameters,
-        );
+        return republish_import(lifecycle, closed, &parameters);
     }
 
     let object = publish::versions::stored::rebuild_stored_object(&lifecycle.publisher, &view, &original);
@@ -100,15 +93,31 @@ fn republish_object(lifecycle: &LifecycleService, closed: &ClosedPublish) -> Res
     for planned in &mut plans {
         planned.seed = view.seed().cloned();
         planned.store_unreleased = was_kept_at_home;
-
-        // An approval is valid only if the same units go to the same hubs.
-        planned.plan.audit.approval = original.approval.clone();
-        if planned.plan.audit.check_approval().is_err() {
-            planned.plan.audit.approval = None;
-        }
+        carry_over_approval(planned, &original);
     }
 
     execute_plans(lifecycle, plans, &parameters)
+}
+
+/// Plans and executes the publish of an imported object again.
+fn republish_import(
+    lifecycle: &LifecycleService,
+    closed: &ClosedPublish,
+    parameters: &PublishParameters,
+) -> Result<(), RepublishError> {
+    let foreign = ForeignView::from_stored(&lifecycle.publisher, &closed.object).map_err(permanent_error)?;
+    let results =
+        imported::plan_imports(&lifecycle.publisher, vec![foreign], parameters).map_err(classify_publish_error)?;
+    let plans = results.into_iter().collect::<Result<_, _>>().map_err(classify_publish_error)?;
+    execute_plans(lifecycle, plans, parameters)
+}
+
+/// Keeps the original approval, which is valid only if the same units go to the same hubs.
+fn carry_over_approval(planned: &mut PlannedPublish, original: &ReleaseAudit) {
+    planned.plan.audit.approval = original.approval.clone();
+    if planned.plan.audit.check_approval().is_err() {
+        planned.plan.audit.approval = None;
+    }
 }
 
 fn execute_plans(

@@ -33,14 +33,7 @@ pub(super) async fn fill_own_gaps(
     let deadline = Instant::now() + WAIT_MAX;
 
     loop {
-        let mut is_complete = true;
-        // The newest leaves first, because the start mostly reads those.
-        for (log, range) in store.logs.gaps()?.into_iter().rev() {
-            if log == own_log {
-                is_complete &= Instant::now() < deadline && filler.fill(log, range, PEER_TIMEOUT).await;
-            }
-        }
-        if is_complete {
+        if fill_gaps_once(&filler, own_log, deadline).await? {
             return Ok(());
         }
 
@@ -61,4 +54,16 @@ pub(super) async fn fill_own_gaps(
         }
         tokio::time::sleep(RETRY_PERIOD).await;
     }
+}
+
+/// Tries each gap of `own_log` until `deadline`, and returns whether all are filled.
+async fn fill_gaps_once(filler: &GapFiller<'_>, own_log: LogId, deadline: Instant) -> Result<bool, StoreError> {
+    let mut is_complete = true;
+    // The newest leaves first, because the start mostly reads those.
+    for (log, range) in filler.store.logs.gaps()?.into_iter().rev() {
+        if log == own_log {
+            is_complete &= Instant::now() < deadline && filler.fill(log, range, PEER_TIMEOUT).await;
+        }
+    }
+    Ok(is_complete)
 }

@@ -52,11 +52,7 @@ pub(super) fn build_paused_writer(
         origin,
         keys: if store.is_read_only() { Vec::new() } else { log_keys::find_signing_periods(&*keys, listed)? },
         active_hubs: snapshot.active_hubs().len(),
-        pace: WriterTiming {
-            sign_wait_ms: config.log.sign_wait_s.saturating_mul(1_000),
-            gate_wait_ms: config.log.gate_wait_s.saturating_mul(1_000),
-            ..WriterTiming::default()
-        },
+        pace: build_writer_timing(config),
         fence_dir: config.fence_dir(),
         clock,
     };
@@ -68,22 +64,19 @@ pub(super) fn build_paused_writer(
     Ok(LogWriter::paused(store.clone(), keys, writer_config, forward))
 }
 
+/// Converts the configured waiting times to the writer's milliseconds.
+fn build_writer_timing(config: &HubConfig) -> WriterTiming {
+    WriterTiming {
+        sign_wait_ms: config.log.sign_wait_s.saturating_mul(1_000),
+        gate_wait_ms: config.log.gate_wait_s.saturating_mul(1_000),
+        ..WriterTiming::default()
+    }
+}
+
 /// Starts the log writer, unless the log has to be recovered from peers first, or waits for its next generation.
 pub(super) fn start(lifecycle: &LifecycleService, manifest: &Canonical<LogManifest>) -> Result<(), StartError> {
     let previous_generation = manifest.value().prologue.as_ref();
-
-    // The data directory remembers that the log has begun, so that a lost database is not taken for a new log.
-    if lifecycle.store.logs.head(&lifecycle.log.id)?.is_some() {
-        lifecycle.log.data_dir.mark_log_begun(&lifecycle.log.origin)?;
-    } else if lifecycle.log.data_dir.log_has_begun(&lifecycle.log.origin)? {
-        // If the database predates this log generation, close the previous one, so that its queued publishes are redone.
-        if let Some(previous) = previous_generation
-            && !matches!(pull::is_recovery_needed(lifecycle), Ok(true))
-        {
-            close_previous_generation(lifecycle, previous)?;
-        }
-        pull::mark_lost(&lifecycle.store)?;
-    }
+    detect_lost_log(lifecycle, previous_generation)?;
 
     if pull::is_recovery_needed(lifecycle)? {
         // The recovery task resumes the writer when the log is complete.
@@ -103,6 +96,25 @@ pub(super) fn start(lifecycle: &LifecycleService, manifest: &Canonical<LogManife
     policy::dequeue_outdated_publishes(&lifecycle.store, &lifecycle.log.id)?;
     lifecycle.log.writer.resume()?;
     if is_new { append_first_leaves(lifecycle, manifest) } else { Ok(()) }
+}
+
+/// Marks the log as lost if the database has no head of it, although the data directory remembers that it has begun.
+fn detect_lost_log(
+    lifecycle: &LifecycleService,
+    previous_generation: Option<&PreviousGeneration>,
+) -> Result<(), StartError> {
+    if lifecycle.store.logs.head(&lifecycle.log.id)?.is_some() {
+        lifecycle.log.data_dir.mark_log_begun(&lifecycle.log.origin)?;
+    } else if lifecycle.log.data_dir.log_has_begun(&lifecycle.log.origin)? {
+        // If the database predates this log generation, close the previous one, so that its queued publishes are redone.
+        if let Some(previous) = previous_generation
+            && !matches!(pull::is_recovery_needed(lifecycle), Ok(true))
+        {
+            close_previous_generation(lifecycle, previous)?;
+        }
+        pull::mark_lost(&lifecycle.store)?;
+    }
+    Ok(())
 }
 
 /// Closes the previous log generation where the new one says, if this disk has it.

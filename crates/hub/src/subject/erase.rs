@@ -120,7 +120,8 @@ impl DataSubjectService {
         let is_correction = matches!(request.rest, RemainderAction::Replace(_));
         let mut erased = ErasedObject { uuid: uuid.hyphenated(), ..ErasedObject::default() };
 
-        let hits = self.find_matching_versions(uuid, needle, &mut 0)?;
+        let mut unreadable_copies = 0;
+        let hits = self.find_matching_versions(uuid, needle, &mut unreadable_copies)?;
         let is_served = self.is_served(uuid, &hits)?;
         let (own, received): (Vec<ObjectRecord>, Vec<_>) =
             hits.into_iter().map(|hit| hit.record).partition(|record| record.origin == publisher.me());
@@ -140,9 +141,7 @@ impl DataSubjectService {
                 }
             }
 
-            let withdrawal =
-                LocalWithdrawalRequest::new(*uuid, Class::PersonalData, &request.reason, &format!("user {user}"));
-            self.withdrawals.withdraw_up_to(&withdrawal, self.last_possibly_affected_version(uuid, newest)?)?;
+            self.withdraw_own_versions(uuid, newest, &request.reason, user)?;
             erased.withdrawn = true;
             self.destroy_own_versions(uuid, newest, &mut erased)?;
         }
@@ -152,6 +151,19 @@ impl DataSubjectService {
             self.erase_received_copies(&received, needle, &mut erased)?;
         }
         Ok(erased)
+    }
+
+    /// Withdraws, as personal data, every own version that may contain a value that was last found in `newest`.
+    fn withdraw_own_versions(
+        &self,
+        uuid: &ObjectUuid,
+        newest: ObjectVersion,
+        reason: &str,
+        user: u32,
+    ) -> Result<(), ServiceError> {
+        let withdrawal = LocalWithdrawalRequest::new(*uuid, Class::PersonalData, reason, &format!("user {user}"));
+        self.withdrawals.withdraw_up_to(&withdrawal, self.last_possibly_affected_version(uuid, newest)?)?;
+        Ok(())
     }
 
     /// Destroys this hub's versions up to `last` now, without waiting for the deadline of their withdrawal.

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use cresset_interop::FormatCategory;
 use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
 use super::{
@@ -38,6 +39,30 @@ pub(super) struct MatchingVersion {
     places: BTreeSet<String>,
 }
 
+impl MatchingVersion {
+    /// Finds the units of a stored copy that contain the value; `None` if there is none.
+    fn search_view(record: ObjectRecord, view: &VerifiedView, needle: &SubjectValueMatcher) -> Option<Self> {
+        let mut units = BTreeSet::new();
+        let mut places = BTreeSet::new();
+        for (position, unit) in (0u32..).zip(view.units().iter()) {
+            if needle.is_in_unit(&unit) {
+                units.insert(position);
+                places.insert(unit.type_name.clone());
+            }
+        }
+        if units.is_empty() { None } else { Some(Self { record, units, places }) }
+    }
+
+    /// Adds the hubs to which `release` gave one of the matching units.
+    fn add_recipients(&self, release: &ReleaseRecord, hubs: &mut BTreeSet<HubId>) {
+        for (number, recipient) in release.table.recipients.iter().enumerate() {
+            if !release.released_units(number).is_disjoint(&self.units) {
+                hubs.insert(recipient.hub);
+            }
+        }
+    }
+}
+
 impl DataSubjectService {
     /// Searches the stored objects for a data subject's value, for a few seconds. If the result has `next`,
     /// the caller continues there. The last step also searches everything that is not an object.
@@ -58,37 +83,59 @@ impl DataSubjectService {
             }
         };
 
+        self.search_objects(&from, &needle, &request.rest, started, &mut findings)?;
+        self.add_readers(&mut findings.objects)?;
+        if findings.next.is_none() {
+            self.search_other_data(&needle, &mut findings)?;
+        }
+        Ok(findings)
+    }
+
+    /// Searches the objects from the UUID `from` on. Sets `findings.next` if the time since `started` runs out.
+    fn search_objects(
+        &self,
+        from: &ObjectUuid,
+        needle: &SubjectValueMatcher,
+        rest: &RemainderAction,
+        started: Instant,
+        findings: &mut SubjectSearchResults,
+    ) -> Result<(), ServiceError> {
         // Records are sorted by UUID. All copies of an object are searched at its first record.
         let mut last_uuid = None;
-        for record in store.objects.objects_from(&from) {
+        for record in self.publisher.store().objects.objects_from(from) {
             let uuid = record?.object.uuid;
             if last_uuid != Some(uuid) {
+                // Search at least one object, so that every call makes progress.
                 if last_uuid.is_some() && started.elapsed() >= STEP_TIME {
                     findings.next = Some(uuid.hyphenated());
                     break;
                 }
 
-                let hits = self.find_matching_versions(&uuid, &needle, &mut findings.unreadable)?;
-                findings.objects.extend(self.describe_match(&hits, &needle, &request.rest)?);
+                let hits = self.find_matching_versions(&uuid, needle, &mut findings.unreadable)?;
+                findings.objects.extend(self.describe_match(&hits, needle, rest)?);
                 last_uuid = Some(uuid);
             }
             findings.searched += 1;
         }
-        self.add_readers(&mut findings.objects)?;
+        Ok(())
+    }
 
-        if findings.next.is_none() {
-            self.search_items(&needle, &mut |item| {
-                findings.items.push(item);
+    /// Searches everything that is not an object, and lists what no search can cover.
+    fn search_other_data(
+        &self,
+        needle: &SubjectValueMatcher,
+        findings: &mut SubjectSearchResults,
+    ) -> Result<(), ServiceError> {
+        self.search_items(needle, &mut |item| {
+            findings.items.push(item);
 
-                // Only list the item; `true` would erase it.
-                Ok(false)
-            })?;
-            findings.unseen = UNSEEN.map(str::to_owned).into();
-            self.report_datasets(&needle, &mut findings)?;
-            findings.unseen.extend(self.describe_unsearched_attachments()?);
-        }
-
-        Ok(findings)
+            // Only list the item; `true` would erase it.
+            Ok(false)
+        })?;
+        findings.unseen = UNSEEN.map(str::to_owned).into();
+        self.report_datasets(needle, findings)?;
+        findings.unseen.extend(self.describe_unsearched_attachments()?);
+        Ok(())
     }
 
     /// Lists the attachments, of which only the manifests were searched.
@@ -121,19 +168,7 @@ impl DataSubjectService {
                 *unreadable += 1;
                 continue;
             };
-
-            let mut units = BTreeSet::new();
-            let mut places = BTreeSet::new();
-            for (position, unit) in (0u32..).zip(view.units().iter()) {
-                if needle.is_in_unit(&unit) {
-                    units.insert(position);
-                    places.insert(unit.type_name.clone());
-                }
-            }
-
-            if !units.is_empty() {
-                hits.push(MatchingVersion { record, units, places });
-            }
+            hits.extend(MatchingVersion::search_view(record, &view, needle));
         }
         Ok(hits)
     }
@@ -152,6 +187,8 @@ impl DataSubjectService {
         rest: &RemainderAction,
     ) -> Result<Option<SubjectObjectMatch>, ServiceError> {
         let publisher = &*self.publisher;
+
+        // Describe the object by an own copy, if there is one.
         let own_hits: Vec<_> = hits.iter().filter(|hit| hit.record.origin == publisher.me()).collect();
         let Some(MatchingVersion { record, .. }) = own_hits.first().copied().or(hits.first()) else { return Ok(None) };
         let uuid = record.object.uuid;
@@ -168,11 +205,9 @@ impl DataSubjectService {
             legal_hold: self.withdrawals.legal_hold(&uuid)?.map(|hold| hold.ground),
             ..SubjectObjectMatch::default()
         };
-        if let Some(newest) = own_hits.iter().map(|hit| hit.record.object.version).max() {
-            found.derived =
-                publisher.find_dependents_to_withdraw(&uuid, newest)?.iter().map(ObjectUuid::hyphenated).collect();
-        }
+        found.derived = self.list_derived_objects(&uuid, &own_hits)?;
 
+        // Name the hubs and the local accounts that got it.
         for hub in self.find_receiving_hubs(&uuid, &own_hits)? {
             found.hubs.insert(format_hub_name(&snapshot, &hub));
         }
@@ -180,14 +215,36 @@ impl DataSubjectService {
             found.accounts.extend(gateway.recipients(&uuid)?);
         }
 
-        // A trial run shows the operator in advance whether the rest of the object can be kept.
-        if found.own && found.served && !self.redeclares_sites(&uuid, rest) {
-            found.obstacle = self.prepare_next_version(&uuid, needle, rest).err().map(|error| error.message);
+        self.preview_erasure(&uuid, hits, needle, rest, &mut found)?;
+        Ok(Some(found))
+    }
+
+    /// Lists the objects that would be withdrawn together with the matching own versions.
+    fn list_derived_objects(
+        &self,
+        uuid: &ObjectUuid,
+        own_hits: &[&MatchingVersion],
+    ) -> Result<Vec<String>, ServiceError> {
+        let Some(newest) = own_hits.iter().map(|hit| hit.record.object.version).max() else { return Ok(Vec::new()) };
+        Ok(self.publisher.find_dependents_to_withdraw(uuid, newest)?.iter().map(ObjectUuid::hyphenated).collect())
+    }
+
+    /// Makes a trial run, which shows the operator in advance whether the rest of the object can be kept.
+    fn preview_erasure(
+        &self,
+        uuid: &ObjectUuid,
+        hits: &[MatchingVersion],
+        needle: &SubjectValueMatcher,
+        rest: &RemainderAction,
+        found: &mut SubjectObjectMatch,
+    ) -> Result<(), ServiceError> {
+        if found.own && found.served && !self.redeclares_sites(uuid, rest) {
+            found.obstacle = self.prepare_next_version(uuid, needle, rest).err().map(|error| error.message);
         }
         if !found.own && found.served && !matches!(rest, RemainderAction::Replace(_)) {
             found.keeps_rest = self.can_redact_newest(hits, needle)?;
         }
-        Ok(Some(found))
+        Ok(())
     }
 
     /// The hubs that were given a unit with the value, from the matching copies of an own object.
@@ -211,14 +268,9 @@ impl DataSubjectService {
                 }
             };
 
-            for release in
-                ReleaseRecord::read_history_releases(publisher, &hit.record)?.into_iter().chain([first_release])
-            {
-                for (number, recipient) in release.table.recipients.iter().enumerate() {
-                    if !release.released_units(number).is_disjoint(&hit.units) {
-                        hubs.insert(recipient.hub);
-                    }
-                }
+            hit.add_recipients(&first_release, &mut hubs);
+            for release in ReleaseRecord::read_history_releases(publisher, &hit.record)? {
+                hit.add_recipients(&release, &mut hubs);
             }
         }
         Ok(hubs)

@@ -36,7 +36,7 @@ fn search_held_publishes(
     needle: &SubjectValueMatcher,
     visit: SubjectItemVisitor<'_>,
 ) -> Result<(), ServiceError> {
-    let store = &*publisher.store();
+    let store = publisher.store();
     for (number, held) in queue::list(publisher)? {
         if !ignore_unreadable(store.queues.document(Queue::Hold, number))?
             .is_some_and(|packed| needle.is_in_document(&packed))
@@ -72,7 +72,7 @@ fn search_review_cases(
     needle: &SubjectValueMatcher,
     visit: SubjectItemVisitor<'_>,
 ) -> Result<(), ServiceError> {
-    let store = &*publisher.store();
+    let store = publisher.store();
     for (number, case) in review::load_cases(publisher.review())? {
         // Other hubs' objects under review are stored like any object, so the main search covers them.
         let ReviewQueueCase::Own(case) = case else { continue };
@@ -108,7 +108,7 @@ fn search_sightings(
     needle: &SubjectValueMatcher,
     visit: SubjectItemVisitor<'_>,
 ) -> Result<(), ServiceError> {
-    let store = &*publisher.store();
+    let store = publisher.store();
     for event in store.sightings.sighted_events()? {
         for reported in sightings::load_for_event(store, &event)? {
             let is_found =

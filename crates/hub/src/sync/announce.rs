@@ -17,21 +17,7 @@ use crate::log::status::LogStatus;
 pub(crate) async fn run(sync: Arc<Replicator>, mut events: mpsc::Receiver<WriterEvent>, sign_us: Arc<AtomicU64>) {
     while let Some(event) = events.recv().await {
         match event {
-            WriterEvent::FlushSigned(flush) => {
-                if flush.first.0 == 0
-                    && let Err(error) = sync.log.data_dir.mark_log_begun(&sync.log.origin)
-                {
-                    tracing::error!(%error, "cannot record that the log has its first signature");
-                }
-                sign_us.store(flush.sign_us, Ordering::Relaxed);
-
-                if let Some(announcement) = cresset_tasks::block_in_place(|| build_announcement(&sync, flush))
-                    && let Err(error) = sync.network.publish_announcement(announcement.to_bytes()).await
-                {
-                    tracing::debug!(%error, "cannot gossip an announcement; peers will catch up when they compare heads");
-                }
-                sync.log.outbox.notify_one();
-            }
+            WriterEvent::FlushSigned(flush) => announce_flush(&sync, flush, &sign_us).await,
 
             // Before it signs anything, the writer compares its log with the peers' copies.
             WriterEvent::AskPeers => sync.log.state.heads_wanted.notify_one(),
@@ -76,6 +62,23 @@ pub(crate) async fn run(sync: Arc<Replicator>, mut events: mpsc::Receiver<Writer
             }
         }
     }
+}
+
+/// Tells peers about newly signed leaves, and wakes the direct deliveries that waited for the signature.
+async fn announce_flush(sync: &Replicator, flush: FlushSigned, sign_us: &AtomicU64) {
+    if flush.first.0 == 0
+        && let Err(error) = sync.log.data_dir.mark_log_begun(&sync.log.origin)
+    {
+        tracing::error!(%error, "cannot record that the log has its first signature");
+    }
+    sign_us.store(flush.sign_us, Ordering::Relaxed);
+
+    if let Some(announcement) = cresset_tasks::block_in_place(|| build_announcement(sync, flush))
+        && let Err(error) = sync.network.publish_announcement(announcement.to_bytes()).await
+    {
+        tracing::debug!(%error, "cannot gossip an announcement; peers will catch up when they compare heads");
+    }
+    sync.log.outbox.notify_one();
 }
 
 /// Builds the gossip message for newly signed entries. `None` if the roster no longer lists the signing keys.

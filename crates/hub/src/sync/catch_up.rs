@@ -39,36 +39,14 @@ pub(crate) async fn wait_for_withdrawals(sync: &Replicator, max_wait: Duration) 
 /// Waits until this hub's copies of the logs are as long as its peers report. Returns `false` at the `deadline`, or
 /// after `max_wait` without progress.
 async fn wait_for_mirrors(sync: &Replicator, max_wait: Duration, deadline: Instant) -> bool {
-    let snapshot = sync.membership.snapshot();
-    let others = snapshot.active_hubs().into_iter().map(|hub| hub.id);
-    let mut unanswered: BTreeSet<HubId> = others.filter(|hub| *hub != sync.me && snapshot.may_receive(hub)).collect();
-
-    let mut reported_sizes: BTreeMap<LogId, u64> = BTreeMap::new();
-    let mut first_answer = None;
+    let mut survey = LogSizeSurvey::new(sync);
     let mut last_progress = Instant::now();
     let mut last_missing = 0;
 
     while Instant::now() < deadline.min(last_progress + max_wait) {
-        // Ask the connected peers that have not answered yet, and keep the largest size of each log.
-        let peers = sync.network.peers().into_iter().filter(|peer| !peer.limited && unanswered.contains(&peer.hub));
-        let comparisons = peers.map(|peer| async move {
-            (peer.hub, tokio::time::timeout(COMPARISON_TIMEOUT, heads::compare_with_peer(sync, peer.hub)).await)
-        });
-        for (hub, heads) in futures::future::join_all(comparisons).await {
-            let Ok(Ok(heads)) = heads else { continue };
-            unanswered.remove(&hub);
-            first_answer.get_or_insert_with(Instant::now);
-            for head in heads {
-                let size = reported_sizes.entry(head.log).or_default();
-                *size = head.size.0.max(*size);
-            }
-        }
-
-        // Every hub mirrors every log, so after the first answer the others get only a short time.
-        let missing = count_missing_leaves(sync, &reported_sizes);
-        let has_enough_answers =
-            unanswered.is_empty() || first_answer.is_some_and(|at| at.elapsed() >= FURTHER_ANSWERS);
-        if missing == 0 && has_enough_answers {
+        survey.ask_connected_peers(sync).await;
+        let missing = count_missing_leaves(sync, &survey.sizes);
+        if missing == 0 && survey.has_enough_answers() {
             return true;
         }
 
@@ -79,6 +57,46 @@ async fn wait_for_mirrors(sync: &Replicator, max_wait: Duration, deadline: Insta
         tokio::time::sleep(POLL_PERIOD).await;
     }
     false
+}
+
+/// The largest size that peers have reported for each log.
+struct LogSizeSurvey {
+    unanswered: BTreeSet<HubId>,
+    first_answer: Option<Instant>,
+    sizes: BTreeMap<LogId, u64>,
+}
+
+impl LogSizeSurvey {
+    fn new(sync: &Replicator) -> Self {
+        let snapshot = sync.membership.snapshot();
+        let others = snapshot.active_hubs().into_iter().map(|hub| hub.id);
+        let unanswered = others.filter(|hub| *hub != sync.me && snapshot.may_receive(hub)).collect();
+        Self { unanswered, first_answer: None, sizes: BTreeMap::new() }
+    }
+
+    /// Asks the connected peers that have not answered yet.
+    async fn ask_connected_peers(&mut self, sync: &Replicator) {
+        let peers =
+            sync.network.peers().into_iter().filter(|peer| !peer.limited && self.unanswered.contains(&peer.hub));
+        let comparisons = peers.map(|peer| async move {
+            (peer.hub, tokio::time::timeout(COMPARISON_TIMEOUT, heads::compare_with_peer(sync, peer.hub)).await)
+        });
+
+        for (hub, heads) in futures::future::join_all(comparisons).await {
+            let Ok(Ok(heads)) = heads else { continue };
+            self.unanswered.remove(&hub);
+            self.first_answer.get_or_insert_with(Instant::now);
+            for head in heads {
+                let size = self.sizes.entry(head.log).or_default();
+                *size = head.size.0.max(*size);
+            }
+        }
+    }
+
+    /// Every hub mirrors every log, so after the first answer the others get only a short time.
+    fn has_enough_answers(&self) -> bool {
+        self.unanswered.is_empty() || self.first_answer.is_some_and(|at| at.elapsed() >= FURTHER_ANSWERS)
+    }
 }
 
 /// Counts the leaves that the mirrors lack to reach these sizes. A frozen log does not grow, and is left out.

@@ -134,15 +134,8 @@ fn send_own_card(sync: &Replicator) -> Result<(), ContactsError> {
         return Ok(erase_replaced(sync, &card)?);
     }
 
-    // Issue an old card again, because recipients destroy one that is not renewed. Also correct a date in the
-    // future.
     let previous = load_delivery_state(sync)?;
-    let now = sync.log.now();
-    let is_old = now.0.saturating_sub(card.issued.0) >= RESEND_SECONDS;
-    if previous.issued == card.issued && (is_old || is_in_future(card.issued, now)) {
-        sync.store.put_contacts(&sync.me, now, now, &card.card)?;
-        card.issued = now;
-    }
+    reissue_card_if_due(sync, &mut card, &previous)?;
 
     // A new card, or a new generation of the log, starts with no recipients.
     let is_new = previous.issued != card.issued || previous.log != Some(sync.log.id);
@@ -157,6 +150,7 @@ fn send_own_card(sync: &Replicator) -> Result<(), ContactsError> {
         return Ok(());
     }
 
+    // Encrypt the card for those hubs, a few in each envelope.
     let maker = sync.log.leaf_maker(false);
     let mut leaves = Vec::new();
     for hubs in lacking.chunks(HUBS_PER_ENVELOPE) {
@@ -165,7 +159,31 @@ fn send_own_card(sync: &Replicator) -> Result<(), ContactsError> {
         leaves.push(leaf);
     }
     next.to.extend(lacking);
+    commit_card_leaves(sync, leaves, previous, &next)
+}
 
+/// Issues an old card again, because recipients destroy one that is not renewed. Also corrects a date in the future.
+fn reissue_card_if_due(
+    sync: &Replicator,
+    card: &mut StoredContacts,
+    sent: &ContactCardDeliveryState,
+) -> Result<(), StoreError> {
+    let now = sync.log.now();
+    let is_old = now.0.saturating_sub(card.issued.0) >= RESEND_SECONDS;
+    if sent.issued == card.issued && (is_old || is_in_future(card.issued, now)) {
+        sync.store.put_contacts(&sync.me, now, now, &card.card)?;
+        card.issued = now;
+    }
+    Ok(())
+}
+
+/// Appends the `leaves` that carry a contact card to the log, and moves the stored state from `previous` to `next`.
+fn commit_card_leaves(
+    sync: &Replicator,
+    leaves: Vec<NewLeaf>,
+    previous: ContactCardDeliveryState,
+    next: &ContactCardDeliveryState,
+) -> Result<(), ContactsError> {
     // Record the envelopes before they exist, or a crash could leave one that is never destroyed.
     let mut replaced = previous.envelopes.clone();
     replaced.retain(|header| !next.envelopes.contains(header));
@@ -179,10 +197,11 @@ fn send_own_card(sync: &Replicator) -> Result<(), ContactsError> {
         }
     }
 
+    // The new envelopes are durable, so the old ones can go.
     for header in &replaced {
         sync.store.envelopes.erase_envelope(header)?;
     }
-    sync.store.cursors.set_cursor(SENT, &codec::encode(&next))?;
+    sync.store.cursors.set_cursor(SENT, &codec::encode(next))?;
     sync.log.outbox.notify_one();
     Ok(())
 }

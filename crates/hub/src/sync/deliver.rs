@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use cresset_network::{Delivery, DeliveryAck, DeliveryHead, RequestError, RequestRejection};
 use cresset_protocol::envelope::{Addressing, EnvelopeHeader, header_digest_of_wire};
-use cresset_protocol::ids::{HubId, UnixSeconds};
+use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId, UnixSeconds};
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::merkle::{prove_inclusion, verify_inclusion};
 use cresset_protocol::sync::directory::NoteVerifyError;
@@ -36,7 +36,7 @@ const BACKOFF_S_MAX: u64 = 300;
 /// Empties the outbox for as long as the node runs.
 pub async fn run(sync: Arc<Replicator>) {
     let start = Instant::now();
-    let mut previously_connected = BTreeSet::new();
+    let mut connected = BTreeSet::new();
     let mut senders = BTreeMap::new();
     let mut tasks = JoinSet::new();
 
@@ -53,31 +53,36 @@ pub async fn run(sync: Arc<Replicator>) {
         // There is no third hub that could confirm the membership, or none has done so in time.
         let skip_confirmation = snapshot.active_hubs().len() <= 2 || start.elapsed() >= CONFIRMATION_WAIT_MAX;
 
-        // A hub that has just connected gets its deliveries without further back-off.
-        let peers = sync.network.peers().into_iter().filter(|peer| !peer.limited);
-        let hubs: BTreeSet<HubId> = peers.map(|peer| peer.hub).collect();
-        for hub in hubs.difference(&previously_connected) {
-            if let Err(error) = cresset_tasks::block_in_place(|| reset_backoff(&sync, hub)) {
-                tracing::error!(%hub, %error, "the outbox cannot be written");
-            }
-        }
-        previously_connected.clone_from(&hubs);
-
-        for hub in hubs {
+        refresh_connected_hubs(&sync, &mut connected);
+        for &hub in &connected {
             // Wait for a third hub to confirm the membership: the recipient may have been suspended while this hub was down.
             if !skip_confirmation && !sync.membership.is_confirmed_by_other_than(&hub) {
                 continue;
             }
 
             // One task per hub, so that a stalled peer does not block the others.
-            let wake = senders.entry(hub).or_insert_with(|| {
-                let wake = Arc::new(Notify::new());
-                tasks.spawn_boxed(send_due(sync.clone(), hub, wake.clone()));
-                wake
-            });
-            wake.notify_one();
+            senders.entry(hub).or_insert_with(|| spawn_sender(&sync, hub, &mut tasks)).notify_one();
         }
     }
+}
+
+/// Updates `connected`. A hub that has just connected gets its deliveries without further back-off.
+fn refresh_connected_hubs(sync: &Replicator, connected: &mut BTreeSet<HubId>) {
+    let peers = sync.network.peers().into_iter().filter(|peer| !peer.limited);
+    let hubs: BTreeSet<HubId> = peers.map(|peer| peer.hub).collect();
+    for hub in hubs.difference(connected) {
+        if let Err(error) = cresset_tasks::block_in_place(|| reset_backoff(sync, hub)) {
+            tracing::error!(%hub, %error, "the outbox cannot be written");
+        }
+    }
+    *connected = hubs;
+}
+
+/// Starts the task that delivers to `hub`, and returns the signal that wakes it.
+fn spawn_sender(sync: &Arc<Replicator>, hub: HubId, tasks: &mut JoinSet<()>) -> Arc<Notify> {
+    let wake = Arc::new(Notify::new());
+    tasks.spawn_boxed(send_due(sync.clone(), hub, wake.clone()));
+    wake
 }
 
 /// Makes all deliveries to a reconnected hub due. It may have been upgraded, and now accept what it rejected before.
@@ -120,21 +125,24 @@ pub(super) fn load_due_deliveries(
         return Ok(Vec::new());
     }
 
+    let urgent = find_urgent_leaves(sync, &queued)?;
+    let mut due = Vec::new();
+    for (number, delivery) in queued {
+        due.push((delivery.index.is_some_and(|index| urgent.contains(&index)), number, delivery));
+    }
+    due.sort_by_key(|(is_urgent, ..)| !*is_urgent);
+    due.truncate(DELIVERIES_PER_ROUND);
+    Ok(due)
+}
+
+/// Finds the leaves of `queued` that are flagged as urgent.
+fn find_urgent_leaves(sync: &Replicator, queued: &[(QueueNumber, Queued)]) -> Result<BTreeSet<LeafIndex>, StoreError> {
     // Urgency may be misread for entries of an earlier log generation, which affects only the delivery order.
     let size = sync.store.logs.log_size(&sync.log.id)?;
     let indexes = queued.iter().filter_map(|(_, delivery)| delivery.index).filter(|index| index.0 < size.0);
     let indexes = Vec::from_iter(indexes.collect::<BTreeSet<_>>());
     let entries = indexes.iter().zip(sync.store.logs.entries_at(&sync.log.id, &indexes).unwrap_or_default());
-    let urgent: BTreeSet<_> =
-        entries.filter(|(_, entry)| entry.leaf.flags.urgent).map(|(index, _)| Some(*index)).collect();
-
-    let mut due = Vec::new();
-    for (number, delivery) in queued {
-        due.push((urgent.contains(&delivery.index), number, delivery));
-    }
-    due.sort_by_key(|(is_urgent, ..)| !*is_urgent);
-    due.truncate(DELIVERIES_PER_ROUND);
-    Ok(due)
+    Ok(entries.filter(|(_, entry)| entry.leaf.flags.urgent).map(|(index, _)| *index).collect())
 }
 
 /// Makes one delivery attempt. If the recipient is busy and `pause` is set, returns `pause` instead of postponing the delivery.
@@ -147,33 +155,56 @@ async fn attempt_delivery(sync: &Replicator, number: QueueNumber, queued: Queued
         return None;
     }
 
-    let prepared = cresset_tasks::block_in_place(|| build_delivery(sync, &queued));
-    let outcome = match prepared {
-        Ok(Some(delivery)) => sync.network.deliver(to, &delivery).await,
+    let delivery = prepare_delivery(sync, number, &queued)?;
+    let outcome = sync.network.deliver(to, &delivery).await;
+    drop(delivery);
+    if pause.is_some() && matches!(outcome, Err(RequestError::Refused(RequestRejection::Busy))) {
+        return pause;
+    }
+
+    if let Err(error) = record_delivery_outcome(sync, number, queued, outcome) {
+        tracing::error!(%to, %error, "the outbox cannot be written");
+    }
+    None
+}
+
+/// Builds a queued delivery, if it can be sent now. One whose content was destroyed is dropped.
+fn prepare_delivery(sync: &Replicator, number: QueueNumber, queued: &Queued) -> Option<Delivery> {
+    let to = queued.to;
+    match cresset_tasks::block_in_place(|| build_delivery(sync, queued)) {
+        Ok(Some(delivery)) => return Some(delivery),
         Ok(None) => {
             // Its checkpoint is not signed yet, or it was withdrawn and the recipient has nothing to get any more.
-            if is_withdrawn(sync, &queued) && sync.store.queues.finish_delivery(&to, number).is_ok() {
+            if is_withdrawn(sync, queued) && sync.store.queues.finish_delivery(&to, number).is_ok() {
                 tracing::debug!(%to, "dropped a delivery whose content was destroyed");
             }
-            return None;
         }
-        Err(error) => {
-            tracing::error!(%to, %error, "a delivery cannot be prepared");
-            return None;
-        }
-    };
+        Err(error) => tracing::error!(%to, %error, "a delivery cannot be prepared"),
+    }
+    None
+}
 
-    // The recipient's response decides whether the delivery is finished, parked or retried.
-    let outbox_update = match outcome {
+/// Finishes, parks or reschedules a delivery in the outbox, according to the recipient's response.
+fn record_delivery_outcome(
+    sync: &Replicator,
+    number: QueueNumber,
+    queued: Queued,
+    outcome: Result<DeliveryAck, RequestError>,
+) -> Result<(), StoreError> {
+    let to = queued.to;
+    match outcome {
         Ok(DeliveryAck::Stored | DeliveryAck::Known | DeliveryAck::WillFetch) => {
             cresset_tasks::block_in_place(|| outbox::complete_delivery(&sync.log, number, &queued))
         }
+
+        // Sending the same bytes again cannot succeed.
         Err(RequestError::Refused(refusal @ (RequestRejection::Invalid | RequestRejection::DoesNotVerify))) => {
             tracing::error!(%to, %refusal, "a delivery was permanently rejected; it stays in the outbox for inspection");
             let _ = sync.store.queues.update_delivery(number, &Queued { next_try: NEVER, ..queued });
-            return None;
+            Ok(())
         }
-        Err(RequestError::Refused(RequestRejection::Busy)) if pause.is_some() => return pause,
+
+        // Any other failure is retried, with a pause that doubles each time.
         Err(error) => {
             tracing::debug!(%to, %error, "a delivery failed; retrying later");
             let attempts = queued.attempts.saturating_add(1);
@@ -181,12 +212,7 @@ async fn attempt_delivery(sync: &Replicator, number: QueueNumber, queued: Queued
             let next_try = UnixSeconds(sync.log.now().0 + backoff_s);
             sync.store.queues.update_delivery(number, &Queued { attempts, next_try, ..queued })
         }
-    };
-
-    if let Err(error) = outbox_update {
-        tracing::error!(%to, %error, "the outbox cannot be written");
     }
-    None
 }
 
 /// Builds a delivery from its leaf, envelope header, newest checkpoint and inclusion proof; `None` until the leaf is signed.
@@ -318,11 +344,7 @@ fn ingest_delivery(
         Ok(IngestOutcome::Deferred) => Err(RequestRejection::Busy),
         Ok(IngestOutcome::NotForUs) => {
             let (digest, bytes) = backup.ok_or(RequestRejection::NotAllowed)?;
-            if let Err(error) = sync.store.envelopes.keep_backup(&log, &digest, &bytes) {
-                tracing::error!(%error, "cannot store another hub's backup of its private log records");
-                return Err(RequestRejection::Failed);
-            }
-            Ok(DeliveryAck::Stored)
+            store_backup(sync, &log, &digest, &bytes)
         }
         Ok(_) => {
             // Its withdrawal may be in the mirror already.
@@ -334,4 +356,18 @@ fn ingest_delivery(
             Err(if error.is_final() { RequestRejection::DoesNotVerify } else { RequestRejection::Failed })
         }
     }
+}
+
+/// Stores a backup that this hub keeps for the owner of `log`.
+fn store_backup(
+    sync: &Replicator,
+    log: &LogId,
+    digest: &HeaderDigest,
+    bytes: &[u8],
+) -> Result<DeliveryAck, RequestRejection> {
+    if let Err(error) = sync.store.envelopes.keep_backup(log, digest, bytes) {
+        tracing::error!(%error, "cannot store another hub's backup of its private log records");
+        return Err(RequestRejection::Failed);
+    }
+    Ok(DeliveryAck::Stored)
 }

@@ -125,25 +125,7 @@ impl EnvelopeFetcher {
     fn ingest_fetched(&mut self, fetched: Vec<(LeafPosition, SpooledBytes)>) -> Result<(), StoreError> {
         let sync = self.sync.clone();
         let leaves: Vec<LeafPosition> = fetched.iter().map(|(leaf, _)| *leaf).collect();
-
-        // Each body is judged by the header in the mirrored log. Read those entries one log at a time.
-        let mut entries = Vec::with_capacity(leaves.len());
-        for same_log in leaves.chunk_by(|leaf, next| leaf.log == next.log) {
-            let Some(first) = same_log.first() else { continue };
-            let indexes: Vec<LeafIndex> = same_log.iter().map(|leaf| leaf.index).collect();
-            entries.extend(ingest::load_entries(&sync.ingest, &first.log, &indexes));
-        }
-
-        let mut batch = Vec::with_capacity(fetched.len());
-        for (entry, (LeafPosition { log, index }, body)) in entries.into_iter().zip(fetched) {
-            let Some(entry) = entry else { continue };
-            let wire = entry.header.as_deref().unwrap_or_default();
-            if let Ok(header) = EnvelopeHeader::from_wire(wire, &sync.log.consortium, &log) {
-                let body = ReceivedBody::Brought(body);
-                let leaf = entry.leaf;
-                batch.push(ReceivedEnvelope { log, index, leaf, header, body, arrival: ArrivalRoute::Fetched });
-            }
-        }
+        let batch = attach_logged_headers(&sync, fetched);
 
         let is_urgent = !self.has_inbox;
         let refused = ingest_batch(&sync.ingest, batch, is_urgent)?;
@@ -215,6 +197,28 @@ impl EnvelopeFetcher {
             });
         }
     }
+}
+
+/// Pairs each fetched body with its header in the mirrored log, by which it is judged. Drops those without one.
+fn attach_logged_headers(sync: &Replicator, fetched: Vec<(LeafPosition, SpooledBytes)>) -> Vec<ReceivedEnvelope> {
+    // Read the entries one log at a time.
+    let mut entries = Vec::with_capacity(fetched.len());
+    for same_log in fetched.chunk_by(|(leaf, _), (next, _)| leaf.log == next.log) {
+        let Some((first, _)) = same_log.first() else { continue };
+        let indexes: Vec<LeafIndex> = same_log.iter().map(|(leaf, _)| leaf.index).collect();
+        entries.extend(ingest::load_entries(&sync.ingest, &first.log, &indexes));
+    }
+
+    let mut batch = Vec::with_capacity(fetched.len());
+    for (entry, (LeafPosition { log, index }, body)) in entries.into_iter().zip(fetched) {
+        let Some(entry) = entry else { continue };
+        let wire = entry.header.as_deref().unwrap_or_default();
+        if let Ok(header) = EnvelopeHeader::from_wire(wire, &sync.log.consortium, &log) {
+            let body = ReceivedBody::Brought(body);
+            batch.push(ReceivedEnvelope { log, index, leaf: entry.leaf, header, body, arrival: ArrivalRoute::Fetched });
+        }
+    }
+    batch
 }
 
 /// Ingests a batch, and returns the leaves whose envelopes did not match their headers. An urgent batch bypasses the thread pool.

@@ -107,15 +107,8 @@ impl HeartbeatWriter {
             }
 
             // During the start-up check, due leaves wait here and not in the writer's queue.
-            for due in heartbeat.tick(self.sync.log.now()) {
-                if !overdue.contains(&due) {
-                    overdue.push_back(due);
-                }
-            }
-            overdue.truncate(OVERDUE_MAX);
-
-            let is_leaving = self.sync.log.leaving.is_requested();
-            if overdue.is_empty() || is_leaving || !self.sync.log.writer.status().gate_open {
+            self.queue_due_leaves(&mut heartbeat, &mut overdue);
+            if overdue.is_empty() || !self.may_write() {
                 continue;
             }
 
@@ -131,6 +124,21 @@ impl HeartbeatWriter {
             gate::query_next_peer(&self.sync).await;
             self.write_overdue(&mut overdue).await;
         }
+    }
+
+    /// Adds the leaves that have become due to `overdue`, each once.
+    fn queue_due_leaves(&self, heartbeat: &mut Heartbeat, overdue: &mut VecDeque<DueLeaf>) {
+        for due in heartbeat.tick(self.sync.log.now()) {
+            if !overdue.contains(&due) {
+                overdue.push_back(due);
+            }
+        }
+        overdue.truncate(OVERDUE_MAX);
+    }
+
+    /// Whether the log has passed its start-up check, and the hub is not leaving.
+    fn may_write(&self) -> bool {
+        !self.sync.log.leaving.is_requested() && self.sync.log.writer.status().gate_open
     }
 
     /// Writes the due leaves in cancellable steps, because after an import either kind of leaf can take minutes of reading.

@@ -11,10 +11,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_network::{RequestError, RequestRejection, ViewRequest};
-use cresset_protocol::ids::{HubId, LogId, SECONDS_PER_DAY, UnixSeconds};
+use cresset_protocol::ids::{HubId, LogId, ObjectUuid, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::object::marking::Marking;
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::ObjectRef;
+use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 use cresset_tasks::{JoinSetExt, block_in_place};
 use thiserror::Error;
 use tokio::sync::{Mutex, Notify, Semaphore};
@@ -69,6 +69,15 @@ struct PatchExpander {
     downloads: Semaphore,
 }
 
+/// What one pass over a log's waiting patches has achieved.
+#[derive(Default)]
+struct PassProgress {
+    /// The objects that got a new version.
+    advanced: BTreeSet<ObjectUuid>,
+    /// Those of them whose whole view was fetched.
+    fetched: BTreeSet<ObjectUuid>,
+}
+
 /// Works off waiting patches for as long as the node runs.
 pub(crate) async fn run(sync: Arc<Replicator>) {
     let expander =
@@ -111,10 +120,7 @@ impl PatchExpander {
     /// Tries the patches that are due, in leaf order, so that one whole view completes the chain after it.
     async fn expand_due_patches(&self, log: &LogId) -> Result<(), StoreError> {
         let sync = &*self.sync;
-
-        // The objects that got a new version in this pass, and those of them whose whole view was fetched.
-        let mut advanced = BTreeSet::new();
-        let mut fetched = BTreeSet::new();
+        let mut progress = PassProgress::default();
         let mut next_index = 0;
 
         loop {
@@ -126,34 +132,46 @@ impl PatchExpander {
             for waiting in page {
                 // A patch is tried early if its base may just have been stored.
                 let is_due = waiting.failure.as_ref().is_none_or(|failure| failure.next_try <= sync.log.now());
-                if !is_due && !advanced.contains(&waiting.object.uuid) {
+                if !is_due && !progress.advanced.contains(&waiting.object.uuid) {
                     continue;
                 }
 
-                // If one whole view has not completed the chain, this hub refuses or redacts each version, and needs only the
-                // newest. An origin needs all of its own, to be able to withdraw them.
-                let is_dispensable = fetched.contains(&waiting.object.uuid)
-                    && newest.get(&waiting.object.uuid) != Some(&waiting.object.index)
-                    && !is_log_owner(&sync.log, sync.me, log);
-
-                match self.expand_or_fetch(&waiting, is_dispensable).await {
-                    Ok(has_fetched) => {
-                        if has_fetched {
-                            fetched.insert(waiting.object.uuid);
-                        }
-                        advanced.insert(waiting.object.uuid);
-
-                        let index = waiting.object.index.0;
-                        block_in_place(|| rebuild_queue::push(&sync.log, log, index..index + 1))?;
-                        block_in_place(|| waiting.remove(&sync.store))?;
-                    }
-                    Err(error) => block_in_place(|| record_failure(sync, waiting, &error))?,
-                }
+                let is_newest = newest.get(&waiting.object.uuid) == Some(&waiting.object.index);
+                self.attempt_patch(log, waiting, is_newest, &mut progress).await?;
 
                 // Lets a stopping node cancel the task.
                 tokio::task::yield_now().await;
             }
         }
+    }
+
+    /// Makes one attempt to turn a patch into the whole version of its object, and records the result.
+    async fn attempt_patch(
+        &self,
+        log: &LogId,
+        waiting: WaitingPatch,
+        is_newest: bool,
+        progress: &mut PassProgress,
+    ) -> Result<(), StoreError> {
+        let sync = &*self.sync;
+        let ObjectRef { uuid, index, .. } = waiting.object;
+
+        // If one whole view has not completed the chain, this hub refuses or redacts each version, and needs only the
+        // newest. An origin needs all of its own, to be able to withdraw them.
+        let is_dispensable = progress.fetched.contains(&uuid) && !is_newest && !is_log_owner(&sync.log, sync.me, log);
+        let has_fetched = match self.expand_or_fetch(&waiting, is_dispensable).await {
+            Ok(has_fetched) => has_fetched,
+            Err(error) => return block_in_place(|| record_failure(sync, waiting, &error)),
+        };
+
+        if has_fetched {
+            progress.fetched.insert(uuid);
+        }
+        progress.advanced.insert(uuid);
+
+        // The patch no longer waits.
+        block_in_place(|| rebuild_queue::push(&sync.log, log, index.0..index.0 + 1))?;
+        block_in_place(|| waiting.remove(&sync.store))
     }
 
     /// Turns a patch into its whole view and admits that. Returns whether the view had to be fetched. A dispensable
@@ -238,52 +256,79 @@ fn seconds_waited(waiting: &WaitingPatch, now: UnixSeconds) -> u64 {
 /// Handles a failed attempt to expand a patch: hides the object's earlier version if that is due, and schedules the
 /// next attempt or gives up.
 fn record_failure(sync: &Replicator, mut waiting: WaitingPatch, error: &AttemptError) -> Result<(), StoreError> {
-    let ObjectRef { uuid, version, log, index } = waiting.object;
+    let ObjectRef { uuid, log, index, .. } = waiting.object;
     let now = sync.log.now();
-    let waited = seconds_waited(&waiting, now);
-    let is_overdue = waited >= GRACE_S;
-    let is_expired = waiting.marking.destroy_by.is_some_and(|time| time <= now);
-    let is_refused = matches!(error, AttemptError::Refused);
 
     let origin: Option<HubId> = sync.membership.snapshot().roster.hub_by_log(&log).map(|hub| hub.id);
     let _intake = sync.ingest.ingest_lock.lock();
     // A hub that merely claims another hub's UUID must not hide that object.
     let served = sync.store.catalog.current(&uuid)?.live().filter(|record| Some(record.origin) == origin);
 
-    // The earlier version is served for a grace period, unless the new marking is stricter or has expired.
-    if let Some(earlier) = &served
-        && earlier.origin != sync.me
-        && earlier.object.version < version
-    {
-        let is_stricter = match minicbor::decode::<Marking>(&earlier.marking) {
-            Ok(earlier_marking) => !earlier_marking.at_least_as_strict_as(&waiting.marking),
-            Err(_) => true,
-        };
-        if is_stricter || is_overdue || is_expired {
-            tracing::warn!(object = uuid.hyphenated(), %error, "an object is not served until its newer version can be read");
-            sync.withdrawals.hide_predecessors(&waiting.object, &waiting.marking)?;
-        }
+    if served.as_ref().is_some_and(|served| must_hide_served_version(sync, served, &waiting, now)) {
+        tracing::warn!(object = uuid.hyphenated(), %error, "an object is not served until its newer version can be read");
+        sync.withdrawals.hide_predecessors(&waiting.object, &waiting.marking)?;
     }
 
-    let is_superseded = served.is_some_and(|record| (record.object.version, record.object.index) > (version, index));
-    let is_obsolete = is_superseded && (is_refused || is_overdue);
-    let is_refused_for_good = is_refused && waited >= REFUSED_S_MAX;
-    if is_expired || is_obsolete || is_refused_for_good {
+    if should_give_up(served.as_ref(), &waiting, error, now) {
         tracing::info!(object = uuid.hyphenated(), %log, %index, %error, "giving up on a patch");
         sync.store.queues.remove_inbox(&log, index)?;
         return waiting.remove(&sync.store);
     }
 
+    waiting.failure = Some(schedule_retry(error, seconds_waited(&waiting, now), now));
+    waiting.save(&sync.store)
+}
+
+/// Whether the version that a patch stands for is due for destruction.
+fn is_expired(waiting: &WaitingPatch, now: UnixSeconds) -> bool {
+    waiting.marking.destroy_by.is_some_and(|time| time <= now)
+}
+
+/// Another hub's earlier version is served for a grace period, unless the new marking is stricter or has expired.
+fn must_hide_served_version(
+    sync: &Replicator,
+    served: &ObjectRecord,
+    waiting: &WaitingPatch,
+    now: UnixSeconds,
+) -> bool {
+    if served.origin == sync.me || served.object.version >= waiting.object.version {
+        return false;
+    }
+    let is_stricter = match minicbor::decode::<Marking>(&served.marking) {
+        Ok(served_marking) => !served_marking.at_least_as_strict_as(&waiting.marking),
+        Err(_) => true,
+    };
+    is_stricter || seconds_waited(waiting, now) >= GRACE_S || is_expired(waiting, now)
+}
+
+/// Whether a failed patch has expired, is obsolete, or has been refused for too long.
+fn should_give_up(
+    served: Option<&ObjectRecord>,
+    waiting: &WaitingPatch,
+    error: &AttemptError,
+    now: UnixSeconds,
+) -> bool {
+    let ObjectRef { version, index, .. } = waiting.object;
+    let waited = seconds_waited(waiting, now);
+    let is_refused = matches!(error, AttemptError::Refused);
+
+    let is_superseded = served.is_some_and(|record| (record.object.version, record.object.index) > (version, index));
+    let is_obsolete = is_superseded && (is_refused || waited >= GRACE_S);
+    let is_refused_for_good = is_refused && waited >= REFUSED_S_MAX;
+    is_expired(waiting, now) || is_obsolete || is_refused_for_good
+}
+
+/// Sets the time of the next attempt for a patch that has `waited` seconds.
+fn schedule_retry(error: &AttemptError, waited: u64, now: UnixSeconds) -> PatchFailure {
     // The pause grows with the time waited, but stays short after an attempt that cost almost nothing.
     let pause_max = match error {
         AttemptError::BasePending
         | AttemptError::NotConnected
         | AttemptError::Queued
         | AttemptError::Request(RequestError::Refused(RequestRejection::Busy)) => SHORT_PAUSE_S_MAX,
-        _ if is_overdue => LONG_PAUSE_S_MAX,
+        _ if waited >= GRACE_S => LONG_PAUSE_S_MAX,
         _ => GRACE_S - waited,
     };
     let next_try = UnixSeconds(now.0 + waited.clamp(1, pause_max));
-    waiting.failure = Some(PatchFailure { since: UnixSeconds(now.0 - waited), next_try, reason: error.to_string() });
-    waiting.save(&sync.store)
+    PatchFailure { since: UnixSeconds(now.0 - waited), next_try, reason: error.to_string() }
 }

@@ -11,7 +11,7 @@ use cresset_protocol::log::entry::{CheckedEntry, Entry};
 use cresset_protocol::log::evidence::EvidenceShare;
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::manifest::log_id_of;
-use cresset_protocol::log::public::{PublicShare, RosterShare};
+use cresset_protocol::log::public::{HeadsShare, PublicShare, RosterShare};
 use cresset_protocol::log::writer::Head;
 use cresset_protocol::sync::comparison::WantedNote;
 use cresset_protocol::sync::engine::{
@@ -200,17 +200,7 @@ impl ReplicationTask {
         let reaches_checkpoint = commit.frontier.size() == commit.checkpoint.checkpoint.size;
         let head = if reaches_checkpoint { self.sync.to_stored_head(&commit.log, &commit.checkpoint) } else { None };
 
-        let mut inbox_rows = Vec::new();
-        for (index, entry) in (commit.first.0..).map(LeafIndex).zip(&commit.entries) {
-            if !entry.leaf().flags.header_follows {
-                continue;
-            }
-            // A header that this version cannot read goes to the inbox too, which defers it.
-            if entry.header().is_none_or(|header| may_fetch(&self.sync.log, header.terms().relay)) {
-                inbox_rows.push(index);
-            }
-        }
-
+        let inbox_rows = self.list_inbox_rows(commit);
         self.sync.store.logs.commit_mirror(&commit.log, commit.first, &entries, head.as_ref(), &inbox_rows)?;
         self.sync.withdrawals.wake_on_withdrawal_leaves(entries.iter().map(|entry| &entry.leaf));
 
@@ -225,6 +215,21 @@ impl ReplicationTask {
             let _ = self.noteworthy.try_send(());
         }
         Ok(())
+    }
+
+    /// Lists the leaves of `commit` whose envelopes this hub has to fetch.
+    fn list_inbox_rows(&self, commit: &MirrorCommit) -> Vec<LeafIndex> {
+        let mut rows = Vec::new();
+        for (index, entry) in (commit.first.0..).map(LeafIndex).zip(&commit.entries) {
+            if !entry.leaf().flags.header_follows {
+                continue;
+            }
+            // A header that this version cannot read goes to the inbox too, which defers it.
+            if entry.header().is_none_or(|header| may_fetch(&self.sync.log, header.terms().relay)) {
+                rows.push(index);
+            }
+        }
+        rows
     }
 
     /// Registers another hub's log when its first leaf arrives, which carries the log's manifest.
@@ -247,18 +252,21 @@ impl ReplicationTask {
     /// Records the confirmations in a HEADS leaf. Raises an alarm for a ROSTER leaf that consents to replacing the
     /// officers.
     fn record_observations(&self, log: &LogId, index: LeafIndex, entry: &CheckedEntry) -> Result<(), StoreError> {
-        let share = match entry.share() {
-            Some(PublicShare::Heads(share)) => share,
+        match entry.share() {
+            Some(PublicShare::Heads(share)) => self.record_witnessed_heads(log, index, share),
             Some(PublicShare::Roster(RosterShare { version, successor: Some(successor), .. })) => {
                 // The successor of an outdated roster can no longer come into force.
                 if *version >= self.sync.membership.snapshot().roster.version() {
                     tracing::error!(%log, %version, %successor, "a hub agrees to replace the officers without their quorum");
                 }
-                return Ok(());
+                Ok(())
             }
-            _ => return Ok(()),
-        };
+            _ => Ok(()),
+        }
+    }
 
+    /// Records the tree heads that the owner of `log` confirms in its leaf `index`.
+    fn record_witnessed_heads(&self, log: &LogId, index: LeafIndex, share: &HeadsShare) -> Result<(), StoreError> {
         let snapshot = self.sync.membership.snapshot();
         let Some(hub) = snapshot.roster.hub_by_log(log) else { return Ok(()) };
 

@@ -87,12 +87,8 @@ impl RosterPusher {
         let snapshot = self.sync.membership.snapshot();
 
         self.sent_suspensions.retain(|suspension| snapshot.suspensions.contains(suspension));
-        let unsent: Vec<_> = snapshot
-            .suspensions
-            .iter()
-            .filter(|suspension| !self.sent_suspensions.contains(suspension))
-            .cloned()
-            .collect();
+        let mut unsent = snapshot.suspensions.clone();
+        unsent.retain(|suspension| !self.sent_suspensions.contains(suspension));
 
         // Sync the roster first, since a suspension refers to the version that lists its signer. Skip this if the rosters are known
         // to match and there are new suspensions.
@@ -108,7 +104,11 @@ impl RosterPusher {
             }
         }
 
-        // The peer answers each push with its new state.
+        self.push_unsent_suspensions(&unsent).await
+    }
+
+    /// Pushes `unsent`, and returns whether the peer's answer to the last push shows the same state as this hub's.
+    async fn push_unsent_suspensions(&mut self, unsent: &[SignedSuspension]) -> Result<bool, RequestError> {
         let mut peer_state = None;
         for chunk in unsent.chunks(SUSPENSIONS_PER_MESSAGE_MAX) {
             peer_state = Some(self.push_suspensions(chunk.to_vec()).await?);
@@ -136,12 +136,7 @@ impl RosterPusher {
         // Conflicting rosters are stored above the version in force. A hub that refuses one has accepted those before
         // it.
         if peer_version <= membership.newest_version() {
-            for message in split_into_messages(membership.rosters_after(start_after)) {
-                match network.push_roster(self.hub, message).await {
-                    Ok(_) | Err(RequestError::Refused(RequestRejection::DoesNotVerify)) => {}
-                    Err(error) => return Err(error),
-                }
-            }
+            self.push_rosters_after(start_after).await?;
         }
 
         if peer_version >= own_version
@@ -150,6 +145,17 @@ impl RosterPusher {
             && let Err(error) = cresset_tasks::block_in_place(|| membership.accept(&rosters, self.sync.log.now()))
         {
             tracing::warn!(hub = %self.hub, %error, "rejected a peer's roster");
+        }
+        Ok(())
+    }
+
+    /// Pushes the rosters after `version`, and goes on if the peer finds that one does not verify.
+    async fn push_rosters_after(&self, version: RosterVersion) -> Result<(), RequestError> {
+        for message in split_into_messages(self.sync.membership.rosters_after(version)) {
+            match self.sync.network.push_roster(self.hub, message).await {
+                Ok(_) | Err(RequestError::Refused(RequestRejection::DoesNotVerify)) => {}
+                Err(error) => return Err(error),
+            }
         }
         Ok(())
     }

@@ -83,29 +83,9 @@ impl Serve for StoreServer {
 
         let (total, bytes) = match sync.store.envelopes.kept_backup(&range.header).map_err(to_rejection)? {
             // A backup goes only to the hub that it belongs to.
-            Some((log, backup)) if is_log_owner(&sync.log, peer.hub, &log) => {
-                let from = usize::try_from(range.offset).map_err(|_| RequestRejection::Invalid)?;
-                let rest = backup.get(from..).ok_or(RequestRejection::Invalid)?;
-                let part = rest.get(..usize::try_from(range.length).unwrap_or(usize::MAX)).unwrap_or(rest);
-                (backup.len() as u64, part.to_vec())
-            }
+            Some((log, backup)) if is_log_owner(&sync.log, peer.hub, &log) => read_backup_range(&backup, range)?,
             Some(_) => return Err(RequestRejection::NotAllowed),
-            None => {
-                let (log, header) = find_servable_header(sync, &range.header)?;
-                if !may_receive_envelope(&sync.log, peer, &log, header.terms().relay) {
-                    return Err(RequestRejection::NotAllowed);
-                }
-
-                // Serve none of this hub's envelopes while releases are stopped, or before the start-up check has passed: a
-                // restored disk may hold objects that were withdrawn since.
-                let is_held = !sync.log.writer.status().gate_open || !sync.log.may_deliver();
-                if is_log_owner(&sync.log, sync.me, &log) && is_held {
-                    return Err(RequestRejection::Busy);
-                }
-
-                let part = sync.store.envelopes.envelope_range(&range.header, range.offset, range.length);
-                part.map_err(to_rejection)?.ok_or(RequestRejection::NotFound)?
-            }
+            None => read_envelope_range(sync, peer, range)?,
         };
 
         if range.offset > total {
@@ -126,6 +106,36 @@ impl Serve for StoreServer {
         };
         request.views.iter().map(receipt).collect()
     }
+}
+
+/// Returns the size of a backup, and the requested part of it.
+fn read_backup_range(backup: &[u8], range: &EnvelopeRange) -> Result<(u64, Vec<u8>), RequestRejection> {
+    let from = usize::try_from(range.offset).map_err(|_| RequestRejection::Invalid)?;
+    let rest = backup.get(from..).ok_or(RequestRejection::Invalid)?;
+    let part = rest.get(..usize::try_from(range.length).unwrap_or(usize::MAX)).unwrap_or(rest);
+    Ok((backup.len() as u64, part.to_vec()))
+}
+
+/// Returns the size of an envelope and the requested part of it, if `peer` may have it now.
+fn read_envelope_range(
+    sync: &Replicator,
+    peer: &Peer,
+    range: &EnvelopeRange,
+) -> Result<(u64, Vec<u8>), RequestRejection> {
+    let (log, header) = find_servable_header(sync, &range.header)?;
+    if !may_receive_envelope(&sync.log, peer, &log, header.terms().relay) {
+        return Err(RequestRejection::NotAllowed);
+    }
+
+    // Serve none of this hub's envelopes while releases are stopped, or before the start-up check has passed: a
+    // restored disk may hold objects that were withdrawn since.
+    let is_held = !sync.log.writer.status().gate_open || !sync.log.may_deliver();
+    if is_log_owner(&sync.log, sync.me, &log) && is_held {
+        return Err(RequestRejection::Busy);
+    }
+
+    let part = sync.store.envelopes.envelope_range(&range.header, range.offset, range.length);
+    part.map_err(to_rejection)?.ok_or(RequestRejection::NotFound)
 }
 
 /// Answers a peer that asks for rosters or a policy, or pushes rosters or suspensions.

@@ -65,22 +65,27 @@ async fn poll_peers_for_receipts(
     let hubs = sync.network.peers().into_iter().filter(|peer| !peer.limited).map(|peer| peer.hub);
     let polls = hubs.map(|hub| async move {
         let recalls: Vec<&WithdrawalRecord> = recalls.iter().filter(|recall| is_asked(recall, &hub)).collect();
-        for recalls in recalls.chunks(RECEIPTS_PER_REQUEST_MAX) {
-            let response = tokio::time::timeout(ASK_TIMEOUT, fetch_receipts(sync, hub, recalls)).await;
-            let receipts = match response.unwrap_or(Err(RequestError::TimedOut)) {
-                Ok(receipts) => receipts,
-                Err(RequestError::Unsupported) => vec![None; recalls.len()],
-                Err(error) => return tracing::debug!(%hub, %error, "cannot fetch receipts"),
-            };
-
-            let reports = receipts.into_iter().map(|receipt| ComplianceReport { receipt, at: sync.log.now() });
-            let reports = recalls.iter().copied().zip(reports).collect();
-            if let Err(error) = cresset_tasks::block_in_place(|| sync.withdrawals.store_reports(hub, reports)) {
-                return tracing::error!(%hub, %error, "receipts cannot be stored");
-            }
-        }
+        poll_hub_for_receipts(sync, hub, &recalls).await;
     });
     futures::future::join_all(polls).await;
+}
+
+/// Fetches and stores one hub's receipts for `recalls`. Stops at the first failure.
+async fn poll_hub_for_receipts(sync: &Replicator, hub: HubId, recalls: &[&WithdrawalRecord]) {
+    for recalls in recalls.chunks(RECEIPTS_PER_REQUEST_MAX) {
+        let response = tokio::time::timeout(ASK_TIMEOUT, fetch_receipts(sync, hub, recalls)).await;
+        let receipts = match response.unwrap_or(Err(RequestError::TimedOut)) {
+            Ok(receipts) => receipts,
+            Err(RequestError::Unsupported) => vec![None; recalls.len()],
+            Err(error) => return tracing::debug!(%hub, %error, "cannot fetch receipts"),
+        };
+
+        let reports = receipts.into_iter().map(|receipt| ComplianceReport { receipt, at: sync.log.now() });
+        let reports = recalls.iter().copied().zip(reports).collect();
+        if let Err(error) = cresset_tasks::block_in_place(|| sync.withdrawals.store_reports(hub, reports)) {
+            return tracing::error!(%hub, %error, "receipts cannot be stored");
+        }
+    }
 }
 
 /// For each withdrawal, the worst of a hub's receipts for its views.

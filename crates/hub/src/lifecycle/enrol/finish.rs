@@ -144,15 +144,7 @@ fn verify_welcome(
     let manifest = data_dir.manifest()?;
     let me = manifest.value().hub;
 
-    let packet = if Packet::has_header(bundle) {
-        Some(Packet::from_bytes(bundle).map_err(|_| EnrolError::DamagedPacket)?)
-    } else {
-        None
-    };
-    let welcome = WelcomeBundle::from_bytes(match &packet {
-        Some(packet) => packet.welcome(&me).ok_or(EnrolError::NotInPacket)?,
-        None => bundle,
-    })?;
+    let (welcome, packet) = unpack_welcome(bundle, &me)?;
     check_addressee(&welcome, consortium, me)?;
 
     let pairs = data_dir.encryption_keys(keys, &HubKeyNames::standard()?.wrapping)?;
@@ -166,11 +158,7 @@ fn verify_welcome(
     let arrived = RosterChain::verify_file(&consortium, &content.rosters, now, &Verifier)?;
     let chain = merge_with_stored_chain(data_dir, arrived, now)?;
     let roster = chain.effective();
-    if roster.validity(now) == RosterValidity::Expired {
-        return Err(EnrolError::Expired(roster.version()));
-    }
-    let entry = roster.hub(&me).filter(|hub| hub.status == HubStatus::Active);
-    let entry = entry.ok_or(EnrolError::NotActive(roster.version()))?;
+    let entry = find_active_entry(&roster, &me, now)?;
 
     // Every listed key must be ours. In a recovery the log may differ, since it may have ended meanwhile.
     let encryption: Vec<_> = pairs.iter().map(|(_, pair)| pair.public().clone()).collect();
@@ -188,6 +176,24 @@ fn verify_welcome(
         return Ok((chain, installed));
     }
     Ok((chain, content.certificates))
+}
+
+/// Parses this hub's welcome from a file that is either that bundle or a packet of several.
+fn unpack_welcome(file: &[u8], me: &HubId) -> Result<(WelcomeBundle, Option<Packet>), EnrolError> {
+    if !Packet::has_header(file) {
+        return Ok((WelcomeBundle::from_bytes(file)?, None));
+    }
+    let packet = Packet::from_bytes(file).map_err(|_| EnrolError::DamagedPacket)?;
+    let welcome = WelcomeBundle::from_bytes(packet.welcome(me).ok_or(EnrolError::NotInPacket)?)?;
+    Ok((welcome, Some(packet)))
+}
+
+/// Finds this hub's entry. Fails if the roster has expired or does not list the hub as active.
+fn find_active_entry<'r>(roster: &'r VerifiedRoster, me: &HubId, now: UnixSeconds) -> Result<&'r HubEntry, EnrolError> {
+    if roster.validity(now) == RosterValidity::Expired {
+        return Err(EnrolError::Expired(roster.version()));
+    }
+    roster.hub(me).filter(|hub| hub.status == HubStatus::Active).ok_or(EnrolError::NotActive(roster.version()))
 }
 
 /// Refuses a welcome bundle that is meant for another consortium or hub.

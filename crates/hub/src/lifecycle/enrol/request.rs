@@ -3,7 +3,7 @@
 use aws_lc_rs::digest;
 use cresset_crypto::{EncryptionKeyPair, Verifier, random_bytes};
 use cresset_protocol::codec::Canonical;
-use cresset_protocol::ids::{Country, HubId, KeyPeriod, UnixSeconds};
+use cresset_protocol::ids::{ConsortiumId, Country, HubId, KeyPeriod, UnixSeconds};
 use cresset_protocol::log::checkpoint::Origin;
 use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::membership::enrolment::{
@@ -52,21 +52,12 @@ pub fn build_enrolment_request(
     // The manifest fixes the hub's id and its log keys, so a repeated request reuses the stored one.
     let manifest = match data_dir.manifest() {
         Ok(manifest) => manifest,
-        Err(DataDirError::Missing { .. }) => {
-            let log_keys = LogKeys {
-                p384: ensure_p384_key(keys, &names.log_p384)?,
-                ml_dsa_65: ensure_ml_dsa_key(keys, &names.log_ml_dsa)?,
-            };
-            let hub = HubId(random_bytes()?);
-            let log = LogManifest { consortium, hub, origin, keys: log_keys, prologue: None, created: now };
-            let manifest = Canonical::new(log);
-            data_dir.set_manifest(&manifest)?;
-            manifest
-        }
+        Err(DataDirError::Missing { .. }) => create_manifest(data_dir, keys, &names, consortium, origin, now)?,
         Err(error) => return Err(error.into()),
     };
     check_manifest(&manifest, keys, &names, &params)?;
 
+    // The body states who the hub is, and lists its public keys.
     let log = manifest.value();
     let tls_key = ensure_p384_key(keys, &names.tls)?;
     let authentication_key = ensure_ml_dsa_key(keys, &names.authentication)?;
@@ -92,6 +83,25 @@ pub fn build_enrolment_request(
     let request = prove_possession(keys, &names, &body)?;
     let checked = request.check(&consortium, now, &Verifier)?;
     Ok((request, checked))
+}
+
+/// Generates the hub's id and log keys, and stores the manifest of its first log.
+fn create_manifest(
+    data_dir: &DataDir,
+    keys: &dyn KeyStore,
+    names: &HubKeyNames,
+    consortium: ConsortiumId,
+    origin: Origin,
+    created: UnixSeconds,
+) -> Result<Canonical<LogManifest>, EnrolError> {
+    let log_keys = LogKeys {
+        p384: ensure_p384_key(keys, &names.log_p384)?,
+        ml_dsa_65: ensure_ml_dsa_key(keys, &names.log_ml_dsa)?,
+    };
+    let hub = HubId(random_bytes()?);
+    let manifest = Canonical::new(LogManifest { consortium, hub, origin, keys: log_keys, prologue: None, created });
+    data_dir.set_manifest(&manifest)?;
+    Ok(manifest)
 }
 
 /// Builds the evidence for a designation act from the document's digest.

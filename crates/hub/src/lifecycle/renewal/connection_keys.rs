@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use cresset_network::transport::{Identity, TlsIdentity, spki_digest};
-use cresset_protocol::ids::{HubId, RosterVersion};
+use cresset_protocol::ids::{HubId, RosterVersion, SpkiDigest};
 use cresset_protocol::membership::digest::p384_spki_digest;
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::signing::{MlDsa65PublicKey, P384PublicKey};
@@ -41,27 +41,42 @@ impl ConnectionKeys {
         let certified = leaf.and_then(|leaf| spki_digest(&leaf).ok());
 
         let held = tls_keys(&*lifecycle.keys)?;
-        let is_certified = |key: &P384PublicKey| Some(p384_spki_digest(key)) == certified;
-        let is_listed = |key: &P384PublicKey| hub.tls_keys.contains(&p384_spki_digest(key));
-
-        // Peers accept only listed keys, so being listed matters more than being certified.
-        let tls = match held.iter().find(|(_, key)| is_certified(key)) {
-            Some(in_use) if is_listed(&in_use.1) => Some(in_use),
-            in_use => held.iter().find(|(_, key)| is_listed(key)).or(in_use),
-        };
-        let tls = tls.cloned().ok_or(RenewalError::KeyMissing("the certificate's TLS key"))?;
-        let (tls_name, tls_key) = &tls;
-
-        // A key that was listed later is the successor, and waits for its certificate.
-        let is_newer = |key: &P384PublicKey| tls_listed_since(lifecycle, key) > tls_listed_since(lifecycle, tls_key);
-        let next_tls = held.iter().find(|(name, key)| name != tls_name && is_listed(key) && is_newer(key)).cloned();
+        let tls = select_tls_key(&held, hub, certified).ok_or(RenewalError::KeyMissing("the certificate's TLS key"))?;
+        let next_tls = find_tls_successor(lifecycle, &held, hub, &tls);
 
         let authentication = authentication_keys(&*lifecycle.keys)?;
         let listed = authentication.into_iter().find(|(_, key)| *key == hub.authentication_key);
         let authentication = listed.ok_or(RenewalError::KeyMissing("the roster's authentication key"))?;
 
-        Ok(Self { is_certified: is_certified(tls_key), tls, next_tls, authentication })
+        Ok(Self { is_certified: Some(p384_spki_digest(&tls.1)) == certified, tls, next_tls, authentication })
     }
+}
+
+/// Selects the TLS key to use. Peers accept only listed keys, so being listed matters more than being certified.
+fn select_tls_key(
+    held: &[NamedPublicKey<P384PublicKey>],
+    hub: &HubEntry,
+    certified: Option<SpkiDigest>,
+) -> Option<NamedPublicKey<P384PublicKey>> {
+    match held.iter().find(|(_, key)| Some(p384_spki_digest(key)) == certified) {
+        Some(in_use) if is_tls_key_listed(hub, &in_use.1) => Some(in_use.clone()),
+        in_use => held.iter().find(|(_, key)| is_tls_key_listed(hub, key)).or(in_use).cloned(),
+    }
+}
+
+/// Finds a key that was listed later than the one in use, and so waits for its certificate.
+fn find_tls_successor(
+    lifecycle: &LifecycleService,
+    held: &[NamedPublicKey<P384PublicKey>],
+    hub: &HubEntry,
+    (current_name, current_key): &NamedPublicKey<P384PublicKey>,
+) -> Option<NamedPublicKey<P384PublicKey>> {
+    let is_newer = |key: &P384PublicKey| tls_listed_since(lifecycle, key) > tls_listed_since(lifecycle, current_key);
+    held.iter().find(|(name, key)| name != current_name && is_tls_key_listed(hub, key) && is_newer(key)).cloned()
+}
+
+fn is_tls_key_listed(hub: &HubEntry, key: &P384PublicKey) -> bool {
+    hub.tls_keys.contains(&p384_spki_digest(key))
 }
 
 fn tls_listed_since(lifecycle: &LifecycleService, key: &P384PublicKey) -> Option<RosterVersion> {

@@ -116,6 +116,7 @@ impl DeskClient {
         }
     }
 
+    /// Sends one HTTP request over a new connection, and returns the body of a 200 response of at most `bytes_max`.
     async fn send_request(
         &self,
         method: Method,

@@ -54,11 +54,20 @@ impl ExpiredKeyCleaner {
             return Ok(());
         }
 
+        self.destroy_log_keys_ended_by(lifecycle, hub, newest.timestamp)
+    }
+
+    /// Destroys the keys of each period, in any log generation, that ended by `time`.
+    fn destroy_log_keys_ended_by(
+        &mut self,
+        lifecycle: &LifecycleService,
+        hub: &HubEntry,
+        time: UnixSeconds,
+    ) -> Result<(), RenewalError> {
         for log in &hub.logs {
             let Ok(origin) = Origin::parse(&log.origin) else { continue };
             for (number, period) in log.keys.iter().enumerate() {
-                // The keys are no longer needed once a checkpoint is signed after their period, in any log generation.
-                let is_over = period.until.is_some_and(|until| until <= newest.timestamp);
+                let is_over = period.until.is_some_and(|until| until <= time);
                 if is_over && !self.log_keys.contains(&(log.id, number)) {
                     log_keys::destroy(&*lifecycle.keys, &log_keys::names_for_period(&origin, number)?)?;
                     tracing::info!(log = %log.origin, period = number, "old log keys are destroyed");

@@ -76,10 +76,7 @@ pub(crate) async fn run(lifecycle: Arc<LifecycleService>, settings: DeskSettings
     loop {
         // The wall clock counts, since it is the one by which certificates expire.
         let now = lifecycle.log.now();
-        let is_peer_missing = lifecycle.network.peers().len() + 1 < lifecycle.membership.snapshot().active_hubs().len();
-        let period = if is_peer_missing { PEER_MISSING_PROBE_SECONDS } else { PROBE_SECONDS };
-        let is_due = last_success.is_none_or(|at| now.0.abs_diff(at.0) >= period);
-        if is_due {
+        if is_call_due(&lifecycle, last_success, now) {
             let succeeded = contact_service(&lifecycle, &settings).await;
             last_success = if succeeded { Some(now) } else { None };
         }
@@ -95,6 +92,13 @@ pub(crate) async fn run(lifecycle: Arc<LifecycleService>, settings: DeskSettings
             Err(_) => {}
         }
     }
+}
+
+/// Whether the service should be called again. That is more often while a peer is missing.
+fn is_call_due(lifecycle: &LifecycleService, last_success: Option<UnixSeconds>, now: UnixSeconds) -> bool {
+    let is_peer_missing = lifecycle.network.peers().len() + 1 < lifecycle.membership.snapshot().active_hubs().len();
+    let period = if is_peer_missing { PEER_MISSING_PROBE_SECONDS } else { PROBE_SECONDS };
+    last_success.is_none_or(|at| now.0.abs_diff(at.0) >= period)
 }
 
 /// Calls the service, if there is one, and records the result. Returns false after a failure.
@@ -115,18 +119,20 @@ async fn contact_service(lifecycle: &LifecycleService, settings: &DeskSettings) 
         refused => refused,
     };
 
-    // Only changes are logged, because a failing call is repeated at least every minute.
-    let error = outcome.err().map(|error| error.to_string());
+    let succeeded = outcome.is_ok();
+    record_outcome(lifecycle, address, outcome.err().map(|error| error.to_string()));
+    succeeded
+}
+
+/// Records the result of a call. Only changes are logged, because a failing call is repeated at least every minute.
+fn record_outcome(lifecycle: &LifecycleService, address: String, error: Option<String>) {
     if lifecycle.renewal.last_desk_probe().and_then(|before| before.error) != error {
         match &error {
             Some(error) => tracing::warn!(%error, desk = %address, "automatic renewal fails"),
             None => tracing::info!(desk = %address, "the issuing service works again"),
         }
     }
-
-    let succeeded = error.is_none();
     *lifecycle.renewal.desk.lock() = Some(DeskProbe { address, error });
-    succeeded
 }
 
 /// Exchanges rosters with the issuing service, renews the certificate if it is due, and fetches the revocation
@@ -237,21 +243,28 @@ fn keys_due_for_certificate(
     };
 
     let keys = ConnectionKeys::read(lifecycle, hub)?;
+    let is_due = is_certificate_due(lifecycle, &keys, issuer)?;
+    if is_due && !lifecycle.renewal.roster_mismatches().is_empty() {
+        return Err(IssuerError::ForeignKeys);
+    }
+    Ok(is_due.then_some(keys))
+}
+
+/// Whether the installed certificate is for another key, from another issuer, or old.
+fn is_certificate_due(
+    lifecycle: &LifecycleService,
+    keys: &ConnectionKeys,
+    issuer: Option<&str>,
+) -> Result<bool, IssuerError> {
     let chain = lifecycle.log.data_dir.certificates()?.chain;
     let validity = chain.first().and_then(|leaf| CertificateValidity::from_der(leaf));
     let own_issuer = chain.get(1).map(|der| HEXLOWER.encode(digest(&SHA256, der).as_ref()));
     // Look a day ahead, or the daily call could be up to a day late.
     let next_call = UnixSeconds(lifecycle.log.now().0.saturating_add(PROBE_SECONDS));
 
-    let is_due = keys.next_tls.is_some()
-        || !keys.is_certified
-        || issuer.is_some_and(|issuer| own_issuer.as_deref() != Some(issuer))
-        || validity.is_none_or(|validity| validity.is_renewal_due(next_call));
-
-    if is_due && !lifecycle.renewal.roster_mismatches().is_empty() {
-        return Err(IssuerError::ForeignKeys);
-    }
-    Ok(is_due.then_some(keys))
+    let has_new_key = keys.next_tls.is_some() || !keys.is_certified;
+    let has_new_issuer = issuer.is_some_and(|issuer| own_issuer.as_deref() != Some(issuer));
+    Ok(has_new_key || has_new_issuer || validity.is_none_or(|validity| validity.is_renewal_due(next_call)))
 }
 
 /// Stores a new chain if peers will accept it, it is for the requested key, and it lasts as long as the current one. An attacker on
@@ -265,11 +278,9 @@ fn install_certificates(
     let [leaf, issuing, root] = certificates else { return Err(IssuerError::Useless) };
     let listed_root = lifecycle.membership.snapshot().roster.body().root_certificate;
 
-    let expiry = |der: &Vec<u8>| CertificateValidity::from_der(der).map(|life| life.until);
     // On the day of its issue, the service sends the same leaf again, also with a new certificate of the issuing CA.
-    let has_newer_issuer = installed.first().and_then(expiry) == expiry(&leaf.0)
-        && installed.get(1).is_some_and(|before| *before != issuing.0 && expiry(before) <= expiry(&issuing.0));
-    let before = if has_newer_issuer { None } else { installed.first().map(Vec::as_slice) };
+    let before =
+        if renews_only_issuer(&installed, leaf, issuing) { None } else { installed.first().map(Vec::as_slice) };
     if digest(&SHA256, &root.0).as_ref() != listed_root.as_slice() || !is_valid_successor(&leaf.0, before, key) {
         return Err(IssuerError::Useless);
     }
@@ -280,6 +291,13 @@ fn install_certificates(
     lifecycle.renewal.new_certificate.notify_one();
     tracing::info!("the issuing desk gave a new certificate");
     Ok(())
+}
+
+/// Whether `leaf` expires with the installed one, and `issuing` is another CA certificate that lasts at least as long.
+fn renews_only_issuer(installed: &[Vec<u8>], leaf: &CertificateDer, issuing: &CertificateDer) -> bool {
+    let expiry = |der: &Vec<u8>| CertificateValidity::from_der(der).map(|life| life.until);
+    installed.first().and_then(expiry) == expiry(&leaf.0)
+        && installed.get(1).is_some_and(|before| *before != issuing.0 && expiry(before) <= expiry(&issuing.0))
 }
 
 /// Whether `leaf` certifies `key`, and outlasts `before` if that certifies the same key. Both are in DER.

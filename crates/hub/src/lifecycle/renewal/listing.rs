@@ -76,15 +76,7 @@ pub(super) fn find_node_mismatches(
     snapshot: &MembershipSnapshot,
 ) -> Result<Vec<&'static str>, RenewalError> {
     let entry = snapshot.roster.hub(&lifecycle.me).ok_or(RenewalError::NotListed)?;
-
-    // The roster may already list the next log generation that this hub requested.
-    let manifest = if let Some(log) = entry.current_log()
-        && let Some(next) = lifecycle.log.data_dir.next_manifest(&log.id)?
-    {
-        next
-    } else {
-        lifecycle.log.data_dir.manifest()?
-    };
+    let manifest = load_listed_manifest(lifecycle, entry)?;
 
     let held = lifecycle.membership.encryption_keys();
     let encryption: Vec<_> = held.values().map(|pair| pair.public().clone()).collect();
@@ -102,6 +94,19 @@ pub(super) fn find_node_mismatches(
         mismatches.push("recovery key");
     }
     Ok(mismatches)
+}
+
+/// Loads the manifest to compare with. The roster may already list the next log generation that this hub requested.
+fn load_listed_manifest(
+    lifecycle: &LifecycleService,
+    entry: &HubEntry,
+) -> Result<Canonical<LogManifest>, RenewalError> {
+    if let Some(log) = entry.current_log()
+        && let Some(next) = lifecycle.log.data_dir.next_manifest(&log.id)?
+    {
+        return Ok(next);
+    }
+    Ok(lifecycle.log.data_dir.manifest()?)
 }
 
 /// Whether post-quantum keys are protected at least as the roster says. A hub that moved them to a token keeps its old

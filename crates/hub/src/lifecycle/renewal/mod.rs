@@ -21,6 +21,8 @@ mod validity;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cresset_protocol::ids::RosterDigest;
+
 use crate::lifecycle::LifecycleService;
 use crate::log::log_keys;
 use crate::membership::MembershipSnapshot;
@@ -40,32 +42,48 @@ pub async fn run(lifecycle: Arc<LifecycleService>) {
     loop {
         let snapshot = changes.borrow_and_update().clone();
         cresset_tasks::block_in_place(|| {
-            // Each roster is applied once. A failure is retried in the next round.
-            let newest = Some(snapshot.roster.digest());
-            if applied_roster != newest {
-                match apply_roster_keys(&lifecycle, &snapshot) {
-                    Ok(()) => applied_roster = newest,
-                    Err(error) => tracing::warn!(%error, "the roster's keys cannot be compared with the token's"),
-                }
-            }
-
-            // A leaving hub has destroyed listed keys, and starts no new ones.
-            if lifecycle.log.leaving.is_requested() {
-                return;
-            }
-
-            if let Err(error) = epoch::log_key_changes(&lifecycle, &snapshot) {
-                tracing::warn!(%error, "a change of keys is not logged yet");
-            }
-            if let Err(error) = cleaner.destroy_expired_keys(&lifecycle, &snapshot) {
-                tracing::warn!(%error, "old keys cannot be destroyed yet");
-            }
+            apply_roster_once(&lifecycle, &snapshot, &mut applied_roster);
+            rotate_keys(&lifecycle, &snapshot, &mut cleaner);
         });
 
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { return },
             () = tokio::time::sleep(LOOK_PERIOD) => {}
         }
+    }
+}
+
+/// Applies the roster in force, unless it is `applied_roster`. A failure is retried in the next round.
+fn apply_roster_once(
+    lifecycle: &LifecycleService,
+    snapshot: &MembershipSnapshot,
+    applied_roster: &mut Option<RosterDigest>,
+) {
+    let newest = Some(snapshot.roster.digest());
+    if *applied_roster != newest {
+        match apply_roster_keys(lifecycle, snapshot) {
+            Ok(()) => *applied_roster = newest,
+            Err(error) => tracing::warn!(%error, "the roster's keys cannot be compared with the token's"),
+        }
+    }
+}
+
+/// Logs the keys that have come into use, and destroys those that have expired.
+fn rotate_keys(
+    lifecycle: &LifecycleService,
+    snapshot: &MembershipSnapshot,
+    cleaner: &mut expired_keys::ExpiredKeyCleaner,
+) {
+    // A leaving hub has destroyed listed keys, and starts no new ones.
+    if lifecycle.log.leaving.is_requested() {
+        return;
+    }
+
+    if let Err(error) = epoch::log_key_changes(lifecycle, snapshot) {
+        tracing::warn!(%error, "a change of keys is not logged yet");
+    }
+    if let Err(error) = cleaner.destroy_expired_keys(lifecycle, snapshot) {
+        tracing::warn!(%error, "old keys cannot be destroyed yet");
     }
 }
 

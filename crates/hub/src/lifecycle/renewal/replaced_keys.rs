@@ -7,6 +7,7 @@
 use cresset_protocol::ids::RosterDigest;
 use cresset_protocol::membership::digest::p384_spki_digest;
 use cresset_protocol::membership::roster::HubEntry;
+use cresset_token::KeyName;
 
 use super::RenewalError;
 use super::connection_keys::{ConnectionKeys, authentication_keys, tls_keys};
@@ -33,44 +34,64 @@ impl ReplacedKeyCleaner {
             return Ok(());
         }
 
+        // Wait until the TLS key in use has its certificate.
         let current = ConnectionKeys::read(lifecycle, hub)?;
         if !current.is_certified {
             return Ok(());
         }
 
         let (tls_name, tls_key) = &current.tls;
-        let mut has_keys_left = !hub.tls_keys.contains(&p384_spki_digest(tls_key));
+        destroy_replaced_tls_keys(lifecycle, hub, tls_name)?;
+        let has_kept_key = destroy_replaced_authentication_keys(lifecycle, snapshot, hub)?;
 
-        // A key that was never listed belongs to a pending request, and stays.
-        for (name, key) in tls_keys(&*lifecycle.keys)? {
-            let key = p384_spki_digest(&key);
-            let was_listed = || lifecycle.membership.first_version_listing(|hub| hub.tls_keys.contains(&key)).is_some();
-            if name != *tls_name && !hub.tls_keys.contains(&key) && was_listed() {
-                lifecycle.keys.destroy(&name)?;
-                tracing::info!(key = name.as_str(), "the former TLS key is destroyed");
-            }
-        }
-
-        for (name, key) in authentication_keys(&*lifecycle.keys)? {
-            let was_listed =
-                || lifecycle.membership.first_version_listing(|hub| hub.authentication_key == key).is_some();
-            if key == hub.authentication_key || !was_listed() {
-                continue;
-            }
-
-            // A peer with an older roster still expects the old key.
-            if is_known_everywhere(lifecycle, snapshot, hub) {
-                lifecycle.keys.destroy(&name)?;
-                lifecycle.renewal.record_key_change();
-                tracing::info!(key = name.as_str(), "the former authentication key is destroyed");
-            } else {
-                has_keys_left = true;
-            }
-        }
-
+        // Come back to this roster for as long as a replaced key is still needed.
+        let has_keys_left = has_kept_key || !hub.tls_keys.contains(&p384_spki_digest(tls_key));
         self.finished_roster = if has_keys_left { None } else { Some(digest) };
         Ok(())
     }
+}
+
+/// Destroys the TLS keys that are no longer listed, except for `tls_name`, which is in use.
+fn destroy_replaced_tls_keys(
+    lifecycle: &LifecycleService,
+    hub: &HubEntry,
+    tls_name: &KeyName,
+) -> Result<(), RenewalError> {
+    // A key that was never listed belongs to a pending request, and stays.
+    for (name, key) in tls_keys(&*lifecycle.keys)? {
+        let key = p384_spki_digest(&key);
+        let was_listed = || lifecycle.membership.first_version_listing(|hub| hub.tls_keys.contains(&key)).is_some();
+        if name != *tls_name && !hub.tls_keys.contains(&key) && was_listed() {
+            lifecycle.keys.destroy(&name)?;
+            tracing::info!(key = name.as_str(), "the former TLS key is destroyed");
+        }
+    }
+    Ok(())
+}
+
+/// Destroys the authentication keys that are no longer listed. Returns whether one has to stay for now.
+fn destroy_replaced_authentication_keys(
+    lifecycle: &LifecycleService,
+    snapshot: &MembershipSnapshot,
+    hub: &HubEntry,
+) -> Result<bool, RenewalError> {
+    let mut has_keys_left = false;
+    for (name, key) in authentication_keys(&*lifecycle.keys)? {
+        let was_listed = || lifecycle.membership.first_version_listing(|hub| hub.authentication_key == key).is_some();
+        if key == hub.authentication_key || !was_listed() {
+            continue;
+        }
+
+        // A peer with an older roster still expects the old key.
+        if is_known_everywhere(lifecycle, snapshot, hub) {
+            lifecycle.keys.destroy(&name)?;
+            lifecycle.renewal.record_key_change();
+            tracing::info!(key = name.as_str(), "the former authentication key is destroyed");
+        } else {
+            has_keys_left = true;
+        }
+    }
+    Ok(has_keys_left)
 }
 
 /// Whether every other active hub is connected and has shown a roster that lists the authentication key.

@@ -140,6 +140,7 @@ pub fn prepare_renewal(
         return Err(RenewalError::WeakerCustody);
     }
 
+    // Generate each kind of key that is asked for, or reuse one that still waits to be listed.
     let current = ConnectionKeys::read(lifecycle, hub)?;
     let log = if options.log { next_log_keys(lifecycle, hub)? } else { None };
     let encryption =
@@ -201,7 +202,7 @@ fn sign_request(
     encryption_keys: Vec<EncryptionKeyEntry>,
     signers: &RenewalSigningKeys<'_>,
 ) -> Result<RenewalRequest, KeyStoreError> {
-    let RenewalSigningKeys { tls, authentication, log, next_tls, next_authentication } = *signers;
+    let RenewalSigningKeys { tls, log, next_tls, next_authentication, .. } = *signers;
     let body = RenewalBody {
         consortium,
         hub,
@@ -213,26 +214,34 @@ fn sign_request(
         next_authentication_key: next_authentication.map(|(_, key)| key.clone()),
     };
 
-    let message = body.signing_bytes();
+    let possession = sign_with_each_key(keys, signers, &body.signing_bytes())?;
+    Ok(body.with_possession(possession))
+}
+
+/// Signs `message` with the current keys, and with each new key.
+fn sign_with_each_key(
+    keys: &dyn KeyStore,
+    signers: &RenewalSigningKeys<'_>,
+    message: &[u8],
+) -> Result<RenewalPossession, KeyStoreError> {
     let mut possession = RenewalPossession {
-        tls: keys.sign_p384(&tls.0, &message)?,
-        authentication: keys.sign_ml_dsa_65(authentication, &message)?,
+        tls: keys.sign_p384(&signers.tls.0, message)?,
+        authentication: keys.sign_ml_dsa_65(signers.authentication, message)?,
         log: None,
         next_tls: None,
         next_authentication: None,
     };
 
-    if let Some((_, names)) = log {
-        possession.log = Some(log_keys::sign(keys, names, &message)?);
+    if let Some((_, names)) = signers.log {
+        possession.log = Some(log_keys::sign(keys, names, message)?);
     }
-    if let Some((name, _)) = next_tls {
-        possession.next_tls = Some(keys.sign_p384(name, &message)?);
+    if let Some((name, _)) = signers.next_tls {
+        possession.next_tls = Some(keys.sign_p384(name, message)?);
     }
-    if let Some((name, _)) = next_authentication {
-        possession.next_authentication = Some(keys.sign_ml_dsa_65(name, &message)?);
+    if let Some((name, _)) = signers.next_authentication {
+        possession.next_authentication = Some(keys.sign_ml_dsa_65(name, message)?);
     }
-
-    Ok(body.with_possession(possession))
+    Ok(possession)
 }
 
 /// The next log key pair; `None` once the log has ended.
