@@ -149,15 +149,12 @@ impl Formats {
     ) -> Result<DocumentWithLayout<'_>, IntakeError> {
         let columns = list.columns.as_slice();
         let feed = list.feed.as_ref();
-        let title = about.title.or(feed.map(|feed| feed.name.as_str())).or(about.file_name).unwrap_or("Untitled");
-        if title.trim().is_empty() || title.chars().count() > TITLE_CHARS_MAX {
-            let cause = format!("the title must have 1 to {TITLE_CHARS_MAX} characters");
-            return Err(IntakeError::new(cause, "change `--title`"));
-        }
+        let title = choose_title(about, feed)?;
         if file.is_empty() {
             return Err(IntakeError::new("the file is empty", "check that it was saved or copied whole"));
         }
 
+        // A format that the user names wins over detection by content.
         let file_name = about.file_name.unwrap_or_default();
         let options = list::ListReadOptions { title, file_name, columns, encoding: list.encoding, feed };
         let detected = match about.format {
@@ -165,6 +162,7 @@ impl Formats {
             None => self.detect_format(file, options, bytes_max)?,
         };
 
+        // A list is a finished document by now. Other text must still be checked and wrapped in its format.
         match detected {
             DetectedFile::Imported(imported) => Ok(imported),
             DetectedFile::Unwrapped(format, text) => {
@@ -219,7 +217,15 @@ impl Formats {
         if options.feed.is_some() {
             self.refuse_document_as_feed(&text)?;
         }
+        self.detect_text_format(text, options)
+    }
 
+    /// Recognises decoded text as a registered format, or else as a list or rules.
+    fn detect_text_format(
+        &self,
+        text: Vec<u8>,
+        options: list::ListReadOptions<'_>,
+    ) -> Result<DetectedFile<'_>, IntakeError> {
         // A vendor's README can quote rules beside its indicators, so Markdown is never taken for a rule file.
         if let Some(format) = self.recognise(&text)
             && !is_markdown(&text)
@@ -325,6 +331,16 @@ impl Formats {
     }
 }
 
+/// Returns the given title, or else the name of the feed or the file. Refuses a blank or overlong one.
+fn choose_title<'a>(about: FileImportOptions<'a>, feed: Option<&'a FeedOptions>) -> Result<&'a str, IntakeError> {
+    let title = about.title.or(feed.map(|feed| feed.name.as_str())).or(about.file_name).unwrap_or("Untitled");
+    if title.trim().is_empty() || title.chars().count() > TITLE_CHARS_MAX {
+        let cause = format!("the title must have 1 to {TITLE_CHARS_MAX} characters");
+        return Err(IntakeError::new(cause, "change `--title`"));
+    }
+    Ok(title)
+}
+
 fn refuse_list_options(format: &dyn Format, list: &ListOptions) -> Result<(), IntakeError> {
     if !list.columns.is_empty() {
         let cause = format!("a document of the format `{}` has no columns", format.name());
@@ -380,9 +396,15 @@ fn import_as_list(
     }
 
     let list = list::read(text, options)?;
+    refuse_prose(&list, options.feed, may_be_report)?;
+    list_to_document(list)
+}
+
+/// Refuses a text or PDF in which too few lines are indicators.
+fn refuse_prose(list: &ImportedList, feed: Option<&FeedOptions>, may_be_report: bool) -> Result<(), IntakeError> {
     let may_be_prose = matches!(list.kind, ListFileKind::Text | ListFileKind::Pdf);
     let found = list.understood;
-    let is_prose = match options.feed {
+    let is_prose = match feed {
         // Nobody reads each edition, and an error message often quotes the client's address.
         Some(_) => (1..=list.other_lines).contains(&found),
         None => (1..list.other_lines).contains(&found) && !(may_be_report && list.has_evident_value),
@@ -394,7 +416,7 @@ fn import_as_list(
         return Err(IntakeError::new(format!("it is text, and only {found} of its {all} lines are indicators"), hint));
     }
 
-    list_to_document(list)
+    Ok(())
 }
 
 fn list_to_document(list: ImportedList) -> Result<DocumentWithLayout<'static>, IntakeError> {

@@ -127,23 +127,28 @@ pub fn values(indicator: &Indicator) -> Vec<BlockListValue> {
     let mut values: Vec<BlockListValue> =
         indicator.observables.iter().filter_map(|observable| to_list_value(observable, type_name)).collect();
 
-    // Each half of a composite value gets its own Suricata rules, so that either can be removed from the list separately.
     if type_name == "domain|ip" {
-        for value in &mut values {
-            let half_type = if value.form.kind() == "ip" { "ip-dst" } else { "domain" };
-            if has_rules(half_type, &value.text) {
-                value.form.rule_type = find_name_index(&RULE_VALUE_TYPES, half_type);
-            }
+        assign_rules_to_halves(&mut values);
+    } else if let Some(pattern) = plain_value(type_name, &indicator.value)
+        && has_rules(type_name, &pattern)
+    {
+        assign_rules_to_first(&mut values, type_name, pattern);
+    }
+    values
+}
+
+/// Gives each half of a composite value its own Suricata rules, so that either can leave the list separately.
+fn assign_rules_to_halves(values: &mut [BlockListValue]) {
+    for value in values {
+        let half_type = if value.form.kind() == "ip" { "ip-dst" } else { "domain" };
+        if has_rules(half_type, &value.text) {
+            value.form.rule_type = find_name_index(&RULE_VALUE_TYPES, half_type);
         }
-        return values;
     }
+}
 
-    let Some(pattern) = plain_value(type_name, &indicator.value) else { return values };
-    if !has_rules(type_name, &pattern) {
-        return values;
-    }
-
-    // Any other indicator has one set of rules, which goes with its first value.
+/// Attaches an indicator's one set of Suricata rules to its first value.
+fn assign_rules_to_first(values: &mut Vec<BlockListValue>, type_name: &str, pattern: String) {
     let rule_type = find_name_index(&RULE_VALUE_TYPES, type_name);
     if let Some(first) = values.first_mut() {
         first.form.rule_type = rule_type;
@@ -153,7 +158,6 @@ pub fn values(indicator: &Indicator) -> Vec<BlockListValue> {
         let form = BlockListForm { rule_type, ..BlockListForm::NONE };
         values.push(BlockListValue { text: pattern, pattern: String::new(), form });
     }
-    values
 }
 
 /// Converts an observable for text lists and zones, without Suricata rules. `None` if lists have no values of its kind.

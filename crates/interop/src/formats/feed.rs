@@ -162,28 +162,10 @@ impl<'a> ListDocument<'a> {
         let owner = owner.map(|owner| owner.hyphenated()).unwrap_or_default();
         let uuid = derive_keyed_uuid(secret, &[owner.as_bytes(), header.name.as_bytes()]);
 
-        let mut values = HashSet::with_capacity(attributes.len());
-        let mut members = Vec::with_capacity(attributes.len());
-        for raw in &attributes {
-            let ListAttribute { type_name, value, comment } = serde_json::from_str(raw.get()).ok()?;
-            if is_excluded(&value) || is_excluded(&comment) {
-                continue;
-            }
+        let EditionAttributes { values, members } = identify_attributes(&attributes, secret, uuid, &is_excluded)?;
+        let excluded = attributes.len() - members.len();
 
-            let mut id = derive_keyed_uuid(secret, &[uuid.0.as_slice(), type_name.as_bytes(), value.as_bytes()]);
-            // The importer can give one value twice, if it corrects the type of one of them. Each keeps its own labels.
-            if values.contains(&id) {
-                let id_and_position = [id.0.as_slice(), members.len().to_be_bytes().as_slice()].concat();
-                id = derive_keyed_uuid(secret, &[&id_and_position]);
-            }
-            values.insert(id);
-            // Drop the opening brace, so that the UUID can be written in front of the other fields.
-            members.push((id, raw.get().strip_prefix('{')?));
-        }
-
-        // Sort by UUID: in alphabetical order, the neighbours of a withheld value would give it away.
-        members.sort_unstable();
-
+        // A tag tells recipients that the event is a feed.
         let has_label = has_tlp_tag(&tags);
         tags.push(serde_json::json!({ "name": FEED_TAG }));
         let tags = serde_json::Value::from(tags);
@@ -193,14 +175,57 @@ impl<'a> ListDocument<'a> {
             r#"{{"Event":{{"uuid":"{}","info":{info},"published":{published},"Tag":{tags},"Attribute":["#,
             uuid.hyphenated()
         );
-        for (position, (id, fields)) in members.iter().enumerate() {
-            let separator = if position == 0 { "" } else { "," };
-            document.extend([separator, "{\"uuid\":\"", id.hyphenated().as_str(), "\",", *fields]);
-        }
+        append_attributes(&mut document, &members);
         document.push_str("]}}");
 
-        let excluded = attributes.len() - members.len();
         Some(Edition { header, uuid, document: document.into_bytes(), values, excluded, has_label })
+    }
+}
+
+/// The attributes that an edition keeps.
+struct EditionAttributes<'a> {
+    values: HashSet<ObjectUuid>,
+    /// The UUID of each, and its JSON without the opening brace.
+    members: Vec<(ObjectUuid, &'a str)>,
+}
+
+/// Gives each attribute that is not excluded a UUID, derived from its value and the feed's `uuid`, so that it stays
+/// the same in every edition of the feed. Returns `None` if an attribute is malformed.
+fn identify_attributes<'a>(
+    attributes: &[&'a RawValue],
+    secret: &[u8; 32],
+    uuid: ObjectUuid,
+    is_excluded: &dyn Fn(&str) -> bool,
+) -> Option<EditionAttributes<'a>> {
+    let mut values = HashSet::with_capacity(attributes.len());
+    let mut members = Vec::with_capacity(attributes.len());
+    for raw in attributes {
+        let ListAttribute { type_name, value, comment } = serde_json::from_str(raw.get()).ok()?;
+        if is_excluded(&value) || is_excluded(&comment) {
+            continue;
+        }
+
+        let mut id = derive_keyed_uuid(secret, &[uuid.0.as_slice(), type_name.as_bytes(), value.as_bytes()]);
+        // The importer can give one value twice, if it corrects the type of one of them. Each keeps its own labels.
+        if values.contains(&id) {
+            let id_and_position = [id.0.as_slice(), members.len().to_be_bytes().as_slice()].concat();
+            id = derive_keyed_uuid(secret, &[&id_and_position]);
+        }
+        values.insert(id);
+        // Drop the opening brace, so that the UUID can be written in front of the other fields.
+        members.push((id, raw.get().strip_prefix('{')?));
+    }
+
+    // Sort by UUID: in alphabetical order, the neighbours of a withheld value would give it away.
+    members.sort_unstable();
+    Some(EditionAttributes { values, members })
+}
+
+/// Writes comma-separated attributes, each with its UUID in front of its other fields.
+fn append_attributes(document: &mut String, members: &[(ObjectUuid, &str)]) {
+    for (position, (id, fields)) in members.iter().enumerate() {
+        let separator = if position == 0 { "" } else { "," };
+        document.extend([separator, "{\"uuid\":\"", id.hyphenated().as_str(), "\",", *fields]);
     }
 }
 

@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
+use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{IdentifierRole, Marking};
 use cresset_protocol::object::schema::{FieldRoles, MispSchema, Schema, UnitRole, ValueKind, ValueType};
 use cresset_protocol::object::view::VerifiedView;
@@ -174,7 +174,8 @@ fn can_name_host(type_name: &str, kind: ValueKind) -> bool {
         || default_category(type_name).is_none()
 }
 
-/// Reads a unit as an indicator, if it is one.
+/// Reads a unit, one separately marked piece of a shared object, as an indicator or detection rule. Returns `None`
+/// if it is neither, is deleted, or its value is withheld.
 pub(crate) fn read_unit_indicator(schema: &dyn Schema, view: &VerifiedView, unit: &Unit) -> Option<Indicator> {
     let is_rule = RULE_TYPES.contains(&unit.type_name.as_str());
     let has_indicator_role = schema.unit_role(unit) == UnitRole::Indicator;
@@ -182,40 +183,17 @@ pub(crate) fn read_unit_indicator(schema: &dyn Schema, view: &VerifiedView, unit
         return None;
     }
 
-    // Look up each field's roles only once, since an export handles millions of units.
-    let fields = unit.attributes.iter().filter(|field| field.coarser_of().is_none());
-    let fields: Vec<_> = fields.map(|field| (schema.roles(unit, field), field)).collect();
-    let first_text = |role| fields.iter().filter(|(roles, _)| roles.has(role)).find_map(|(_, field)| text(field));
-
     // A detection rule may have only a body, which then is its value.
-    let exact_value = schema.value(unit).filter(|field| field.coarser_of().is_none());
-    let value = match exact_value.and_then(text) {
-        Some(value) => value.into_owned(),
-        None if is_rule => first_text(FieldRoles::BODY)?.into_owned(),
+    let fields = FieldsByRole::new(schema, unit);
+    let value = match read_exact_value(schema, unit) {
+        Some(value) => value,
+        None if is_rule => fields.find_text(FieldRoles::BODY)?.into_owned(),
         None => return None,
     };
 
-    // Indicators use MISP's type names. For any other type, infer one from the value.
-    let is_misp_type = default_category(&unit.type_name).is_some();
-    let value_type = if is_misp_type {
-        MispSchema::type_named(&unit.type_name)
-    } else {
-        schema.value_type(unit).unwrap_or(ValueType::of(ValueKind::Other))
-    };
-    let observables = extract_observables(&unit.type_name, value_type, &value);
-    let type_name = if is_misp_type { unit.type_name.as_str() } else { observables.first().map_or("text", misp_type) };
-
-    let first_time = |role| first_text(role).and_then(|text| parse_posix_seconds(&text));
     let share = view.share();
-    let IndicatorTimes { first_seen, last_seen, valid_until } = if share.media_type == INTELMQ_MEDIA_TYPE {
-        IndicatorTimes::from_unit(unit)
-    } else {
-        IndicatorTimes {
-            first_seen: first_time(FieldRoles::FIRST_SEEN),
-            last_seen: first_time(FieldRoles::LAST_SEEN),
-            valid_until: find_time_by_keys(unit, &VALID_UNTIL),
-        }
-    };
+    let (type_name, observables) = classify_value(schema, unit, &value);
+    let IndicatorTimes { first_seen, last_seen, valid_until } = fields.read_times(unit, &share.media_type);
 
     // Detection systems must never act on a victim or bystander.
     let is_protected = matches!(unit.marking.identifier_role, Some(IdentifierRole::Victim | IdentifierRole::Bystander));
@@ -226,12 +204,58 @@ pub(crate) fn read_unit_indicator(schema: &dyn Schema, view: &VerifiedView, unit
         observables,
         marking: unit.marking.clone(),
         to_detect: (!has_indicator_role || schema.is_for_detection(unit)) && !is_protected,
-        modified: first_time(FieldRoles::MODIFIED).unwrap_or_else(|| in_seconds(share.version.0)),
+        modified: fields.find_time(FieldRoles::MODIFIED).unwrap_or_else(|| in_seconds(share.version.0)),
         first_seen,
         last_seen,
         valid_until,
-        comment: first_text(FieldRoles::COMMENT).filter(|comment| !comment.is_empty()).map(Cow::into_owned),
+        comment: fields.find_text(FieldRoles::COMMENT).filter(|comment| !comment.is_empty()).map(Cow::into_owned),
     })
+}
+
+/// Returns a unit's value, unless only a generalised form of it is visible.
+fn read_exact_value(schema: &dyn Schema, unit: &Unit) -> Option<String> {
+    schema.value(unit).filter(|field| field.coarser_of().is_none()).and_then(text).map(Cow::into_owned)
+}
+
+/// Returns the MISP type of a unit's value, and the observables in it. A type that MISP lacks is inferred from those.
+fn classify_value<'u>(schema: &dyn Schema, unit: &'u Unit, value: &str) -> (&'u str, Vec<Observable>) {
+    let type_name = unit.type_name.as_str();
+    if default_category(type_name).is_some() {
+        return (type_name, extract_observables(type_name, MispSchema::type_named(type_name), value));
+    }
+
+    let value_type = schema.value_type(unit).unwrap_or(ValueType::of(ValueKind::Other));
+    let observables = extract_observables(type_name, value_type, value);
+    (observables.first().map_or("text", misp_type), observables)
+}
+
+/// A unit's exact fields with their roles, which are looked up only once: an export handles millions of units.
+struct FieldsByRole<'u>(Vec<(FieldRoles, &'u Attribute)>);
+
+impl<'u> FieldsByRole<'u> {
+    fn new(schema: &dyn Schema, unit: &'u Unit) -> Self {
+        let exact = unit.attributes.iter().filter(|field| field.coarser_of().is_none());
+        Self(exact.map(|field| (schema.roles(unit, field), field)).collect())
+    }
+
+    fn find_text(&self, role: FieldRoles) -> Option<Cow<'u, str>> {
+        self.0.iter().filter(|(roles, _)| roles.has(role)).find_map(|(_, field)| text(field))
+    }
+
+    fn find_time(&self, role: FieldRoles) -> Option<u64> {
+        parse_posix_seconds(&self.find_text(role)?)
+    }
+
+    fn read_times(&self, unit: &Unit, media_type: &str) -> IndicatorTimes {
+        if media_type == INTELMQ_MEDIA_TYPE {
+            return IndicatorTimes::from_unit(unit);
+        }
+        IndicatorTimes {
+            first_seen: self.find_time(FieldRoles::FIRST_SEEN),
+            last_seen: self.find_time(FieldRoles::LAST_SEEN),
+            valid_until: find_time_by_keys(unit, &VALID_UNTIL),
+        }
+    }
 }
 
 /// Derives a UUID for an item that has none. It can confirm a guess of `name`, so never show it without `name`.

@@ -81,46 +81,63 @@ pub fn in_unit(schema: &dyn Schema, unit: &Unit) -> Vec<Fingerprint> {
 
     // Fingerprint the texts, and pick out the first value and times for the steps below.
     let mut fingerprints = Vec::new();
-    let mut value = None;
-    let mut modified = None;
-    let mut first_seen = None;
+    let mut identity = ElementIdentity::default();
     for (roles, text) in texts_with_roles(schema, unit) {
         if roles.has(FieldRoles::MODIFIED) {
-            modified = modified.or_else(|| parse_milliseconds(&text));
+            identity.modified = identity.modified.or_else(|| parse_milliseconds(&text));
         } else if roles.has(FieldRoles::FIRST_SEEN) {
-            first_seen = first_seen.or_else(|| parse_posix_seconds(&text));
+            identity.first_seen = identity.first_seen.or_else(|| parse_posix_seconds(&text));
         } else if roles.has(FieldRoles::VALUE) {
-            value = value.or(Some(text));
+            identity.value.get_or_insert(text);
         } else if !roles.has(FieldRoles::PUBLIC) || roles.has(FieldRoles::ATTACHMENT) {
             fingerprints.extend(fingerprint_text(roles, &text));
         }
     }
 
-    // Recognise the element by its id.
-    let is_versioned = modified.is_some();
-    let is_own_element = unit.kind != UnitKind::Container && schema.unit_role(unit) != UnitRole::Derived;
-    if is_own_element && let Some(element) = unit.uuid {
-        if let Some(modified) = modified {
-            fingerprints.push(Fingerprint::Version { element, modified });
-        }
-        fingerprints.push(Fingerprint::Element { element, is_versioned });
-    }
-
-    // Recognise it by its value, unless that is so short or common that it recurs by chance.
-    let kind = schema.value_type(unit).map(|value_type| value_type.kind);
-    let is_common = matches!(kind, Some(ValueKind::Generic | ValueKind::Term | ValueKind::Demographic));
-    if let Some(value) = value
-        && value.len() >= VALUE_BYTES_MIN
-        && !is_common
-    {
-        let value = Observable::read_value(&value).to_string();
-        if let Some(first_seen) = first_seen {
-            fingerprints.push(Fingerprint::Observation { value: value.clone(), first_seen, is_versioned });
-        }
-        fingerprints.push(Fingerprint::Value { value, is_personal: kind.is_some_and(identifies_person) });
-    }
-
+    // An element that is sent again can be recognised by its id, or by its value.
+    identity.add_id_fingerprints(schema, unit, &mut fingerprints);
+    identity.add_value_fingerprints(schema, unit, &mut fingerprints);
     fingerprints
+}
+
+/// The first value and times among a unit's fields.
+#[derive(Default)]
+struct ElementIdentity<'u> {
+    value: Option<Cow<'u, str>>,
+    modified: Option<i64>,
+    first_seen: Option<u64>,
+}
+
+impl ElementIdentity<'_> {
+    /// Fingerprints the id and version of a unit that is an element in its own right.
+    fn add_id_fingerprints(&self, schema: &dyn Schema, unit: &Unit, fingerprints: &mut Vec<Fingerprint>) {
+        let is_versioned = self.modified.is_some();
+        let is_own_element = unit.kind != UnitKind::Container && schema.unit_role(unit) != UnitRole::Derived;
+        if is_own_element && let Some(element) = unit.uuid {
+            if let Some(modified) = self.modified {
+                fingerprints.push(Fingerprint::Version { element, modified });
+            }
+            fingerprints.push(Fingerprint::Element { element, is_versioned });
+        }
+    }
+
+    /// Fingerprints the value, unless it is so short or common that it recurs by chance.
+    fn add_value_fingerprints(self, schema: &dyn Schema, unit: &Unit, fingerprints: &mut Vec<Fingerprint>) {
+        let Self { value, modified, first_seen } = self;
+        let is_versioned = modified.is_some();
+        let kind = schema.value_type(unit).map(|value_type| value_type.kind);
+        let is_common = matches!(kind, Some(ValueKind::Generic | ValueKind::Term | ValueKind::Demographic));
+        if let Some(value) = value
+            && value.len() >= VALUE_BYTES_MIN
+            && !is_common
+        {
+            let value = Observable::read_value(&value).to_string();
+            if let Some(first_seen) = first_seen {
+                fingerprints.push(Fingerprint::Observation { value: value.clone(), first_seen, is_versioned });
+            }
+            fingerprints.push(Fingerprint::Value { value, is_personal: kind.is_some_and(identifies_person) });
+        }
+    }
 }
 
 /// The fingerprints that a cell of a list can have, whether it becomes a value or a comment.
@@ -151,23 +168,7 @@ pub fn exact(schema: &dyn Schema, units: &Units) -> Vec<[u8; 32]> {
     let mut all_digests = Vec::new();
 
     for unit in units.iter() {
-        let mut hasher = Sha256::new().chain_update(unit.marking.tlp.label());
-        let mut is_dated = false;
-        for field in authored_fields(schema, &unit) {
-            let roles = schema.roles(&unit, field);
-            let is_version = unit.kind == UnitKind::Container && roles.has(FieldRoles::MODIFIED);
-            if is_version || roles.has(FieldRoles::REFERENCE) {
-                continue;
-            }
-
-            is_dated |= roles.has(FieldRoles::MODIFIED);
-            let key = keys(field).next_back().unwrap_or_default();
-            for part in [key, "\0", &field.value, "\0"] {
-                hasher.update(part);
-            }
-        }
-
-        let digest: [u8; 32] = hasher.finalize().into();
+        let (digest, is_dated) = hash_unit(schema, &unit);
         if is_dated {
             dated_digests.push(digest);
         }
@@ -181,6 +182,26 @@ pub fn exact(schema: &dyn Schema, units: &Units) -> Vec<[u8; 32]> {
     // Sort, so that the digest of the whole object does not depend on the order of its units.
     all_digests.sort_unstable();
     vec![Sha256::digest(all_digests.as_flattened()).into()]
+}
+
+/// Hashes a unit's TLP and authored fields. Also returns whether it has a modification time of its own.
+fn hash_unit(schema: &dyn Schema, unit: &Unit) -> ([u8; 32], bool) {
+    let mut hasher = Sha256::new().chain_update(unit.marking.tlp.label());
+    let mut is_dated = false;
+    for field in authored_fields(schema, unit) {
+        let roles = schema.roles(unit, field);
+        let is_version = unit.kind == UnitKind::Container && roles.has(FieldRoles::MODIFIED);
+        if is_version || roles.has(FieldRoles::REFERENCE) {
+            continue;
+        }
+
+        is_dated |= roles.has(FieldRoles::MODIFIED);
+        let key = keys(field).next_back().unwrap_or_default();
+        for part in [key, "\0", &field.value, "\0"] {
+            hasher.update(part);
+        }
+    }
+    (hasher.finalize().into(), is_dated)
 }
 
 fn texts_with_roles<'u>(schema: &'u dyn Schema, unit: &'u Unit) -> impl Iterator<Item = (FieldRoles, Cow<'u, str>)> {

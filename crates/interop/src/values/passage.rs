@@ -99,6 +99,18 @@ fn classify_field(
     if has_role(FieldRoles::VALUE) {
         return classify_value(unit, siblings, field, roles);
     }
+    classify_by_key(unit, siblings, field, key, roles)
+}
+
+/// Decides under which kind full-text search indexes a field that is no title, tag or value. `None` if it is skipped.
+fn classify_by_key(
+    unit: &Unit,
+    siblings: &SiblingFields<'_>,
+    field: &Attribute,
+    key: &str,
+    roles: FieldRoles,
+) -> Option<PassageKind> {
+    let has_role = |role| roles.has(role);
 
     // A field with all removable roles, including `TIME`, is of unknown content, such as a feed's raw field.
     let is_prose = has_role(FieldRoles::PROSE) && has_role(FieldRoles::FREE_TEXT) && !has_role(FieldRoles::TIME);

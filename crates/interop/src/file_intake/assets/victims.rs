@@ -64,53 +64,40 @@ struct ElementVictims {
 impl VictimUnits {
     /// Collects the victim units. Only fields accepted by `is_shown` are read, so that hidden data cannot affect the result.
     pub fn of(schema: &dyn Schema, view: &VerifiedView, is_shown: impl Fn(usize, &Unit, &Attribute) -> bool) -> Self {
-        let is_protected = |unit: &Unit| unit.marking.identifier_role > Some(IdentifierRole::Attacker);
-        let container = view.units().of_kind(UnitKind::Container).next();
-        let is_all_protected = container.as_deref().is_some_and(is_protected);
-        let is_batch = view.share().media_type == INTELMQ_MEDIA_TYPE;
-        // Events in a victim notification are not marked with the victim role, which would block delivery to the victims' country.
-        let is_notification = is_batch && container.as_deref().is_some_and(intelmq::is_notification);
+        let scope = VictimScope::from_view(view);
 
         let mut element_numbers = HashMap::<ElementUuid, usize>::new();
         let mut candidates = Vec::new();
         for (number, unit) in view.units().iter().enumerate() {
             let unit: &Unit = &unit;
-            let is_victim =
-                is_all_protected || is_protected(unit) || (is_notification && intelmq::belongs_to_event(unit));
-            if !is_victim {
+            if !scope.is_victim_unit(unit) {
                 continue;
             }
 
-            // Copy the unit only if it has fields to hide.
-            let mut visible = Cow::Borrowed(unit);
-            if !unit.attributes.iter().all(|field| is_shown(number, unit, field)) {
-                visible.to_mut().attributes.retain(|field| is_shown(number, unit, field));
-            }
+            let visible = retain_fields(unit, |field| is_shown(number, unit, field));
             let Some(first_field) = visible.attributes.first() else { continue };
-
-            // List the enclosing elements, outermost first. `None` stands for the whole object.
-            let mut enclosing = if is_all_protected { vec![None] } else { Vec::new() };
-            enclosing.extend(uuids_in_path(first_field).map(Some));
-            // A proposal or quotation may concern another victim than its enclosing element does.
-            if matches!(schema.unit_role(unit), UnitRole::Proposal | UnitRole::Quotation) {
-                enclosing.clear();
-            }
+            let mut enclosing = scope.list_enclosing_elements(first_field, schema.unit_role(unit));
 
             // A unit with identifiers counts towards every enclosing element, and inherits from none.
-            let identifiers = collect_public_identifiers(schema, &visible, is_batch);
+            let identifiers = collect_public_identifiers(schema, &visible, scope.is_batch);
             let mut elements = Vec::new();
             if !identifiers.is_empty() {
-                for element in std::mem::take(&mut enclosing) {
-                    let next_number = element_numbers.len();
-                    elements.push(*element_numbers.entry(element).or_insert(next_number));
-                }
+                elements = assign_element_numbers(std::mem::take(&mut enclosing), &mut element_numbers);
             }
 
             let if_mixed = visibility_in_mixed_element(schema, &visible);
             candidates.push((VictimUnit { number, identifiers, elements, if_mixed }, enclosing));
         }
 
-        // Only now is it known which elements have identifiers. Each other unit inherits from the innermost of them.
+        // Only now is it known which elements have identifiers.
+        Self::from_candidates(candidates, &element_numbers)
+    }
+
+    /// Lets each unit inherit from the innermost of its enclosing elements that has a number.
+    fn from_candidates(
+        candidates: Vec<(VictimUnit, Vec<ElementUuid>)>,
+        element_numbers: &HashMap<ElementUuid, usize>,
+    ) -> Self {
         let mut entries = Vec::with_capacity(candidates.len());
         for (mut entry, enclosing) in candidates {
             let innermost = enclosing.iter().rev().find_map(|element| element_numbers.get(element).copied());
@@ -135,20 +122,7 @@ impl VictimUnits {
     pub fn select(&self, assets: &Assets) -> Vec<UnitVisibility> {
         let is_covered = |entry: &VictimUnit| entry.identifiers.iter().any(|value| assets.covers(value));
         let own_units: Vec<bool> = self.entries.iter().map(is_covered).collect();
-
-        // Find out whose victims each element lists. Only units with identifiers can tell.
-        let mut element_victims = vec![ElementVictims::default(); self.elements];
-        for (entry, &is_own) in self.entries.iter().zip(&own_units) {
-            if entry.identifiers.is_empty() {
-                continue;
-            }
-            for &element in &entry.elements {
-                if let Some(victims) = element_victims.get_mut(element) {
-                    victims.has_own |= is_own;
-                    victims.has_foreign |= !is_own;
-                }
-            }
-        }
+        let element_victims = self.find_element_victims(&own_units);
 
         let mut visibilities = Vec::with_capacity(self.entries.len());
         for (entry, is_own) in self.entries.iter().zip(own_units) {
@@ -165,19 +139,27 @@ impl VictimUnits {
         visibilities
     }
 
+    /// Finds out whose victims each element lists. Only units with identifiers can tell.
+    fn find_element_victims(&self, own_units: &[bool]) -> Vec<ElementVictims> {
+        let mut element_victims = vec![ElementVictims::default(); self.elements];
+        let identified = self.entries.iter().zip(own_units).filter(|(entry, _)| !entry.identifiers.is_empty());
+        for (entry, &is_own) in identified {
+            for &element in &entry.elements {
+                let Some(victims) = element_victims.get_mut(element) else { continue };
+                victims.has_own |= is_own;
+                victims.has_foreign |= !is_own;
+            }
+        }
+        element_victims
+    }
+
     /// Returns a predicate that says which fields to keep, given the result of [`Self::select`].
     pub fn filter<'a>(
         &'a self,
         schema: &'a dyn Schema,
         exposures: &'a [UnitVisibility],
     ) -> impl Fn(usize, &Unit, &Attribute) -> bool {
-        let mut hidden_hosts = HashSet::new();
-        for (entry, visibility) in self.entries.iter().zip(exposures) {
-            if *visibility == UnitVisibility::Hidden {
-                let is_host = |value: &&Observable| matches!(value, Observable::Address(_) | Observable::Domain(_));
-                hidden_hosts.extend(entry.identifiers.iter().filter(is_host));
-            }
-        }
+        let hidden_hosts = self.collect_hidden_hosts(exposures);
 
         move |number: usize, unit: &Unit, field: &Attribute| {
             // A unit that is not about a victim is kept whole.
@@ -198,6 +180,17 @@ impl VictimUnits {
             }
         }
     }
+
+    /// Collects the addresses and domains of the hidden units.
+    fn collect_hidden_hosts(&self, visibilities: &[UnitVisibility]) -> HashSet<&Observable> {
+        self.entries
+            .iter()
+            .zip(visibilities)
+            .filter(|(_, visibility)| **visibility == UnitVisibility::Hidden)
+            .flat_map(|(entry, _)| &entry.identifiers)
+            .filter(|value| matches!(value, Observable::Address(_) | Observable::Domain(_)))
+            .collect()
+    }
 }
 
 impl VictimUnit {
@@ -215,6 +208,64 @@ impl VictimUnit {
             _ => UnitVisibility::Hidden,
         }
     }
+}
+
+/// What an object as a whole says about which of its units concern victims.
+struct VictimScope {
+    is_all_protected: bool,
+    is_batch: bool,
+    is_notification: bool,
+}
+
+impl VictimScope {
+    fn from_view(view: &VerifiedView) -> Self {
+        let container = view.units().of_kind(UnitKind::Container).next();
+        let is_all_protected = container.as_deref().is_some_and(is_protected);
+        let is_batch = view.share().media_type == INTELMQ_MEDIA_TYPE;
+        let is_notification = is_batch && container.as_deref().is_some_and(intelmq::is_notification);
+        Self { is_all_protected, is_batch, is_notification }
+    }
+
+    fn is_victim_unit(&self, unit: &Unit) -> bool {
+        // Events in a victim notification are not marked with the victim role, which would block delivery to the
+        // victims' country.
+        self.is_all_protected || is_protected(unit) || (self.is_notification && intelmq::belongs_to_event(unit))
+    }
+
+    /// Lists the elements around a unit, outermost first. `None` stands for the whole object.
+    fn list_enclosing_elements(&self, first_field: &Attribute, role: UnitRole) -> Vec<ElementUuid> {
+        // A proposal or quotation may concern another victim than its enclosing element does.
+        if matches!(role, UnitRole::Proposal | UnitRole::Quotation) {
+            return Vec::new();
+        }
+
+        let mut enclosing = if self.is_all_protected { vec![None] } else { Vec::new() };
+        enclosing.extend(uuids_in_path(first_field).map(Some));
+        enclosing
+    }
+}
+
+fn is_protected(unit: &Unit) -> bool {
+    unit.marking.identifier_role > Some(IdentifierRole::Attacker)
+}
+
+/// Returns the unit with only the shown fields. It is copied only if it has fields to hide.
+fn retain_fields(unit: &Unit, is_shown: impl Fn(&Attribute) -> bool) -> Cow<'_, Unit> {
+    let mut visible = Cow::Borrowed(unit);
+    if !unit.attributes.iter().all(&is_shown) {
+        visible.to_mut().attributes.retain(is_shown);
+    }
+    visible
+}
+
+/// Returns the number of each element. A new element gets the next free one.
+fn assign_element_numbers(elements: Vec<ElementUuid>, numbers: &mut HashMap<ElementUuid, usize>) -> Vec<usize> {
+    let mut assigned = Vec::new();
+    for element in elements {
+        let next_number = numbers.len();
+        assigned.push(*numbers.entry(element).or_insert(next_number));
+    }
+    assigned
 }
 
 fn uuids_in_path(field: &Attribute) -> impl Iterator<Item = [u8; 16]> {

@@ -107,20 +107,26 @@ fn parse_next_value(text: &str, hint: TypeHint) -> Option<(Vec<ListValue>, &str)
     }
 
     let entry = ListValue::from_word(word, hint)?;
-    // The separator may be part of the value: a URL can have commas, and MISP writes a port as `|443`.
-    if let Some(inside) = after.strip_prefix([',', ';', '|']) {
-        let following = split_first_word(inside).0;
-        let is_port = after.starts_with('|') && following.parse::<u16>().is_ok();
-        let is_in_url = clean_and_refang(word).contains("://")
-            && !following.is_empty()
-            && ListValue::from_word(following, hint).is_none();
-        if is_port || is_in_url {
-            let end = if is_port { word.len() + 1 + following.len() } else { text.find(' ').unwrap_or(text.len()) };
-            let (whole, rest) = text.split_at_checked(end)?;
-            return Some((vec![ListValue::from_word(whole, hint)?], rest));
-        }
+    let Some(end) = find_end_past_separator(text, hint) else { return Some((vec![entry], after)) };
+    let (whole, rest) = text.split_at_checked(end)?;
+    Some((vec![ListValue::from_word(whole, hint)?], rest))
+}
+
+/// Returns where the first value ends if it includes the separator after its first word.
+fn find_end_past_separator(text: &str, hint: TypeHint) -> Option<usize> {
+    let (word, after) = split_first_word(text);
+    let (following, _) = split_first_word(after.strip_prefix([',', ';', '|'])?);
+
+    // MISP writes a port as `|443`.
+    if after.starts_with('|') && following.parse::<u16>().is_ok() {
+        return Some(word.len() + 1 + following.len());
     }
-    Some((vec![entry], after))
+
+    // A URL can have commas.
+    let is_in_url = clean_and_refang(word).contains("://")
+        && !following.is_empty()
+        && ListValue::from_word(following, hint).is_none();
+    is_in_url.then(|| text.find(' ').unwrap_or(text.len()))
 }
 
 fn is_separator(c: char) -> bool {

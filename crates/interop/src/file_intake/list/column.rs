@@ -117,26 +117,33 @@ impl ColumnMeaning {
         }
 
         // Columns that restrict sharing come first, so that no other meaning can hide them.
-        let ends_with_distribution = words.len() > 1 && joined.ends_with("distribution");
-        if ends_with_distribution || joined == "distribution" || joined == "sharinggroupid" {
-            return Some(Self::Distribution);
+        if let Some(meaning) = Self::from_restricting_header(header, &words, &joined) {
+            return Some(meaning);
         }
-        match signs::field_kind(header) {
-            Some(FieldKind::Victim) => return Some(Self::Victim),
-            // A header such as `Notes (TLP:AMBER)` labels its column; it does not mean that the cells are labels.
-            Some(_) if signs::in_text(header).tlp.is_none() => return Some(Self::Label),
-            None if handling::is_header(&words) => return Some(Self::Label),
-            _ => {}
-        }
-        let is_recipient = joined == "to" || words.len() <= 3 && has_any_word(&words, RECIPIENTS);
-        if signs::names_victim(header) || is_recipient || hint::mentions_victim_machines(&words) {
-            return Some(Self::Victim);
-        }
-
         if let Some((meaning, ..)) = MEANINGS.iter().find(|(.., headers)| has_word(headers, &joined)) {
             return Some(*meaning);
         }
         Self::from_type_words(&words)
+    }
+
+    /// Recognises a column of distributions, labels or victims. `joined` is the header's words without spaces.
+    fn from_restricting_header(header: &str, words: &[String], joined: &str) -> Option<Self> {
+        let ends_with_distribution = words.len() > 1 && joined.ends_with("distribution");
+        if ends_with_distribution || joined == "distribution" || joined == "sharinggroupid" {
+            return Some(Self::Distribution);
+        }
+
+        match signs::field_kind(header) {
+            Some(FieldKind::Victim) => return Some(Self::Victim),
+            // A header such as `Notes (TLP:AMBER)` labels its column; it does not mean that the cells are labels.
+            Some(_) if signs::in_text(header).tlp.is_none() => return Some(Self::Label),
+            None if handling::is_header(words) => return Some(Self::Label),
+            _ => {}
+        }
+
+        let is_recipient = joined == "to" || words.len() <= 3 && has_any_word(words, RECIPIENTS);
+        let is_victim = signs::names_victim(header) || is_recipient || hint::mentions_victim_machines(words);
+        is_victim.then_some(Self::Victim)
     }
 
     /// The meaning of a header that names a type of indicator.

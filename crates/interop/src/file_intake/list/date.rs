@@ -74,21 +74,34 @@ fn parse_date(cell: &str) -> Option<Date> {
     let first = parts.next()?;
     let second = parts.next()?;
     let third = parts.next()?;
-    let number = |part: &str| part.parse::<i8>().ok();
 
-    let (year, month, day) = match (parse_month_name(first), parse_month_name(second)) {
-        _ if first.len() == 4 && first.starts_with(['1', '2']) => (first, number(second)?, number(third)?),
-        (Some(month), _) => (third, month, number(second)?),
-        (_, Some(month)) => (third, month, number(first)?),
+    if first.len() == 4 && first.starts_with(['1', '2']) {
+        return build_date(first, second.parse().ok()?, third.parse().ok()?);
+    }
 
-        // With dots the day comes first. Otherwise only a number above 12 shows which is the day.
-        _ if cell.contains('.') || number(first)? > 12 || number(first) == number(second) => {
-            (third, number(second)?, number(first)?)
-        }
-        _ if number(second)? > 12 => (third, number(first)?, number(second)?),
-        _ => return None,
+    let (month, day) = match (parse_month_name(first), parse_month_name(second)) {
+        (Some(month), _) => (month, second.parse().ok()?),
+        (_, Some(month)) => (month, first.parse().ok()?),
+        // With dots the day comes first.
+        _ if cell.contains('.') => (second.parse().ok()?, first.parse().ok()?),
+        _ => infer_month_and_day(first.parse().ok()?, second.parse().ok()?)?,
     };
+    build_date(third, month, day)
+}
 
+/// Orders two numbers as month and day. If they differ, only a number above 12 shows which is the day.
+fn infer_month_and_day(first: i8, second: i8) -> Option<(i8, i8)> {
+    if first > 12 || first == second {
+        Some((second, first))
+    } else if second > 12 {
+        Some((first, second))
+    } else {
+        None
+    }
+}
+
+/// Builds a date, if the year is written in full.
+fn build_date(year: &str, month: i8, day: i8) -> Option<Date> {
     if year.len() != 4 {
         return None;
     }

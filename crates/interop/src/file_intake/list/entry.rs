@@ -132,53 +132,13 @@ impl ListValue {
     /// Decides whether a dotted name is a host, a file, an app's id or a malware name. `written` is its original
     /// spelling.
     fn from_dotted_name(written: &str, name: &DomainName, hint: TypeHint, is_defanged: bool) -> Option<Self> {
-        let labels: Vec<&str> = name.as_str().split('.').collect();
-        let first = *labels.first()?;
-        let ending = *labels.last()?;
+        let name = DottedName::parse(written, name, is_defanged)?;
 
-        let suffix = PublicSuffixes.suffix(name.as_str().as_bytes()).filter(psl::Suffix::is_known);
-        let is_public = suffix.is_some() || has_word(SPECIAL_DOMAINS, ending);
-        let suffix_labels = suffix.map_or(1, |suffix| suffix.as_bytes().split(|byte| *byte == b'.').count());
-        let is_registered = labels.len() == 2
-            || (labels.len() == suffix_labels + 1
-                && suffix.is_some_and(|suffix| suffix.typ() == Some(psl::Type::Icann)));
-        let as_host = || Self::new(if is_registered { "domain" } else { "hostname" }, name.to_string());
-        let as_type = |type_name| Self::new(type_name, written.to_owned());
-
-        // Some top-level domains are also file extensions: often, like `.zip`, or rarely, like `.pl`.
-        let has_file_shape = suffix_labels == 1 && first != "www" && !is_defanged;
-        let has_ambiguous_ending = has_word(AMBIGUOUS_ENDINGS, ending);
-        let could_be_file = has_word(RARE_ENDINGS, ending) && has_file_shape;
-
-        // An unmistakable extension decides first, and then the context.
-        if has_word(FILE_ENDINGS, ending) {
-            return Some(as_type("filename"));
+        // An unmistakable extension decides first, then the context, and then the form.
+        if has_word(FILE_ENDINGS, name.ending) {
+            return Some(name.to_value("filename"));
         }
-        let expects_host = (is_defanged && hint != TypeHint::File) || matches!(hint, TypeHint::Host | TypeHint::Url);
-        if is_public && expects_host {
-            return Some(as_host());
-        }
-        if hint == TypeHint::File && (!is_public || could_be_file || has_ambiguous_ending) {
-            return Some(as_type("filename"));
-        }
-        if hint == TypeHint::Type("mobile-application-id") {
-            return Some(as_type("mobile-application-id"));
-        }
-
-        // Otherwise go by the form: `com.example.app`, `Trojan.Agent`, `invoice.zip`.
-        let is_package = labels.len() > 2 && ["com", "org", "net"].contains(&first);
-        if is_package && !is_defanged {
-            let doubt = if is_public { Some(TypeAmbiguity::PackageOrDomain) } else { None };
-            Some(Self { could_be_file: true, ambiguity: doubt, ..as_type("mobile-application-id") })
-        } else if has_word(MALWARE_CLASSES, first) && written.starts_with(char::is_uppercase) {
-            Some(as_type("text"))
-        } else if !is_public {
-            None
-        } else if has_ambiguous_ending && has_file_shape {
-            Some(Self { ambiguity: Some(TypeAmbiguity::FileOrDomain), ..as_type("filename") })
-        } else {
-            Some(Self { could_be_file, ..as_host() })
-        }
+        name.classify_by_context(hint).or_else(|| name.classify_by_form())
     }
 
     /// Recognises a value that is not a dotted name, such as an address, a URL, a mailbox or a hash.
@@ -251,6 +211,84 @@ impl ListValue {
             _ => "target-machine",
         };
         Self { type_name, ambiguity: None, could_be_file: false, has_unknown_role: false, ..self }
+    }
+}
+
+/// A name with dots whose type is not yet decided.
+struct DottedName<'n> {
+    written: &'n str,
+    name: &'n DomainName,
+    first: &'n str,
+    ending: &'n str,
+    labels: usize,
+    is_defanged: bool,
+    /// It ends in a public suffix or a special-use domain.
+    is_public: bool,
+    /// It is a registered domain, and not a host below one.
+    is_registered: bool,
+    has_file_shape: bool,
+}
+
+impl<'n> DottedName<'n> {
+    fn parse(written: &'n str, name: &'n DomainName, is_defanged: bool) -> Option<Self> {
+        let labels = name.as_str().split('.').count();
+        let first = name.as_str().split('.').next()?;
+        let ending = name.as_str().rsplit('.').next()?;
+
+        let suffix = PublicSuffixes.suffix(name.as_str().as_bytes()).filter(psl::Suffix::is_known);
+        let suffix_labels = suffix.map_or(1, |suffix| suffix.as_bytes().split(|byte| *byte == b'.').count());
+        let has_icann_suffix = suffix.is_some_and(|suffix| suffix.typ() == Some(psl::Type::Icann));
+
+        let is_public = suffix.is_some() || has_word(SPECIAL_DOMAINS, ending);
+        let is_registered = labels == 2 || (labels == suffix_labels + 1 && has_icann_suffix);
+        let has_file_shape = suffix_labels == 1 && first != "www" && !is_defanged;
+        Some(Self { written, name, first, ending, labels, is_defanged, is_public, is_registered, has_file_shape })
+    }
+
+    /// Gives the name the type that its heading or defanging suggests, if it can have that type.
+    fn classify_by_context(&self, hint: TypeHint) -> Option<ListValue> {
+        let expects_host =
+            (self.is_defanged && hint != TypeHint::File) || matches!(hint, TypeHint::Host | TypeHint::Url);
+        if self.is_public && expects_host {
+            return Some(self.to_host());
+        }
+
+        let may_be_file = !self.is_public || self.is_rare_file_name() || has_word(AMBIGUOUS_ENDINGS, self.ending);
+        match hint {
+            TypeHint::File if may_be_file => Some(self.to_value("filename")),
+            TypeHint::Type("mobile-application-id") => Some(self.to_value("mobile-application-id")),
+            _ => None,
+        }
+    }
+
+    /// Tells `com.example.app`, `Trojan.Agent` and `invoice.zip` from a host.
+    fn classify_by_form(&self) -> Option<ListValue> {
+        let is_package = self.labels > 2 && ["com", "org", "net"].contains(&self.first);
+        if is_package && !self.is_defanged {
+            let ambiguity = self.is_public.then_some(TypeAmbiguity::PackageOrDomain);
+            Some(ListValue { could_be_file: true, ambiguity, ..self.to_value("mobile-application-id") })
+        } else if has_word(MALWARE_CLASSES, self.first) && self.written.starts_with(char::is_uppercase) {
+            Some(self.to_value("text"))
+        } else if !self.is_public {
+            None
+        } else if has_word(AMBIGUOUS_ENDINGS, self.ending) && self.has_file_shape {
+            Some(ListValue { ambiguity: Some(TypeAmbiguity::FileOrDomain), ..self.to_value("filename") })
+        } else {
+            Some(ListValue { could_be_file: self.is_rare_file_name(), ..self.to_host() })
+        }
+    }
+
+    /// Whether it could be a file whose extension is more often a top-level domain, like `.pl`.
+    fn is_rare_file_name(&self) -> bool {
+        has_word(RARE_ENDINGS, self.ending) && self.has_file_shape
+    }
+
+    fn to_host(&self) -> ListValue {
+        ListValue::new(if self.is_registered { "domain" } else { "hostname" }, self.name.to_string())
+    }
+
+    fn to_value(&self, type_name: &'static str) -> ListValue {
+        ListValue::new(type_name, self.written.to_owned())
     }
 }
 

@@ -284,10 +284,9 @@ impl ListEventBuilder {
         let dates = row.resolve_dates(self.date.map(|(time, _)| time));
 
         for entry in row.entries {
-            let position =
-                *self.positions.entry((entry.type_name, entry.value.clone())).or_insert(self.attributes.len());
-            self.paragraph.positions.push(position);
+            let position = self.assign_position(&entry);
 
+            // A repeated value keeps the restrictions of all its occurrences.
             if let Some(earlier) = self.attributes.get_mut(position) {
                 earlier.labels.add(labels);
                 earlier.labels.add(row.comment_signs);
@@ -301,13 +300,26 @@ impl ListEventBuilder {
                 continue;
             }
 
-            self.text_bytes += entry.value.len() + comment.len();
-            if self.attributes.len() == ENTRIES_MAX || self.text_bytes > TEXT_BYTES_MAX {
-                let unit = format!("indicators or {} MiB of text", TEXT_BYTES_MAX >> 20);
-                return Err(IntakeError::limit_error(ENTRIES_MAX, &unit));
-            }
+            self.reserve_attribute(entry.value.len() + comment.len())?;
             let comment = comment.to_owned();
             self.attributes.push(PendingAttribute { entry, to_ids, comment, labels, dates, report_index });
+        }
+        Ok(())
+    }
+
+    /// Returns the position of a value's attribute, or the next free one, and adds it to the current paragraph.
+    fn assign_position(&mut self, entry: &ListValue) -> usize {
+        let position = *self.positions.entry((entry.type_name, entry.value.clone())).or_insert(self.attributes.len());
+        self.paragraph.positions.push(position);
+        position
+    }
+
+    /// Counts the text of a new attribute, and fails if the list has no room for it.
+    fn reserve_attribute(&mut self, text_bytes: usize) -> Result<(), IntakeError> {
+        self.text_bytes += text_bytes;
+        if self.attributes.len() == ENTRIES_MAX || self.text_bytes > TEXT_BYTES_MAX {
+            let unit = format!("indicators or {} MiB of text", TEXT_BYTES_MAX >> 20);
+            return Err(IntakeError::limit_error(ENTRIES_MAX, &unit));
         }
         Ok(())
     }
@@ -354,7 +366,22 @@ impl ListEventBuilder {
     pub(super) fn finish(mut self, title: &str) -> (Vec<u8>, ListReport) {
         self.apply_hidden_labels();
         self.mark_ambiguous_values();
+        self.finish_dates();
+        let labels = self.resolve_list_labels();
+        self.add_summary_notes(labels);
 
+        let event = ListEventJson {
+            feed: self.feed,
+            info: title,
+            published: true,
+            tags: labels.to_misp_tags(None),
+            attributes: self.attributes.into_iter().map(|attribute| attribute.into_json(labels)).collect(),
+        };
+        (serde_json::to_vec(&HashMap::from([("Event", event)])).unwrap_or_default(), self.report)
+    }
+
+    /// Drops the last sightings of a feed's values, or counts the undated indicators of any other list.
+    fn finish_dates(&mut self) {
         if self.feed.is_some() {
             // A feed vouches for a value for as long as it lists it, so the value ages from the edition. A last sighting would
             // also change the unit in every edition.
@@ -365,12 +392,17 @@ impl ListEventBuilder {
             let undated = self.attributes.iter().filter(|attribute| attribute.dates.last_seen.is_none());
             self.report.undated = undated.filter(|attribute| attribute.is_for_detection()).count();
         }
+    }
 
-        // If every value has a label, the list gets the least restrictive one.
+    /// Returns the labels of the whole list. If every value has a label, the list gets the least restrictive one.
+    fn resolve_list_labels(&mut self) -> ListLabels {
         let widest = self.attributes.iter().map(|attribute| attribute.labels.label()).min().flatten();
         self.list_labels.add(RestrictionSigns { label: widest, tlp: widest, ..RestrictionSigns::default() });
-        let labels = self.list_labels.with_default_pap(self.default_pap);
+        self.list_labels.with_default_pap(self.default_pap)
+    }
 
+    /// Tells the publisher of restrictions on the whole list, and of repeated values.
+    fn add_summary_notes(&mut self, labels: ListLabels) {
         if labels.is_strict()
             && let Some(summary) = labels.describe()
         {
@@ -379,15 +411,6 @@ impl ListEventBuilder {
         if self.repeated > 0 {
             self.report.notes.push(format!("repeated indicators, each shared once: {}", self.repeated));
         }
-
-        let event = ListEventJson {
-            feed: self.feed,
-            info: title,
-            published: true,
-            tags: labels.to_misp_tags(None),
-            attributes: self.attributes.into_iter().map(|attribute| attribute.into_json(labels)).collect(),
-        };
-        (serde_json::to_vec(&HashMap::from([("Event", event)])).unwrap_or_default(), self.report)
     }
 
     /// Applies the restrictions of hidden rows to the visible rows with the same values.
@@ -408,7 +431,12 @@ impl ListEventBuilder {
             entry.ambiguity = entry.ambiguity.or_else(|| links.find_ambiguity(position, entry));
         }
 
-        // Where an author defangs indicators, a value that is not defanged may be harmless.
+        self.mark_plain_values();
+        self.report_ambiguous_values();
+    }
+
+    /// Marks the values that are not defanged although their author defangs indicators. They may be harmless.
+    fn mark_plain_values(&mut self) {
         for (sheet, kind) in take(&mut self.sheets) {
             let attributes = self.attributes.get_mut(sheet).unwrap_or_default();
             let defanging = DefangStatistics::from_values(attributes.iter().map(|attribute| &attribute.entry));
@@ -418,8 +446,10 @@ impl ListEventBuilder {
                 }
             }
         }
+    }
 
-        // Give each ambiguous value its harmless type, and tell the publisher how to correct that.
+    /// Gives each ambiguous value its harmless type, and tells the publisher how to correct that.
+    fn report_ambiguous_values(&mut self) {
         for PendingAttribute { entry, report_index, .. } in &mut self.attributes {
             let Some(doubt) = entry.ambiguity else { continue };
             match doubt {

@@ -75,16 +75,25 @@ impl DecodedFileWalker<'_, '_> {
 
         // A folder or file name such as `TLP_RED` restricts the whole list.
         if !is_plain_file {
-            for component in path.replace('_', " ").split('/') {
-                self.reader.event.label_all(ListLabels::from(signs::in_cell(component)).restrictions());
-            }
+            self.apply_path_labels(path);
         }
         self.apply_metadata_labels(document);
         for sheet in &document.sheets {
             self.read_sheet(document, sheet, name, is_of_victims)?;
         }
 
-        let children_are_of_victims = is_of_victims || introduces_victims(document);
+        self.read_nested_files(document, is_of_victims || introduces_victims(document))
+    }
+
+    /// Restricts the whole list by the labels in the components of a path.
+    fn apply_path_labels(&mut self, path: &str) {
+        for component in path.replace('_', " ").split('/') {
+            self.reader.event.label_all(ListLabels::from(signs::in_cell(component)).restrictions());
+        }
+    }
+
+    /// Reads the files in a mail or an archive. An error names the file that caused it.
+    fn read_nested_files(&mut self, document: &DecodedFile, children_are_of_victims: bool) -> Result<(), IntakeError> {
         for child in &document.children {
             let outer = self.reader.event.begin_file();
             self.read_document(child, &child.name, children_are_of_victims).map_err(|mut error| {
@@ -105,6 +114,8 @@ impl DecodedFileWalker<'_, '_> {
         is_of_victims: bool,
     ) -> Result<(), IntakeError> {
         let event = &mut self.reader.event;
+
+        // Name the sheet in the report for the publisher.
         let names: Vec<&str> = [&*document.name, &*sheet.name].into_iter().filter(|name| !name.is_empty()).collect();
         if !names.is_empty() {
             event.report.begin_sheet(&names.join(": "));
@@ -117,17 +128,11 @@ impl DecodedFileWalker<'_, '_> {
             title = VICTIMS;
         }
 
-        // A PDF draws its page headers and footers anywhere among the lines, and a mail may speak of its attachments anywhere.
-        let is_mail = document.kind == ListFileKind::Mail;
-        let is_alone = document.children.is_empty() && document.name.is_empty();
-        if document.kind == ListFileKind::Pdf || (is_mail && !is_alone) {
-            event.label_all(ListLabels::from(signs::in_text(&sheet.text)).restrictions());
-        }
-        if is_mail {
-            event.kind = TextKind::Mail;
-        }
+        self.apply_file_kind(document, sheet);
 
         self.reader.read_sheet(title, &sheet.text, &|row| sheet.is_hidden || sheet.hidden_rows.contains(row))?;
+
+        // Keep the full text, which the import returns beside the list.
         for name in names {
             self.text.extend([name, "\n"]);
         }
@@ -135,38 +140,53 @@ impl DecodedFileWalker<'_, '_> {
         Ok(())
     }
 
+    /// Prepares the reader for the text of a PDF or a mail, whose labels may cover more than the lines below them.
+    fn apply_file_kind(&mut self, document: &DecodedFile, sheet: &Sheet) {
+        let is_mail = document.kind == ListFileKind::Mail;
+        let is_alone = document.children.is_empty() && document.name.is_empty();
+
+        // A PDF draws its page headers and footers anywhere among the lines, and a mail may speak of its attachments
+        // anywhere.
+        if document.kind == ListFileKind::Pdf || (is_mail && !is_alone) {
+            self.reader.event.label_all(ListLabels::from(signs::in_text(&sheet.text)).restrictions());
+        }
+        if is_mail {
+            self.reader.event.kind = TextKind::Mail;
+        }
+    }
+
     /// Applies the labels in a file's margins, properties and comments to the whole list.
     fn apply_metadata_labels(&mut self, document: &DecodedFile) {
         let sheet_names: HashSet<&str> = document.sheets.iter().map(|sheet| sheet.name.as_str()).collect();
-        let event = &mut self.reader.event;
         // Hidden text in a mail, PDF or XML file is mostly markup or a copy of the body, not a comment.
         let has_comments = matches!(document.kind, ListFileKind::Text | ListFileKind::Workbook);
 
         for TextFragment { place, text } in &document.metadata {
             let location = describe_location(place, document.kind);
+            let report = &mut self.reader.event.report;
             match place {
                 // A sheet's name is read with that sheet.
                 TextLocation::Property(name) if name == "sheet" && sheet_names.contains(text.as_str()) => continue,
-                TextLocation::Margin => event.report.record_unread_metadata(location, text),
+                TextLocation::Margin => report.record_unread_metadata(location, text),
                 TextLocation::Body | TextLocation::Comment if has_comments => {
-                    event.report.record_unread_metadata(location, text)
+                    report.record_unread_metadata(location, text)
                 }
                 _ => {}
             }
 
-            // The publisher is told of the first strict label only.
-            let labels = find_metadata_labels(place, text, document.kind);
-            if labels.is_strict() && !self.has_named_restriction {
-                self.has_named_restriction = true;
-                event
-                    .report
-                    .notes
-                    .push(format!("{location} restricts the list: `{}`", escape_for_display(text.trim())));
-            }
-
-            event.label_all(labels);
+            self.label_list(find_metadata_labels(place, text, document.kind), location, text);
             self.text.extend([text.as_str(), "\n"]);
         }
+    }
+
+    /// Applies the labels found in `text` to the whole list. The publisher is told of the first strict label only.
+    fn label_list(&mut self, labels: ListLabels, location: &str, text: &str) {
+        let event = &mut self.reader.event;
+        if labels.is_strict() && !self.has_named_restriction {
+            self.has_named_restriction = true;
+            event.report.notes.push(format!("{location} restricts the list: `{}`", escape_for_display(text.trim())));
+        }
+        event.label_all(labels);
     }
 }
 

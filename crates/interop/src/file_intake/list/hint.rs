@@ -115,6 +115,11 @@ const COMPOUNDS: [&str; 22] = [
 
 /// Splits a name into lower-case words: `FileHash-SHA256` has three.
 pub(super) fn split_words(text: &str) -> Vec<String> {
+    join_compounds(&separate_words(text))
+}
+
+/// Converts a name to lower case, with spaces for its punctuation and at its camel-case boundaries.
+fn separate_words(text: &str) -> String {
     let mut spaced = String::new();
     let mut lowercase_run = 0;
     for c in text.nfkc().take(NAME_BYTES_MAX) {
@@ -125,8 +130,11 @@ pub(super) fn split_words(text: &str) -> Vec<String> {
         lowercase_run = if c.is_lowercase() { lowercase_run + 1 } else { 0 };
         spaced.extend(c.to_lowercase().filter(|c| c.is_alphanumeric()));
     }
+    spaced
+}
 
-    // Join terms of several words. "Import hash" and "C&C" get their usual short forms.
+/// Splits at spaces, but joins terms of several words. "Import hash" and "C&C" get their usual short forms.
+fn join_compounds(spaced: &str) -> Vec<String> {
     let mut words: Vec<String> = Vec::new();
     for word in spaced.split_whitespace() {
         match words.last_mut() {

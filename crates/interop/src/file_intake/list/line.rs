@@ -56,23 +56,32 @@ pub(super) fn parse_row(line: &str, hint: TypeHint) -> Option<ParsedRow> {
         .or_else(|| parse_unprefixed_values(text, hint))
         .or_else(|| parse_prefixed_values(text, hint, &mut row));
 
-    // Text after a value becomes its shared comment, unless the value is only a link within a sentence.
-    let has_non_link =
-        values.as_ref().is_some_and(|values| values.entries.iter().any(|entry| entry.type_name != "link"));
-    let LeadingValues { entries, rest } = values.unwrap_or(LeadingValues { entries: Vec::new(), rest: text });
-    row.entries = entries;
-    // The other end of `a -> b` may be a victim.
-    let shares_remarks = has_non_link && !rest.starts_with("->") && !rest.starts_with('→');
+    let values = values.unwrap_or(LeadingValues { entries: Vec::new(), rest: text });
+    complete_row(row, values, trailing_remark, hint)
+}
 
-    let inline_remark = extract_further_values(rest, hint, &mut row.entries);
+/// Whether the text after the values becomes their shared comment.
+fn can_share_remarks(values: &LeadingValues<'_>) -> bool {
+    // A link may only be part of a sentence, and the other end of `a -> b` may be a victim.
+    let has_non_link = values.entries.iter().any(|entry| entry.type_name != "link");
+    has_non_link && !values.rest.starts_with("->") && !values.rest.starts_with('→')
+}
+
+/// Adds a line's leading values, further values and remarks to its row. Returns `None` if it has no value.
+fn complete_row(
+    mut row: ParsedRow,
+    values: LeadingValues<'_>,
+    trailing_remark: &str,
+    hint: TypeHint,
+) -> Option<ParsedRow> {
+    let shares_remarks = can_share_remarks(&values);
+    row.entries = values.entries;
+    let inline_remark = extract_further_values(values.rest, hint, &mut row.entries);
     if row.entries.is_empty() {
         return None;
     }
 
-    for remark in [inline_remark.trim(), trailing_remark.trim()] {
-        if remark.is_empty() {
-            continue;
-        }
+    for remark in [inline_remark.trim(), trailing_remark.trim()].into_iter().filter(|remark| !remark.is_empty()) {
         interpret_remark(&mut row, remark);
         if shares_remarks {
             add_shared_remark(&mut row, remark);
@@ -221,6 +230,33 @@ struct Prefix<'t> {
     has_colon: bool,
 }
 
+impl Prefix<'_> {
+    /// Returns the type that the prefix names. `Source:` and the like name a reference.
+    fn find_named_type(self, words: &[String]) -> Option<TypeHint> {
+        let is_source =
+            self.has_colon && words.iter().all(|word| hint::has_word("source blog report link see ref", word));
+        if is_source { Some(TypeHint::Reference) } else { TypeHint::from_header_words(words) }
+    }
+
+    /// After a prefix that names no type of indicator, the value itself must show that it is one.
+    fn can_introduce(self, value: &ListValue, named_type: Option<TypeHint>) -> bool {
+        match named_type {
+            Some(TypeHint::Reference) => value.type_name == "link" || value.is_evident(),
+            Some(TypeHint::Name) | None => self.has_colon && value.is_evident(),
+            Some(_) => true,
+        }
+    }
+
+    /// Records the restrictions and the verdict that the prefix states.
+    fn annotate_row(self, words: &[String], row: &mut ParsedRow) {
+        row.signs = signs::find_in_list_cell(self.text);
+        if prose::is_unread_remark(self.text) {
+            row.unread.push(self.text.to_owned());
+        }
+        row.is_benign = hint::is_benign(words);
+    }
+}
+
 /// Parses the values in `rest` if the prefix introduces them, and then records in `row` what the prefix says.
 fn parse_after_prefix<'t>(
     prefix: Prefix<'_>,
@@ -235,37 +271,26 @@ fn parse_after_prefix<'t>(
         return None;
     }
 
-    let is_source =
-        prefix.has_colon && words.iter().all(|word| hint::has_word("source blog report link see ref", word));
-    let named_type = if is_source { Some(TypeHint::Reference) } else { TypeHint::from_header_words(&words) };
+    // A prefix such as `Mutex:` states the type of what follows. Other prefixes only suggest one.
+    let named_type = prefix.find_named_type(&words);
     let hint = choose_hint(named_type.or_else(|| TypeHint::from_keywords(&words)), heading_hint);
     let states_type = prefix.has_colon && named_type == Some(hint) && hint != TypeHint::Name;
     let mut values =
         if states_type { cell::parse_typed_values(rest, hint) } else { cell::parse_leading_values(rest, hint) };
 
-    // After a prefix that names no type of indicator, the value itself must show that it is one.
     let first = values.entries.first()?;
-    let fits_prefix = match named_type {
-        Some(TypeHint::Reference) => first.type_name == "link" || first.is_evident(),
-        Some(TypeHint::Name) | None => prefix.has_colon && first.is_evident(),
-        Some(_) => true,
-    };
-    if !fits_prefix && !is_victim {
+    if !is_victim && !prefix.can_introduce(first, named_type) {
         return None;
     }
 
+    // The prefix is accepted, so what it says applies to the values and their row.
     for entry in &mut values.entries {
         entry.is_announced = true;
     }
     if is_victim {
         values.entries = values.entries.into_iter().map(ListValue::into_victim).collect();
     }
-
-    row.signs = signs::find_in_list_cell(prefix.text);
-    if prose::is_unread_remark(prefix.text) {
-        row.unread.push(prefix.text.to_owned());
-    }
-    row.is_benign = hint::is_benign(&words);
+    prefix.annotate_row(&words, row);
     Some(values)
 }
 

@@ -87,40 +87,62 @@ pub(crate) fn read(file: &[u8], options: ListReadOptions<'_>) -> Result<Imported
         return Err(IntakeError::limit_error(LIST_BYTES_MAX >> 20, "MiB"));
     }
 
+    let mut reader = create_reader(file, options);
+    let mut decoder = Decoder::new(options.encoding);
+    let document = decoder.decode_file(file, None)?;
+    let text = file_walker::read(&document, options.file_name, &mut reader)?;
+    report_decoding(&mut decoder, document.kind, &mut reader)?;
+    reader.check_choices()?;
+    refuse_unknown_columns(&reader)?;
+
+    finish_list(reader, decoder, document.kind, options.title, text)
+}
+
+/// Creates a reader with the user's choices of columns and feed.
+fn create_reader<'a>(file: &[u8], options: ListReadOptions<'a>) -> ListReader<'a> {
     let mut reader = ListReader::new(options.columns);
     if let Some(feed) = options.feed {
         let ends_mid_line = !matches!(file.last(), Some(b'\n' | b'\r')) && !is_container(file);
         reader.event.feed = Some(FeedHeader { name: feed.name.clone(), ends_mid_line });
         reader.event.default_pap = feed.pap;
     }
+    reader
+}
 
-    let mut decoder = Decoder::new(options.encoding);
-    let document = decoder.decode_file(file, None)?;
-    let text = file_walker::read(&document, options.file_name, &mut reader)?;
-    report_decoding(&mut decoder, document.kind, &mut reader)?;
-    reader.check_choices()?;
-
-    let ListReader { event, other_lines, candidates, .. } = reader;
+/// Refuses a table that yielded no values, and names the columns that may hold some.
+fn refuse_unknown_columns(reader: &ListReader<'_>) -> Result<(), IntakeError> {
+    let ListReader { event, candidates, .. } = reader;
     if event.is_empty() && !candidates.is_empty() {
         let cause =
             format!("it is a table, and none of its columns is known to hold indicators: {}", candidates.join(", "));
         return Err(IntakeError::new(cause, "name the column, as in `--column NAME=indicator`"));
     }
+    Ok(())
+}
 
+/// Writes the event and the report. Fails if the event has text whose encoding is uncertain.
+fn finish_list(
+    reader: ListReader<'_>,
+    decoder: Decoder,
+    kind: ListFileKind,
+    title: &str,
+    text: String,
+) -> Result<ImportedList, IntakeError> {
+    let ListReader { event, other_lines, .. } = reader;
     let has_evident_value = event.has_evident_value();
-    let (event, report) = event.finish(options.title);
+    let (event, report) = event.finish(title);
 
     // The encoding matters only for text that is shared. The title is not from the file.
     let non_ascii = |bytes: &[u8]| bytes.iter().filter(|byte| !byte.is_ascii()).count();
     if let Some(error) = decoder.uncertain_code_page
-        && non_ascii(&event) > non_ascii(options.title.as_bytes())
+        && non_ascii(&event) > non_ascii(title.as_bytes())
     {
         return Err(error);
     }
 
     let understood = report.count_lines(|outcome| outcome <= LineOutcome::Victim);
     let (layout, notes) = report.finish();
-    Ok(ImportedList { kind: document.kind, event, understood, other_lines, has_evident_value, notes, layout, text })
+    Ok(ImportedList { kind, event, understood, other_lines, has_evident_value, notes, layout, text })
 }
 
 /// Holds the list for review if a part was undecodable, or fails if no value was found either.
@@ -141,10 +163,17 @@ fn report_decoding(decoder: &mut Decoder, kind: ListFileKind, reader: &mut ListR
         event.label_all(RestrictionSigns { suspected: Some(Tlp::Red), ..RestrictionSigns::default() }.into());
     }
 
+    add_decoding_notes(decoder, &mut event.report);
+    Ok(())
+}
+
+/// Tells the publisher what the decoder found, and how many rows were hidden.
+fn add_decoding_notes(decoder: &mut Decoder, report: &mut report::ListReport) {
     decoder.holds.dedup();
     decoder.notes.dedup();
-    let hidden = event.report.count_lines(|outcome| outcome == LineOutcome::Hidden);
-    let notes = &mut event.report.notes;
+    let hidden = report.count_lines(|outcome| outcome == LineOutcome::Hidden);
+
+    let notes = &mut report.notes;
     for reason in decoder.holds.iter().take(DECODER_NOTES_MAX) {
         notes.push(format!("{reason}, so the values wait for review"));
     }
@@ -152,5 +181,4 @@ fn report_decoding(decoder: &mut Decoder, kind: ListFileKind, reader: &mut ListR
     if hidden > 0 {
         notes.push(format!("hidden rows, which are not shared: {hidden}"));
     }
-    Ok(())
 }

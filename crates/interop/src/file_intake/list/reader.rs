@@ -86,15 +86,7 @@ impl<'c> ListReader<'c> {
         let lines: Vec<&str> = text.split('\n').take(self.lines_left + 1).collect();
         self.lines_left = self.lines_left.checked_sub(lines.len()).ok_or_else(too_many_lines_error)?;
         let signs_by_line = signs::find_in_list_lines(text);
-
-        name.clone_into(&mut self.name);
-        self.section = SectionContext::default();
-        self.previous = PreviousLine::Blank;
-        self.event.apply_heading_labels(
-            keep_only_restrictions(signs::in_cell(&name.replace('_', " "))).into(),
-            LabelScope::Section,
-        );
-        self.section.apply_sheet_name(name);
+        self.begin_sheet(name);
 
         // A row with a quoted cell can take several lines.
         let mut index = 0;
@@ -107,6 +99,17 @@ impl<'c> ListReader<'c> {
         self.end_table();
         self.event.end_sheet();
         Ok(())
+    }
+
+    /// Forgets the previous sheet's context, and applies the name of the next as a heading.
+    fn begin_sheet(&mut self, name: &str) {
+        name.clone_into(&mut self.name);
+        self.section = SectionContext::default();
+        self.previous = PreviousLine::Blank;
+
+        let restrictions = keep_only_restrictions(signs::in_cell(&name.replace('_', " ")));
+        self.event.apply_heading_labels(restrictions.into(), LabelScope::Section);
+        self.section.apply_sheet_name(name);
     }
 
     /// Fails if a `--column` option matched no column, so that it is not silently ignored.
@@ -132,13 +135,17 @@ impl<'c> ListReader<'c> {
             return self.read_hidden_row(cursor).map(|()| 1);
         }
 
-        let is_comment = is_comment(cursor.line);
-        if self.is_row(cursor) && !is_comment {
+        if self.is_row(cursor) && !is_comment(cursor.line) {
             return self.read_table_row(cursor);
         }
+        self.read_line_outside_table(cursor)
+    }
 
-        // The line is outside any table, but it may begin one.
+    /// Reads a line that stands alone or begins a table, and returns the number of lines consumed.
+    fn read_line_outside_table(&mut self, cursor: LineCursor<'_>) -> Result<usize, IntakeError> {
+        let is_comment = is_comment(cursor.line);
         let row = if is_comment { None } else { line::parse_row(cursor.line, self.choose_type_hint()) };
+
         let may_be_table = !line::is_ad_block_rule(cursor.line);
         // IntelMQ's `feed.name` looks like a domain.
         let may_be_header = row.is_none() || self.event.is_empty() || cursor.line.contains("classification.type");
@@ -228,14 +235,21 @@ impl<'c> ListReader<'c> {
         self.update_text_kind(cursor, &line, outcome);
         self.apply_line_labels(cursor, line.signs, self.infer_label_scope(cursor, line.text, line.signs), outcome);
 
-        // A title interrupts a table if a blank line or markup sets it apart.
+        self.is_interrupted |= self.is_table_interrupted_by(cursor, &line);
+        self.previous = if follows_value && line.field.is_some() { PreviousLine::Field } else { PreviousLine::Text };
+        self.apply_field(&line, follows_value)
+    }
+
+    /// A title interrupts a table if a blank line or markup sets it apart.
+    fn is_table_interrupted_by(&self, cursor: LineCursor<'_>, line: &TextLine<'_>) -> bool {
         let is_set_apart = self.previous == PreviousLine::Blank
             || (line.has_markup && !is_comment(cursor.line))
             || section::heading_depth(line.text) > 1;
-        self.is_interrupted |= line.is_title && is_set_apart;
-        self.previous = if follows_value && line.field.is_some() { PreviousLine::Field } else { PreviousLine::Text };
+        line.is_title && is_set_apart
+    }
 
-        // `Key: value` can name a victim, or call the file above it harmless.
+    /// Applies a `Key: value` line, which can name a victim, or call the file above it harmless.
+    fn apply_field(&mut self, line: &TextLine<'_>, follows_value: bool) -> Result<(), IntakeError> {
         let Some((key, value)) = line.field else { return Ok(()) };
         if line.signs.victim && signs::names_victim(key) {
             self.section.begin_victim_section();

@@ -103,38 +103,44 @@ enum QuotingError {
 ///
 /// Beyond RFC 4180, it allows spaces around cells, and quotation marks inside a cell of one line.
 fn parse_csv_record(lines: &[&str], separator: char) -> Result<Record, QuotingError> {
-    let is_padding = |c: char| c.is_whitespace() && c != separator;
     let mut record = Record { cells: Vec::new(), lines: 1 };
     let mut rest = *lines.first().unwrap_or(&"");
 
-    loop {
-        // The last cell that is allowed takes the rest of the line.
-        if record.cells.len() + 1 == COLUMNS_MAX {
-            record.cells.push(rest.trim().to_owned());
-            return Ok(record);
-        }
-
-        let mut cell = String::new();
-        let first_line = record.lines;
-        if let Some(inside) = rest.trim_start_matches(is_padding).strip_prefix('"') {
-            (cell, rest) = read_quoted_text(inside, lines, &mut record.lines)?;
-        }
-
-        let (unquoted, next_cells) = match rest.split_once(separator) {
-            Some((unquoted, next_cells)) => (unquoted, Some(next_cells)),
-            None => (rest, None),
-        };
-        if record.lines > first_line && !unquoted.trim().is_empty() {
-            return Err(QuotingError::ClosedInsideCell);
-        }
-        cell.push_str(unquoted);
-        record.cells.push(cell.trim().to_owned());
-
-        match next_cells {
-            Some(next_cells) => rest = next_cells,
-            None => return Ok(record),
-        }
+    while record.cells.len() + 1 < COLUMNS_MAX {
+        let after_cell = read_csv_cell(rest, lines, separator, &mut record)?;
+        let Some(next_cells) = after_cell.strip_prefix(separator) else { return Ok(record) };
+        rest = next_cells;
     }
+
+    // The last cell that is allowed takes the rest of the line.
+    record.cells.push(rest.trim().to_owned());
+    Ok(record)
+}
+
+/// Adds the cell at the start of `rest` to the record, and returns the text from the next separator on.
+fn read_csv_cell<'l>(
+    mut rest: &'l str,
+    lines: &[&'l str],
+    separator: char,
+    record: &mut Record,
+) -> Result<&'l str, QuotingError> {
+    // Read the quoted part, if there is one. It may continue in the next lines.
+    let is_padding = |c: char| c.is_whitespace() && c != separator;
+    let first_line = record.lines;
+    let mut cell = String::new();
+    if let Some(inside) = rest.trim_start_matches(is_padding).strip_prefix('"') {
+        (cell, rest) = read_quoted_text(inside, lines, &mut record.lines)?;
+    }
+
+    // Text after a quotation of several lines suggests that the opening mark was a stray one.
+    let (unquoted, after_cell) = rest.split_at(rest.find(separator).unwrap_or(rest.len()));
+    if record.lines > first_line && !unquoted.trim().is_empty() {
+        return Err(QuotingError::ClosedInsideCell);
+    }
+
+    cell.push_str(unquoted);
+    record.cells.push(cell.trim().to_owned());
+    Ok(after_cell)
 }
 
 /// Reads up to the closing quotation mark, taking further lines as needed. Returns the text and what follows the mark.

@@ -149,29 +149,33 @@ impl ListReport {
 
     /// Returns the layout of the list, and the notes for its publisher.
     pub(super) fn finish(mut self) -> (ListLayout, Vec<String>) {
+        let mut notes = std::mem::take(&mut self.notes);
+        notes.extend(self.describe_unknown_columns());
+        notes.extend(self.quoted.concat());
+        notes.extend(self.describe_unquoted_lines());
+
+        let lines = self.group_into_runs(&self.lines, |_, _| true);
+        let Self { columns, unread, unread_omitted, undated, .. } = self;
+        (ListLayout { columns, lines, unread, unread_omitted, undated }, notes)
+    }
+
+    /// Names the columns of unknown meaning, if there are any.
+    fn describe_unknown_columns(&self) -> Option<String> {
         let is_unknown = |column: &&ColumnUse| column.decided_by == "unknown";
         let name = |column: &ColumnUse| match column.name.as_str() {
             "" => format!("number {}", column.number),
             name => format!("`{}`", escape_for_display(name, NAME_CHARS_MAX)),
         };
         let names = self.columns.iter().filter(is_unknown).map(name).collect::<Vec<_>>().join(", ");
-        let mut notes = std::mem::take(&mut self.notes);
-        if !names.is_empty() {
-            notes.push(format!("columns that are not shared: {names}"));
-        }
-        notes.extend(self.quoted.concat());
+        (!names.is_empty()).then(|| format!("columns that are not shared: {names}"))
+    }
 
-        // Only the first few lines were quoted. List the others by number.
+    /// Lists by number the lines that were not understood, beyond the first few that are quoted.
+    fn describe_unquoted_lines(&self) -> Option<String> {
         let skipped = self.lines.iter().filter(|(_, outcome, _)| *outcome == LineOutcome::NotUnderstood);
         let further = self.group_into_runs(&skipped.skip(QUOTED_MAX).copied().collect::<Vec<_>>(), |a, b| a + 1 == b);
         let further = further.iter().map(LineRun::format_range).collect::<Vec<_>>().join(", ");
-        if !further.is_empty() {
-            notes.push(format!("also not understood and not shared: lines {further}"));
-        }
-
-        let lines = self.group_into_runs(&self.lines, |_, _| true);
-        let Self { columns, unread, unread_omitted, undated, .. } = self;
-        (ListLayout { columns, lines, unread, unread_omitted, undated }, notes)
+        (!further.is_empty()).then(|| format!("also not understood and not shared: lines {further}"))
     }
 
     fn group_into_runs(&self, lines: &[ReportedLine], follows: fn(usize, usize) -> bool) -> Vec<LineRun> {

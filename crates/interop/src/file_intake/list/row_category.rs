@@ -11,38 +11,41 @@ const MALWARE_KINDS: &str = "backdoor ransomware";
 
 /// The role of a row's hosts. In an abuse report, the default is [`HostRole::Unknown`].
 pub(super) fn infer_host_role(columns: &[Column], cells: &[String], is_abuse_report: bool) -> Option<HostRole> {
-    let mut categories = Vec::new();
-    let mut remarks = Vec::new();
-    for (column, cell) in columns.iter().zip(cells) {
-        if column.is_category {
-            categories.push(cell.as_str());
-        }
-        if matches!(column.meaning, ColumnMeaning::Ignore | ColumnMeaning::Comment | ColumnMeaning::Type) {
-            remarks.push(cell.as_str());
-        }
-    }
+    let categories = select_cells(columns, cells, |column| column.is_category);
+    let remarks = select_cells(columns, cells, is_remark_column);
 
     // Any sign of a victim wins. Outside abuse reports, a word such as "backdoor" may only name the malware.
-    for category in &categories {
-        if parse_host_role(category) == Some(HostRole::Victim)
-            && (is_abuse_report || !may_name_malware(category, columns, cells))
-        {
-            return Some(HostRole::Victim);
-        }
+    let mut victim_categories = categories.iter().filter(|name| parse_host_role(name) == Some(HostRole::Victim));
+    if victim_categories.any(|name| is_abuse_report || !may_name_malware(name, columns, cells)) {
+        return Some(HostRole::Victim);
     }
     if remarks.iter().any(|remark| is_victim_category(remark)) && has_address(columns, cells) {
         return Some(HostRole::Victim);
     }
+
     if !is_abuse_report {
         return None;
     }
+    Some(find_stated_role(categories, remarks))
+}
 
+/// Returns a row's cells in the selected columns.
+fn select_cells<'c>(columns: &[Column], cells: &'c [String], is_selected: fn(&Column) -> bool) -> Vec<&'c str> {
+    columns.iter().zip(cells).filter(|(column, _)| is_selected(column)).map(|(_, cell)| cell.as_str()).collect()
+}
+
+fn is_remark_column(column: &Column) -> bool {
+    matches!(column.meaning, ColumnMeaning::Ignore | ColumnMeaning::Comment | ColumnMeaning::Type)
+}
+
+/// Returns the role that a row's categories state, or its remarks if it has no category.
+fn find_stated_role(categories: Vec<&str>, remarks: Vec<&str>) -> HostRole {
     let stated = if categories.is_empty() {
         remarks.into_iter().filter(|remark| !remark.contains(['.', ':'])).find_map(parse_host_role)
     } else {
         categories.into_iter().filter_map(parse_host_role).find(|role| *role != HostRole::Unknown)
     };
-    Some(stated.unwrap_or(HostRole::Unknown))
+    stated.unwrap_or(HostRole::Unknown)
 }
 
 fn may_name_malware(category: &str, columns: &[Column], cells: &[String]) -> bool {

@@ -72,23 +72,14 @@ impl<'r> RowReader<'r> {
             role => role,
         };
 
-        // With an unquoted separator in a cell, every later cell is in the wrong column.
-        let has_header = columns.iter().any(|column| !column.header.is_empty());
-        let width = if has_header { columns.len() } else { COLUMNS_MAX.max(columns.len()) };
-        let is_shifted = cells.iter().skip(width).any(|cell| !cell.is_empty());
-
-        let type_cell =
-            filled_cells(columns, cells).find(|(index, _)| column_meaning(columns, *index) == ColumnMeaning::Type);
-        let stated_type = StatedRowType::from_cell(type_cell.map_or("", |(_, cell)| cell));
-
         Self {
             columns,
             cells,
             section,
             is_abuse_report,
             host_role,
-            stated_type,
-            is_shifted,
+            stated_type: find_stated_type(columns, cells),
+            is_shifted: is_row_shifted(columns, cells),
             row: ParsedRow::default(),
             unread: None,
             victims: Vec::new(),
@@ -106,13 +97,23 @@ impl<'r> RowReader<'r> {
             }
         }
 
-        // A word in a path or a mailbox does not describe the row.
+        self.apply_remarks();
+        self.apply_row_roles();
+        self.row.entries.extend(self.victims);
+        TableRow { row: self.row, unread: self.unread }
+    }
+
+    /// Applies what the remarks say about the row. A word in a path or a mailbox does not describe it.
+    fn apply_remarks(&mut self) {
         for remark in &self.remarks {
             if remark.contains(char::is_alphabetic) && !remark.contains(['/', '\\', '@']) {
                 line::apply_description(&mut self.row, remark);
             }
         }
+    }
 
+    /// Marks the values as victims, or as not for detection, if the row as a whole calls for that.
+    fn apply_row_roles(&mut self) {
         // In a shifted row, any value could have come from the victim column.
         let has_victim_column = self.columns.iter().any(|column| column.meaning == ColumnMeaning::Victim);
         if self.stated_type.is_third_party || (self.is_shifted && has_victim_column) {
@@ -121,9 +122,6 @@ impl<'r> RowReader<'r> {
         if self.host_role == Some(HostRole::Informational) {
             self.row.to_ids.get_or_insert(false);
         }
-
-        self.row.entries.extend(self.victims);
-        TableRow { row: self.row, unread: self.unread }
     }
 
     fn add_signs(&mut self, signs: RestrictionSigns) {
@@ -146,14 +144,7 @@ impl<'r> RowReader<'r> {
         if let Some(column) = column
             && is_distribution_column(column)
         {
-            let level = parse_distribution(cell, is_group_id(&column.header));
-            self.row.distribution = self.row.distribution.into_iter().chain(level).min();
-
-            // A cell that is understood as a distribution level is not also an unclear restriction.
-            let is_unlimited = UNLIMITED_DISTRIBUTIONS.contains(&cell.to_lowercase().as_str());
-            if (level.is_some() && signs.tlp.is_none()) || is_unlimited || cell.parse::<f64>().is_ok() {
-                signs = RestrictionSigns::default();
-            }
+            signs = self.read_distribution(column, cell, signs);
         }
 
         // A cell such as `Amber (Austria only)` restricts more than its TLP level does, so a person must read it.
@@ -162,6 +153,17 @@ impl<'r> RowReader<'r> {
             self.row.unread.push(cell.to_owned());
         }
         self.add_signs(signs);
+    }
+
+    /// Narrows the row's distribution to the cell's, and returns those of the cell's `signs` that still apply.
+    fn read_distribution(&mut self, column: &Column, cell: &str, signs: RestrictionSigns) -> RestrictionSigns {
+        let level = parse_distribution(cell, is_group_id(&column.header));
+        self.row.distribution = self.row.distribution.into_iter().chain(level).min();
+
+        // A cell that is understood as a distribution level is not also an unclear restriction.
+        let is_unlimited = UNLIMITED_DISTRIBUTIONS.contains(&cell.to_lowercase().as_str());
+        let is_understood = (level.is_some() && signs.tlp.is_none()) || is_unlimited || cell.parse::<f64>().is_ok();
+        if is_understood { RestrictionSigns::default() } else { signs }
     }
 
     fn read_content(&mut self, index: usize, cell: &str) {
@@ -192,6 +194,12 @@ impl<'r> RowReader<'r> {
             self.unread = Some(cell.to_owned());
         }
 
+        self.read_value_remark(cell, &entries, remark);
+        self.add_values(column, entries);
+    }
+
+    /// Reads the restrictions in a cell of values, and keeps the remark that follows them.
+    fn read_value_remark(&mut self, cell: &str, entries: &[ListValue], remark: String) {
         // A file can be called `Confidential report.docx`, so only clear labels count inside a value.
         if !entries.is_empty() && remark.is_empty() && cell.contains(' ') {
             self.add_signs(RestrictionSigns { suspected: None, ..signs::in_cell(cell) });
@@ -202,7 +210,10 @@ impl<'r> RowReader<'r> {
             self.row.unread.push(remark.clone());
         }
         self.remarks.push(remark);
+    }
 
+    /// Adds values to the row, in the role that its category or the section's heading gives them.
+    fn add_values(&mut self, column: &Column, entries: Vec<ListValue>) {
         for mut entry in entries {
             if let Some(role) = self.host_role {
                 entry = row_category::apply_host_role(role, column, entry, self.is_abuse_report);
@@ -266,6 +277,20 @@ impl<'r> RowReader<'r> {
     }
 }
 
+/// Reads the first filled cell in a column of types.
+fn find_stated_type(columns: &[Column], cells: &[String]) -> StatedRowType {
+    let type_cell =
+        filled_cells(columns, cells).find(|(index, _)| column_meaning(columns, *index) == ColumnMeaning::Type);
+    StatedRowType::from_cell(type_cell.map_or("", |(_, cell)| cell))
+}
+
+/// Whether a row is too wide. With an unquoted separator in a cell, every later cell is in the wrong column.
+fn is_row_shifted(columns: &[Column], cells: &[String]) -> bool {
+    let has_header = columns.iter().any(|column| !column.header.is_empty());
+    let width = if has_header { columns.len() } else { COLUMNS_MAX.max(columns.len()) };
+    cells.iter().skip(width).any(|cell| !cell.is_empty())
+}
+
 fn find_cell_signs(column: Option<&Column>, cell: &str) -> RestrictionSigns {
     match column {
         // `C2` is also a level of confidentiality.
@@ -322,25 +347,31 @@ fn parse_values(
         (TypeHint::Digest | TypeHint::Address, Some(stated)) if stated != TypeHint::File => stated,
         _ => column_hint,
     };
+
+    // An address range can span this cell and the next.
     if let Some(end) = range_end {
         return (range::parse_cells(cell, end, hint).unwrap_or_default(), String::new());
     }
 
     let text = line::normalise_spacing(cell);
-    let values = match (hint, stated.topic.unwrap_or(heading_hint)) {
-        (TypeHint::Digest, exact @ (TypeHint::Certificate | TypeHint::Type(_))) => {
-            cell::parse_leading_values(&text, exact)
-        }
-        // A URL in the indicator column is an indicator, whatever the heading says.
-        (TypeHint::Any, TypeHint::Reference) => cell::parse_leading_values(&text, TypeHint::Any),
-        (TypeHint::Any, topic) => cell::parse_leading_values(&text, topic),
-        (hint, _) => cell::parse_typed_values(&text, hint),
-    };
+    let values = parse_with_topic(&text, hint, stated.topic.unwrap_or(heading_hint));
 
     // A column of certificates can also name their subjects.
     let entries = values.entries.into_iter().filter(|entry| hint != TypeHint::Certificate || entry.is_digest());
     let announced = entries.map(|entry| ListValue { is_announced: true, ..entry });
     (announced.collect(), values.rest.to_owned())
+}
+
+/// Parses values of the type `hint`. If that is vague, the topic of the row or heading narrows it.
+fn parse_with_topic(text: &str, hint: TypeHint, topic: TypeHint) -> cell::LeadingValues<'_> {
+    match (hint, topic) {
+        // A URL in the indicator column is an indicator, whatever the heading says.
+        (TypeHint::Any, TypeHint::Reference) => cell::parse_leading_values(text, TypeHint::Any),
+        (TypeHint::Any, _) | (TypeHint::Digest, TypeHint::Certificate | TypeHint::Type(_)) => {
+            cell::parse_leading_values(text, topic)
+        }
+        _ => cell::parse_typed_values(text, hint),
+    }
 }
 
 /// Reads a victim cell. Victims are added to the event, so that the detectors also find them in comments.

@@ -41,19 +41,29 @@ pub fn read_rows(file: Vec<u8>, bytes_max: usize, is_heading: impl Fn(&str) -> b
         return Err(IntakeError::new(format!("it has more than {LINES_MAX} lines"), "split the file"));
     }
 
-    let is_blank = |line: &str| line.trim().is_empty() || line.starts_with("# ") || line.starts_with("```");
-    let filled = (1..).zip(lines.iter().copied()).filter(|(_, line)| !is_blank(line));
+    let filled = (1..).zip(lines.iter().copied()).filter(|(_, line)| !is_skipped_line(line));
     let Some((separator, header)) = find_header(filled.clone(), is_heading) else {
         let rows = filled.map(|(line, text)| Row { line, cells: vec![text.trim().to_owned()] });
         return Ok(TableRows { header: None, rows: rows.collect() });
     };
 
+    let rows = read_rows_below(&header, &lines, separator)?;
+    Ok(TableRows { header: Some(header), rows })
+}
+
+/// Whether a line is blank, a comment or a code fence.
+fn is_skipped_line(line: &str) -> bool {
+    line.trim().is_empty() || line.starts_with("# ") || line.starts_with("```")
+}
+
+/// Reads the non-empty rows below the header.
+fn read_rows_below(header: &Row, lines: &[&str], separator: char) -> Result<Vec<Row>, IntakeError> {
     let mut rows = Vec::new();
     let mut lines_read = header.line;
     let width = header.cells.len();
     while let Some(rest @ [first, ..]) = lines.get(lines_read..) {
         let line = lines_read + 1;
-        if is_blank(first) {
+        if is_skipped_line(first) {
             lines_read += 1;
             continue;
         }
@@ -61,18 +71,24 @@ pub fn read_rows(file: Vec<u8>, bytes_max: usize, is_heading: impl Fn(&str) -> b
         let record = Separator::Character(separator).parse_record(rest, line, width)?;
         lines_read += record.lines;
 
-        // Spreadsheets pad rows with empty cells, which do not count as too many.
-        let mut cells: Vec<String> = record.cells.iter().map(|cell| unguard(cell)).collect();
-        while cells.len() > width && cells.pop_if(|cell| cell.is_empty()).is_some() {}
-        if cells.len() > width {
-            let cause = format!("line {line} has {} cells, and the header {width}", cells.len());
-            return Err(IntakeError::new(cause, "put quotation marks around a cell that holds a list"));
-        }
+        let cells = fit_cells_to_header(&record.cells, width, line)?;
         if cells.iter().any(|cell| !cell.is_empty()) {
             rows.push(Row { line, cells });
         }
     }
-    Ok(TableRows { header: Some(header), rows })
+    Ok(rows)
+}
+
+/// Unescapes a row's cells, and refuses more than `width`. Empty cells that a spreadsheet has appended do not count.
+fn fit_cells_to_header(cells: &[String], width: usize, line: usize) -> Result<Vec<String>, IntakeError> {
+    let mut cells: Vec<String> = cells.iter().map(|cell| unguard(cell)).collect();
+    while cells.len() > width && cells.pop_if(|cell| cell.is_empty()).is_some() {}
+
+    if cells.len() > width {
+        let cause = format!("line {line} has {} cells, and the header {width}", cells.len());
+        return Err(IntakeError::new(cause, "put quotation marks around a cell that holds a list"));
+    }
+    Ok(cells)
 }
 
 fn decode_table_text(file: Vec<u8>, bytes_max: usize) -> Result<String, IntakeError> {

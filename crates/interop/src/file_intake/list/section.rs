@@ -59,50 +59,63 @@ impl SectionContext {
         self.victims.is_some()
     }
 
-    /// Processes a heading, and returns whether any word was recognised.
+    /// Updates what is known about the values below a heading: their type, and whose they are. Returns whether the
+    /// heading names a type or victims, or leaves the values marked as harmless.
     pub(super) fn apply_heading(&mut self, line: &str) -> bool {
         let words = split_words(line);
         let depth = heading_depth(line);
         let topic = TypeHint::from_keywords(&words);
-        let is_hostile = hint::is_hostile(&words);
         self.update_type_hint(topic);
+        self.update_verdict(&words);
 
-        // `MD5` below `JA3` or `Benign files` only adds to that heading, so it inherits what that says.
-        let is_subheading =
-            !self.has_content || (TypeHint::from_header_words(&words) == Some(TypeHint::Digest) && words.len() == 1);
-        self.is_benign = hint::is_benign(&words) || (self.is_benign && is_subheading && !is_hostile);
-        self.is_of_attackers = category::names_attackers(&words)
-            || self.is_of_attackers && is_subheading && TypeHint::from_header_words(&words).is_some();
-
-        // A signature can say "Malware analyst" and "Website:", so only the clear heading of a list ends it.
-        let is_plural = words.last().is_some_and(|last| last.ends_with('s') && last != "address");
-        let is_list_heading = is_hostile || (topic.is_some() && is_plural);
-        if is_list_heading && (line.ends_with(':') || depth > 0) {
+        // A mail's signature can say "Malware analyst" and "Website:", so only the clear heading of a list ends it.
+        if is_list_heading(line, &words, topic) {
             self.is_signature = false;
         }
 
-        // A section of victims ends at a heading about the attacker, or at one that is not its subheading.
-        if let Some(victims) = &mut self.victims {
-            let has_subheadings = *victims.has_subheadings.get_or_insert(true);
-            let is_peer = depth > 1 && depth <= victims.depth;
-            let is_new_topic = topic.is_some() && !has_subheadings && depth <= victims.depth;
-            if is_hostile || is_peer || is_new_topic {
-                self.victims = None;
-            }
-        }
-
-        // A wrapped sentence is not a victim heading: "These are the URLs that receive data about the" / "compromised system:".
-        let continues = std::mem::take(&mut self.announces_urls) && line.starts_with(char::is_lowercase);
-        let names_victims = signs::names_victim(line)
-            || category::is_victim_heading(&words)
-            || !continues && hint::mentions_victim_machines(&words);
+        // A heading can end one section of victims, and begin another.
+        self.end_victim_section_at(&words, topic, depth);
+        let names_victims = self.is_victim_heading(line, &words);
         if names_victims {
             self.victims = Some(VictimHeading { depth, has_subheadings: None });
         }
 
+        // Prepare for the lines below. After "Full report:", a URL is a reference and not an indicator.
         self.expects_link = topic.is_none() && line.ends_with(':') && has_any_word(&words, REPORT_WORDS);
+        self.announces_urls = false;
         self.has_content = false;
         topic.is_some() || names_victims || self.is_benign
+    }
+
+    /// Records whether a heading calls its values harmless, or the attacker's.
+    fn update_verdict(&mut self, words: &[String]) {
+        // `MD5` below `JA3` or `Benign files` only adds to that heading, so it inherits what that says.
+        let named_type = TypeHint::from_header_words(words);
+        let is_subheading = !self.has_content || (named_type == Some(TypeHint::Digest) && words.len() == 1);
+        let stays_benign = self.is_benign && is_subheading && !hint::is_hostile(words);
+        let stays_of_attackers = self.is_of_attackers && is_subheading && named_type.is_some();
+
+        self.is_benign = stays_benign || hint::is_benign(words);
+        self.is_of_attackers = stays_of_attackers || category::names_attackers(words);
+    }
+
+    /// Ends a section of victims at a heading about the attacker, or at one that is not its subheading.
+    fn end_victim_section_at(&mut self, words: &[String], topic: Option<TypeHint>, depth: usize) {
+        let Some(victims) = &mut self.victims else { return };
+        let has_subheadings = *victims.has_subheadings.get_or_insert(true);
+        let is_peer = depth > 1 && depth <= victims.depth;
+        let is_new_topic = topic.is_some() && !has_subheadings && depth <= victims.depth;
+        if hint::is_hostile(words) || is_peer || is_new_topic {
+            self.victims = None;
+        }
+    }
+
+    fn is_victim_heading(&self, line: &str, words: &[String]) -> bool {
+        // A wrapped sentence is none: "These are the URLs that receive data about the" / "compromised system:".
+        let continues = self.announces_urls && line.starts_with(char::is_lowercase);
+        signs::names_victim(line)
+            || category::is_victim_heading(words)
+            || !continues && hint::mentions_victim_machines(words)
     }
 
     /// Takes the type that a heading mentions, unless a heading directly above it was more specific.
@@ -152,4 +165,11 @@ impl SectionContext {
             victims.has_subheadings.get_or_insert(false);
         }
     }
+}
+
+/// Whether a line has both the words and the markup of a heading above indicators.
+fn is_list_heading(line: &str, words: &[String], topic: Option<TypeHint>) -> bool {
+    let is_plural = words.last().is_some_and(|last| last.ends_with('s') && last != "address");
+    let announces_list = hint::is_hostile(words) || (topic.is_some() && is_plural);
+    announces_list && (line.ends_with(':') || heading_depth(line) > 0)
 }

@@ -100,41 +100,17 @@ impl Header {
 
     /// Splits a line at `separator`, and judges by its cells and the lines `below` whether it is a table's header.
     fn detect_with_separator(text: &str, below: &[&str], separator: Separator, is_commented: bool) -> Option<Self> {
-        let cells = separator.split(text);
-        let names: Vec<&String> = cells.iter().filter(|cell| !cell.is_empty()).collect();
-        let has_bars = separator == Separator::Bars;
-        let cells_min = if has_bars { 1 } else { 2 };
-        if names.len() < cells_min || !names.iter().all(|cell| can_be_column_name(cell, text)) {
-            return None;
-        }
-
-        let meanings: Vec<ColumnMeaning> = names.iter().filter_map(|cell| ColumnMeaning::from_header(cell)).collect();
-        let names_victims = meanings.contains(&ColumnMeaning::Victim);
-        let next_row = sample_rows(below, separator).next()?;
-        let has_same_width = next_row.len() == cells.len();
+        let candidate = HeaderCandidate::parse(text, below, separator, is_commented)?;
 
         // A sentence such as "During the infection, victims are asked for their password." is not a header.
-        if is_sentence(text) && !has_bars && !begins_with_value_rows(below, separator) {
+        if is_sentence(text) && separator != Separator::Bars && !begins_with_value_rows(below, separator) {
             return None;
         }
 
-        let is_header = if meanings.iter().any(|meaning| meaning.has_values()) || names_victims {
-            // It names a column of values, so the rows below need not match it exactly.
-            let is_divided = || sample_rows(below, separator).take(3).any(|row| row.len() != 1);
-            let is_fully_known = meanings.len() == names.len() && !is_commented && separator != Separator::Spaces;
-            let is_mostly_known = names_victims || 2 * meanings.len() > names.len();
-            has_bars
-                || has_same_width
-                || is_mostly_known && !is_commented && is_divided()
-                || is_fully_known && meanings.contains(&ColumnMeaning::Comment)
-        } else {
-            // Otherwise only the layout can show that it is a header.
-            let is_short = names.iter().all(|cell| split_words(cell).len() <= UNKNOWN_HEADER_WORDS_MAX);
-            let is_underlined = has_bars && below.first().is_some_and(|line| line.contains("--"));
-            is_underlined || has_same_width && is_short && !is_commented && has_value_cell(&next_row)
-        };
-
-        is_header.then_some(Self { separator, known: meanings.len(), names_victims, cells })
+        let names_victims = candidate.meanings.contains(&ColumnMeaning::Victim);
+        let names_values = names_victims || candidate.meanings.iter().any(|meaning| meaning.has_values());
+        let is_header = if names_values { candidate.is_header_by_names() } else { candidate.is_header_by_layout() };
+        is_header.then_some(Self { separator, known: candidate.meanings.len(), names_victims, cells: candidate.cells })
     }
 
     /// Header cells that need review, because the line may really be a sentence with commas.
@@ -152,6 +128,74 @@ impl Header {
         };
         find_signs_in_split_sentence(self.cells.iter().filter(|cell| !is_field(cell)))
     }
+}
+
+/// A line whose cells could all be column names, and that has a row below it.
+struct HeaderCandidate<'l> {
+    separator: Separator,
+    is_commented: bool,
+    cells: Vec<String>,
+    meanings: Vec<ColumnMeaning>,
+    below: &'l [&'l str],
+    next_row: Vec<String>,
+}
+
+impl<'l> HeaderCandidate<'l> {
+    fn parse(text: &str, below: &'l [&'l str], separator: Separator, is_commented: bool) -> Option<Self> {
+        let cells = separator.split(text);
+        let names: Vec<&String> = cells.iter().filter(|cell| !cell.is_empty()).collect();
+        let cells_min = if separator == Separator::Bars { 1 } else { 2 };
+        if names.len() < cells_min || !names.iter().all(|cell| can_be_column_name(cell, text)) {
+            return None;
+        }
+
+        let meanings = names.iter().filter_map(|cell| ColumnMeaning::from_header(cell)).collect();
+        let next_row = sample_rows(below, separator).next()?;
+        Some(Self { separator, is_commented, cells, meanings, below, next_row })
+    }
+
+    /// Judges a line that names a column of values. The rows below need not match it exactly.
+    fn is_header_by_names(&self) -> bool {
+        if self.separator == Separator::Bars || self.next_row.len() == self.cells.len() {
+            return true;
+        }
+        if self.is_commented {
+            return false;
+        }
+
+        let names = self.cells.iter().filter(|cell| !cell.is_empty()).count();
+        let is_mostly_known = self.meanings.contains(&ColumnMeaning::Victim) || 2 * self.meanings.len() > names;
+        if is_mostly_known && sample_rows(self.below, self.separator).take(3).any(|row| row.len() != 1) {
+            return true;
+        }
+
+        let is_fully_known = self.meanings.len() == names && self.separator != Separator::Spaces;
+        is_fully_known && self.meanings.contains(&ColumnMeaning::Comment)
+    }
+
+    /// Judges a line that names no column of values: it must be underlined, or fit a row of values below it.
+    fn is_header_by_layout(&self) -> bool {
+        if self.separator == Separator::Bars && self.below.first().is_some_and(|line| line.contains("--")) {
+            return true;
+        }
+
+        let is_short = self.cells.iter().all(|cell| split_words(cell).len() <= UNKNOWN_HEADER_WORDS_MAX);
+        self.next_row.len() == self.cells.len() && is_short && !self.is_commented && has_value_cell(&self.next_row)
+    }
+}
+
+/// Splits a line that could be the first row of a table without a header.
+fn split_first_row(line: &str, separator: Separator) -> Option<Vec<String>> {
+    if separator == Separator::Spaces || !separator.can_split(line) {
+        return None;
+    }
+
+    // `http://evil.example/?a=1,2` and `192.0.2.1|443` are single values.
+    let cells = separator.split(line);
+    let is_one_value = cell::has_only_values(line)
+        && (line.contains(['?', '|']) || cells.iter().all(|cell| cell.is_empty() || cell::has_only_values(cell)));
+    let is_row = has_value_cell(&cells) && (!is_one_value || separator == Separator::Bars);
+    is_row.then_some(cells)
 }
 
 impl Table {
@@ -175,31 +219,19 @@ impl Table {
         let (first, _) = line::split_trailing_remark(first);
 
         for separator in SEPARATORS {
-            if separator == Separator::Spaces || !separator.can_split(first) {
-                continue;
-            }
-
-            let cells = separator.split(first);
-            // `http://evil.example/?a=1,2` and `192.0.2.1|443` are single values.
-            let is_one_value = cell::has_only_values(first)
-                && (first.contains(['?', '|'])
-                    || cells.iter().all(|cell| cell.is_empty() || cell::has_only_values(cell)));
-            if !has_value_cell(&cells) || is_one_value && separator != Separator::Bars {
-                continue;
-            }
-
+            let Some(cells) = split_first_row(first, separator) else { continue };
             let sample: Vec<_> = sample_rows(lines, separator).take(SAMPLED_ROWS).collect();
             let divided: Vec<_> = sample.iter().filter(|row| row.len() > 1).cloned().collect();
-            if separator == Separator::Bars || 2 * divided.len() > sample.len() {
-                let width = divided.iter().map(Vec::len).max().unwrap_or(0).max(cells.len());
-                let sample = if divided.is_empty() { &sample } else { &divided };
-                let columns = infer_columns(&vec![String::new(); width], sample, choices)?;
-                let has_values = columns.iter().any(|column| column.meaning.has_values());
-                if !has_values {
-                    return Ok(None);
-                }
-                return Ok(Some(Self::from_columns(separator, columns, 0, sample)));
+            if separator != Separator::Bars && 2 * divided.len() <= sample.len() {
+                continue;
             }
+
+            // The first separator that fits decides.
+            let width = divided.iter().map(Vec::len).max().unwrap_or(0).max(cells.len());
+            let sample = if divided.is_empty() { &sample } else { &divided };
+            let columns = infer_columns(&vec![String::new(); width], sample, choices)?;
+            let has_values = columns.iter().any(|column| column.meaning.has_values());
+            return Ok(has_values.then(|| Self::from_columns(separator, columns, 0, sample)));
         }
         Ok(None)
     }

@@ -36,19 +36,8 @@ impl<'t> TextLine<'t> {
     pub(super) fn parse(line: &'t str, context_signs: RestrictionSigns) -> Self {
         let text = line.trim_matches(PADDING);
         let word_count = text.split_whitespace().take(PHRASE_WORDS_MAX + 1).count();
+        let signs = add_line_signs(text, word_count, context_signs);
 
-        // A short line can be a stamp such as `** RED **`, so read it like a cell.
-        let mut signs = context_signs;
-        if word_count <= ROLE_WORDS_MAX && signs.is_empty() && !text.to_ascii_lowercase().contains("tlp") {
-            signs = signs::in_cell(text.trim_matches(['#', '/', '!', '=', '*', '-', ':', ' ']));
-        }
-
-        // A handling field is either two cells, as in `TLP,red`, or a key and a value.
-        if let Some((key, value)) = text.split_once([',', ';', '\t'])
-            && signs::field_kind(key).is_some()
-        {
-            signs = signs.and(signs::in_field(key, value.trim_matches(PADDING)));
-        }
         let field = split_key_value(strip_bullet(text)).filter(|(key, value)| !key.is_empty() && !value.is_empty());
         let handling = field.and_then(|(key, value)| handling::find_signs_in_line(key, value));
 
@@ -74,4 +63,20 @@ impl<'t> TextLine<'t> {
             || (self.is_mistyped_value && self.date.is_none())
             || !self.text.contains(char::is_alphanumeric)
     }
+}
+
+/// Adds the restrictions that a line states as a stamp or as two cells.
+fn add_line_signs(text: &str, word_count: usize, mut signs: RestrictionSigns) -> RestrictionSigns {
+    // A short line can be a stamp such as `** RED **`, so read it like a cell.
+    if word_count <= ROLE_WORDS_MAX && signs.is_empty() && !text.to_ascii_lowercase().contains("tlp") {
+        signs = signs::in_cell(text.trim_matches(['#', '/', '!', '=', '*', '-', ':', ' ']));
+    }
+
+    // A handling field can be two cells, as in `TLP,red`.
+    if let Some((key, value)) = text.split_once([',', ';', '\t'])
+        && signs::field_kind(key).is_some()
+    {
+        signs = signs.and(signs::in_field(key, value.trim_matches(PADDING)));
+    }
+    signs
 }

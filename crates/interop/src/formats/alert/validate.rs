@@ -144,17 +144,23 @@ impl Alert {
         faults.require("aware_at", self.aware_at <= Some(TIME_MAX), "must be in POSIX seconds");
         faults.require("acknowledge_by", self.acknowledge_by <= Some(TIME_MAX), "must be in POSIX seconds");
 
-        if let Some(SensorReport { kind, asset, geometry, imagery }) = &self.sensor {
-            faults.check_line("sensor.kind", kind, TITLE_CHARS_MAX);
-            faults.check_line("sensor.asset", asset, TITLE_CHARS_MAX);
-            if let Some(reason) = geometry.as_ref().and_then(|geometry| geometry.find_fault()) {
-                faults.add("sensor.geometry", reason);
-            }
-            let is_reference = |text: &str| text.len() <= REFERENCE_CHARS_MAX && !text.contains(char::is_control);
-            faults.check_list("sensor.imagery", imagery, is_reference, "one line of at most 2,048 bytes");
+        if let Some(sensor) = &self.sensor {
+            check_sensor_report(sensor, &mut faults);
         }
         faults
     }
+}
+
+fn check_sensor_report(sensor: &SensorReport, faults: &mut FieldErrors) {
+    let SensorReport { kind, asset, geometry, imagery } = sensor;
+    faults.check_line("sensor.kind", kind, TITLE_CHARS_MAX);
+    faults.check_line("sensor.asset", asset, TITLE_CHARS_MAX);
+    if let Some(reason) = geometry.as_ref().and_then(|geometry| geometry.find_fault()) {
+        faults.add("sensor.geometry", reason);
+    }
+
+    let is_reference = |text: &str| text.len() <= REFERENCE_CHARS_MAX && !text.contains(char::is_control);
+    faults.check_list("sensor.imagery", imagery, is_reference, "one line of at most 2,048 bytes");
 }
 
 impl Message {

@@ -66,31 +66,13 @@ impl Format for AttachmentFormat {
         let manifest = parse_manifest(native).ok_or(ParseError::NotThisFormat { format: "attachment", reason })?;
         let marking = Marking::stated(HandlingRules::new(manifest.tlp))?;
 
-        let is_telemetry = manifest.description.kind.is_telemetry();
-        let mut container = UnitSpec::new(UnitKind::Container, "attachment", marking.clone()).with_uuid(manifest.id);
-        if is_telemetry {
-            // Recipients can recognise telemetry only by this tag.
-            container.derived.push(DerivedUnit {
-                kind: UnitKind::Tag,
-                type_name: "tag".to_owned(),
-                uuid: None,
-                marking: marking.clone(),
-                fields: vec![("tag", Value::from(TELEMETRY_TAG).to_string())],
-            });
-        }
+        let container = build_container(&manifest, &marking);
 
         // The file name, the hash and the related object become units of their own, so that search finds them.
         let about = manifest.description.about.as_deref().and_then(|text| ObjectUuid::parse_hyphenated(text).ok());
-        let units = json::cut(&json::parse(native)?, container, |place, _| {
-            let new_unit = |kind, type_name: &str| UnitSpec::new(kind, type_name, marking.clone());
-            Ok(match place {
-                [Step::Key("name")] => Some(new_unit(UnitKind::Attribute, FILE_NAME)),
-                [Step::Key("sha256")] => Some(new_unit(UnitKind::Attribute, "sha256")),
-                [Step::Key("about")] => about.map(|uuid| new_unit(UnitKind::Other, ABOUT).with_uuid(uuid)),
-                _ => None,
-            })
-        })?;
+        let units = json::cut(&json::parse(native)?, container, |place, _| Ok(choose_unit(place, about, &marking)))?;
 
+        let is_telemetry = manifest.description.kind.is_telemetry();
         let kind = if is_telemetry { ObjectKind::Telemetry } else { ObjectKind::Intelligence };
         let object = new_object(ATTACHMENT_MEDIA_TYPE, manifest.id, VERSION, marking, units, native);
         Ok(vec![ParsedObject { object: CtiObject { kind, ..object }, warnings: vec![Warning::ContentNotInspected] }])
@@ -127,6 +109,32 @@ impl Format for AttachmentFormat {
 
     fn schema(&self) -> &dyn Schema {
         &AttachmentSchema
+    }
+}
+
+/// Builds the container unit. That of telemetry gets a tag, the only thing by which recipients can recognise it.
+fn build_container(manifest: &Manifest, marking: &Marking) -> UnitSpec {
+    let mut container = UnitSpec::new(UnitKind::Container, "attachment", marking.clone()).with_uuid(manifest.id);
+    if manifest.description.kind.is_telemetry() {
+        container.derived.push(DerivedUnit {
+            kind: UnitKind::Tag,
+            type_name: "tag".to_owned(),
+            uuid: None,
+            marking: marking.clone(),
+            fields: vec![("tag", Value::from(TELEMETRY_TAG).to_string())],
+        });
+    }
+    container
+}
+
+/// Returns the unit that a field of the manifest becomes, or `None` if it stays in the container.
+fn choose_unit(place: &[Step<'_>], about: Option<ObjectUuid>, marking: &Marking) -> Option<UnitSpec> {
+    let new_unit = |kind, type_name: &str| UnitSpec::new(kind, type_name, marking.clone());
+    match place {
+        [Step::Key("name")] => Some(new_unit(UnitKind::Attribute, FILE_NAME)),
+        [Step::Key("sha256")] => Some(new_unit(UnitKind::Attribute, "sha256")),
+        [Step::Key("about")] => about.map(|uuid| new_unit(UnitKind::Other, ABOUT).with_uuid(uuid)),
+        _ => None,
     }
 }
 

@@ -54,19 +54,24 @@ fn build_index(files: &[&str]) -> GuardIndex {
             continue;
         }
 
-        // `?` tells maintainers that no public data confirms an entry.
-        for entry in line.split_whitespace().map(|entry| entry.trim_end_matches('?')) {
-            if let Some(network) = parse_network(entry) {
-                index.add_network(network);
-            } else if entry.contains('.') || scope == GuardScope::TreeAndUrls {
-                index.add_name(entry, scope, is_shared);
-            } else {
-                index.add(&Observable::read(entry), scope);
-            }
-        }
+        add_entries(&mut index, line, scope, is_shared);
     }
 
     index.finish()
+}
+
+/// Indexes the networks, names and other values in one line.
+fn add_entries(index: &mut GuardIndex, line: &str, scope: GuardScope, is_shared: bool) {
+    // `?` tells maintainers that no public data confirms an entry.
+    for entry in line.split_whitespace().map(|entry| entry.trim_end_matches('?')) {
+        if let Some(network) = parse_network(entry) {
+            index.add_network(network);
+        } else if entry.contains('.') || scope == GuardScope::TreeAndUrls {
+            index.add_name(entry, scope, is_shared);
+        } else {
+            index.add(&Observable::read(entry), scope);
+        }
+    }
 }
 
 fn parse_section_heading(line: &str) -> Option<(BenignCategory, GuardScope)> {

@@ -65,6 +65,32 @@ pub(super) struct NameMatches<'a> {
     pub(super) shared_len: usize,
 }
 
+impl<'a> NameMatches<'a> {
+    /// Records an entry for the name itself. One in its own right replaces one that is only the parent of another.
+    fn record_exact(&mut self, entry: &GuardedName, category: &'a BenignCategory) {
+        if self.exact.is_none_or(|(scope, _)| scope == GuardScope::Parent && scope < entry.scope) {
+            self.exact = Some((entry.scope, category));
+        }
+    }
+
+    /// Records an entry for a parent of the name. Its scope says whether it protects this subdomain.
+    fn record_parent(&mut self, name: &str, parent: &'a str, entry: &GuardedName, category: &'a BenignCategory) {
+        if entry.is_shared {
+            self.shared_len = self.shared_len.max(parent.len());
+        }
+
+        let is_www = entry.scope >= GuardScope::Host && name.strip_prefix("www.") == Some(parent);
+        if entry.scope >= GuardScope::Tree || is_www {
+            self.parent.get_or_insert((parent, category));
+        }
+
+        let is_nearest = self.site.is_none_or(|(site, _)| site.len() < parent.len());
+        if entry.scope == GuardScope::Site && is_nearest {
+            self.site = Some((parent, category));
+        }
+    }
+}
+
 impl GuardIndex {
     /// Sets the category of the entries that follow.
     pub(super) fn begin_category(&mut self, category: BenignCategory) {
@@ -146,29 +172,11 @@ impl GuardIndex {
                 matches.urls.get_or_insert((suffix, category));
             }
 
-            // The name itself. An entry in its own right replaces one that exists only as the parent of another.
             if suffix.len() == name.len() {
-                let is_better =
-                    matches.exact.is_none_or(|(scope, _)| scope == GuardScope::Parent && scope < entry.scope);
-                if is_better {
-                    matches.exact = Some((entry.scope, category));
-                }
+                matches.record_exact(entry, category);
                 return;
             }
-
-            // A parent of the name. Its scope says whether it protects this subdomain.
-            if entry.is_shared {
-                matches.shared_len = matches.shared_len.max(suffix.len());
-            }
-            let is_www = entry.scope >= GuardScope::Host && name.strip_prefix("www.") == Some(suffix);
-            if entry.scope >= GuardScope::Tree || is_www {
-                matches.parent.get_or_insert((suffix, category));
-            }
-
-            let is_nearest = matches.site.is_none_or(|(site, _)| site.len() < suffix.len());
-            if entry.scope == GuardScope::Site && is_nearest {
-                matches.site = Some((suffix, category));
-            }
+            matches.record_parent(name, suffix, entry, category);
         }
     }
 

@@ -112,17 +112,9 @@ fn reason_for_list(list: &WarningList) -> BenignReason {
 
 /// Adds the networks and domain names of a warning list to the index.
 fn index_list(index: &mut GuardIndex, list: &WarningList) {
-    // Rankings and lists of hosting services get a narrow scope, or they would protect phishing pages hosted there.
-    // Only its title tells such a list apart.
     let title = list.name.to_lowercase();
     let is_shared = SHARED_HOSTING_WORDS.iter().any(|words| title.contains(words));
-    let scope = match list.kind {
-        ListKind::Hostname if is_shared => GuardScope::Host,
-        ListKind::Hostname if title.starts_with("top ") => GuardScope::Site,
-        ListKind::Hostname if ListedValueKind::Url.is_covered_by(list) => GuardScope::TreeAndUrls,
-        ListKind::Hostname => GuardScope::Tree,
-        _ => GuardScope::Host,
-    };
+    let scope = choose_scope(list, &title, is_shared);
 
     for network in list.networks() {
         index.add_network(network);
@@ -138,19 +130,34 @@ fn index_list(index: &mut GuardIndex, list: &WarningList) {
         } else if list.kind == ListKind::Hostname {
             index.add_name(entry, scope, is_shared);
         } else if has_names && entry.contains('.') {
-            // Lists of whole values write `.example.com` for a domain with its subdomains.
-            let (name, scope) = match entry.strip_prefix('.') {
-                Some(name) => (name, GuardScope::Site),
-                None => (entry, scope),
-            };
-
-            let is_dns_form =
-                name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_'));
-            if is_dns_form {
-                index.add_name(name.trim_end_matches('.'), scope, is_shared);
-            } else if let Some(name) = DomainName::read(name) {
-                index.add_name(name.as_str(), scope, is_shared);
-            }
+            add_domain_value(index, entry, scope, is_shared);
         }
+    }
+}
+
+/// Rankings and lists of hosting services get a narrow scope, or they would protect phishing pages hosted there.
+/// Only its title tells such a list apart.
+fn choose_scope(list: &WarningList, title: &str, is_shared: bool) -> GuardScope {
+    match list.kind {
+        ListKind::Hostname if is_shared => GuardScope::Host,
+        ListKind::Hostname if title.starts_with("top ") => GuardScope::Site,
+        ListKind::Hostname if ListedValueKind::Url.is_covered_by(list) => GuardScope::TreeAndUrls,
+        ListKind::Hostname => GuardScope::Tree,
+        _ => GuardScope::Host,
+    }
+}
+
+/// Indexes a domain from a list of whole values, which writes `.example.com` for a domain with its subdomains.
+fn add_domain_value(index: &mut GuardIndex, entry: &str, scope: GuardScope, is_shared: bool) {
+    let (name, scope) = match entry.strip_prefix('.') {
+        Some(name) => (name, GuardScope::Site),
+        None => (entry, scope),
+    };
+
+    let is_dns_form = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_'));
+    if is_dns_form {
+        index.add_name(name.trim_end_matches('.'), scope, is_shared);
+    } else if let Some(name) = DomainName::read(name) {
+        index.add_name(name.as_str(), scope, is_shared);
     }
 }

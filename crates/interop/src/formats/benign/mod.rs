@@ -79,7 +79,24 @@ impl Default for Guard {
 impl Guard {
     /// Builds a guard from the built-in data, the warning lists and a hub's own values.
     pub fn new(lists: Arc<IndexedLists>, values: &LocalValues) -> Self {
-        let LocalValues { own, constituents, benign, allowed, declared: declarations } = values;
+        let as_network =
+            |value: &Observable| if let Observable::Network(network) = value { Some(*network) } else { None };
+        let allowed_networks: Vec<IpNet> = values.allowed.iter().filter_map(as_network).collect();
+        let generation = compute_generation(&lists, values);
+
+        Self {
+            local: Self::index_local_values(values),
+            declared: Self::index_declared_sites(&values.declared),
+            lists,
+            allowed: values.allowed.iter().cloned().collect(),
+            allowed_networks: IpNet::aggregate(&allowed_networks),
+            generation,
+        }
+    }
+
+    /// Indexes the values of the hub, its operator and its constituents.
+    fn index_local_values(values: &LocalValues) -> GuardIndex {
+        let LocalValues { own, constituents, benign, .. } = values;
 
         // A constituent's domain may be a hosting provider's, so its scope leaves out the subdomains of tenants.
         let mut local = GuardIndex::default();
@@ -93,7 +110,11 @@ impl Guard {
                 local.add(entry, scope);
             }
         }
+        local.finish()
+    }
 
+    /// Indexes the sites that each hub has declared benign.
+    fn index_declared_sites(declarations: &[(String, Vec<Observable>)]) -> GuardIndex {
         let mut declared = GuardIndex::default();
         for (hub, sites) in declarations.iter().filter(|(_, sites)| !sites.is_empty()) {
             declared.begin_category(BenignCategory::Declared(hub.as_str().into()));
@@ -101,20 +122,7 @@ impl Guard {
                 declared.add(site, GuardScope::Site);
             }
         }
-
-        let as_network =
-            |value: &Observable| if let Observable::Network(network) = value { Some(*network) } else { None };
-        let allowed_networks: Vec<IpNet> = allowed.iter().filter_map(as_network).collect();
-        let generation = compute_generation(&lists, values);
-
-        Self {
-            local: local.finish(),
-            declared: declared.finish(),
-            lists,
-            allowed: allowed.iter().cloned().collect(),
-            allowed_networks: IpNet::aggregate(&allowed_networks),
-            generation,
-        }
+        declared.finish()
     }
 
     /// A digest of everything that the guard is built from, for caches. It is the same in every process.
@@ -129,7 +137,15 @@ impl Guard {
 
     /// Why a value must be kept off block lists; `None` if it may be blocked.
     pub fn check(&self, value: &Observable) -> Option<BenignReason> {
-        let reason = match value {
+        let reason = self.check_indexes(value).or_else(|| self.check_unindexed_lists(value))?;
+
+        // An operator's exception overrides every source.
+        if self.allowed.contains(value) { None } else { Some(reason) }
+    }
+
+    /// Looks a value up in the indexes for its kind.
+    fn check_indexes(&self, value: &Observable) -> Option<BenignReason> {
+        match value {
             Observable::Address(address) => self.check_network((*address).into()),
             Observable::Network(network) => self.check_network(*network),
             Observable::Domain(name) => self.check_name(name.as_str()),
@@ -140,21 +156,13 @@ impl Guard {
             }
             Observable::Digest(_) | Observable::FuzzyHash(_) => self.check_other_value(value),
             _ => None,
-        };
+        }
+    }
 
-        let reason = match reason {
-            Some(reason) => reason,
-            None => {
-                let listed = self.lists.find(value)?;
-                if self.is_in_allowed_network(value) {
-                    return None;
-                }
-                listed
-            }
-        };
-
-        // An operator's exception overrides every source.
-        if self.allowed.contains(value) { None } else { Some(reason) }
+    /// Looks a value up in the remaining warning lists, unless the operator allows blocking its network.
+    fn check_unindexed_lists(&self, value: &Observable) -> Option<BenignReason> {
+        let reason = self.lists.find(value)?;
+        if self.is_in_allowed_network(value) { None } else { Some(reason) }
     }
 
     /// Returns a reason if any of the indicator's values is known to be benign. Detection rules are not checked.
@@ -263,22 +271,12 @@ impl Guard {
         let is_root = matches!(path, "" | "/" | "/?");
 
         let reason = match builtin::parse_network(host) {
+            Some(address) if is_root => self.check_network(address)?,
             Some(address) => {
-                let reason = self.check_network(address)?;
-                if !is_root && reason.category != BenignCategory::SpecialPurpose {
-                    return None;
-                }
-                reason
+                self.check_network(address).filter(|reason| reason.category == BenignCategory::SpecialPurpose)?
             }
             None if is_root => self.check_name(host)?,
-            None => {
-                let (entry, category) = self.find_name_matches(host).urls?;
-                // A phishing page on a popular host may still be blocked, even if a warning list contains that host.
-                if is_popular_host(host) && *category != BenignCategory::SpecialPurpose {
-                    return None;
-                }
-                BenignReason::from_enclosing_entry(category, entry)
-            }
+            None => self.check_pages_of_host(host)?,
         };
 
         // An operator's exception for a host also applies to its URLs.
@@ -286,6 +284,17 @@ impl Guard {
             return None;
         }
         Some(reason.inherit_from_host(host))
+    }
+
+    /// Why even URLs with a path on this host must be kept off block lists.
+    fn check_pages_of_host(&self, host: &str) -> Option<BenignReason> {
+        let (entry, category) = self.find_name_matches(host).urls?;
+
+        // A phishing page on a popular host may still be blocked, even if a warning list contains that host.
+        if is_popular_host(host) && *category != BenignCategory::SpecialPurpose {
+            return None;
+        }
+        Some(BenignReason::from_enclosing_entry(category, entry))
     }
 }
 

@@ -116,6 +116,7 @@ impl EventUnits {
         let Some(container) = view.units().of_kind(UnitKind::Container).next() else { return Ok(None) };
         let is_for_server = target == ConversionTarget::Server;
 
+        // The event starts with its header, and has the marking of the source as a whole.
         let mut builder = EventBuilder {
             schema,
             view,
@@ -127,11 +128,13 @@ impl EventUnits {
             losses: LossCounter { has_texts: is_for_server, ..LossCounter::default() },
         };
 
+        // Each distinct indicator becomes an attribute. Without any, there is nothing to convert.
         let attribute_count = builder.add_attributes();
         if attribute_count == 0 {
             return Ok(None);
         }
 
+        // A MISP server also gets tags of its own, and the source's texts as event reports.
         builder.add_event_tags();
         if is_for_server {
             builder.add_server_tags(format.name());
@@ -159,14 +162,7 @@ impl EventBuilder<'_> {
     fn add_attributes(&mut self) -> usize {
         let view = self.view;
         let event_uuid = view.share().uuid;
-
-        // Where a value is both merely observed and marked for detection, a server gets only the latter.
-        let mut detection_uuids = HashSet::new();
-        if self.target == ConversionTarget::Server {
-            for indicator in indicator::indicators(self.schema, view).filter(|indicator| indicator.to_detect) {
-                detection_uuids.insert(self.target.attribute_uuid(&event_uuid, &indicator));
-            }
-        }
+        let detection_uuids = self.collect_detection_uuids();
 
         let mut added_uuids = HashSet::new();
         for source in view.units().iter() {
@@ -176,6 +172,7 @@ impl EventBuilder<'_> {
             };
             self.losses.has_expiry |= indicator.valid_until.is_some();
 
+            // Where a value is both merely observed and marked for detection, a server gets only the latter.
             indicator.uuid = self.target.attribute_uuid(&event_uuid, &indicator);
             if !indicator.to_detect && detection_uuids.contains(&indicator.uuid) {
                 continue;
@@ -187,6 +184,19 @@ impl EventBuilder<'_> {
             }
         }
         added_uuids.len()
+    }
+
+    /// Collects the UUIDs of the attributes that are marked for detection, if the event is for a server.
+    fn collect_detection_uuids(&self) -> HashSet<ObjectUuid> {
+        if self.target != ConversionTarget::Server {
+            return HashSet::new();
+        }
+
+        let event_uuid = self.view.share().uuid;
+        indicator::indicators(self.schema, self.view)
+            .filter(|indicator| indicator.to_detect)
+            .map(|indicator| self.target.attribute_uuid(&event_uuid, &indicator))
+            .collect()
     }
 
     /// Adds one attribute, with the tags of its source element and its own conditions of use.
@@ -304,7 +314,7 @@ fn build_attribute_unit(indicator: Indicator, path: &[PathStep], target: Convers
         ("timestamp", indicator.modified.to_string().into()),
     ];
 
-    let format_time = |seconds: u64| Some(Timestamp::from_second(seconds.try_into().ok()?).ok()?.to_string());
+    // Add the optional fields that are set. The expiry is for readers only, and is not sent to a MISP server.
     let valid_until = if target == ConversionTarget::Reading { indicator.valid_until } else { None };
     let optional_fields = [
         ("first_seen", indicator.first_seen.and_then(format_time)),
@@ -324,6 +334,11 @@ fn build_attribute_unit(indicator: Indicator, path: &[PathStep], target: Convers
     }
 
     Unit { uuid: Some(uuid), ..build_unit(UnitKind::Attribute, &type_name, &marking, path, fields) }
+}
+
+/// Formats POSIX seconds as RFC 3339, if they are in range.
+fn format_time(seconds: u64) -> Option<String> {
+    Some(Timestamp::from_second(seconds.try_into().ok()?).ok()?.to_string())
 }
 
 fn build_tag_unit(name: &str, marking: &Marking, owner: &[PathStep]) -> Unit {

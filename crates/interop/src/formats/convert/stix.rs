@@ -82,8 +82,13 @@ fn rebuild_stix_objects(view: &VerifiedView) -> Result<StixObjects, RebuildError
     })?;
     losses.extend(json::generalised_losses(view.units()));
 
-    // The TLP definitions are predefined, but many consumers expect them in the bundle. Add those that it lacks.
-    for object in &objects {
+    add_missing_tlp_definitions(&mut objects, tlp_definitions);
+    Ok(StixObjects { objects, losses })
+}
+
+/// Adds the TLP definitions that the objects lack. They are predefined, but many consumers expect them in the bundle.
+fn add_missing_tlp_definitions(objects: &mut Vec<StixObject>, mut tlp_definitions: BTreeMap<String, Marking>) {
+    for object in objects.iter() {
         tlp_definitions.remove(&object.id);
     }
     for (id, marking) in tlp_definitions {
@@ -93,8 +98,6 @@ fn rebuild_stix_objects(view: &VerifiedView) -> Result<StixObjects, RebuildError
             objects.push(StixObject::from_value(&definition, marking));
         }
     }
-
-    Ok(StixObjects { objects, losses })
 }
 
 /// Records the TLP definitions that an object refers to. Each gets the marking of the object with the lowest TLP that uses it.

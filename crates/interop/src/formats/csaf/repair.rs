@@ -44,10 +44,22 @@ fn is_in_head(pointer: &str) -> bool {
 /// Fills in the mandatory metadata that a redacted advisory lacks, with placeholders and with values from its
 /// share.
 fn fill_mandatory_metadata(document: &mut Value, view: &VerifiedView) {
-    let share = view.share();
     let is_2_1 = document.pointer("/document/csaf_version").is_some_and(|version| version == "2.1");
     let standard = if is_2_1 { CsafVersion::V2_1 } else { CsafVersion::V2_0 };
+    fill_defaults(document, build_default_metadata(view, standard));
 
+    // Each revision needs a summary, which policy may have withheld.
+    let history = document.pointer_mut("/document/tracking/revision_history").and_then(Value::as_array_mut);
+    let Some(revisions) = history else { return };
+    for revision in revisions {
+        fill_defaults(revision, json!({ "summary": WITHHELD }));
+    }
+}
+
+/// Builds the metadata that CSAF requires of an advisory, for use where policy has removed the original.
+fn build_default_metadata(view: &VerifiedView, standard: CsafVersion) -> Value {
+    // The id and the times come from the shared object. Everything else is a placeholder.
+    let share = view.share();
     let time = timestamps::format_iso_time(share.version.0);
     let mut defaults = json!({ "document": {
         "category": "csaf_base",
@@ -60,7 +72,8 @@ fn fill_mandatory_metadata(document: &mut Value, view: &VerifiedView) {
         },
     }});
 
-    if is_2_1 {
+    // Since CSAF 2.1, a document must name its schema.
+    if standard == CsafVersion::V2_1 {
         fill_defaults(&mut defaults, json!({ "$schema": standard.schema_url() }));
     }
 
@@ -70,15 +83,7 @@ fn fill_mandatory_metadata(document: &mut Value, view: &VerifiedView) {
         fill_defaults(&mut defaults, json!({ "document": { "distribution": { "tlp": { "label": label } } } }));
     }
 
-    fill_defaults(document, defaults);
-
-    // Each revision needs a summary, which policy may have withheld.
-    let history = document.pointer_mut("/document/tracking/revision_history").and_then(Value::as_array_mut);
-    if let Some(revisions) = history {
-        for revision in revisions {
-            fill_defaults(revision, json!({ "summary": WITHHELD }));
-        }
-    }
+    defaults
 }
 
 /// Adds the members of `defaults` that an object lacks, at any depth.

@@ -65,12 +65,14 @@ impl<'f> Archive<'f> {
 
     /// Decompresses a member, and charges its size to `bytes_left`.
     pub(crate) fn inflate(&mut self, index: usize, bytes_left: &mut usize) -> Result<Vec<u8>> {
-        match self.zip.by_index_raw(index).map(|member| (member.encrypted(), member.compression())) {
-            Ok((false, CompressionMethod::Stored | CompressionMethod::Deflated)) => {}
-            Ok((false, _)) => return Err(ExtractionError::Compression),
-            Ok((true, _)) => return Err(ExtractionError::Encrypted),
-            Err(_) => return Err(ExtractionError::Damaged),
+        let header = self.zip.by_index_raw(index).map_err(|_| ExtractionError::Damaged)?;
+        if header.encrypted() {
+            return Err(ExtractionError::Encrypted);
         }
+        if !matches!(header.compression(), CompressionMethod::Stored | CompressionMethod::Deflated) {
+            return Err(ExtractionError::Compression);
+        }
+        drop(header);
 
         let member = self.zip.by_index(index).map_err(|_| ExtractionError::Damaged)?;
         // Members can overlap, so the compressed bytes count too.
@@ -79,16 +81,20 @@ impl<'f> Archive<'f> {
         if member.size() > limit as u64 {
             return Err(ExtractionError::TooLarge);
         }
+        read_within_limit(member, limit, bytes_left)
+    }
+}
 
-        // The stated size may be false. Reading one byte past the limit shows whether the member exceeds it.
-        let mut bytes = Vec::new();
-        let outcome = member.take(limit as u64 + 1).read_to_end(&mut bytes);
-        spend_budget(bytes_left, bytes.len())?;
+/// Reads a member of at most `limit` bytes, and charges what was read to `bytes_left`, even after an error.
+fn read_within_limit(member: impl Read, limit: usize, bytes_left: &mut usize) -> Result<Vec<u8>> {
+    // The stated size may be false. Reading one byte past the limit shows whether the member exceeds it.
+    let mut bytes = Vec::new();
+    let outcome = member.take(limit as u64 + 1).read_to_end(&mut bytes);
+    spend_budget(bytes_left, bytes.len())?;
 
-        match outcome {
-            Ok(length) if length > limit => Err(ExtractionError::TooLarge),
-            Ok(_) => Ok(bytes),
-            Err(_) => Err(ExtractionError::Damaged),
-        }
+    match outcome {
+        Ok(length) if length > limit => Err(ExtractionError::TooLarge),
+        Ok(_) => Ok(bytes),
+        Err(_) => Err(ExtractionError::Damaged),
     }
 }

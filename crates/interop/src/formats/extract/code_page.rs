@@ -145,25 +145,12 @@ impl<'b> LegacyText<'b> {
         let guess = |domain: &str| {
             CodePage(CodePageTable::Standard(detector.guess(Some(domain.as_bytes()), Utf8Detection::Deny)))
         };
-        let is_plausible = |page: &CodePage| page.decode(&sample).lines().all(is_one_language);
 
         // The detector favours the code page of a domain's country, so ask it without a country, then for each
         // region.
         let generic = guess("com");
         let guesses = [generic].into_iter().chain(WINDOWS.map(|(_, domain)| guess(domain)));
-        let mut candidates: Vec<CodePage> = guesses.filter(is_plausible).collect();
-        if candidates.is_empty() {
-            candidates.extend(WINDOWS.iter().filter_map(|(name, _)| name.parse().ok()).filter(is_plausible));
-        }
-
-        if candidates.is_empty() {
-            // A wrong multi-byte encoding would swallow ASCII letters.
-            let is_single_byte = matches!(generic.0, CodePageTable::Standard(encoding) if encoding.is_single_byte());
-            if is_single_byte {
-                candidates.push(generic);
-            }
-            candidates.extend([CodePage::windows_1252(), generic]);
-        }
+        let candidates = list_candidates(&sample, guesses, generic);
 
         let code_page = candidates.first().copied().unwrap_or(generic);
         let text = code_page.decode(&sample);
@@ -194,6 +181,24 @@ impl<'b> LegacyText<'b> {
             let others = others.collect();
             (text, others)
         })
+    }
+}
+
+/// Lists the guesses that yield a European alphabet, or else the Windows code pages that do, or else fallbacks.
+fn list_candidates(sample: &[u8], guesses: impl Iterator<Item = CodePage>, generic: CodePage) -> Vec<CodePage> {
+    let is_plausible = |page: &CodePage| page.decode(sample).lines().all(is_one_language);
+    let mut candidates: Vec<CodePage> = guesses.filter(is_plausible).collect();
+    if candidates.is_empty() {
+        candidates.extend(WINDOWS.iter().filter_map(|(name, _)| name.parse().ok()).filter(is_plausible));
+    }
+    if !candidates.is_empty() {
+        return candidates;
+    }
+
+    // A wrong multi-byte encoding would swallow ASCII letters.
+    match generic.0 {
+        CodePageTable::Standard(encoding) if encoding.is_single_byte() => vec![generic, CodePage::windows_1252()],
+        _ => vec![CodePage::windows_1252(), generic],
     }
 }
 

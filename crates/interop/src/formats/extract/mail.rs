@@ -134,6 +134,8 @@ impl Mail {
         let [inside, epilogue] = closed.as_slice() else { return Err(ExtractionError::Damaged) };
         let sections = split_at_lines(inside, |line, _| is_delimiter(line, b""))?;
         let [preamble, entities @ ..] = sections.as_slice() else { return Err(ExtractionError::Damaged) };
+
+        // Mail programs do not show the text around the parts, but it may still hold a label.
         self.add_hidden_part(preamble);
         self.add_hidden_part(epilogue);
 
@@ -142,15 +144,8 @@ impl Mail {
             self.read_entity(entity, role, depth + 1)?;
         }
 
-        // Prefer the HTML body: the plain version has lost the table headings that say whether an address is a victim's.
-        let added = self.parts.get_mut(first..).unwrap_or_default();
-        let has_html_body = added.iter().any(|part| part.role == MimePartRole::Body && part.is_html);
-        if media_type.subtype == "alternative" && has_html_body {
-            for part in added {
-                if part.role == MimePartRole::Body && !part.is_html {
-                    part.role = MimePartRole::Hidden;
-                }
-            }
+        if media_type.subtype == "alternative" {
+            prefer_html_body(self.parts.get_mut(first..).unwrap_or_default());
         }
         Ok(())
     }
@@ -166,29 +161,45 @@ impl Mail {
     /// Records the subject, and the other headers that could hold a label or personal data.
     fn add_headers(&mut self, message: &Message<'_>) {
         for header in message.headers() {
-            let Some(value) = header.value().as_text() else { continue };
-
-            match header.name().to_ascii_lowercase().as_str() {
-                "subject" => {
-                    if !self.subject.is_empty() {
-                        self.subject.push(' ');
-                    }
-                    self.subject.push_str(value);
-                    self.headers.push(TextFragment { place: TextLocation::Margin, text: value.to_owned() });
-                }
-                // RFC 2156: `Personal`, `Private` or `Company-Confidential`.
-                "sensitivity" if value.eq_ignore_ascii_case("normal") => {}
-                "sensitivity" => {
-                    self.headers.push(TextFragment::property("Sensitivity", &format!("Confidential ({value})")))
-                }
-                "msip_labels" => {
-                    let properties = value.split(';').filter_map(|property| property.trim().split_once('='));
-                    self.headers.extend(properties.map(|(name, value)| TextFragment::property(name, value)));
-                }
-                name if OPAQUE.iter().any(|word| name.contains(word)) => {}
-                _ => self.headers.push(TextFragment::property(header.name(), value)),
+            if let Some(value) = header.value().as_text() {
+                self.add_header(header.name(), value);
             }
         }
+    }
+
+    fn add_header(&mut self, name: &str, value: &str) {
+        match name.to_ascii_lowercase().as_str() {
+            "subject" => self.add_subject(value),
+            // RFC 2156: `Personal`, `Private` or `Company-Confidential`.
+            "sensitivity" if value.eq_ignore_ascii_case("normal") => {}
+            "sensitivity" => {
+                self.headers.push(TextFragment::property("Sensitivity", &format!("Confidential ({value})")))
+            }
+            "msip_labels" => {
+                let properties = value.split(';').filter_map(|property| property.trim().split_once('='));
+                self.headers.extend(properties.map(|(name, value)| TextFragment::property(name, value)));
+            }
+            other if OPAQUE.iter().any(|word| other.contains(word)) => {}
+            _ => self.headers.push(TextFragment::property(name, value)),
+        }
+    }
+
+    fn add_subject(&mut self, value: &str) {
+        if !self.subject.is_empty() {
+            self.subject.push(' ');
+        }
+        self.subject.push_str(value);
+        self.headers.push(TextFragment { place: TextLocation::Margin, text: value.to_owned() });
+    }
+}
+
+/// Hides the plain alternatives of an HTML body. They lack the table headings that say whose an address is.
+fn prefer_html_body(parts: &mut [MimePart]) {
+    if !parts.iter().any(|part| part.role == MimePartRole::Body && part.is_html) {
+        return;
+    }
+    for part in parts.iter_mut().filter(|part| part.role == MimePartRole::Body && !part.is_html) {
+        part.role = MimePartRole::Hidden;
     }
 }
 
@@ -228,24 +239,35 @@ fn decode_part(headers: &Message<'_>, media_type: &MediaType<'_>, body: &[u8], i
     };
 
     let charset = media_type.parameter("charset").to_ascii_lowercase();
-    let mut content = match media_type.subtype {
-        _ if media_type.is_encrypted() => Err(ExtractionError::Encrypted),
-        "partial" | "external-body" => Err(ExtractionError::Damaged),
-        _ => decode_body(body, headers.content_transfer_encoding().unwrap_or_default(), &charset),
-    };
-    if media_type.parameter("format").eq_ignore_ascii_case("flowed") {
-        let deletes_space = media_type.parameter("delsp").eq_ignore_ascii_case("yes");
-        content = content.map(|text| join_flowed_lines(&text, deletes_space));
+    let content = decode_content(headers, media_type, body, &charset);
+    let code_page = parse_declared_code_page(&charset, role);
+    MimePart { role, file_name, is_html: media_type.subtype == "html", code_page, content }
+}
+
+/// Undoes the transfer encoding and line wrapping of a part. Fails if it is encrypted or incomplete.
+fn decode_content(headers: &Message<'_>, media_type: &MediaType<'_>, body: &[u8], charset: &str) -> Result<Vec<u8>> {
+    if media_type.is_encrypted() {
+        return Err(ExtractionError::Encrypted);
+    }
+    if matches!(media_type.subtype, "partial" | "external-body") {
+        return Err(ExtractionError::Damaged);
     }
 
-    // Ignore ASCII, and Windows-1252 on attachments: mail programs declare these when they do not know the real encoding.
-    let code_page = match charset.parse::<CodePage>() {
+    let content = decode_body(body, headers.content_transfer_encoding().unwrap_or_default(), charset)?;
+    if media_type.parameter("format").eq_ignore_ascii_case("flowed") {
+        let deletes_space = media_type.parameter("delsp").eq_ignore_ascii_case("yes");
+        return Ok(join_flowed_lines(&content, deletes_space));
+    }
+    Ok(content)
+}
+
+/// Ignores ASCII, and Windows-1252 on attachments: mail programs declare these when they do not know the encoding.
+fn parse_declared_code_page(charset: &str, role: MimePartRole) -> Option<CodePage> {
+    match charset.parse::<CodePage>() {
         Ok(_) if charset.contains("ascii") => None,
         Ok(page) if role == MimePartRole::Attachment && page == CodePage::windows_1252() => None,
         declared => declared.ok(),
-    };
-
-    MimePart { role, file_name, is_html: media_type.subtype == "html", code_page, content }
+    }
 }
 
 /// Decodes the transfer encoding, and converts character sets that are not ASCII-compatible.
@@ -270,8 +292,7 @@ fn join_flowed_lines(text: &[u8], deletes_space: bool) -> Vec<u8> {
     let mut joined = Vec::with_capacity(text.len());
     let mut open_quote_depth = None;
     for line in split_lines(text) {
-        let (quote, rest) = line.split_at(line.iter().take_while(|byte| **byte == b'>').count());
-        let rest = rest.strip_prefix(b" ").unwrap_or(rest);
+        let (quote, rest) = split_quote_marks(line);
 
         // A line continues the previous one only if that was wrapped, and is quoted as deeply.
         if open_quote_depth != Some(quote.len()) {
@@ -281,22 +302,25 @@ fn join_flowed_lines(text: &[u8], deletes_space: bool) -> Vec<u8> {
             joined.extend(quote);
         }
 
-        // A trailing space marks a wrapped line, except in the signature separator `-- `.
-        match rest.strip_suffix(b" \r\n").or_else(|| rest.strip_suffix(b" \n")) {
-            Some(wrapped) if wrapped != b"--" => {
-                joined.extend(wrapped);
-                if !deletes_space {
-                    joined.push(b' ');
-                }
-                open_quote_depth = Some(quote.len());
-            }
-            _ => {
-                joined.extend(rest);
-                open_quote_depth = None;
-            }
-        }
+        // A wrapped line loses its line break, and stays open for the next.
+        let wrapped = strip_soft_break(rest, deletes_space);
+        joined.extend(wrapped.unwrap_or(rest));
+        open_quote_depth = wrapped.is_some().then_some(quote.len());
     }
     joined
+}
+
+/// Splits a line into its leading `>` marks and its text, without the space between them.
+fn split_quote_marks(line: &[u8]) -> (&[u8], &[u8]) {
+    let (quote, rest) = line.split_at(line.iter().take_while(|byte| **byte == b'>').count());
+    (quote, rest.strip_prefix(b" ").unwrap_or(rest))
+}
+
+/// Strips the break of a wrapped line: one with a trailing space, other than the signature separator `-- `.
+fn strip_soft_break(line: &[u8], deletes_space: bool) -> Option<&[u8]> {
+    let with_space = line.strip_suffix(b"\r\n").or_else(|| line.strip_suffix(b"\n"))?;
+    let text = with_space.strip_suffix(b" ").filter(|text| *text != b"--")?;
+    Some(if deletes_space { text } else { with_space })
 }
 
 fn split_lines(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {

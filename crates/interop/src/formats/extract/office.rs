@@ -15,32 +15,10 @@ pub(super) fn read(sink: &mut TextCollector, file: &[u8], cells: CellHandling) -
         return Err(ExtractionError::Archive);
     }
 
-    let body = package.find_word_body();
-    let names = package.names.iter().map(|name| String::from_utf8_lossy(name).to_lowercase());
-    let mut parts: Vec<(usize, String)> = names.enumerate().collect();
-    // The manifest says whether the rest is encrypted, and cells refer to the shared strings.
-    parts.sort_by_key(|(_, name)| !(name.ends_with("manifest.xml") || name.ends_with("sharedstrings.xml")));
-
-    let mut strings = SharedStrings::default();
-    let mut has_pictures = false;
+    // Read the XML parts and the embedded files.
     let first_piece = sink.found.pieces.len();
-    for (index, name) in &parts {
-        let bytes = package.inflate(*index, &mut sink.inflated_left)?;
-        match name.rsplit('.').next().unwrap_or_default() {
-            _ if bytes.is_empty() || DERIVED.iter().any(|derived| name.contains(derived)) => {}
-            "xml" | "rels" | "rdf" | "vml" | "svg" => {
-                let text = decode_text(&bytes).ok_or(ExtractionError::Damaged)?;
-                let first = sink.found.pieces.len();
-                xml::read(sink, &text, location_of_part(name), cells, &mut strings)?;
-                if body == Some(*index) {
-                    sink.mark_body(first);
-                }
-            }
-            extension if PICTURES.contains(&extension) => has_pictures = true,
-            extension if FONTS.contains(&extension) => {}
-            _ => sink.read_embedded_file(&bytes),
-        }
-    }
+    let mut strings = SharedStrings::default();
+    let has_pictures = read_parts(sink, &mut package, cells, &mut strings)?;
 
     // A shared string that no cell uses is invisible, but still travels with the file.
     if cells == CellHandling::Read {
@@ -54,6 +32,50 @@ pub(super) fn read(sink: &mut TextCollector, file: &[u8], cells: CellHandling) -
         sink.record_unread(ExtractionError::Image);
     }
     Ok(())
+}
+
+/// Lists the index and lower-case name of each part, in the order in which they must be read.
+fn list_parts(package: &Archive<'_>) -> Vec<(usize, String)> {
+    let names = package.names.iter().map(|name| String::from_utf8_lossy(name).to_lowercase());
+    let mut parts: Vec<(usize, String)> = names.enumerate().collect();
+    // The manifest says whether the rest is encrypted, and cells refer to the shared strings.
+    parts.sort_by_key(|(_, name)| !(name.ends_with("manifest.xml") || name.ends_with("sharedstrings.xml")));
+    parts
+}
+
+/// Collects the text of each file in an office document's ZIP package. Returns whether any of them is a picture.
+fn read_parts(
+    sink: &mut TextCollector,
+    package: &mut Archive<'_>,
+    cells: CellHandling,
+    strings: &mut SharedStrings,
+) -> Result<bool> {
+    let body = package.find_word_body();
+    let mut has_pictures = false;
+
+    for (index, name) in &list_parts(package) {
+        // Thumbnails, caches and the like have no text of their own.
+        let bytes = package.inflate(*index, &mut sink.inflated_left)?;
+        if bytes.is_empty() || DERIVED.iter().any(|derived| name.contains(derived)) {
+            continue;
+        }
+
+        // The extension says how to read the part.
+        match name.rsplit('.').next().unwrap_or_default() {
+            "xml" | "rels" | "rdf" | "vml" | "svg" => {
+                let text = decode_text(&bytes).ok_or(ExtractionError::Damaged)?;
+                let first = sink.found.pieces.len();
+                xml::read(sink, &text, location_of_part(name), cells, strings)?;
+                if body == Some(*index) {
+                    sink.mark_body(first);
+                }
+            }
+            extension if PICTURES.contains(&extension) => has_pictures = true,
+            extension if FONTS.contains(&extension) => {}
+            _ => sink.read_embedded_file(&bytes),
+        }
+    }
+    Ok(has_pictures)
 }
 
 fn location_of_part(part: &str) -> TextLocation {

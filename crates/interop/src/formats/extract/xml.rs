@@ -181,29 +181,38 @@ impl XmlTextWalker<'_> {
         let own_name = find_attribute(element, "name").map(|name| property_location(&name));
 
         for (key, value) in attributes(element) {
-            let place = match (name, key) {
-                // Word draws a watermark as text along a path.
-                ("textpath", "string") => TextLocation::Margin,
-                ("sheet" | "table", "name") => property_location("sheet"),
-                (_, "descr" | "alt" | "label" | "title" | "tooltip" | "prompt" | "author" | "displayName") => {
-                    property_location(key)
-                }
-                ("Relationship", "Target") | ("a", "href") if value.contains(':') => property_location("link"),
-
-                // A variable's value is filed under the variable's name, which is not collected itself.
-                ("docVar" | "tag" | "user-field-decl", "val" | "string-value") => {
-                    own_name.clone().unwrap_or_else(|| property_location(name))
-                }
-                (_, "name") => continue,
-                (_, "val" | "value") if self.is_properties => {
-                    own_name.clone().unwrap_or_else(|| property_location(name))
-                }
-                _ if self.is_properties && !value.starts_with("http") => property_location(key),
-                _ => continue,
-            };
-            self.sink.push(place, &value)?;
+            if let Some(place) = self.locate_attribute(name, key, &value, own_name.as_ref()) {
+                self.sink.push(place, &value)?;
+            }
         }
         Ok(())
+    }
+
+    /// Says where an attribute's value is filed, or `None` if it is not text for people.
+    fn locate_attribute(
+        &self,
+        name: &str,
+        key: &str,
+        value: &str,
+        own_name: Option<&TextLocation>,
+    ) -> Option<TextLocation> {
+        let variable = || own_name.cloned().unwrap_or_else(|| property_location(name));
+        Some(match (name, key) {
+            // Word draws a watermark as text along a path.
+            ("textpath", "string") => TextLocation::Margin,
+            ("sheet" | "table", "name") => property_location("sheet"),
+            (_, "descr" | "alt" | "label" | "title" | "tooltip" | "prompt" | "author" | "displayName") => {
+                property_location(key)
+            }
+            ("Relationship", "Target") | ("a", "href") if value.contains(':') => property_location("link"),
+
+            // A variable's value is filed under the variable's name, which is not collected itself.
+            ("docVar" | "tag" | "user-field-decl", "val" | "string-value") => variable(),
+            (_, "name") => return None,
+            (_, "val" | "value") if self.is_properties => variable(),
+            _ if self.is_properties && !value.starts_with("http") => property_location(key),
+            _ => return None,
+        })
     }
 
     /// Closes the element's scope, if it has one, and writes the tab, line break or space that it stands for.
@@ -214,17 +223,7 @@ impl XmlTextWalker<'_> {
         self.depth = self.depth.saturating_sub(1);
 
         match name {
-            "c" | "tc" | "table-cell" | "covered-table-cell" => {
-                // The last paragraph of a cell does not end the row.
-                if let Some(scope) = self.scopes.last_mut()
-                    && scope.text.ends_with('\n')
-                    && !scope.text.ends_with("\t\n")
-                {
-                    scope.text.pop();
-                }
-                let count = std::mem::replace(&mut self.repeats, 1);
-                self.end_cells(count)
-            }
+            "c" | "tc" | "table-cell" | "covered-table-cell" => self.close_cell(),
 
             "row" | "tr" | "table-row" => {
                 self.column = 0;
@@ -237,6 +236,18 @@ impl XmlTextWalker<'_> {
             "noBreakHyphen" => self.append_text("-"),
             _ => Ok(()),
         }
+    }
+
+    /// Ends a table cell and its repetitions. The cell's last paragraph does not end the row.
+    fn close_cell(&mut self) -> Result<()> {
+        if let Some(scope) = self.scopes.last_mut()
+            && scope.text.ends_with('\n')
+            && !scope.text.ends_with("\t\n")
+        {
+            scope.text.pop();
+        }
+        let count = std::mem::replace(&mut self.repeats, 1);
+        self.end_cells(count)
     }
 
     fn end_cells(&mut self, count: usize) -> Result<()> {

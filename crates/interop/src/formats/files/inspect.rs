@@ -16,26 +16,9 @@ pub(super) fn find_restriction_signs(file: &[u8], is_text: bool) -> (Restriction
 
     let mut found = RestrictionSigns::default();
     for (position, piece) in extracted.pieces.iter().enumerate() {
-        let in_piece = match &piece.place {
-            // Microsoft Purview's sensitivity label.
-            TextLocation::Property(name) if name.starts_with("MSIP_Label_") && name.ends_with("_Name") => {
-                signs::in_field("classification", &piece.text)
-            }
-            TextLocation::Property(name) => drop_ambiguous_signs(signs::in_field(name, &piece.text)),
-            TextLocation::Margin => {
-                let lines = piece.text.lines().map(signs::in_cell).map(drop_ambiguous_signs);
-                lines.fold(RestrictionSigns::default(), RestrictionSigns::and)
-            }
-
-            // Later pieces of a text file are its decoded forms, which the hub's own scan does not see.
-            TextLocation::Body if is_text && position > 0 => {
-                signs::in_text(&piece.text).and(find_signs_in_tables(&piece.text))
-            }
-            TextLocation::Body | TextLocation::Comment => {
-                drop_ambiguous_signs(signs::in_text(&piece.text)).and(find_signs_in_tables(&piece.text))
-            }
-        };
-        found = found.and(in_piece);
+        // Later pieces of a text file are its decoded forms.
+        let is_decoded = is_text && position > 0;
+        found = found.and(find_signs_in_fragment(piece, is_decoded));
     }
 
     // A victim column always needs human review, whatever the label.
@@ -43,6 +26,27 @@ pub(super) fn find_restriction_signs(file: &[u8], is_text: bool) -> (Restriction
         found.suspected = found.suspected.max(Some(Tlp::Red));
     }
     (found, extracted.unread)
+}
+
+/// Searches one piece of a file's text, in the way that suits its location.
+fn find_signs_in_fragment(piece: &extract::TextFragment, is_decoded: bool) -> RestrictionSigns {
+    match &piece.place {
+        // Microsoft Purview's sensitivity label.
+        TextLocation::Property(name) if name.starts_with("MSIP_Label_") && name.ends_with("_Name") => {
+            signs::in_field("classification", &piece.text)
+        }
+        TextLocation::Property(name) => drop_ambiguous_signs(signs::in_field(name, &piece.text)),
+        TextLocation::Margin => {
+            let lines = piece.text.lines().map(signs::in_cell).map(drop_ambiguous_signs);
+            lines.fold(RestrictionSigns::default(), RestrictionSigns::and)
+        }
+
+        // The hub's own scan does not see decoded text.
+        TextLocation::Body if is_decoded => signs::in_text(&piece.text).and(find_signs_in_tables(&piece.text)),
+        TextLocation::Body | TextLocation::Comment => {
+            drop_ambiguous_signs(signs::in_text(&piece.text)).and(find_signs_in_tables(&piece.text))
+        }
+    }
 }
 
 fn drop_ambiguous_signs(signs: RestrictionSigns) -> RestrictionSigns {
@@ -58,17 +62,12 @@ fn find_signs_in_tables(text: &str) -> RestrictionSigns {
         // Read the line as a row of the current table, unless that has ended.
         table.take_if(|header| !header.matches_row(line));
         if let Some(header) = &table {
-            for (heading, cell) in header.pair_with_cells(split_cells(line, header.delimiter)) {
-                found = found.and(signs::in_field(heading, cell));
-            }
+            found = header.add_row_signs(line, found);
         }
 
         // Also read it as names with their values beside them, as in `TLP | RED`.
         let Some(candidate) = TableHeader::parse(line) else { continue };
-        let mut beside = RestrictionSigns::default();
-        for (name, value) in candidate.pair_with_cells(split_cells(line, candidate.delimiter).skip(1)) {
-            beside = beside.and(drop_ambiguous_signs(signs::in_field(name, value)));
-        }
+        let beside = candidate.find_signs_beside_names(line);
         found = found.and(beside);
 
         // Names without such values may head a new table.
@@ -107,6 +106,20 @@ impl<'t> TableHeader<'t> {
 
     fn pair_with_cells(&self, cells: impl Iterator<Item = &'t str>) -> impl Iterator<Item = (&'t str, &'t str)> {
         self.headings.iter().zip(cells).filter_map(|(heading, cell)| Some(((*heading)?, cell)))
+    }
+
+    /// Adds the signs in a row's cells, each read under its heading.
+    fn add_row_signs(&self, line: &'t str, found: RestrictionSigns) -> RestrictionSigns {
+        self.pair_with_cells(split_cells(line, self.delimiter))
+            .map(|(heading, cell)| signs::in_field(heading, cell))
+            .fold(found, RestrictionSigns::and)
+    }
+
+    /// Reads each heading of this line with the next cell as its value.
+    fn find_signs_beside_names(&self, line: &'t str) -> RestrictionSigns {
+        self.pair_with_cells(split_cells(line, self.delimiter).skip(1))
+            .map(|(name, value)| drop_ambiguous_signs(signs::in_field(name, value)))
+            .fold(RestrictionSigns::default(), RestrictionSigns::and)
     }
 }
 

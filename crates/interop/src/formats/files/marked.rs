@@ -91,19 +91,12 @@ impl MarkedFile {
         let mut inherited = handling_from_signs("file", &mut self.warnings, keep_only_restrictions(footer));
 
         for part in &self.parts {
-            let is_header = part.kind == PartKind::Header;
-            let code_start = if is_header { part.range.end } else { part.body.start };
+            let code_start = if part.kind == PartKind::Header { part.range.end } else { part.body.start };
             let above = signs_in(part.range.start..code_start);
-            let place =
-                if is_header { "file".to_owned() } else { format!("rule `{}`", escape_for_display(&part.name)) };
 
             // Text inside a rule can restrict it, but cannot give it a label.
             let found = part.signs.and(above).and(keep_only_restrictions(signs_in(code_start..part.range.end)));
-            let mut handling = handling_from_signs(&place, &mut self.warnings, found);
-            if let Some(label) = part.unreadable_label.clone() {
-                handling = handling.merge(&StatedHandling::held_for_review());
-                self.warnings.push(Warning::HeldLabel { label, place });
-            }
+            let handling = read_own_handling(part, found, &mut self.warnings);
 
             // Comments above an import are about the file.
             if found.is_about_document || (part.kind != PartKind::Content && self.stated.len() < 2) {
@@ -111,13 +104,7 @@ impl MarkedFile {
             }
 
             inherited = inherited.merge(&handling_from_signs("file", &mut Vec::new(), keep_only_restrictions(above)));
-            if part.signs.label.is_none() {
-                handling = handling.merge(&inherited);
-            }
-            if part.fault.is_some() {
-                handling = handling.limit_to_own_organisation();
-            }
-            self.stated.push(handling);
+            self.stated.push(restrict_part(part, handling, &inherited));
         }
 
         self.warn_of_invalid_rules(text);
@@ -198,6 +185,25 @@ impl MarkedFile {
         };
         self.container = self.container.merge(&widest);
     }
+}
+
+/// Converts the signs found in a part to its handling. An unreadable label holds the part for review.
+fn read_own_handling(part: &FilePart, found: RestrictionSigns, warnings: &mut Vec<Warning>) -> StatedHandling {
+    let place = match part.kind {
+        PartKind::Header => "file".to_owned(),
+        _ => format!("rule `{}`", escape_for_display(&part.name)),
+    };
+    let handling = handling_from_signs(&place, warnings, found);
+
+    let Some(label) = part.unreadable_label.clone() else { return handling };
+    warnings.push(Warning::HeldLabel { label, place });
+    handling.merge(&StatedHandling::held_for_review())
+}
+
+/// Adds the inherited restrictions to an unlabelled part, and keeps an invalid one within its organisation.
+fn restrict_part(part: &FilePart, own: StatedHandling, inherited: &StatedHandling) -> StatedHandling {
+    let handling = if part.signs.label.is_none() { own.merge(inherited) } else { own };
+    if part.fault.is_some() { handling.limit_to_own_organisation() } else { handling }
 }
 
 /// The strictest stated TLP level.

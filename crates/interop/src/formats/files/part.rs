@@ -150,10 +150,16 @@ pub(super) fn propagate_rule_errors(mut parts: Vec<&mut FilePart>, no_rule_messa
         part.needs.dedup();
     }
 
-    // Each part that becomes invalid is queued in turn, so the error also reaches indirect dependents.
+    invalidate_dependents(&mut parts);
+    Ok(())
+}
+
+/// Gives an error to each part that needs an invalid one. That part is queued in turn, to reach indirect dependents.
+fn invalidate_dependents(parts: &mut [&mut FilePart]) {
     let dependents = index_dependents(parts.iter().map(|part| &**part));
     let invalid = parts.iter().enumerate().filter(|(_, part)| part.fault.is_some());
     let mut failed: Vec<usize> = invalid.map(|(position, _)| position).collect();
+
     while let Some(position) = failed.pop() {
         let name = parts.get(position).map(|part| escape_for_display(&part.name)).unwrap_or_default();
         let Some(direct_dependents) = dependents.get(position) else { continue };
@@ -165,7 +171,6 @@ pub(super) fn propagate_rule_errors(mut parts: Vec<&mut FilePart>, no_rule_messa
             failed.push(*dependent);
         }
     }
-    Ok(())
 }
 
 /// Returns the first rule error if the file has no valid rule.

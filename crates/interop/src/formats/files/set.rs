@@ -139,13 +139,11 @@ impl RuleSet {
                 continue;
             }
 
-            for reference in &item.references {
-                if let Some(target) = names.get(reference.text.as_str())
-                    && target.name_in_set != reference.text
-                {
-                    edits.push((reference.range.clone(), target.name_in_set.clone()));
-                }
-            }
+            edits.extend(
+                item.references
+                    .iter()
+                    .filter_map(|reference| rename_reference(&reference.text, &reference.range, &names)),
+            );
 
             // The file's header, with its licence, goes above the first rule that is included.
             out.push_str(&format!("---\n# {source}\n"));
@@ -218,14 +216,17 @@ impl RuleSet {
 
             let required_globals = if is_early { &[] } else { globals.as_slice() };
             let mut edits = build_yara_edits(item, name, &names, required_globals);
-            let is_repeated_import = part.kind == PartKind::Import && !self.imported.insert(part.name.clone());
-            if is_repeated_import {
-                edits.push((item.name.clone(), String::new()));
-            }
+            edits.extend(self.remove_repeated_import(item));
             append_with_edits(&mut out, text, part.range.clone(), edits);
             end_line(&mut out);
         }
         out
+    }
+
+    /// Records an import, and returns the edit that removes it if the set already has it.
+    fn remove_repeated_import(&mut self, item: &yara::YaraItem) -> Option<Edit> {
+        let is_repeated = item.part.kind == PartKind::Import && !self.imported.insert(item.part.name.clone());
+        is_repeated.then(|| (item.name.clone(), String::new()))
     }
 
     /// Claims a name for a valid rule. Any other item gets an empty name.
@@ -238,6 +239,12 @@ impl RuleSet {
         let stem = name.get(..yara::NAME_BYTES_MAX - SUFFIX_BYTES).unwrap_or(name);
         self.claim_name(name, 0, |attempt| append_suffix(stem, uuid, attempt))
     }
+}
+
+/// Returns the edit that updates a reference, if its rule has another name in the set.
+fn rename_reference(name: &str, range: &Range<usize>, names: &BTreeMap<&str, SigmaNameUse>) -> Option<Edit> {
+    let target = names.get(name).filter(|target| target.name_in_set != name)?;
+    Some((range.clone(), target.name_in_set.clone()))
 }
 
 fn find_global_rules(items: &[yara::YaraItem]) -> Vec<usize> {

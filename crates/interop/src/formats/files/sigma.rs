@@ -49,6 +49,20 @@ pub(super) fn parse_items(text: &str) -> Result<Vec<SigmaItem>, IntakeError> {
         return Err(too_many_error("rules", PARTS_MAX));
     }
 
+    // Comments at the end of the file belong to the last rule.
+    let mut items = parse_documents(text)?;
+    if let Some(last) = items.last_mut() {
+        last.part.range.end = text.len();
+    }
+
+    resolve_references(&mut items);
+    mark_cycles(&mut items);
+    propagate_rule_errors(items.iter_mut().map(|item| &mut item.part).collect(), "it holds no Sigma rule")?;
+    Ok(items)
+}
+
+/// Builds an item for the comments at the top of a Sigma file, and one for each YAML document below them.
+fn parse_documents(text: &str) -> Result<Vec<SigmaItem>, IntakeError> {
     let mut start = header_length(text);
     let mut references = 0;
     let mut file =
@@ -60,6 +74,8 @@ pub(super) fn parse_items(text: &str) -> Result<Vec<SigmaItem>, IntakeError> {
     for document in split_documents(text, start) {
         // A document of comments belongs to the next rule.
         let Some(root) = yaml::parse(text, document.clone(), &mut file.budget).transpose() else { continue };
+
+        // The item includes the comments above the document. Its body begins at the first line of code.
         let body_start = match &root {
             Ok(root) => root.at,
             Err(_) => find_code_start(text, &document).unwrap_or(start),
@@ -67,6 +83,7 @@ pub(super) fn parse_items(text: &str) -> Result<Vec<SigmaItem>, IntakeError> {
         let part = FilePart { range: start..document.end, body: body_start..document.end, ..FilePart::default() };
         let item = file.build_item(part, root).map_err(|fault| fault.to_intake_error(text))?;
 
+        // Bound the work of resolving references later.
         references += item.references.len();
         if references > REFERENCES_MAX {
             return Err(too_many_error("references between rules", REFERENCES_MAX));
@@ -74,17 +91,7 @@ pub(super) fn parse_items(text: &str) -> Result<Vec<SigmaItem>, IntakeError> {
         file.items.push(item);
         start = document.end;
     }
-
-    // Comments at the end of the file belong to the last rule.
-    let mut items = file.items;
-    if let Some(last) = items.last_mut() {
-        last.part.range.end = text.len();
-    }
-
-    resolve_references(&mut items);
-    mark_cycles(&mut items);
-    propagate_rule_errors(items.iter_mut().map(|item| &mut item.part).collect(), "it holds no Sigma rule")?;
-    Ok(items)
+    Ok(file.items)
 }
 
 fn is_forbidden_character(c: char) -> bool {
@@ -116,24 +123,16 @@ impl SigmaFileParser<'_> {
     fn build_item(&mut self, part: FilePart, root: Result<YamlNode, RuleError>) -> Result<SigmaItem, RuleError> {
         let mut item = SigmaItem { part, ..SigmaItem::default() };
         let source = self.text.get(item.part.range.clone()).unwrap_or_default();
-        let is_template = source.lines().any(|line| line.starts_with("action:") && !line.contains("repeat"));
         let is_parsed = root.is_ok();
 
-        match root.and_then(|root| self.read_document(&mut item, root)) {
-            Err(fault) if is_template || item.part.kind == PartKind::Template || !has_rule(source) => {
+        if let Err(fault) = root.and_then(|root| self.read_document(&mut item, root)) {
+            if may_affect_other_rules(&item.part, source) {
                 return Err(fault);
             }
-            Err(fault) => {
-                self.previous = None;
-                item.part.fault = Some(fault);
-            }
-            Ok(()) => {}
+            self.previous = None;
+            item.part.fault = Some(fault);
         }
-
-        if let Some((at, _)) = lines_with_offsets(source, 0).find(|(_, line)| line.starts_with('\u{feff}')) {
-            let fault = RuleError::new(item.part.range.start + at, "a line begins with a byte order mark", "remove it");
-            item.part.set_unloadable(fault);
-        }
+        check_byte_order_marks(&mut item.part, source);
 
         // Without a parse tree, take the title and the values from the raw text.
         if !is_parsed {
@@ -147,7 +146,6 @@ impl SigmaFileParser<'_> {
 
     /// Lints a YAML document and fills in its item. It is a template, a correlation, a filter or a detection rule.
     fn read_document(&mut self, item: &mut SigmaItem, mut root: YamlNode) -> Result<(), RuleError> {
-        let position = self.items.len();
         read_metadata(&mut item.part, &root);
         lint::check_document(&root)?;
 
@@ -155,27 +153,42 @@ impl SigmaFileParser<'_> {
         item.names = names.map(|node| read_rule_name(self.text, node)).collect::<Result<_, _>>()?;
         item.has_id = root.get("id").is_some();
 
-        if let Some(action) = root.get("action") {
-            let action_offset = action.at;
-            match action.text().unwrap_or_default() {
-                keyword @ ("global" | "reset") => {
-                    // `global` adds its keys to each rule that follows, until a `reset`.
-                    let shared_keys = if keyword == "global" { Some(root) } else { None };
-                    item.part.kind = PartKind::Template;
-                    self.template = Some((position, shared_keys));
-                    self.previous = None;
-                    return Ok(());
-                }
-                "repeat" => root = self.repeat_previous_rule(item, root, action_offset)?,
-                _ => return Err(invalid_rule_error(action_offset, "`action` must be one of global, reset, repeat")),
-            }
-        } else if is_correlation_or_filter(&root) {
+        if root.get("action").is_some() {
+            return self.apply_action(item, root);
+        }
+        if is_correlation_or_filter(&root) {
             lint_rule(&mut item.part, &root)?;
             return collect_references(self.text, item, &root);
-        } else {
-            self.apply_template(item, &mut root)?;
         }
 
+        self.apply_template(item, &mut root)?;
+        self.read_detection_rule(item, root)
+    }
+
+    /// Reads a document with an `action`, which sets or clears the template, or repeats the previous rule.
+    fn apply_action(&mut self, item: &mut SigmaItem, root: YamlNode) -> Result<(), RuleError> {
+        let Some(action) = root.get("action") else { return Ok(()) };
+        let offset = action.at;
+
+        // `global` adds its keys to each rule that follows, until a `reset`.
+        let shared_keys = match action.text().unwrap_or_default() {
+            "global" => Some(root),
+            "reset" => None,
+            "repeat" => {
+                let rule = self.repeat_previous_rule(item, root, offset)?;
+                return self.read_detection_rule(item, rule);
+            }
+            _ => return Err(invalid_rule_error(offset, "`action` must be one of global, reset, repeat")),
+        };
+
+        item.part.kind = PartKind::Template;
+        self.template = Some((self.items.len(), shared_keys));
+        self.previous = None;
+        Ok(())
+    }
+
+    /// Lints a rule whose inherited keys are merged in, and keeps it for a later `repeat`.
+    fn read_detection_rule(&mut self, item: &mut SigmaItem, root: YamlNode) -> Result<(), RuleError> {
         // pySigma always treats the merged document as a detection rule.
         let is_plain = !is_correlation_or_filter(&root);
         require::ensure(is_plain, &root, "`correlation` and `filter` do not work with `action`")?;
@@ -185,7 +198,7 @@ impl SigmaFileParser<'_> {
         if detection::has_aggregation(&root) {
             item.part.unmet_requirement = Some(UnmetRequirement::Aggregation);
         }
-        self.previous = Some((position, root));
+        self.previous = Some((self.items.len(), root));
         Ok(())
     }
 
@@ -220,6 +233,20 @@ impl SigmaFileParser<'_> {
         let own_names = ["id", "name"].into_iter().filter(|key| root.get(key).is_some()).zip(&item.names);
         item.overridden = own_names.filter(|(key, _)| is_set(key)).map(|(_, name)| name.text.clone()).collect();
         root.merge(self.budget.clone_node(template, root.at)?)
+    }
+}
+
+/// Whether an invalid document is a template, or no rule at all.
+fn may_affect_other_rules(part: &FilePart, source: &str) -> bool {
+    let is_template = source.lines().any(|line| line.starts_with("action:") && !line.contains("repeat"));
+    is_template || part.kind == PartKind::Template || !has_rule(source)
+}
+
+/// Marks a rule as unloadable if one of its lines begins with a byte order mark.
+fn check_byte_order_marks(part: &mut FilePart, source: &str) {
+    if let Some((at, _)) = lines_with_offsets(source, 0).find(|(_, line)| line.starts_with('\u{feff}')) {
+        let fault = RuleError::new(part.range.start + at, "a line begins with a byte order mark", "remove it");
+        part.set_unloadable(fault);
     }
 }
 
@@ -316,13 +343,10 @@ fn collect_references(text: &str, item: &mut SigmaItem, root: &YamlNode) -> Resu
         return Ok(());
     }
 
+    // Rules are named under `rules`, and in a correlation also under `aliases`.
     let mut named: Vec<&YamlNode> = rules.iter().collect();
-    if !item.is_filter
-        && let Some(aliases) = section.get("aliases")
-    {
-        for (_, fields) in aliases.members() {
-            named.extend(fields.members().iter().map(|(rule, _)| rule));
-        }
+    if !item.is_filter {
+        named.extend(list_aliased_rules(section));
     }
     item.references = named.iter().map(|node| read_rule_name(text, node)).collect::<Result<_, _>>()?;
 
@@ -331,10 +355,17 @@ fn collect_references(text: &str, item: &mut SigmaItem, root: &YamlNode) -> Resu
         item.part.set_unloadable(invalid_rule_error(node.at, "the name of the rule needs quotes"));
     }
 
+    // A correlation's condition can be an expression of rule names.
     match section.get("condition") {
         Some(node) if !item.is_filter && node.is_string() => collect_condition_references(text, item, node),
         _ => Ok(()),
     }
+}
+
+/// Lists the rule names in a correlation's field aliases.
+fn list_aliased_rules(correlation: &YamlNode) -> impl Iterator<Item = &YamlNode> {
+    let aliases = correlation.get("aliases").map(YamlNode::members).unwrap_or_default();
+    aliases.iter().flat_map(|(_, fields)| fields.members()).map(|(rule, _)| rule)
 }
 
 /// Finds the rules in a condition such as `a and not b`, with their ranges in the file.

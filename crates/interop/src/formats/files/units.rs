@@ -22,45 +22,63 @@ const ROLES: [IdentifierRole; 3] = [IdentifierRole::Victim, IdentifierRole::Byst
 /// Builds one unit for the file and one for each part. Each is followed by its `cresset:identifier` tag, if it has one.
 pub(super) fn build_units(document: &WrappedFile, marked: &MarkedFile, uuid: ObjectUuid) -> Result<Units, ParseError> {
     let mut units = Units::default();
-    let title = document.title.iter().map(|title| build_text_attribute(&[], "title", title));
-    let container = Unit {
-        kind: UnitKind::Container,
-        type_name: document.kind.name().to_owned() + "-file",
-        uuid: Some(uuid),
-        marking: marked.marking(&marked.container)?,
-        attributes: std::iter::once(build_text_attribute(&[], KIND_KEY, document.kind.name())).chain(title).collect(),
-    };
-    push_with_role_tag(&mut units, document, container, &[], "");
+    push_with_role_tag(&mut units, document, build_container(document, marked, uuid)?, &[], "");
 
     let ids = derive_part_ids(&marked.parts, uuid);
     for ((part, stated), id) in marked.parts.iter().zip(&marked.stated).zip(&ids) {
         let place = [PathStep::Key("parts".into()), PathStep::Uuid(id.0)];
         let text = document.text.as_deref().and_then(|text| text.get(part.range.clone())).unwrap_or_default();
-        let needs: Vec<String> = part.needs.iter().filter_map(|at| ids.get(*at)).map(ObjectUuid::hyphenated).collect();
-        let (kind, type_name, name) = match part.kind {
-            PartKind::Header => (UnitKind::Other, "header", ""),
-            PartKind::Import => (UnitKind::Other, "import", ""),
-            PartKind::Template => (UnitKind::Other, "template", ""),
-            PartKind::Content => (UnitKind::Object, document.kind.name(), part.name.as_str()),
-        };
+        let (kind, type_name) = classify_part(part.kind, document.kind);
 
         // Invalid rules are not shared, so indexing their values would block other rules. Do that only above TLP:GREEN.
         let has_mentions = part.fault.is_none() || strictest_tlp(stated) > Some(Tlp::Green);
         let fields = [
-            ("name", name),
-            ("needs", &needs.join(" ")),
+            ("name", if part.kind == PartKind::Content { part.name.as_str() } else { "" }),
+            ("needs", &format_dependencies(part, &ids)),
             ("mentions", &extract_mentions(if has_mentions { &part.values } else { "" })),
             ("text", text),
             ("base64", document.base64.as_deref().unwrap_or_default()),
         ];
-        let fields = fields.into_iter().filter(|(_, value)| !value.is_empty());
-        let attributes = fields.map(|(key, value)| build_text_attribute(&place, key, value)).collect();
+        let attributes = build_filled_attributes(&place, &fields);
 
         let marking = marked.marking(stated)?;
         let unit = Unit { kind, type_name: type_name.to_owned(), uuid: Some(*id), marking, attributes };
         push_with_role_tag(&mut units, document, unit, &place, text);
     }
     Ok(units)
+}
+
+/// Builds the unit of the file as a whole, with its kind and title.
+fn build_container(document: &WrappedFile, marked: &MarkedFile, uuid: ObjectUuid) -> Result<Unit, ParseError> {
+    let title = document.title.iter().map(|title| build_text_attribute(&[], "title", title));
+    Ok(Unit {
+        kind: UnitKind::Container,
+        type_name: document.kind.name().to_owned() + "-file",
+        uuid: Some(uuid),
+        marking: marked.marking(&marked.container)?,
+        attributes: std::iter::once(build_text_attribute(&[], KIND_KEY, document.kind.name())).chain(title).collect(),
+    })
+}
+
+/// Returns the kind and type name of a part's unit.
+fn classify_part(part: PartKind, file: FileKind) -> (UnitKind, &'static str) {
+    match part {
+        PartKind::Header => (UnitKind::Other, "header"),
+        PartKind::Import => (UnitKind::Other, "import"),
+        PartKind::Template => (UnitKind::Other, "template"),
+        PartKind::Content => (UnitKind::Object, file.name()),
+    }
+}
+
+/// Joins the UUIDs of the parts that this one needs.
+fn format_dependencies(part: &FilePart, ids: &[ObjectUuid]) -> String {
+    part.needs.iter().filter_map(|at| ids.get(*at)).map(ObjectUuid::hyphenated).collect::<Vec<_>>().join(" ")
+}
+
+/// Builds an attribute for each field that is not empty.
+fn build_filled_attributes(place: &[PathStep], fields: &[(&str, &str)]) -> Vec<Attribute> {
+    let filled = fields.iter().filter(|(_, value)| !value.is_empty());
+    filled.map(|(key, value)| build_text_attribute(place, key, value)).collect()
 }
 
 /// Adds a unit, and then its `cresset:identifier` tag. A reviewer's answer overrides a tag in the unit's `text`.
@@ -115,26 +133,9 @@ pub(super) fn rebuild(kind: FileKind, units: &Units) -> Result<(WrappedFile, usi
     let mut parts = VisibleParts::default();
     let object = units.first().and_then(|container| container.uuid);
 
-    // A field's path says what it is: the title, a part's tag, the file's tag, or a part's content.
     for unit in units.iter() {
         for attribute in unit.attributes.iter().filter(|field| field.coarser_of().is_none()) {
-            let value = fields::text(attribute).ok_or(RebuildError::Container)?;
-            match attribute.path.as_slice() {
-                [PathStep::Key(key)] if key == "title" => document.title = Some(value.into_owned()),
-                [_, PathStep::Uuid(id), _, _, PathStep::Key(key)] if key == "tag" => {
-                    document.answers.insert(ObjectUuid(*id).hyphenated(), value.into_owned());
-                }
-                [_, PathStep::Ordinal(_), PathStep::Key(key)] if key == "tag" => {
-                    document.answers.extend(object.map(|uuid| (uuid.hyphenated(), value.into_owned())));
-                }
-                [_, PathStep::Uuid(id), PathStep::Key(key)] => match key.as_str() {
-                    "text" => parts.texts.push((ObjectUuid(*id), value.into_owned())),
-                    "base64" if kind == FileKind::File => document.base64 = Some(value.into_owned()),
-                    "needs" => parts.add_dependencies(ObjectUuid(*id), &value),
-                    _ => {}
-                },
-                _ => {}
-            }
+            restore_field(attribute, object, &mut document, &mut parts)?;
 
             // Check the limits again: files from other hubs have not passed this hub's import checks.
             if parts.references > NEEDS_MAX || parts.texts.len() > PARTS_MAX + 2 {
@@ -148,6 +149,33 @@ pub(super) fn rebuild(kind: FileKind, units: &Units) -> Result<(WrappedFile, usi
         document.text = Some(text);
     }
     Ok((document, omitted))
+}
+
+/// Restores a field as what its path says: the title, a part's tag, the file's tag, or a part's content.
+fn restore_field(
+    attribute: &Attribute,
+    object: Option<ObjectUuid>,
+    document: &mut WrappedFile,
+    parts: &mut VisibleParts,
+) -> Result<(), RebuildError> {
+    let value = fields::text(attribute).ok_or(RebuildError::Container)?;
+    match attribute.path.as_slice() {
+        [PathStep::Key(key)] if key == "title" => document.title = Some(value.into_owned()),
+        [_, PathStep::Uuid(id), _, _, PathStep::Key(key)] if key == "tag" => {
+            document.answers.insert(ObjectUuid(*id).hyphenated(), value.into_owned());
+        }
+        [_, PathStep::Ordinal(_), PathStep::Key(key)] if key == "tag" => {
+            document.answers.extend(object.map(|uuid| (uuid.hyphenated(), value.into_owned())));
+        }
+        [_, PathStep::Uuid(id), PathStep::Key(key)] => match key.as_str() {
+            "text" => parts.texts.push((ObjectUuid(*id), value.into_owned())),
+            "base64" if document.kind == FileKind::File => document.base64 = Some(value.into_owned()),
+            "needs" => parts.add_dependencies(ObjectUuid(*id), &value),
+            _ => {}
+        },
+        _ => {}
+    }
+    Ok(())
 }
 
 /// The parts of a file that a reader may see.

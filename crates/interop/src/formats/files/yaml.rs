@@ -108,7 +108,7 @@ impl YamlNode {
                 let positions: BTreeMap<String, usize> = keys.zip(0..).collect();
                 for (key, value) in others {
                     match positions.get(key.text().unwrap_or_default()).and_then(|at| members.get_mut(*at)) {
-                        Some((_, known)) => known.update(value)?,
+                        Some((_, known)) => known.merge(value)?,
                         None => members.push((key, value)),
                     }
                 }
@@ -128,11 +128,13 @@ impl YamlNode {
 
     /// Approximate memory use.
     fn estimate_bytes(&self) -> usize {
-        2 * size_of::<Self>() + self.text().map_or(0, str::len) + self.children().map(Self::weight).sum::<usize>()
+        2 * size_of::<Self>()
+            + self.text().map_or(0, str::len)
+            + self.children().map(Self::estimate_bytes).sum::<usize>()
     }
 
     fn count_descendants(&self) -> usize {
-        self.children().map(|child| child.count() + 1).sum()
+        self.children().map(|child| child.count_descendants() + 1).sum()
     }
 
     fn height(&self) -> usize {
@@ -149,12 +151,18 @@ pub(super) fn parse(text: &str, within: Range<usize>, budget: &mut CopyBudget) -
         return Err(RuleError::new(within.start, cause, "split the rule"));
     }
 
-    // pySigma accepts strings and lists that are indented too little, and our parser does not. Repair them one by
-    // one and parse again. If that fails, report the first error.
+    parse_with_repairs(source, within.start, budget)
+}
+
+/// Parses a document that begins at the offset `start`.
+///
+/// pySigma accepts strings and lists that are indented too little, and our parser does not. They are repaired one by
+/// one. If that fails, the first error is reported.
+fn parse_with_repairs(source: &str, start: usize, budget: &mut CopyBudget) -> Result<Option<YamlNode>, RuleError> {
     let mut source = Cow::Borrowed(source);
     let mut first_fault = None;
     for _ in 0..JOINS_MAX {
-        let mut reader = YamlReader::new(&source, within.start, budget);
+        let mut reader = YamlReader::new(&source, start, budget);
         let fault = match reader.read_document() {
             Ok(root) => return Ok(root),
             Err(fault) => fault,
@@ -166,7 +174,7 @@ pub(super) fn parse(text: &str, within: Range<usize>, budget: &mut CopyBudget) -
         source = Cow::Owned(joined);
         first_fault.get_or_insert(fault);
     }
-    Err(first_fault.unwrap_or_else(|| invalid_yaml_error(within.start, "invalid indentation")))
+    Err(first_fault.unwrap_or_else(|| invalid_yaml_error(start, "invalid indentation")))
 }
 
 fn invalid_yaml_error(at: usize, cause: &str) -> RuleError {
@@ -232,23 +240,23 @@ impl<'t> YamlReader<'t> {
     fn next_event(&mut self) -> Result<(Event<'t>, usize), RuleError> {
         match self.parser.next_event() {
             Some(Ok((event, span))) => {
-                let at = self.to_byte_offset(&span.start);
+                let at = self.find_byte_offset(&span.start);
 
                 // Tabs are allowed inside quoted and block scalars, so remember where those are.
                 if matches!(&event, Event::Scalar(_, style, ..) if *style != ScalarStyle::Plain) {
-                    let end = self.to_byte_offset(&span.end);
+                    let end = self.find_byte_offset(&span.end);
                     self.texts.push(at..end);
                 }
 
                 // The event does not say whether a list or map is written in brackets.
                 if matches!(&event, Event::SequenceStart(..) | Event::MappingStart(..)) {
-                    let end = self.to_byte_offset(&span.end);
+                    let end = self.find_byte_offset(&span.end);
                     self.opens_flow = self.source.get(at..end).is_some_and(|start| start.contains(['[', '{']));
                 }
                 Ok((event, self.start + at))
             }
             Some(Err(error)) => {
-                let at = self.to_byte_offset(error.marker());
+                let at = self.find_byte_offset(error.marker());
                 let cause = error.info();
                 self.misindented = cause.starts_with("invalid indentation").then_some((at, cause.contains("quoted")));
                 Err(invalid_yaml_error(self.start + at, &cause.escape_debug().to_string()))
@@ -257,7 +265,7 @@ impl<'t> YamlReader<'t> {
         }
     }
 
-    fn to_byte_offset(&mut self, marker: &Marker) -> usize {
+    fn find_byte_offset(&mut self, marker: &Marker) -> usize {
         let (index, offset) = self.last;
         let wanted = marker.index();
         let (before, after) = self.source.split_at_checked(offset).unwrap_or_default();
@@ -278,11 +286,7 @@ impl<'t> YamlReader<'t> {
                 return Err(invalid_yaml_error(at, "inside brackets, a value with `?` or a leading `:` needs quotes"));
             }
             // The type of an unquoted scalar follows from its form.
-            Event::Scalar(text, ScalarStyle::Plain, anchor, None) => match scalar::infer_type(&text) {
-                Ok(Some(kind)) => (YamlValue::Scalar(text.into_owned(), kind), anchor),
-                Ok(None) => (YamlValue::Null, anchor),
-                Err(cause) => return Err(invalid_yaml_error(at, cause)),
-            },
+            Event::Scalar(text, ScalarStyle::Plain, anchor, None) => (parse_plain_scalar(text, at)?, anchor),
             Event::Scalar(text, _, anchor, tag)
                 if tag.as_ref().is_none_or(|tag| tag.is_yaml_core_schema() && tag.suffix == "str") =>
             {
@@ -371,6 +375,15 @@ impl<'t> YamlReader<'t> {
         }
         merged.append(&mut members);
         Ok(merged)
+    }
+}
+
+/// Gives an unquoted scalar the type that its form implies.
+fn parse_plain_scalar(text: Cow<'_, str>, at: usize) -> Result<YamlValue, RuleError> {
+    match scalar::infer_type(&text) {
+        Ok(Some(kind)) => Ok(YamlValue::Scalar(text.into_owned(), kind)),
+        Ok(None) => Ok(YamlValue::Null),
+        Err(cause) => Err(invalid_yaml_error(at, cause)),
     }
 }
 

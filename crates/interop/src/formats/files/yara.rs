@@ -114,9 +114,7 @@ pub(super) fn parse_items(text: &str) -> Result<Vec<YaraItem>, IntakeError> {
     check_text(text, |c| c == '\0')?;
 
     // The comments at the top of the file become a part of their own.
-    let comments = tokenise(text, 0).take_while(|token| !token.is_code());
-    let mut start =
-        find_header_end(text, comments.filter(|token| token.kind == YaraTokenKind::Space).map(|token| token.range()));
+    let mut start = measure_header(text);
     let mut file =
         YaraFileParser { text, items: Vec::new(), rules: BTreeMap::new(), imports: BTreeMap::new(), references: 0 };
     if start > 0 {
@@ -128,13 +126,7 @@ pub(super) fn parse_items(text: &str) -> Result<Vec<YaraItem>, IntakeError> {
         let end = find_line_end(text, extent.code.end).unwrap_or(extent.code.end);
         let part = FilePart { range: start..end, body: extent.code.start..end, ..FilePart::default() };
         file.add_item(part, &extent).map_err(|fault| fault.to_intake_error(text))?;
-
-        if file.items.len() > PARTS_MAX {
-            return Err(too_many_error("rules", PARTS_MAX));
-        }
-        if file.references > REFERENCES_MAX {
-            return Err(too_many_error("references between rules", REFERENCES_MAX));
-        }
+        file.check_limits()?;
         start = end;
     }
 
@@ -143,6 +135,12 @@ pub(super) fn parse_items(text: &str) -> Result<Vec<YaraItem>, IntakeError> {
         last.part.range.end = text.len();
     }
     file.finish()
+}
+
+/// Returns the length of the comments that are about the whole file.
+fn measure_header(text: &str) -> usize {
+    let comments = tokenise(text, 0).take_while(|token| !token.is_code());
+    find_header_end(text, comments.filter(|token| token.kind == YaraTokenKind::Space).map(|token| token.range()))
 }
 
 /// The offset after the next line break outside comments, unless code comes before it.
@@ -192,18 +190,34 @@ impl<'t> YaraFileParser<'t> {
         let part = FilePart { name: name.text.to_owned(), identity: name.text.to_owned(), ..part };
         let mut item = YaraItem { part, name: name.range(), global: extent.global.clone(), ..YaraItem::default() };
         if let Err(fault) = self.read_rule(&mut item, extent) {
-            let part = &mut item.part;
-            part.fault = Some(find_stray_character(self.text, &extent.code).unwrap_or(fault));
-            part.unmet_requirement = None;
-            add_literals(part, self.text, &extent.code);
-            // An unclosed rule may contain labels meant for later rules, so treat all of it as a leading comment.
-            if !extent.is_closed {
-                part.body.start = part.body.end;
-            }
+            self.mark_invalid(&mut item.part, extent, fault);
         }
 
         self.rules.entry(name.text.to_owned()).or_insert(self.items.len());
         self.items.push(item);
+        Ok(())
+    }
+
+    /// Records a rule's error, and takes its values from the raw text.
+    fn mark_invalid(&self, part: &mut FilePart, extent: &ItemExtent<'t>, fault: RuleError) {
+        part.fault = Some(find_stray_character(self.text, &extent.code).unwrap_or(fault));
+        part.unmet_requirement = None;
+        add_literals(part, self.text, &extent.code);
+
+        // An unclosed rule may contain labels meant for later rules, so treat all of it as a leading comment.
+        if !extent.is_closed {
+            part.body.start = part.body.end;
+        }
+    }
+
+    /// Refuses a file with too many rules or references.
+    fn check_limits(&self) -> Result<(), IntakeError> {
+        if self.items.len() > PARTS_MAX {
+            return Err(too_many_error("rules", PARTS_MAX));
+        }
+        if self.references > REFERENCES_MAX {
+            return Err(too_many_error("references between rules", REFERENCES_MAX));
+        }
         Ok(())
     }
 
@@ -264,12 +278,7 @@ impl<'t> YaraFileParser<'t> {
     fn read_rule(&mut self, item: &mut YaraItem, extent: &ItemExtent<'t>) -> Result<(), RuleError> {
         check_rule_size(&extent.code)?;
         let code: Vec<Token<'_>> = code_tokens(self.text, &extent.code).collect();
-
-        // The limits are only effective if the parser and our tokeniser agree on where strings end.
-        if let Some(open) = code.iter().find(|token| token.kind == YaraTokenKind::Literal && token.text.ends_with('\n'))
-        {
-            return Err(RuleError::new(open.start, "invalid YARA: the string does not end in its line", CORRECT));
-        }
+        refuse_unclosed_strings(&code)?;
 
         // Bound the condition's complexity before the recursive parser sees it.
         let condition = tokens_after_condition_keyword(&code);
@@ -280,10 +289,9 @@ impl<'t> YaraFileParser<'t> {
         read_labels_and_values(&mut item.part, &rule);
         self.check_rule_name(&rule, item.name.start)?;
 
+        // Link the names in the condition to the rule's strings, to modules and to earlier rules.
         let condition = condition.split_last().map_or(&[][..], |(_closing_brace, condition)| condition);
-        let start = condition.first().map_or(0, |first| first.start);
-        let end = condition.last().map_or(0, |last| last.range().end);
-        item.condition = start..end;
+        item.condition = find_token_span(condition);
         strings::check_references(&rule.variables, extent.code.start, condition)?;
         self.resolve_names(item, condition)?;
 
@@ -335,61 +343,49 @@ impl<'t> YaraFileParser<'t> {
 
     /// Finds what each name in a condition stands for: a loop variable, a module, earlier rules, or else an external variable.
     fn resolve_names(&mut self, item: &mut YaraItem, condition: &[Token<'_>]) -> Result<(), RuleError> {
-        let text_at = |at: usize| condition.get(at).map_or("", |token| token.text);
         let mut loop_variables = BTreeSet::new();
         let mut modules = BTreeSet::new();
 
-        for (at, token) in condition.iter().enumerate() {
-            let name = token.text;
-            // The parser accepts a keyword where it expects a name.
-            if ["and", "or"].contains(&name) && ["", "(", "and", "or", "not"].contains(&text_at(at.wrapping_sub(1))) {
+        for (index, token) in condition.iter().enumerate() {
+            let word = ConditionToken { condition, index, token };
+            if word.is_misplaced_operator() {
                 return Err(syntax_error(token.start));
             }
 
-            let is_name = token.kind == YaraTokenKind::Word && !name.starts_with(|first: char| first.is_ascii_digit());
-            if !is_name || text_at(at.wrapping_sub(1)) == "." || lexical::OPERATORS.split(' ').any(|word| word == name)
-            {
+            // Only names that no loop has declared can refer to something outside the rule.
+            if word.declares_loop_variable() {
+                loop_variables.insert(token.text);
+            }
+            if !word.is_name() || loop_variables.contains(token.text) {
                 continue;
             }
 
-            // `for x in` and `for key, value in` declare loop variables.
-            if text_at(at + 1) == "in" || (text_at(at + 1) == "," && text_at(at + 3) == "in") {
-                loop_variables.insert(name);
-            }
-            if loop_variables.contains(name) {
-                continue;
-            }
-
-            // A star at the end of a list item is a wildcard, as in `any of (apt_*)`, and not a multiplication.
-            let star = condition.get(at + 1).filter(|next| next.text == "*" && [",", ")"].contains(&text_at(at + 2)));
-            let rules = self.find_rules(name, star);
+            // A wildcard can match many rules. Stop at the limit, beyond which the file is refused anyway.
+            let rules = self.find_rules(token.text, word.find_wildcard());
             self.references += rules.len();
-
             if self.references > REFERENCES_MAX {
                 break;
             }
 
-            if star.is_none()
-                && let Some(import) = self.imports.get(name)
-            {
-                if modules.insert(name) {
-                    item.part.needs.push(*import);
-                    self.references += 1;
+            match self.imports.get(token.text) {
+                Some(&import) if word.find_wildcard().is_none() => {
+                    self.link_module(item, token.text, import, &mut modules)
                 }
-                if !MODULES.contains(&name) {
-                    item.add_external(name);
-                }
-            } else if !rules.is_empty() {
-                item.part.needs.extend(&rules);
-                item.references.push((token.start..star.unwrap_or(token).range().end, rules));
-            } else if text_at(at + 1) == "." {
-                let cause = format!("module `{}` is not imported", escape_for_display(name));
-                return Err(RuleError::new(token.start, cause, "import it above the rule"));
-            } else {
-                item.add_external(name);
+                _ => word.link_rules_or_variable(item, rules)?,
             }
         }
         Ok(())
+    }
+
+    /// Makes a rule depend on the import of a module, unless that is among the `linked` ones.
+    fn link_module<'n>(&mut self, item: &mut YaraItem, name: &'n str, import: usize, linked: &mut BTreeSet<&'n str>) {
+        if linked.insert(name) {
+            item.part.needs.push(import);
+            self.references += 1;
+        }
+        if !MODULES.contains(&name) {
+            item.add_external(name);
+        }
     }
 
     /// The positions of the earlier rules with this name or, if a star follows it, with this prefix.
@@ -415,6 +411,70 @@ impl<'t> YaraFileParser<'t> {
         propagate_rule_errors(self.items.iter_mut().map(|item| &mut item.part).collect(), "it holds no YARA rule")?;
         Ok(self.items)
     }
+}
+
+/// A token of a condition, with its neighbours.
+struct ConditionToken<'c> {
+    condition: &'c [Token<'c>],
+    index: usize,
+    token: &'c Token<'c>,
+}
+
+impl ConditionToken<'_> {
+    /// The text of the token `offset` places further on, or nothing beyond either end.
+    fn peek(&self, offset: isize) -> &str {
+        self.condition.get(self.index.wrapping_add_signed(offset)).map_or("", |token| token.text)
+    }
+
+    /// The parser accepts a keyword where it expects a name.
+    fn is_misplaced_operator(&self) -> bool {
+        ["and", "or"].contains(&self.token.text) && ["", "(", "and", "or", "not"].contains(&self.peek(-1))
+    }
+
+    /// Whether it is a word other than a number, a field or an operator.
+    fn is_name(&self) -> bool {
+        let text = self.token.text;
+        let is_word = self.token.kind == YaraTokenKind::Word && !text.starts_with(|first: char| first.is_ascii_digit());
+        is_word && self.peek(-1) != "." && !lexical::OPERATORS.split(' ').any(|word| word == text)
+    }
+
+    /// `for x in` and `for key, value in` declare loop variables.
+    fn declares_loop_variable(&self) -> bool {
+        (self.peek(1) == "in" || (self.peek(1) == "," && self.peek(3) == "in")) && self.is_name()
+    }
+
+    /// A star at the end of a list item is a wildcard, as in `any of (apt_*)`, and not a multiplication.
+    fn find_wildcard(&self) -> Option<&Token<'_>> {
+        self.condition.get(self.index + 1).filter(|next| next.text == "*" && [",", ")"].contains(&self.peek(2)))
+    }
+
+    /// Records the name as a reference to `rules`, or as an external variable if there are none.
+    fn link_rules_or_variable(&self, item: &mut YaraItem, rules: Vec<usize>) -> Result<(), RuleError> {
+        let token = self.token;
+        if !rules.is_empty() {
+            item.part.needs.extend(&rules);
+            item.references.push((token.start..self.find_wildcard().unwrap_or(token).range().end, rules));
+        } else if self.peek(1) == "." {
+            let cause = format!("module `{}` is not imported", escape_for_display(token.text));
+            return Err(RuleError::new(token.start, cause, "import it above the rule"));
+        } else {
+            item.add_external(token.text);
+        }
+        Ok(())
+    }
+}
+
+/// The limits are only effective if the parser and our tokeniser agree on where strings end.
+fn refuse_unclosed_strings(code: &[Token<'_>]) -> Result<(), RuleError> {
+    match code.iter().find(|token| token.kind == YaraTokenKind::Literal && token.text.ends_with('\n')) {
+        Some(open) => Err(RuleError::new(open.start, "invalid YARA: the string does not end in its line", CORRECT)),
+        None => Ok(()),
+    }
+}
+
+/// Returns the offsets from the start of the first token to the end of the last.
+fn find_token_span(tokens: &[Token<'_>]) -> Range<usize> {
+    tokens.first().map_or(0, |first| first.start)..tokens.last().map_or(0, |last| last.range().end)
 }
 
 fn tokens_after_condition_keyword<'c, 't>(code: &'c [Token<'t>]) -> &'c [Token<'t>] {

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
+use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::schema::MispSchema;
 use cresset_protocol::object::view::VerifiedView;
@@ -50,26 +50,9 @@ pub fn plain_matches(criteria: &SearchCriteria, view: &VerifiedView) -> Option<V
             Some(step) => objects.get(step)?,
             None => &no_object,
         };
-        let type_name = fields.type_name.filter(|name| default_category(name).is_some() && name != "datetime")?;
-        let value = fields.value?;
-        if !criteria.matches_plain_attribute(&type_name, fields.to_ids, fields.is_deleted || object_fields.is_deleted) {
-            continue;
+        if fields.is_match(criteria, object_fields)? {
+            matches.push((*rank, fields.into_indicator(&unit, object_fields, view, &marking)?));
         }
-
-        let indicator = Indicator {
-            uuid: unit.uuid?,
-            observables: extract_observables(&type_name, MispSchema::type_named(&type_name), &value),
-            type_name,
-            value,
-            marking: marking.clone(),
-            to_detect: fields.to_ids,
-            modified: fields.modified.unwrap_or_else(|| in_seconds(view.share().version.0)),
-            first_seen: fields.first_seen.or(object_fields.first_seen),
-            last_seen: fields.last_seen.or(object_fields.last_seen),
-            valid_until: fields.valid_until.or(object_fields.valid_until),
-            comment: None,
-        };
-        matches.push((*rank, indicator));
     }
 
     // The event's own attributes (rank 0) are served first, then those of each object in turn.
@@ -108,22 +91,56 @@ impl ListedFields {
                 None => last_exact_path = &field.path,
             }
 
-            let Some([PathStep::Key(key)]) = field.path.get(depth..) else { continue };
-            let json = || serde_json::from_str::<Value>(&field.value).unwrap_or_default();
-            let string = || if field.value.starts_with('"') { text(field) } else { None };
-            match key.as_str() {
-                "type" => fields.type_name = Some(string()?.into_owned()),
-                "value" => fields.value = Some(string()?.into_owned()),
-                "to_ids" => fields.to_ids = is_true(Some(&json())),
-                "deleted" => fields.is_deleted = is_true(Some(&json())),
-                "timestamp" => fields.modified = parse_event_time(&json()),
-                "first_seen" => fields.first_seen = parse_event_time(&json()),
-                "last_seen" => fields.last_seen = parse_event_time(&json()),
-                "valid_until" => fields.valid_until = parse_event_time(&json()),
-                _ => {}
+            if let Some([PathStep::Key(key)]) = field.path.get(depth..) {
+                fields.read_field(key, field)?;
             }
         }
-
         Some(fields)
+    }
+
+    /// Stores a field if its key is a listed one. Returns `None` if the type or value is not a string.
+    fn read_field(&mut self, key: &str, field: &Attribute) -> Option<()> {
+        let json = || serde_json::from_str::<Value>(&field.value).unwrap_or_default();
+        let string = || if field.value.starts_with('"') { text(field) } else { None };
+        match key {
+            "type" => self.type_name = Some(string()?.into_owned()),
+            "value" => self.value = Some(string()?.into_owned()),
+            "to_ids" => self.to_ids = is_true(Some(&json())),
+            "deleted" => self.is_deleted = is_true(Some(&json())),
+            "timestamp" => self.modified = parse_event_time(&json()),
+            "first_seen" => self.first_seen = parse_event_time(&json()),
+            "last_seen" => self.last_seen = parse_event_time(&json()),
+            "valid_until" => self.valid_until = parse_event_time(&json()),
+            _ => {}
+        }
+        Some(())
+    }
+
+    /// Whether the attribute matches. `None` if it lacks a value, or serving would rewrite it because of its type.
+    fn is_match(&self, criteria: &SearchCriteria, object: &Self) -> Option<bool> {
+        let type_name = self.type_name.as_deref()?;
+        if self.value.is_none() || default_category(type_name).is_none() || type_name == "datetime" {
+            return None;
+        }
+        Some(criteria.matches_plain_attribute(type_name, self.to_ids, self.is_deleted || object.is_deleted))
+    }
+
+    /// Builds the attribute's indicator. Its MISP object supplies the times that it lacks.
+    fn into_indicator(self, unit: &Unit, object: &Self, view: &VerifiedView, marking: &Marking) -> Option<Indicator> {
+        let type_name = self.type_name?;
+        let value = self.value?;
+        Some(Indicator {
+            uuid: unit.uuid?,
+            observables: extract_observables(&type_name, MispSchema::type_named(&type_name), &value),
+            type_name,
+            value,
+            marking: marking.clone(),
+            to_detect: self.to_ids,
+            modified: self.modified.unwrap_or_else(|| in_seconds(view.share().version.0)),
+            first_seen: self.first_seen.or(object.first_seen),
+            last_seen: self.last_seen.or(object.last_seen),
+            valid_until: self.valid_until.or(object.valid_until),
+            comment: None,
+        })
     }
 }

@@ -54,19 +54,33 @@ pub fn export_identified(
         }
         emit(indicator, event.finish());
     };
-    let schema = formats.schema(&view.share().media_type);
-    let container = view.units().of_kind(UnitKind::Container).next();
 
     // A batch holds IntelMQ events already, so none is skipped.
     if view.share().media_type == INTELMQ_MEDIA_TYPE {
-        let is_notification = container.as_deref().is_some_and(is_notification);
-        json::each_member(view.units(), &[EVENTS], |member: RebuiltMember| {
-            let uuid = if let PathStep::Uuid(uuid) = member.step { Some(ObjectUuid(uuid)) } else { None };
-            emit_with_origin(uuid, write_stored_event(&member, is_notification)?);
-            Ok(())
-        })?;
+        export_stored_events(view, &mut emit_with_origin)?;
         return Ok(0);
     }
+    Ok(export_indicators(formats.schema(&view.share().media_type), view, &mut emit_with_origin))
+}
+
+/// Receives an event, with the UUID of its indicator.
+type EmitEvent<'e> = &'e mut dyn FnMut(Option<ObjectUuid>, EventLineWriter);
+
+/// Emits the events of an IntelMQ batch.
+fn export_stored_events(view: &VerifiedView, emit: EmitEvent<'_>) -> Result<(), RebuildError> {
+    let container = view.units().of_kind(UnitKind::Container).next();
+    let is_notification = container.as_deref().is_some_and(is_notification);
+    json::each_member(view.units(), &[EVENTS], |member: RebuiltMember| {
+        let uuid = if let PathStep::Uuid(uuid) = member.step { Some(ObjectUuid(uuid)) } else { None };
+        emit(uuid, write_stored_event(&member, is_notification)?);
+        Ok(())
+    })?;
+    Ok(())
+}
+
+/// Emits an event for each indicator that can become one, and returns the number of the others.
+fn export_indicators(schema: &dyn Schema, view: &VerifiedView, emit: EmitEvent<'_>) -> usize {
+    let container = view.units().of_kind(UnitKind::Container).next();
 
     // Read only the container: a title in a separate unit can be marked more strictly than the exported event.
     let title = read_first_text(schema, container.as_deref(), FieldRoles::TITLE);
@@ -84,9 +98,9 @@ pub fn export_identified(
         if let Some(creator) = &creator {
             event.put_text(FEED, creator);
         }
-        emit_with_origin(Some(indicator.uuid), event);
+        emit(Some(indicator.uuid), event);
     }
-    Ok(skipped)
+    skipped
 }
 
 fn read_first_text(schema: &dyn Schema, unit: Option<&Unit>, role: FieldRoles) -> Option<String> {
@@ -137,23 +151,30 @@ fn write_indicator_event(indicator: &Indicator) -> Option<EventLineWriter> {
         return None;
     }
 
-    let marking = &indicator.marking;
+    let mut event = EventLineWriter::default();
+    event.put_text("__type", "Event");
+    event.put_text(TYPE, choose_classification(&indicator.marking, &fields));
+    for (key, json) in fields {
+        event.put(key, &json);
+    }
+    write_times_and_comment(&mut event, indicator);
+    write_marking(&mut event, &indicator.marking);
+    Some(event)
+}
+
+/// Chooses IntelMQ's `classification.type` for an indicator with these fields.
+fn choose_classification(marking: &Marking, fields: &[(&str, String)]) -> &'static str {
     let has_only_hashes = fields.iter().all(|(key, _)| key.starts_with("malware."));
-    let classification = if marking.exercise {
+    if marking.exercise {
         "test"
     } else if has_only_hashes {
         "malware"
     } else {
         "blacklist"
-    };
-
-    let mut event = EventLineWriter::default();
-    event.put_text("__type", "Event");
-    event.put_text(TYPE, classification);
-    for (key, json) in fields {
-        event.put(key, &json);
     }
+}
 
+fn write_times_and_comment(event: &mut EventLineWriter, indicator: &Indicator) {
     let first_seen = indicator.first_seen.unwrap_or(indicator.modified);
     if let Some(time) = format_utc_time(first_seen) {
         event.put_text("time.source", &time);
@@ -164,12 +185,13 @@ fn write_indicator_event(indicator: &Indicator) -> Option<EventLineWriter> {
     if let Some(comment) = &indicator.comment {
         event.put_text("comment", comment);
     }
+}
 
-    // IntelMQ has a field for TLP only, so PAP and other conditions become tags.
+/// IntelMQ has a field for TLP only, so PAP and other conditions become tags.
+fn write_marking(event: &mut EventLineWriter, marking: &Marking) {
     event.put_text("tlp", write_labels(marking).labels);
     let tags = [marking.pap.label().to_owned()].into_iter().chain(condition_tags(marking));
     event.put(TAGS, &serde_json::Value::from_iter(tags).to_string());
-    Some(event)
 }
 
 fn format_utc_time(seconds: u64) -> Option<String> {

@@ -90,26 +90,8 @@ fn read_event_marking(event: &Value<'_>, warnings: &mut Vec<Warning>) -> Result<
 /// Reads an event's labels: `tlp`, tags, and restrictions in free-text fields.
 pub(super) fn read_event_labels(event: &Value<'_>, warnings: &mut Vec<Warning>) -> StatedHandling {
     let mut collector = LabelCollector::new("event", warnings);
-    if let Some(tlp) = event.get("tlp")
-        && tlp.raw != "null"
-    {
-        match tlp.text() {
-            Some(colour) => collector.add_label(Label::from_colour(&colour), &colour),
-            None => collector.hold_as_malformed("tlp"),
-        }
-    }
-
-    if let Some(tags) = event.get(TAGS)
-        && !is_empty(tags)
-    {
-        if tags.raw.starts_with('[') {
-            for tag in tags.members() {
-                read_tag(&mut collector, &tag);
-            }
-        } else {
-            collector.hold_as_malformed(TAGS);
-        }
-    }
+    read_tlp_field(&mut collector, event);
+    read_tag_list(&mut collector, event);
 
     for (key, field) in event.fields() {
         let is_free_text = key.starts_with("extra.") || matches!(key, "comment" | "event_description.text");
@@ -118,6 +100,26 @@ pub(super) fn read_event_labels(event: &Value<'_>, warnings: &mut Vec<Warning>) 
         }
     }
     collector.finish()
+}
+
+/// Reads an event's `tlp`. One that is not text holds the event for review.
+fn read_tlp_field(collector: &mut LabelCollector<'_>, event: &Value<'_>) {
+    let Some(tlp) = event.get("tlp").filter(|tlp| tlp.raw != "null") else { return };
+    match tlp.text() {
+        Some(colour) => collector.add_label(Label::from_colour(&colour), &colour),
+        None => collector.hold_as_malformed("tlp"),
+    }
+}
+
+/// Reads an event's tags. If they are not a list, the event is held for review.
+fn read_tag_list(collector: &mut LabelCollector<'_>, event: &Value<'_>) {
+    let Some(tags) = event.get(TAGS).filter(|tags| !is_empty(tags)) else { return };
+    if !tags.raw.starts_with('[') {
+        return collector.hold_as_malformed(TAGS);
+    }
+    for tag in tags.members() {
+        read_tag(collector, &tag);
+    }
 }
 
 /// Reads the restrictions in a field that holds a text or a list of texts.

@@ -98,31 +98,13 @@ pub(super) fn parse_batch(document: &Value<'_>) -> Result<ParsedObject, ParseErr
     let (batch, events) = Batch::read(document)?;
 
     let mut labeller = EventLabeller::new(&batch)?;
-    let mut units = Units::default();
-    let victim_marking =
-        Marking::stated(HandlingRules { identifier_role: Some(IdentifierRole::Victim), ..no_limits() })?;
-    for event in events.members() {
-        check_event(&event).map_err(|_| not_intelmq_error("an event is invalid"))?;
-        // A batch must have one feed, because per-source defaults and limits apply to whole objects.
-        if read_feed_name(&event).is_some_and(|feed| Some(feed.as_ref()) != batch.feed.as_deref()) {
-            return Err(not_intelmq_error("an event's feed differs from the batch's `feed`"));
-        }
-
-        let (uuid, marking) = labeller.label_next_event(&event)?;
-        units.extend(split_event(&event, uuid, &marking, &victim_marking)?);
-    }
+    let mut units = build_event_units(events, &mut labeller)?;
 
     // The container is built last, because its marking depends on those of all events.
     let marking = labeller.container_marking()?;
     let container = build_container(document, batch.uuid, &marking, &mut units)?;
 
-    let mut warnings = labeller.warnings;
-    if let Some(skipped) = document.get(SKIPPED) {
-        warnings.extend(skipped.members().map(|entry| skipped_event_warning(&entry)));
-    }
-    if batch.timestamp.is_none() {
-        warnings.push(Warning::NoVersion);
-    }
+    let warnings = add_batch_warnings(labeller.warnings, document, &batch);
 
     let (kind, source) = match batch.notify {
         // A notification names no source, so that the feed's default TLP cannot relax its marking.
@@ -136,6 +118,36 @@ pub(super) fn parse_batch(document: &Value<'_>) -> Result<ParsedObject, ParseErr
         ..new_object(INTELMQ_MEDIA_TYPE, batch.uuid, version, marking, units.behind(container), document.raw.as_bytes())
     };
     Ok(ParsedObject { object, warnings })
+}
+
+/// Checks and labels each event of a batch, and splits it into units.
+fn build_event_units(events: &Value<'_>, labeller: &mut EventLabeller<'_>) -> Result<Units, ParseError> {
+    let mut units = Units::default();
+    let victim_marking =
+        Marking::stated(HandlingRules { identifier_role: Some(IdentifierRole::Victim), ..no_limits() })?;
+
+    for event in events.members() {
+        check_event(&event).map_err(|_| not_intelmq_error("an event is invalid"))?;
+        // A batch must have one feed, because per-source defaults and limits apply to whole objects.
+        if read_feed_name(&event).is_some_and(|feed| Some(feed.as_ref()) != labeller.batch.feed.as_deref()) {
+            return Err(not_intelmq_error("an event's feed differs from the batch's `feed`"));
+        }
+
+        let (uuid, marking) = labeller.label_next_event(&event)?;
+        units.extend(split_event(&event, uuid, &marking, &victim_marking)?);
+    }
+    Ok(units)
+}
+
+/// Adds warnings for the events that were skipped on import, and for a missing timestamp.
+fn add_batch_warnings(mut warnings: Vec<Warning>, document: &Value<'_>, batch: &Batch) -> Vec<Warning> {
+    if let Some(skipped) = document.get(SKIPPED) {
+        warnings.extend(skipped.members().map(|entry| skipped_event_warning(&entry)));
+    }
+    if batch.timestamp.is_none() {
+        warnings.push(Warning::NoVersion);
+    }
+    warnings
 }
 
 /// Builds the unit with the batch's own fields. The batch's tags are appended to `units`.
@@ -172,50 +184,72 @@ fn split_event(
     marking: &Marking,
     victim_marking: &Marking,
 ) -> Result<Vec<Unit>, ParseError> {
-    let source = HostRole::from_event(event);
-    let main_type = find_main_value_type(event, source);
-
-    // Each field goes to the main unit, to the unit that stays in the country, or to a unit of its own.
-    let mut main_unit = new_unit(UnitKind::Attribute, main_type, marking);
-    main_unit.uuid = Some(uuid);
-    let mut national_unit = new_unit(UnitKind::Other, NATIONAL, marking);
-    let mut units = Vec::new();
-
-    let is_victim_data = marking.identifier_role == Some(IdentifierRole::Victim);
+    let mut splitter = EventSplitter::new(event, uuid, marking);
     let mut path = vec![PathStep::Key(EVENTS.into()), PathStep::Uuid(uuid.0)];
-    let mut key_bytes = 0;
     for (key, value) in event.fields() {
         path.push(PathStep::Key(key.into()));
-        if let Some(type_name) = misp_type_of_field(key, source)
-            && type_name != main_type
-            && source != HostRole::Victim
-            && !is_empty(value)
-        {
-            // A separate indicator, so that a victim event naming the same server does not hold this value back.
-            let mut indicator = new_unit(UnitKind::Attribute, type_name, marking);
-            add_leaves(&mut indicator, &mut path, value, &mut key_bytes)?;
-            units.push(indicator);
-        } else if key == TAGS && value.members().next().is_some() {
-            units.extend(build_tag_units(&mut path, value, marking)?);
-        } else if !is_victim_data && is_national(key, source) {
-            if key == "destination.ip" && !is_empty(value) {
-                national_unit.kind = UnitKind::Attribute;
-                national_unit.type_name = TARGET.to_owned();
-            }
-            add_leaves(&mut national_unit, &mut path, value, &mut key_bytes)?;
-        } else {
-            add_leaves(&mut main_unit, &mut path, value, &mut key_bytes)?;
-        }
+        splitter.add_field(&mut path, key, value)?;
         path.pop();
     }
+    Ok(splitter.into_units(victim_marking))
+}
 
-    if !national_unit.attributes.is_empty() {
-        units.push(Unit { marking: marking.merge(victim_marking), ..national_unit });
+/// Sorts an event's fields into its main unit, the unit that stays in the country, and units of their own.
+struct EventSplitter<'m> {
+    source: HostRole,
+    marking: &'m Marking,
+    main: Unit,
+    national: Unit,
+    others: Vec<Unit>,
+    key_bytes: usize,
+}
+
+impl<'m> EventSplitter<'m> {
+    fn new(event: &Value<'_>, uuid: ObjectUuid, marking: &'m Marking) -> Self {
+        let source = HostRole::from_event(event);
+        let mut main = new_unit(UnitKind::Attribute, find_main_value_type(event, source), marking);
+        main.uuid = Some(uuid);
+        let national = new_unit(UnitKind::Other, NATIONAL, marking);
+        Self { source, marking, main, national, others: Vec::new(), key_bytes: 0 }
     }
-    if !main_unit.attributes.is_empty() {
-        units.insert(0, main_unit);
+
+    fn add_field(&mut self, path: &mut Path, key: &str, value: &Value<'_>) -> Result<(), ParseError> {
+        let is_victim_data = self.marking.identifier_role == Some(IdentifierRole::Victim);
+        if let Some(type_name) = self.find_separate_type(key, value) {
+            // A separate indicator, so that a victim event naming the same server does not hold this value back.
+            let mut indicator = new_unit(UnitKind::Attribute, type_name, self.marking);
+            add_leaves(&mut indicator, path, value, &mut self.key_bytes)?;
+            self.others.push(indicator);
+        } else if key == TAGS && value.members().next().is_some() {
+            self.others.extend(build_tag_units(path, value, self.marking)?);
+        } else if !is_victim_data && is_national(key, self.source) {
+            if key == "destination.ip" && !is_empty(value) {
+                self.national.kind = UnitKind::Attribute;
+                self.national.type_name = TARGET.to_owned();
+            }
+            add_leaves(&mut self.national, path, value, &mut self.key_bytes)?;
+        } else {
+            add_leaves(&mut self.main, path, value, &mut self.key_bytes)?;
+        }
+        Ok(())
     }
-    Ok(units)
+
+    /// Returns the type of a field that is an indicator beside the event's main value.
+    fn find_separate_type(&self, key: &str, value: &Value<'_>) -> Option<&'static str> {
+        let type_name = misp_type_of_field(key, self.source)?;
+        (type_name != self.main.type_name && self.source != HostRole::Victim && !is_empty(value)).then_some(type_name)
+    }
+
+    fn into_units(self, victim_marking: &Marking) -> Vec<Unit> {
+        let mut units = self.others;
+        if !self.national.attributes.is_empty() {
+            units.push(Unit { marking: self.marking.merge(victim_marking), ..self.national });
+        }
+        if !self.main.attributes.is_empty() {
+            units.insert(0, self.main);
+        }
+        units
+    }
 }
 
 /// Whether a field stays in the country even if its event is shared: attack targets, internal hosts, the raw record and its hash,

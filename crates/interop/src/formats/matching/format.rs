@@ -131,7 +131,23 @@ fn parse_message(unit: &Unit) -> Result<MatchMessage, &'static str> {
     let mut fields = MatchFields::from_unit(unit)?;
     let id = fields.take_uuid("id").ok_or("`id` is not a UUID")?;
     let at = fields.take_scalar("at").ok_or("`at` is not a time in seconds")?;
+    let body = take_body(&mut fields)?;
 
+    // Reading a field removes it, so any that remain are unknown. They could change the size class that an auditor
+    // sees.
+    if !fields.scalars.is_empty() || !fields.lists.is_empty() {
+        return Err("it has an unknown field");
+    }
+
+    let message = MatchMessage::new(id, UnixSeconds(at), body);
+    match message.find_fault() {
+        Some(reason) => Err(reason),
+        None => Ok(message),
+    }
+}
+
+/// Takes the fields that depend on the message's `kind`.
+fn take_body(fields: &mut MatchFields<'_>) -> Result<MatchBody, &'static str> {
     let invalid_query = "`query` is not a UUID";
     let invalid_elements = "`elements` are not 64 hexadecimal digits each";
     let body = match fields.take_text("kind") {
@@ -152,17 +168,7 @@ fn parse_message(unit: &Unit) -> Result<MatchMessage, &'static str> {
         },
         _ => return Err("`kind` is not offer, query, answer or refusal"),
     };
-
-    // Reading a field removes it, so any that remain are unknown. They could change the size class that an auditor sees.
-    if !fields.scalars.is_empty() || !fields.lists.is_empty() {
-        return Err("it has an unknown field");
-    }
-
-    let message = MatchMessage::new(id, UnixSeconds(at), body);
-    match message.find_fault() {
-        Some(reason) => Err(reason),
-        None => Ok(message),
-    }
+    Ok(body)
 }
 
 impl<'u> MatchFields<'u> {

@@ -143,10 +143,18 @@ fn find_elements<'d, 'a>(
         }
     });
     elements.retain(|(_, element)| uuid_at(element, "uuid").is_some_and(|uuid| uuids.contains(&uuid)));
+    check_each_found_once(&elements, uuids)?;
+    Ok(elements)
+}
 
-    // A proposal shares its attribute's UUID. Reject other duplicates, which would be tagged without review.
+/// Checks that each UUID has one element, since a duplicate would be tagged without review. Only a proposal may share
+/// its attribute's UUID.
+fn check_each_found_once(
+    elements: &[(MispModel, &Value<'_>)],
+    uuids: &BTreeSet<ObjectUuid>,
+) -> Result<(), CorrectionError> {
     let mut seen = BTreeSet::new();
-    for (model, element) in &elements {
+    for (model, element) in elements {
         let is_proposal = *model == MispModel::Proposal;
         if !seen.insert((is_proposal, uuid_at(element, "uuid"))) {
             return Err(CorrectionError::NoElement);
@@ -157,7 +165,7 @@ fn find_elements<'d, 'a>(
     if found_uuids.len() != uuids.len() {
         return Err(CorrectionError::NoElement);
     }
-    Ok(elements)
+    Ok(())
 }
 
 /// Counts elements in words, such as "the event and 2 attributes".

@@ -62,8 +62,11 @@ impl<'u> GeneralisedValues<'u> {
                 }
             }
         }
+        self.mark_generalised_fields(document)
+    }
 
-        // Tell readers which fields are generalised, and how.
+    /// Tells readers which fields are generalised, and how.
+    fn mark_generalised_fields(&self, document: &mut DocumentBuilder) -> Result<(), RebuildError> {
         for (path, form) in &self.by_path {
             add_generalised_tag(document, path, *form)?;
         }

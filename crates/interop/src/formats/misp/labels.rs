@@ -19,6 +19,21 @@ pub(super) fn read_element_labels(
     outer: &StatedHandling,
     warnings: &mut Vec<Warning>,
 ) -> Result<StatedHandling, ParseError> {
+    let from_tags = read_tags(element, place, warnings)?;
+    let from_distribution = read_distribution(element, place, warnings);
+    let combined = from_tags.merge(outer).merge(&from_distribution);
+
+    // A distribution implies a least TLP level, its floor.
+    if let Some(floor) = from_distribution.floor
+        && Some(floor) > outer.floor
+    {
+        warn_if_narrowed(floor, combined.tlp, place, warnings);
+    }
+    Ok(combined)
+}
+
+/// Reads the labels in an element's own tags. A malformed tag holds the element for review.
+fn read_tags(element: &Value<'_>, place: &str, warnings: &mut Vec<Warning>) -> Result<StatedHandling, ParseError> {
     let mut collector = LabelCollector::new(place, warnings);
     for tag in TAG_KEYS.into_iter().filter_map(|key| element.get(key)).flat_map(list_tags) {
         match tag.as_deref().and_then(tag_name) {
@@ -30,24 +45,17 @@ pub(super) fn read_element_labels(
 
     // Scripts also write labels under other keys, such as `tags`.
     read_stray_labels(element, &|key| !TAG_KEYS.contains(&key), &mut collector);
-    let from_tags = collector.finish();
+    Ok(collector.finish())
+}
 
-    let from_distribution = read_distribution(element, place, warnings);
-    let combined = from_tags.merge(outer).merge(&from_distribution);
-
-    // A distribution implies a least TLP level, its floor. Warn where it restricts more than the tags would
-    // suggest.
-    if let Some(floor) = from_distribution.floor
-        && Some(floor) > outer.floor
-    {
-        let place = place.to_owned();
-        match combined.tlp {
-            Some(label) if label < floor => warnings.push(Warning::NarrowedByDistribution { place, label, floor }),
-            None if floor == Tlp::AmberStrict => warnings.push(Warning::DistributionAlone { place }),
-            _ => {}
-        }
+/// Warns if the TLP level that a distribution implies restricts more than the label would suggest.
+fn warn_if_narrowed(floor: Tlp, label: Option<Tlp>, place: &str, warnings: &mut Vec<Warning>) {
+    let place = place.to_owned();
+    match label {
+        Some(label) if label < floor => warnings.push(Warning::NarrowedByDistribution { place, label, floor }),
+        None if floor == Tlp::AmberStrict => warnings.push(Warning::DistributionAlone { place }),
+        _ => {}
     }
-    Ok(combined)
 }
 
 /// Reads restrictions from labels next to the `Event` wrapper.

@@ -88,6 +88,7 @@ impl EventSplitter {
         uuid: ObjectUuid,
         identity: EventIdentity,
     ) -> Result<Marking, ParseError> {
+        // Labels beside the wrapper apply to the event too.
         let is_wrapped = !std::ptr::eq(document, event);
         let wrapper_labels = if is_wrapped {
             labels::read_labels_beside_event(document, &mut self.warnings)
@@ -97,37 +98,43 @@ impl EventSplitter {
         let labels = labels::read_element_labels(event, "event", &wrapper_labels, &mut self.warnings)?;
 
         // An element's marking can depend on other elements, so find attack targets and referenced elements first.
-        self.attack_targets = AttackTargets::from_event(event);
         self.identity = identity;
-        let context = ListContext {
-            element: event,
-            labels: &labels,
-            attack_targets: &self.attack_targets,
-            event: Some(&self.identity),
-        };
-        self.referenced = ReferencedLabels::from_event(&context)?;
+        self.index_references(event, &labels)?;
 
         // The container unit takes the event's own fields.
         let marking = labels.to_marking()?;
         let unit = self.open_unit(UnitKind::Container, "event".to_owned(), Some(uuid), &marking);
         let model = MispModel::Event;
         let element = CurrentElement { value: event, model, is_part: false, unit, labels: &labels, marking: &marking };
-        if !is_wrapped {
+        if is_wrapped {
+            self.add_wrapper_fields(document, &element)?;
+        } else {
             self.add_fields(&element)?;
-            return Ok(marking);
         }
+        Ok(marking)
+    }
 
-        // Anything next to the wrapper is not part of MISP's format.
+    /// Finds the event's attack targets, and the labels of the elements that others refer to.
+    fn index_references(&mut self, event: &Value<'_>, labels: &StatedHandling) -> Result<(), ParseError> {
+        self.attack_targets = AttackTargets::from_event(event);
+        let context =
+            ListContext { element: event, labels, attack_targets: &self.attack_targets, event: Some(&self.identity) };
+        self.referenced = ReferencedLabels::from_event(&context)?;
+        Ok(())
+    }
+
+    /// Adds the wrapped event. Anything next to it is not part of MISP's format.
+    fn add_wrapper_fields(&mut self, document: &Value<'_>, event: &CurrentElement<'_>) -> Result<(), ParseError> {
         for (key, value) in document.fields() {
             self.path.push(PathStep::Key(key.into()));
-            if std::ptr::eq(value, event) {
-                self.add_fields(&element)?
+            if std::ptr::eq(value, event.value) {
+                self.add_fields(event)?
             } else {
-                self.add_unknown_field(value, key, "document", &element)?
+                self.add_unknown_field(value, key, "document", event)?
             }
             self.path.pop();
         }
-        Ok(marking)
+        Ok(())
     }
 
     /// Assigns each field to the element's unit or to a new unit, depending on its key.
@@ -153,9 +160,7 @@ impl EventSplitter {
         let list_model = MispModel::from_list_key(key);
         let is_group = key == "SharingGroup";
 
-        // MISP fills `authors` with the login of the user, which is as private as the creator's address.
-        let is_author_login = parent.model == MispModel::AnalystData && key == "authors" && value.raw.contains('@');
-        if key == CREATOR_EMAIL || is_author_login {
+        if is_user_address(parent.model, key, value) {
             return self.add_local_field(value, key, parent);
         }
 
@@ -176,23 +181,43 @@ impl EventSplitter {
             (Kind::Object(_), Some(MispFieldKind::Record(model)), _) => {
                 self.add_record(value, key, model, None, parent)
             }
-            (Kind::Object(_), Some(MispFieldKind::Copy(model)), _) => {
-                // Discard warnings, because the original element has already reported them.
-                let copy_labels = labels::read_element_labels(value, "copy", parent.labels, &mut Vec::new())?;
-                self.add_record(value, key, model, Some(copy_labels), parent)
-            }
+            (Kind::Object(_), Some(MispFieldKind::Copy(model)), _) => self.add_copy(value, key, model, parent),
             (Kind::Array(_) | Kind::Long(_), Some(MispFieldKind::Record(model)), None) => {
                 self.add_records(value, key, model, parent)
             }
             (Kind::Object(_), ..) if is_group => self.add_sharing_group(value, parent),
+            _ => self.add_unshared_field(value, key, parent),
+        }
+    }
 
-            // The value is only for the users of its server.
-            (_, Some(MispFieldKind::Local), _) => self.add_local_field(value, key, parent),
+    /// Adds the embedded copy of another element, under its own labels.
+    fn add_copy(
+        &mut self,
+        value: &Value<'_>,
+        key: &str,
+        model: MispModel,
+        parent: &CurrentElement<'_>,
+    ) -> Result<(), ParseError> {
+        // Discard warnings, because the original element has already reported them.
+        let copy_labels = labels::read_element_labels(value, "copy", parent.labels, &mut Vec::new())?;
+        self.add_record(value, key, model, Some(copy_labels), parent)
+    }
+
+    /// Adds a field that is only for the users of its server, or does not fit the format.
+    fn add_unshared_field(
+        &mut self,
+        value: &Value<'_>,
+        key: &str,
+        parent: &CurrentElement<'_>,
+    ) -> Result<(), ParseError> {
+        if parent.model.field_kind(key) == Some(MispFieldKind::Local) {
+            return self.add_local_field(value, key, parent);
+        }
+
+        match MispModel::from_list_key(key) {
             // The lists in a copy have the markings of another event.
-            (_, _, Some(_)) if parent.is_part => self.add_local_field(value, key, parent),
-
-            // The value does not fit the format.
-            (_, _, Some(model)) if model != MispModel::Tag && has_lists(parent.model) => {
+            Some(_) if parent.is_part => self.add_local_field(value, key, parent),
+            Some(model) if model != MispModel::Tag && has_lists(parent.model) => {
                 self.hold_malformed_list(value, key, parent)
             }
             _ => self.add_unknown_field(value, key, parent.model.name(), parent),
@@ -291,20 +316,11 @@ impl EventSplitter {
 
         for member in list.members() {
             let member = &*member;
-            if kind != UnitKind::Tag && !member.is_object() {
-                self.invalid_members += 1;
-            }
-            if self.invalid_members > MISFITS_MAX {
-                return Err(not_misp_error("its lists contain too many values that are not elements"));
-            }
-
+            self.count_if_invalid(member, kind)?;
             let labels = self.resolve_member_labels(member, model, &place, parent)?;
-            let mut marking = labels.to_marking()?;
-            if marking == *parent.marking {
-                // Share the parent's allocation, because later passes compare shared markings by pointer.
-                marking = parent.marking.clone();
-            }
+            let marking = reuse_if_equal(labels.to_marking()?, parent.marking);
 
+            // Open the member's unit, and add its fields below its own path.
             let step = steps.allocate_step(member, &marking, Some(parent.marking));
             let uuid = labels::uuid_at(member, "uuid");
             let unit = self.open_unit(kind, type_name(member, key, kind), uuid, &marking);
@@ -319,6 +335,17 @@ impl EventSplitter {
                 self.finished_units.extend(self.open.drain(CONTAINER + 1..));
                 self.paths_done = self.paths;
             }
+        }
+        Ok(())
+    }
+
+    /// Counts a list member that is not an element, and refuses an event with too many.
+    fn count_if_invalid(&mut self, member: &Value<'_>, kind: UnitKind) -> Result<(), ParseError> {
+        if kind != UnitKind::Tag && !member.is_object() {
+            self.invalid_members += 1;
+        }
+        if self.invalid_members > MISFITS_MAX {
+            return Err(not_misp_error("its lists contain too many values that are not elements"));
         }
         Ok(())
     }
@@ -446,6 +473,16 @@ impl EventSplitter {
             || self.paths > OBJECT_PATHS_BYTES_MAX;
         if is_overfull { Err(ParseError::Overfull) } else { Ok(()) }
     }
+}
+
+/// Whether a field is the creator's address, or the equally private login that MISP fills in as `authors`.
+fn is_user_address(model: MispModel, key: &str, value: &Value<'_>) -> bool {
+    key == CREATOR_EMAIL || (model == MispModel::AnalystData && key == "authors" && value.raw.contains('@'))
+}
+
+/// Shares the parent's allocation if it can, because later passes compare shared markings by pointer.
+fn reuse_if_equal(marking: Marking, parent: &Marking) -> Marking {
+    if marking == *parent { parent.clone() } else { marking }
 }
 
 const fn has_lists(model: MispModel) -> bool {

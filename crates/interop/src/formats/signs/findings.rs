@@ -87,6 +87,24 @@ struct FieldSigns<'u> {
     is_for_parent: bool,
 }
 
+impl<'u> FieldSigns<'u> {
+    /// Decides whether the `signs` in a field are a label, and whether they are meant for the enclosing element.
+    fn new(
+        key: &'u str,
+        value: &str,
+        roles: FieldRoles,
+        signs: RestrictionSigns,
+        by_sibling: RestrictionSigns,
+        by_content: RestrictionSigns,
+    ) -> Self {
+        // A comment or note that says only "TLP:RED" is meant to label the element that contains it.
+        let is_bare = !by_sibling.is_empty() || is_only_signs(value);
+        let is_for_parent = is_bare && roles.has(FieldRoles::VALUE | FieldRoles::BODY);
+        let is_label = !is_for_parent && (is_bare || by_content.tlp.is_none());
+        Self { key, signs, is_label, is_for_parent }
+    }
+}
+
 #[derive(Default)]
 struct ScannedField<'u> {
     names_victim: bool,
@@ -170,6 +188,7 @@ impl<'f> RestrictionScanner<'f> {
             return ScannedField::default();
         }
 
+        // A key such as `victim` counts only above text in a field that the format does not define.
         let is_custom = roles.is_empty() || !self.schema.free_keys(field).is_empty();
         let has_text = text.is_some() && !value.is_empty();
         let names_victim = is_under_victim && is_custom && has_text && !roles.has(FieldRoles::PUBLIC);
@@ -180,15 +199,9 @@ impl<'f> RestrictionScanner<'f> {
         }
         let by_content = self.find_signs_in_content(unit, roles, value, by_text.and(by_sibling));
         let signs = by_key.and(by_content);
-        if signs.is_empty() {
-            return ScannedField { names_victim, restriction: None };
-        }
-
-        // A comment or note that says only "TLP:RED" is meant to label the element that contains it.
-        let is_bare = !by_sibling.is_empty() || is_only_signs(value);
-        let is_for_parent = is_bare && roles.has(FieldRoles::VALUE | FieldRoles::BODY);
-        let is_label = !is_for_parent && (is_bare || by_content.tlp.is_none());
-        ScannedField { names_victim, restriction: Some(FieldSigns { key: name, signs, is_label, is_for_parent }) }
+        let restriction =
+            (!signs.is_empty()).then(|| FieldSigns::new(name, value, roles, signs, by_sibling, by_content));
+        ScannedField { names_victim, restriction }
     }
 
     /// Returns the last key of `path`, the combined classification of all its keys, and whether any names a victim.
@@ -236,6 +249,7 @@ impl<'f> RestrictionScanner<'f> {
         value: &str,
         mut signs: RestrictionSigns,
     ) -> RestrictionSigns {
+        // An attached file is judged by the text in it.
         if roles.has(FieldRoles::ATTACHMENT)
             && let Ok(file) = BASE64_MIME.decode(value.as_bytes())
         {
@@ -252,14 +266,18 @@ impl<'f> RestrictionScanner<'f> {
             signs = RestrictionSigns { suspected: None, victim: false, ..signs };
         }
 
-        // In a report or an attachment with its own label, "this document" is that report. A custom field or a held
-        // unit may be marked strictly only as a precaution.
-        let is_document =
-            roles.has(FieldRoles::ATTACHMENT) || roles.has(FieldRoles::BODY) && roles.has(FieldRoles::PROSE);
-        let is_precaution = roles.is_empty() || unit.marking.held.is_some();
-        let reaches_further = signs.is_about_document && (is_precaution || signs.tlp.is_some() && !is_document);
-        if reaches_further { signs } else { remove_covered_signs(signs, &unit.marking) }
+        // What the unit's marking already says can be dropped, unless it also restricts other units.
+        if applies_beyond_unit(signs, roles, unit) { signs } else { remove_covered_signs(signs, &unit.marking) }
     }
+}
+
+/// Whether signs about "this document" mean the whole object.
+fn applies_beyond_unit(signs: RestrictionSigns, roles: FieldRoles, unit: &Unit) -> bool {
+    // In a report or an attachment with its own label, "this document" is that report. A custom field or a held
+    // unit may be marked strictly only as a precaution.
+    let is_document = roles.has(FieldRoles::ATTACHMENT) || roles.has(FieldRoles::BODY) && roles.has(FieldRoles::PROSE);
+    let is_precaution = roles.is_empty() || unit.marking.held.is_some();
+    signs.is_about_document && (is_precaution || signs.tlp.is_some() && !is_document)
 }
 
 /// A capital letter beyond `F` tells Base64 from hashes and UUIDs.

@@ -30,42 +30,24 @@ pub(super) struct LabelMatch {
 /// Reads the label that begins with `TLP` or `PAP` at the range `scheme`, and judges how clearly it marks the text.
 pub(super) fn read_label(text: &str, scheme: Range<usize>, is_pap: bool, is_in_list: bool) -> Option<LabelMatch> {
     let Some((colour, end)) = find_following_colour(text, scheme.end) else {
-        if is_pap {
-            return None;
-        }
-        let context = TermContext::new(text, scheme.clone());
-        let signs = match read_irregular_label(context) {
-            Some(signs) => signs,
-            None if is_unreadable(context, is_in_list) => RestrictionSigns::from_suspected_tlp(Tlp::Red),
-            None => return None,
-        };
-        return Some(LabelMatch { signs, end: scheme.end, defined: None, is_marking: true });
+        return if is_pap { None } else { read_tlp_without_colour(text, scheme, is_in_list) };
     };
 
+    // A label marks the text if it stands alone, or if its sentence says what it applies to.
     let context = TermContext::new(text, scheme.start..end);
     let subject = context.find_subject();
     let is_alone = context.begins_clause() && context.ends_clause();
-    // A title or row that ends with a label, unlike a sentence.
-    let ends_line = !context.after.contains(|c| is_letter(c) || ".?".contains(c));
     let is_marking = is_alone || subject.is_some();
-    let is_only_mentioned = context.is_in_url()
-        || is_negated(context)
-        || is_enumerated(context, colour)
-        || (!is_marking && !ends_line && is_discussed(context))
-        || context.next_word().is_some_and(|word| is_in_class(word, ContextWord::Name));
 
-    let signs = if is_only_mentioned {
+    // The clearer the use, the more weight the colour gets. A PAP that relaxes the default must stand alone.
+    let is_relaxing_pap = is_pap && colour < Tlp::Amber;
+    let signs = if is_only_mentioned(context, colour, is_marking) || (is_relaxing_pap && !is_alone) {
         RestrictionSigns::default()
     } else if is_pap {
-        // PAP:GREEN and PAP:CLEAR relax the default, so they count only as a standalone label.
-        if is_alone || colour >= Tlp::Amber {
-            RestrictionSigns::from_pap_colour(colour)
-        } else {
-            RestrictionSigns::default()
-        }
+        RestrictionSigns::from_pap_colour(colour)
     } else if is_alone {
         RestrictionSigns::from_label(colour)
-    } else if is_marking || ends_line || context.begins_clause() {
+    } else if is_marking || ends_line(context) || context.begins_clause() {
         RestrictionSigns::from_stated_tlp(colour)
     } else {
         RestrictionSigns::from_suspected_tlp(colour)
@@ -74,6 +56,31 @@ pub(super) fn read_label(text: &str, scheme: Range<usize>, is_pap: bool, is_in_l
     let is_about_document = subject == Some(StatementSubject::Document) && colour > Tlp::Clear && !signs.is_empty();
     let defined = (subject.is_none() && is_defined(text, context, colour, end)).then_some(colour);
     Some(LabelMatch { signs: RestrictionSigns { is_about_document, ..signs }, end, defined, is_marking })
+}
+
+/// Reads a `TLP` that no colour follows. An unreadable label may mean the strictest level.
+fn read_tlp_without_colour(text: &str, scheme: Range<usize>, is_in_list: bool) -> Option<LabelMatch> {
+    let context = TermContext::new(text, scheme.clone());
+    let signs = match read_irregular_label(context) {
+        Some(signs) => signs,
+        None if is_unreadable(context, is_in_list) => RestrictionSigns::from_suspected_tlp(Tlp::Red),
+        None => return None,
+    };
+    Some(LabelMatch { signs, end: scheme.end, defined: None, is_marking: true })
+}
+
+/// Whether a label ends a title or row, unlike a sentence.
+fn ends_line(context: TermContext<'_>) -> bool {
+    !context.after.contains(|c| is_letter(c) || ".?".contains(c))
+}
+
+/// Whether the text speaks about a label, instead of applying it.
+fn is_only_mentioned(context: TermContext<'_>, colour: Tlp, is_marking: bool) -> bool {
+    context.is_in_url()
+        || is_negated(context)
+        || is_enumerated(context, colour)
+        || (!is_marking && !ends_line(context) && is_discussed(context))
+        || context.next_word().is_some_and(|word| is_in_class(word, ContextWord::Name))
 }
 
 /// The colour that follows the name of a scheme, and where it ends.

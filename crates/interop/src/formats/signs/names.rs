@@ -87,11 +87,7 @@ fn leading_colour(value: &str) -> Option<(Tlp, usize)> {
 /// The restriction hints in a folded value, given the kind of its field.
 pub(super) fn find_signs_in_value(kind: FieldKind, value: &str) -> RestrictionSigns {
     let is_empty = split_words(value).all(|word| is_in_class(word, ContextWord::Nothing));
-
-    // "Amber (members only)" is a colour, and "Red Hat" is not.
-    let is_whole =
-        |end: &usize| TermContext::new(value, 0..*end).next_word().is_none_or(|word| word.eq_ignore_ascii_case("only"));
-    let colour = leading_colour(value).filter(|(_, end)| is_whole(end)).map(|(colour, _)| colour);
+    let colour = leading_colour(value).filter(|(_, end)| is_whole_term(value, *end)).map(|(colour, _)| colour);
 
     match (kind, colour) {
         (FieldKind::Victim, _) => RestrictionSigns { victim: !is_empty, ..RestrictionSigns::default() },
@@ -103,16 +99,24 @@ pub(super) fn find_signs_in_value(kind: FieldKind, value: &str) -> RestrictionSi
         (FieldKind::Tlp | FieldKind::Pap, None) if is_empty => RestrictionSigns::default(),
         (FieldKind::Tlp, None) => RestrictionSigns::from_suspected_tlp(Tlp::Red),
         (FieldKind::Pap, None) => RestrictionSigns::from_pap_colour(Tlp::Red),
-        (FieldKind::Handling, None) => {
-            let first = next_word(value, 0).and_then(|word| find_term_at(value, &word));
-            match first {
-                Some((HintKeyword::Request(tlp) | HintKeyword::Stamp(tlp), _)) => {
-                    RestrictionSigns::from_suspected_tlp(tlp)
-                }
-                Some((HintKeyword::WeakStamp(tlp), end)) if is_whole(&end) => RestrictionSigns::from_suspected_tlp(tlp),
-                _ => RestrictionSigns::default(),
-            }
+        (FieldKind::Handling, None) => read_leading_stamp(value),
+    }
+}
+
+/// Whether the start of a value up to `end` stands by itself: "Amber (members only)" is a colour, "Red Hat" is not.
+fn is_whole_term(value: &str, end: usize) -> bool {
+    TermContext::new(value, 0..end).next_word().is_none_or(|word| word.eq_ignore_ascii_case("only"))
+}
+
+/// Reads a request or stamp, such as "confidential", at the start of a value.
+fn read_leading_stamp(value: &str) -> RestrictionSigns {
+    let first = next_word(value, 0).and_then(|word| find_term_at(value, &word));
+    match first {
+        Some((HintKeyword::Request(tlp) | HintKeyword::Stamp(tlp), _)) => RestrictionSigns::from_suspected_tlp(tlp),
+        Some((HintKeyword::WeakStamp(tlp), end)) if is_whole_term(value, end) => {
+            RestrictionSigns::from_suspected_tlp(tlp)
         }
+        _ => RestrictionSigns::default(),
     }
 }
 

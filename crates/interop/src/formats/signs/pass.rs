@@ -74,25 +74,8 @@ pub fn restrict(
     verdicts: &BTreeMap<Fingerprint, SignVerdict>,
 ) -> Result<(), ParseError> {
     let schema = format.schema();
-    let mut scanner = RestrictionScanner::new(format);
     let mut pass = RestrictionPass::new(verdicts);
-
-    // A victim notification is expected to name victims, and its recipients are already limited.
-    let names_victims = parsed.object.kind == ObjectKind::VictimNotification;
-    for (number, unit) in parsed.object.units.iter().enumerate() {
-        let (findings, victims) = scanner.scan_unit(&unit);
-        let is_known_victim = names_victims || unit.marking.identifier_role == Some(IdentifierRole::Victim);
-        pass.add_findings(schema, &unit, findings, is_known_victim);
-
-        let mut split_fields = BTreeMap::new();
-        if !is_known_victim {
-            split_fields.extend(victims.into_iter().map(|index| (index, SplitReason::Victim)));
-        }
-        split_fields.extend(format.unknown_fields(&unit).into_iter().map(|index| (index, SplitReason::Unknown)));
-        if !split_fields.is_empty() {
-            pass.fields_to_split.insert(number, split_fields);
-        }
-    }
+    pass.scan_object(format, parsed);
     if pass.findings_by_element.is_empty() && pass.fields_to_split.is_empty() {
         return Ok(());
     }
@@ -105,13 +88,7 @@ pub fn restrict(
         object.marking = object.marking.merge(&container.marking);
     }
 
-    parsed.warnings.append(&mut pass.warnings);
-    if !pass.open.is_empty() {
-        parsed.warnings.push(Warning::OpenSigns(pass.open.into_iter().collect()));
-    }
-    if !pass.answered.is_empty() {
-        parsed.warnings.push(Warning::AnsweredSigns(pass.answered.len()));
-    }
+    pass.report_warnings(&mut parsed.warnings);
     Ok(())
 }
 
@@ -149,6 +126,39 @@ impl<'v> RestrictionPass<'v> {
             open: BTreeSet::new(),
             answered: BTreeSet::new(),
             warnings: Vec::new(),
+        }
+    }
+
+    /// Collects the findings in each unit, and the fields that must be split off.
+    fn scan_object(&mut self, format: &dyn Format, parsed: &ParsedObject) {
+        let mut scanner = RestrictionScanner::new(format);
+
+        // A victim notification is expected to name victims, and its recipients are already limited.
+        let names_victims = parsed.object.kind == ObjectKind::VictimNotification;
+        for (number, unit) in parsed.object.units.iter().enumerate() {
+            let (findings, victims) = scanner.scan_unit(&unit);
+            let is_known_victim = names_victims || unit.marking.identifier_role == Some(IdentifierRole::Victim);
+            self.add_findings(format.schema(), &unit, findings, is_known_victim);
+
+            let mut split_fields = BTreeMap::new();
+            if !is_known_victim {
+                split_fields.extend(victims.into_iter().map(|index| (index, SplitReason::Victim)));
+            }
+            split_fields.extend(format.unknown_fields(&unit).into_iter().map(|index| (index, SplitReason::Unknown)));
+            if !split_fields.is_empty() {
+                self.fields_to_split.insert(number, split_fields);
+            }
+        }
+    }
+
+    /// Appends the warnings of this pass, and says which signs are open and how many are answered.
+    fn report_warnings(mut self, warnings: &mut Vec<Warning>) {
+        warnings.append(&mut self.warnings);
+        if !self.open.is_empty() {
+            warnings.push(Warning::OpenSigns(self.open.into_iter().collect()));
+        }
+        if !self.answered.is_empty() {
+            warnings.push(Warning::AnsweredSigns(self.answered.len()));
         }
     }
 
@@ -190,13 +200,7 @@ impl<'v> RestrictionPass<'v> {
 
         // Hash each unit into the elements that enclose it. Skip tags, because a reviewer's correction may add one.
         for unit in units.iter().skip(1).filter(|unit| unit.kind != UnitKind::Tag) {
-            let path = unit.attributes.first().map_or(&[][..], |first| first.path.as_slice());
-            for element in (1..=path.len()).filter_map(|length| path.get(..length)) {
-                if let Some(content) = contents.get_mut(element) {
-                    content.update(unit.uuid.map_or([0; 16], |uuid| uuid.0));
-                    content.update(fingerprint(schema, &unit));
-                }
-            }
+            hash_into_enclosing_elements(schema, &unit, &mut contents);
         }
 
         for (element, governing) in &mut self.findings_by_element {
@@ -258,7 +262,8 @@ impl<'v> RestrictionPass<'v> {
         Ok(limit)
     }
 
-    /// What one finding does to an element; `None` if it changes nothing.
+    /// Returns the limits that a finding, such as "TLP:RED" in a comment, adds to an element's `stated` marking, or
+    /// `None` if it adds none. `id` identifies the finding in a reviewer's verdicts.
     fn decide_handling(
         &mut self,
         finding: &RestrictionFinding,
@@ -270,38 +275,48 @@ impl<'v> RestrictionPass<'v> {
         let contradicts = signs.tlp > Some(stated.tlp) && !finding.is_label && !stated.tlp_is_default;
         let needs_review = contradicts || signs.holds(Some(stated.tlp)) || signs.victim;
 
+        // Start from what the text says. If that is in doubt, the reviewer's verdict corrects it.
         let mut limit = HandlingRules {
             pap: signs.pap.unwrap_or(Pap::Clear),
             strip_attribution: signs.chatham_house,
             ..HandlingRules::new(signs.tlp.unwrap_or(Tlp::Clear))
         };
-        match self.verdicts.get(&id) {
-            _ if !needs_review => {}
-            Some(verdict) => {
-                self.answered.insert(id);
-                match verdict {
-                    SignVerdict::Label(tlp) => {
-                        limit.tlp = limit.tlp.max(*tlp);
-                        // Assigning a label does not dismiss a named victim.
-                        limit.identifier_role = signs.victim.then_some(IdentifierRole::Victim);
-                    }
-                    // The reviewer was not asked about a clearly stated level, so it still applies.
-                    SignVerdict::FalseAlarm if !contradicts => {}
-                    SignVerdict::FalseAlarm => limit.tlp = Tlp::Clear,
-                }
-            }
-            None => {
-                // Until a reviewer answers, the element is held at the strictest level.
-                self.open.insert(id);
-                limit.tlp = Tlp::Red;
-                limit.held = Some(HeldReason::UnknownLabel);
-            }
+        if needs_review {
+            self.apply_verdict(id, signs, contradicts, &mut limit);
         }
 
         let is_new_condition = limit.held.is_some()
             || limit.identifier_role.is_some()
             || limit.strip_attribution && !stated.strip_attribution;
         (limit.tlp > stated.tlp || limit.pap > stated.pap || is_new_condition).then_some(limit)
+    }
+
+    /// Corrects a limit by the reviewer's verdict. Until there is one, the element is held at the strictest level.
+    fn apply_verdict(
+        &mut self,
+        id: Fingerprint,
+        signs: RestrictionSigns,
+        contradicts: bool,
+        limit: &mut HandlingRules,
+    ) {
+        let Some(verdict) = self.verdicts.get(&id) else {
+            self.open.insert(id);
+            limit.tlp = Tlp::Red;
+            limit.held = Some(HeldReason::UnknownLabel);
+            return;
+        };
+
+        self.answered.insert(id);
+        match verdict {
+            SignVerdict::Label(tlp) => {
+                limit.tlp = limit.tlp.max(*tlp);
+                // Assigning a label does not dismiss a named victim.
+                limit.identifier_role = signs.victim.then_some(IdentifierRole::Victim);
+            }
+            // The reviewer was not asked about a clearly stated level, so it still applies.
+            SignVerdict::FalseAlarm if !contradicts => {}
+            SignVerdict::FalseAlarm => limit.tlp = Tlp::Clear,
+        }
     }
 
     /// Moves victim fields and unknown fields into separate, restricted units.
@@ -322,7 +337,15 @@ impl<'v> RestrictionPass<'v> {
             self.warn(Warning::FieldStaysHome { field: name, is_victim });
             if is_victim { victims.push(field) } else { unknown.push(field) }
         }
+        Self::build_field_units(unit, victims, unknown)
+    }
 
+    /// Builds a restricted unit for the victim fields of `unit`, and one for its unknown fields, if it has any.
+    fn build_field_units(
+        unit: &Unit,
+        victims: Vec<Attribute>,
+        unknown: Vec<Attribute>,
+    ) -> Result<Vec<Unit>, MarkingError> {
         // With an empty set of sharing groups, the unknown fields reach no other hub.
         let victim_limit = HandlingRules { identifier_role: Some(IdentifierRole::Victim), ..no_limits() };
         let unknown_limit = HandlingRules { groups: Some(BTreeSet::new()), ..no_limits() };
@@ -345,6 +368,17 @@ impl<'v> RestrictionPass<'v> {
     fn warn(&mut self, warning: Warning) {
         if self.warnings.len() < WARNINGS_MAX && !self.warnings.contains(&warning) {
             self.warnings.push(warning);
+        }
+    }
+}
+
+/// Adds a unit to the hash of each element in `contents` that encloses it.
+fn hash_into_enclosing_elements(schema: &dyn Schema, unit: &Unit, contents: &mut HashMap<Vec<PathStep>, Sha256>) {
+    let Some(first) = unit.attributes.first() else { return };
+    for element in (1..=first.path.len()).filter_map(|length| first.path.get(..length)) {
+        if let Some(content) = contents.get_mut(element) {
+            content.update(unit.uuid.map_or([0; 16], |uuid| uuid.0));
+            content.update(fingerprint(schema, unit));
         }
     }
 }

@@ -18,10 +18,8 @@ pub(super) fn read_request_or_stamp(
     is_whole: bool,
     is_in_list: bool,
 ) -> Option<RestrictionSigns> {
-    // A word in a URL, a search string or a file name says nothing about this text.
     let is_phrase = split_words(context.term).nth(1).is_some();
-    let is_quoted = context.before.ends_with(['"', '\'']) && context.after.starts_with(['"', '\'']);
-    if context.is_in_url() || is_in_yara_string(context) || !is_phrase && (is_quoted || context.is_part_of_name()) {
+    if is_inside_value(context, is_phrase) {
         return None;
     }
 
@@ -29,15 +27,7 @@ pub(super) fn read_request_or_stamp(
     let subject = context.find_subject();
     let ends = context.ends_clause();
     let continues = has_continuation(context);
-    let (tlp, is_marking) = match term {
-        HintKeyword::Request(tlp) => {
-            (tlp, ends || (continues && (leads_clause(context) || is_in_capitals(context.term))))
-        }
-        HintKeyword::Stamp(tlp) if is_phrase => (tlp, is_phrase_stamp(context)),
-        HintKeyword::Stamp(tlp) => (tlp, (is_whole && ends) || is_word_stamp(context)),
-        HintKeyword::WeakStamp(tlp) if is_weak_stamp(context, subject) => (tlp, true),
-        _ => return None,
-    };
+    let (tlp, is_marking) = classify_term(term, context, is_phrase, is_whole)?;
     let is_statement = subject.is_some() && (ends || continues);
 
     // In a list, it can also restrict in the middle of any sentence.
@@ -47,14 +37,36 @@ pub(super) fn read_request_or_stamp(
     }
 
     // "Do not share publicly" still allows sharing within the community.
-    let names_public = split_words(context.sentence_after())
-        .take(AUDIENCE_WORDS_MAX)
-        .any(|word| is_in_class(word, ContextWord::Public));
     let takes_audience = continues || (is_mid_sentence && !ends && tlp < Tlp::Red);
-    let level = if names_public && takes_audience { Tlp::Green } else { tlp };
+    let level = if takes_audience && names_public(context) { Tlp::Green } else { tlp };
 
     let is_about_document = subject == Some(StatementSubject::Document) || context.is_followed_by_document();
     Some(RestrictionSigns { is_about_document, ..RestrictionSigns::from_suspected_tlp(level) })
+}
+
+/// A word in a URL, a search string or a file name says nothing about this text.
+fn is_inside_value(context: TermContext<'_>, is_phrase: bool) -> bool {
+    let is_quoted = context.before.ends_with(['"', '\'']) && context.after.starts_with(['"', '\'']);
+    context.is_in_url() || is_in_yara_string(context) || !is_phrase && (is_quoted || context.is_part_of_name())
+}
+
+/// Returns the level that a request or stamp suggests, and whether it stands where a marking would.
+fn classify_term(term: HintKeyword, context: TermContext<'_>, is_phrase: bool, is_whole: bool) -> Option<(Tlp, bool)> {
+    match term {
+        HintKeyword::Request(tlp) if context.ends_clause() => Some((tlp, true)),
+        HintKeyword::Request(tlp) => {
+            Some((tlp, has_continuation(context) && (leads_clause(context) || is_in_capitals(context.term))))
+        }
+        HintKeyword::Stamp(tlp) if is_phrase => Some((tlp, is_phrase_stamp(context))),
+        HintKeyword::Stamp(tlp) => Some((tlp, (is_whole && context.ends_clause()) || is_word_stamp(context))),
+        HintKeyword::WeakStamp(tlp) if is_weak_stamp(context, context.find_subject()) => Some((tlp, true)),
+        _ => None,
+    }
+}
+
+/// Whether the words after a term name the public as its audience.
+fn names_public(context: TermContext<'_>) -> bool {
+    split_words(context.sentence_after()).take(AUDIENCE_WORDS_MAX).any(|word| is_in_class(word, ContextWord::Public))
 }
 
 /// Whether nothing but words such as "please" and "strictly" precede the term in its clause.

@@ -145,6 +145,25 @@ impl TlpLegendBuffer {
             }
         }
     }
+
+    /// Keeps the hint at `range` if it may be part of a legend and there is room. Returns whether it was kept.
+    fn defer_hint(&mut self, text: &str, range: Range<usize>, hint: &LabelMatch) -> bool {
+        // A definition begins an entry. Other hints belong to it if they follow closely and are no markings.
+        if hint.defined.is_some() {
+            self.until = range.end + ENTRY_BYTES_MAX;
+        } else if range.start >= self.until
+            || hint.is_marking
+            || TermContext::new(text, range.clone()).is_alone_or_beside_identifier()
+        {
+            return false;
+        }
+
+        if hint.signs.is_empty() || self.signs.len() >= LEGEND_SIGNS_MAX {
+            return false;
+        }
+        self.signs.push((range.start, hint.signs, hint.defined));
+        true
+    }
 }
 
 /// Reports each restriction hint in a folded text with its position.
@@ -159,20 +178,8 @@ fn scan(text: &str, options: ScanOptions, report: &mut dyn FnMut(usize, Restrict
         position = position.max(hint.end);
 
         // A legend that explains the TLP colours restricts nothing. Defer the hints that may be part of one.
-        let is_in_legend_entry = hint.defined.is_some()
-            || (word.start < legend.until
-                && !hint.is_marking
-                && !TermContext::new(text, word.start..position).is_alone_or_beside_identifier());
-        if hint.defined.is_some() {
-            legend.until = position + ENTRY_BYTES_MAX;
-        }
-
-        if hint.signs.is_empty() {
-            continue;
-        }
-        if is_in_legend_entry && legend.signs.len() < LEGEND_SIGNS_MAX {
-            legend.signs.push((word.start, hint.signs, hint.defined));
-        } else {
+        let is_deferred = legend.defer_hint(text, word.start..position, &hint);
+        if !is_deferred && !hint.signs.is_empty() {
             report(word.start, hint.signs);
         }
     }

@@ -58,6 +58,48 @@ struct Vertex {
     dependents: Vec<usize>,
 }
 
+impl Vertex {
+    /// Several versions can share a vertex, which gets the strictest of their labels.
+    fn merge_version(&mut self, node: &InheritanceNode<'_>) {
+        self.restriction = self.restriction.max(implied_restriction(&node.stated));
+        let needs_no_merge = *self.stated == StatedHandling::default() || self.stated == node.stated;
+        self.stated = if needs_no_merge { Rc::clone(&node.stated) } else { Rc::new(self.stated.merge(&node.stated)) };
+
+        self.is_open |= !node.has_own_label;
+        self.is_threat = THREAT_TYPES.contains(&node.type_name);
+        self.is_personal |= node.is_personal;
+        self.is_report = matches!(node.type_name, "report" | "grouping");
+        self.imposed = self.imposed.max(node.imposed);
+    }
+}
+
+/// A queue in which each vertex waits at most once.
+pub(super) struct VertexQueue {
+    waiting: VecDeque<usize>,
+    is_queued: Vec<bool>,
+}
+
+impl VertexQueue {
+    pub(super) fn with_all_vertices(count: usize) -> Self {
+        Self { waiting: VecDeque::from_iter(0..count), is_queued: vec![true; count] }
+    }
+
+    pub(super) fn pop(&mut self) -> Option<usize> {
+        let vertex = self.waiting.pop_front()?;
+        *self.is_queued.get_mut(vertex)? = false;
+        Some(vertex)
+    }
+
+    pub(super) fn push(&mut self, vertex: usize) {
+        if let Some(is_queued) = self.is_queued.get_mut(vertex)
+            && !*is_queued
+        {
+            *is_queued = true;
+            self.waiting.push_back(vertex);
+        }
+    }
+}
+
 struct ReferenceEdge {
     from: usize,
     to: usize,
@@ -90,16 +132,7 @@ impl InheritanceGraph {
         links: impl Iterator<Item = (usize, &'l StixReference<'a>)>,
     ) {
         let Some(vertex) = self.vertices.get_mut(index) else { return };
-
-        // Several versions can share a vertex, which gets the strictest of their labels.
-        vertex.restriction = vertex.restriction.max(implied_restriction(&node.stated));
-        let needs_no_merge = *vertex.stated == StatedHandling::default() || vertex.stated == node.stated;
-        vertex.stated = if needs_no_merge { node.stated } else { Rc::new(vertex.stated.merge(&node.stated)) };
-        vertex.is_open |= !node.has_own_label;
-        vertex.is_threat = THREAT_TYPES.contains(&node.type_name);
-        vertex.is_personal |= node.is_personal;
-        vertex.is_report = matches!(node.type_name, "report" | "grouping");
-        vertex.imposed = vertex.imposed.max(node.imposed);
+        vertex.merge_version(&node);
 
         for (to, link) in links.filter(|(to, _)| *to != current_index) {
             // A reference vouches for its target if it shows that the target may be known.
@@ -109,6 +142,7 @@ impl InheritanceGraph {
             let StixReference { relation, restriction, .. } = *link;
             let edge = ReferenceEdge { from: index, to, relation, restriction, vouches, is_foreign: node.is_foreign };
 
+            // The edges of a replaced version are kept apart, and never vouch.
             if index != current_index {
                 self.replaced.push((current_index, ReferenceEdge { vouches: false, ..edge }));
                 continue;
@@ -190,16 +224,11 @@ impl InheritanceGraph {
     /// Passes the labels of containers to their members, and to the members of those. Returns the labels of every vertex.
     fn propagate_to_members(&self, intern: Intern<'_>) -> Result<Vec<Rc<StatedHandling>>, ParseError> {
         let mut labels: Vec<Rc<StatedHandling>> = self.vertices.iter().map(|vertex| vertex.stated.clone()).collect();
-        let mut queue = VecDeque::from_iter(0..labels.len());
-        let mut queued_flags = vec![true; labels.len()];
+        let mut queue = VertexQueue::with_all_vertices(labels.len());
         let mut passes = 0;
 
-        while let Some(container) = queue.pop_front() {
+        while let Some(container) = queue.pop() {
             let Some(container_labels) = labels.get(container).cloned() else { continue };
-            if let Some(is_queued) = queued_flags.get_mut(container) {
-                *is_queued = false;
-            }
-
             for (_, edge) in self.outgoing_edges(container).filter(|(_, edge)| edge.relation == ReferenceKind::Member) {
                 passes += 1;
                 let Some(member_labels) = labels.get_mut(edge.to) else { continue };
@@ -212,12 +241,7 @@ impl InheritanceGraph {
 
                 // The member has become stricter, so its own members must be visited again.
                 *member_labels = intern(&merged)?;
-                if let Some(is_queued) = queued_flags.get_mut(edge.to)
-                    && !*is_queued
-                {
-                    *is_queued = true;
-                    queue.push_back(edge.to);
-                }
+                queue.push(edge.to);
             }
 
             // Bound the work that a crafted document can cause.
@@ -235,17 +259,8 @@ impl InheritanceGraph {
             (stated.held, stated.groups.is_some(), stated.tlp.max(stated.floor), stated.clone())
         };
 
-        for edge in &self.edges {
-            if edge.relation != ReferenceKind::Creator || edge.restriction.is_some() {
-                continue;
-            }
-
-            let Some(source) = self.vertices.get(edge.from) else { continue };
-            let Some(creator) = self.vertices.get(edge.to) else { continue };
-            let Some(report) = stated.get(edge.from) else { continue };
-            if !source.is_report || creator.is_personal || report.tlp.is_none() {
-                continue;
-            }
+        for edge in self.edges.iter().filter(|edge| self.is_report_authorship(edge)) {
+            let Some(report) = stated.get(edge.from).filter(|report| report.tlp.is_some()) else { continue };
 
             // Of several reports, keep the least restricted.
             let Some(known) = authors.get_mut(edge.to) else { continue };
@@ -254,6 +269,14 @@ impl InheritanceGraph {
             }
         }
         authors
+    }
+
+    /// Whether an edge is an unrestricted reference from a report to the organisation that wrote it.
+    fn is_report_authorship(&self, edge: &ReferenceEdge) -> bool {
+        edge.relation == ReferenceKind::Creator
+            && edge.restriction.is_none()
+            && self.vertices.get(edge.from).is_some_and(|source| source.is_report)
+            && self.vertices.get(edge.to).is_some_and(|creator| !creator.is_personal)
     }
 }
 
@@ -308,26 +331,33 @@ impl<'g> RestrictionPropagation<'g> {
 
         // Strictest level first, so that the first level to reach a vertex is final.
         for tlp in [Tlp::Red, Tlp::AmberStrict, Tlp::Amber] {
-            propagation.tlp = tlp;
-
-            // Start from whatever is restricted at this level in its own right.
-            for (index, vertex) in graph.vertices.iter().enumerate() {
-                if vertex.restriction == Some(tlp) {
-                    propagation.pending.push((index, true));
-                }
-            }
-            for (number, edge) in graph.edges.iter().enumerate() {
-                if edge.restriction == Some(tlp) {
-                    propagation.restrict_edge(number, edge, true);
-                }
-            }
-
-            // Restricting one vertex can add others to the list.
-            while let Some((at, is_direct)) = propagation.pending.pop() {
-                propagation.restrict_vertex(at, is_direct);
-            }
+            propagation.propagate_level(tlp);
         }
         propagation.states
+    }
+
+    /// Restricts every vertex that the level `tlp` reaches.
+    fn propagate_level(&mut self, tlp: Tlp) {
+        let graph = self.graph;
+        self.tlp = tlp;
+
+        // Start from whatever is restricted at this level in its own right.
+        let is_direct = true;
+        for (index, vertex) in graph.vertices.iter().enumerate() {
+            if vertex.restriction == Some(tlp) {
+                self.pending.push((index, is_direct));
+            }
+        }
+        for (number, edge) in graph.edges.iter().enumerate() {
+            if edge.restriction == Some(tlp) {
+                self.restrict_edge(number, edge, is_direct);
+            }
+        }
+
+        // Restricting one vertex can add others to the list.
+        while let Some((at, is_direct)) = self.pending.pop() {
+            self.restrict_vertex(at, is_direct);
+        }
     }
 
     fn restrict_vertex(&mut self, at: usize, is_direct: bool) {

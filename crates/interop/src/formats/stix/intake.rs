@@ -115,19 +115,7 @@ pub(super) fn apply_correction(native: &[u8], correction: &Correction) -> Result
     let original = MarkingAnalysis::from_document(&document, &OutsideObjects::from_header(&document), &[])
         .map_err(|_| CorrectionError::Unsupported)?;
     let (content, at_the_source) = match correction {
-        Correction::Label(label) => {
-            // The label stands in for unreadable marking definitions, and goes on the objects that have none.
-            header.answers.extend(original.unreadable.iter().map(|id| (id.clone(), *label)));
-            let analysis = analyse_for_labelling(&document, &header).map_err(|_| CorrectionError::Unsupported)?;
-            let content = apply_label(&document, &analysis, *label, &mut header);
-
-            let advice = match (&content, original.unreadable.is_empty()) {
-                (None, true) => return Err(CorrectionError::Labelled),
-                (Some(_), true) => format!("mark the objects that have no TLP as {}", label.label()),
-                (_, false) => format!("use the standard definition of {} in place of the unknown ones", label.label()),
-            };
-            (content.unwrap_or_else(|| document.content.raw.to_owned()), advice)
-        }
+        Correction::Label(label) => correct_label(&document, &original, *label, &mut header)?,
         Correction::Role { elements, role } => {
             let tag = role.tag().ok_or(CorrectionError::NoRole)?;
             let content = tag_objects(&document, &original, elements, tag)?;
@@ -138,6 +126,28 @@ pub(super) fn apply_correction(native: &[u8], correction: &Correction) -> Result
     let mut native = Vec::new();
     header.write(&mut native, &content);
     Ok(CorrectedDocument { native, at_the_source })
+}
+
+/// Applies a reviewer's label. Returns the new content, and advice for the source.
+fn correct_label(
+    document: &StixDocument<'_, '_>,
+    original: &MarkingAnalysis<'_>,
+    label: Tlp,
+    header: &mut DocumentHeader,
+) -> Result<(String, String), CorrectionError> {
+    // The label stands in for unreadable marking definitions, and goes on the objects that have none.
+    header.answers.extend(original.unreadable.iter().map(|id| (id.clone(), label)));
+    let analysis = analyse_for_labelling(document, header).map_err(|_| CorrectionError::Unsupported)?;
+    let content = apply_label(document, &analysis, label, header);
+
+    let advice = if !original.unreadable.is_empty() {
+        format!("use the standard definition of {} in place of the unknown ones", label.label())
+    } else if content.is_some() {
+        format!("mark the objects that have no TLP as {}", label.label())
+    } else {
+        return Err(CorrectionError::Labelled);
+    };
+    Ok((content.unwrap_or_else(|| document.content.raw.to_owned()), advice))
 }
 
 /// Returns the document with `tag` added to the labels of the objects with these UUIDs. Fails if it has none of them.

@@ -61,12 +61,29 @@ impl<'a> MarkingAnalysis<'a> {
             analyser.warnings.into_iter().filter(|warning| matches!(warning, Warning::MissingDefinition { .. })),
         );
 
+        // Then work out what follows from the references between the objects.
+        let mut analysis = Self::from_objects(analyser.objects, own, unreadable, warnings);
+        analysis.propagate_markings(outside, &mut analyser.markings)?;
+        analysis.find_creators();
+        analysis.mark_definitions(&analyser.mentions);
+        analysis.assign_roles(&analyser.mentions);
+        Ok(analysis)
+    }
+
+    /// Indexes the objects by id. The first `own` of them are the document's.
+    fn from_objects(
+        objects: Vec<ObjectAnalysis<'a>>,
+        own: usize,
+        unreadable: BTreeSet<String>,
+        warnings: Vec<Warning>,
+    ) -> Self {
         let mut by_id = HashMap::<_, Vec<_>>::new();
-        for (position, object) in analyser.objects.iter().enumerate() {
+        for (position, object) in objects.iter().enumerate() {
             by_id.entry(object.id.clone()).or_default().push(position);
         }
-        let mut analysis = Self {
-            objects: analyser.objects,
+
+        Self {
+            objects,
             own,
             by_id,
             creators: BTreeMap::new(),
@@ -74,25 +91,28 @@ impl<'a> MarkingAnalysis<'a> {
             strictest: Marking::unlabelled(),
             unreadable,
             warnings,
-        };
+        }
+    }
 
-        // Pass markings along references, and between the versions of each object.
-        let versions = analysis.group_versions(&HashSet::new());
+    /// Passes markings along references, and between the versions of each object.
+    fn propagate_markings(
+        &mut self,
+        outside: &OutsideObjects<'a>,
+        markings: &mut StatedMarkingCache,
+    ) -> Result<(), ParseError> {
+        let versions = self.group_versions(&HashSet::new());
         if outside.objects.is_empty() {
-            analysis.apply_inherited_markings(&versions, &mut analyser.markings)?;
+            self.apply_inherited_markings(&versions, markings)?;
         } else {
             // A stored version's label must not keep the document's unlabelled copy from inheriting.
-            let separated_versions = analysis.group_versions(&analysis.find_inheriting_ids());
-            analysis.apply_inherited_markings(&separated_versions, &mut analyser.markings)?;
+            let separated_versions = self.group_versions(&self.find_inheriting_ids());
+            self.apply_inherited_markings(&separated_versions, markings)?;
         }
-        analysis.apply_imposed_markings();
-        analysis.unrestrict_unlabelled_skipped(outside);
-        versions.propagate_markings(&mut analysis.objects, |object| &mut object.marking);
 
-        analysis.find_creators();
-        analysis.mark_definitions(&analyser.mentions);
-        analysis.assign_roles(&analyser.mentions);
-        Ok(analysis)
+        self.apply_imposed_markings();
+        self.unrestrict_unlabelled_skipped(outside);
+        versions.propagate_markings(&mut self.objects, |object| &mut object.marking);
+        Ok(())
     }
 
     pub(super) fn own_objects(&self) -> &[ObjectAnalysis<'a>] {

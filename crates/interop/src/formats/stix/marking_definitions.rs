@@ -117,44 +117,51 @@ fn read_definition(definition: &Value<'_>, id: &str, warnings: &mut Vec<Warning>
         labels.add(&StatedHandling { tlp: stated.tlp, pap: stated.pap, ..StatedHandling::default() });
     }
 
-    // The name can be a label itself, or a phrase such as "do not share".
+    // The name, the content and the extensions can each state labels.
     let name = read_text(definition, "name").unwrap_or_default();
-    let name_label = Label::from_text(&name);
-    if matches!(name_label, Label::Tlp(_) | Label::Pap(_) | Label::Held(_) | Label::Classified(_)) {
-        labels.add_label(name_label, &name);
-    } else if definition.get("definition").is_some() && needs_review(signs::in_text(&name)) {
-        labels.add_label(Label::Held(HeldReason::UnknownLabel), &name);
-    }
-
-    // OpenCTI puts labels that STIX cannot define into a property of its own.
-    match definition.get(OPENCTI_LABEL).map(Value::text) {
-        Some(Some(label)) => labels.add_text(&label),
-        Some(None) => labels.hold_as_malformed(OPENCTI_LABEL),
-        None => {}
-    }
-
+    read_name_label(definition, &name, &mut labels);
+    read_opencti_label(definition, &mut labels);
     let is_content_understood = match read_text(definition, "definition_type") {
         Some(kind) => read_content(definition, &kind, &name, &mut labels),
         None => false,
     };
-
-    let mut has_extensions = false;
-    let mut are_extensions_understood = true;
-    for (key, extension) in iter_properties(definition.get("extensions")) {
-        if key != OPENCTI_EXTENSION {
-            has_extensions = true;
-            are_extensions_understood &= read_extension(key, extension, &mut labels);
-        }
-    }
+    let are_extensions_understood = read_extensions(definition, &mut labels);
 
     // An unknown definition could mean anything, so it holds its objects for review.
-    let is_understood =
-        if has_extensions { are_extensions_understood } else { is_content_understood || meaning.is_some() };
+    let is_understood = are_extensions_understood.unwrap_or(is_content_understood || meaning.is_some());
     if !is_understood {
         labels.add(&StatedHandling::held_for_review());
         labels.warn(Warning::UnknownDefinition { id: escape_for_display(id) });
     }
     labels.finish()
+}
+
+/// Reads a definition's name, which can be a label itself, or a phrase such as "do not share".
+fn read_name_label(definition: &Value<'_>, name: &str, labels: &mut LabelCollector<'_>) {
+    let label = Label::from_text(name);
+    if matches!(label, Label::Tlp(_) | Label::Pap(_) | Label::Held(_) | Label::Classified(_)) {
+        labels.add_label(label, name);
+    } else if definition.get("definition").is_some() && needs_review(signs::in_text(name)) {
+        labels.add_label(Label::Held(HeldReason::UnknownLabel), name);
+    }
+}
+
+/// OpenCTI puts labels that STIX cannot define into a property of its own.
+fn read_opencti_label(definition: &Value<'_>, labels: &mut LabelCollector<'_>) {
+    let Some(property) = definition.get(OPENCTI_LABEL) else { return };
+    match property.text() {
+        Some(label) => labels.add_text(&label),
+        None => labels.hold_as_malformed(OPENCTI_LABEL),
+    }
+}
+
+/// Reads every extension but OpenCTI's. Returns whether all are understood, or `None` if there is none.
+fn read_extensions(definition: &Value<'_>, labels: &mut LabelCollector<'_>) -> Option<bool> {
+    let mut are_understood = None;
+    for (key, extension) in iter_properties(definition.get("extensions")).filter(|(key, _)| *key != OPENCTI_EXTENSION) {
+        *are_understood.get_or_insert(true) &= read_extension(key, extension, labels);
+    }
+    are_understood
 }
 
 /// Reads `definition` according to its type, and returns whether it was understood. OpenCTI's streams have only the name.
@@ -192,7 +199,11 @@ fn read_statement(text: &str, labels: &mut LabelCollector<'_>) {
     if !is_prose {
         return labels.add_text(text);
     }
+    add_terms_of_use(text, signs, labels);
+}
 
+/// Adds a text as terms of use, with the restrictions that its `signs` imply.
+fn add_terms_of_use(text: &str, signs: RestrictionSigns, labels: &mut LabelCollector<'_>) {
     let is_unclear = needs_review(signs);
     let floor = if is_unclear { None } else { signs.suspected };
     let mut handling = StatedHandling { floor, ..StatedHandling::default() };

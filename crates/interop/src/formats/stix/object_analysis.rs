@@ -227,12 +227,9 @@ impl<'a> ObjectAnalyser<'a> {
             ObjectMarkings::from_object(object, &escape_for_display(&id), &mut self.definitions, &mut self.warnings);
         self.warnings.truncate(WARNINGS_MAX);
 
-        // Without a TLP label, a TLP written in the object's texts is the minimum for any label added later.
-        let mut whole = explicit.whole.merge(bundle_labels);
+        // The object's marking combines its own labels, the bundle's, and those of properties it cannot do without.
+        let mut whole = add_floor_from_texts(explicit.whole.merge(bundle_labels), object);
         let is_labelled = whole.tlp.is_some() || whole.held.is_some();
-        if whole.tlp.is_none() {
-            whole.floor = whole.floor.max(find_tlp_in_texts(object));
-        }
         let parts = self.apply_granular_markings(&type_name, explicit.parts, &mut whole)?;
 
         // A stated role enters the marking only if it protects somebody.
@@ -242,6 +239,7 @@ impl<'a> ObjectAnalyser<'a> {
         }
         let (stated, marking) = self.markings.intern(&whole)?;
 
+        // Record what later steps need to pass markings between objects, and to protect people and victims.
         let class = read_text(object, "identity_class").unwrap_or_default();
         let is_personal = matches!(&*type_name, "email-addr" | "user-account") || class == "individual";
         let ignores_creator = is_foreign || type_name.ends_with("-definition");
@@ -302,6 +300,14 @@ impl<'a> ObjectAnalyser<'a> {
     }
 }
 
+/// Without a TLP label, a TLP written in the object's texts is the minimum for any label added later.
+fn add_floor_from_texts(mut stated: StatedHandling, object: &Value<'_>) -> StatedHandling {
+    if stated.tlp.is_none() {
+        stated.floor = stated.floor.max(find_tlp_in_texts(object));
+    }
+    stated
+}
+
 /// Whether an object would identify a victim if it were targeted. A sector or a country identifies nobody.
 fn can_identify_victim(type_name: &str, identity_class: &str) -> bool {
     matches!(identity_class, "individual" | "organization" | "system")
@@ -328,21 +334,7 @@ impl<'a> ObjectMentions<'a> {
         {
             self.targets.extend(read_text(object, "target_ref"));
         }
-
-        // A definition's own marking references count as uses only if it has its own label.
-        if !facts.is_unlabelled_definition() {
-            let extension_ids = iter_properties(object.get("extensions")).map(|(key, _)| Cow::Owned(key.to_owned()));
-            for id in read_string_list(object, "object_marking_refs").into_iter().chain(extension_ids) {
-                self.used.push((id, position, None));
-            }
-        }
-        if let Some(entries) = object.get("granular_markings") {
-            for entry in entries.members() {
-                if let Some(id) = read_text(&entry, "marking_ref") {
-                    self.used.push((id, position, Some(selected_limits(&facts.parts, &entry))));
-                }
-            }
-        }
+        self.add_definition_uses(object, facts, position);
 
         // Campaign names and senders exempt objects from protection, so another owner's objects do not count.
         if facts.type_name() == "campaign" && !facts.is_foreign {
@@ -351,6 +343,24 @@ impl<'a> ObjectMentions<'a> {
         if facts.type_name() == "email-message" && !facts.is_foreign {
             self.senders.extend(read_text(object, "from_ref"));
             self.senders.extend(read_text(object, "sender_ref"));
+        }
+    }
+
+    /// Records the marking and extension definitions that the object at `position` uses.
+    fn add_definition_uses(&mut self, object: &Value<'a>, facts: &ObjectAnalysis<'a>, position: usize) {
+        // A definition's own marking references count as uses only if it has its own label.
+        if !facts.is_unlabelled_definition() {
+            let extension_ids = iter_properties(object.get("extensions")).map(|(key, _)| Cow::Owned(key.to_owned()));
+            for id in read_string_list(object, "object_marking_refs").into_iter().chain(extension_ids) {
+                self.used.push((id, position, None));
+            }
+        }
+
+        let Some(entries) = object.get("granular_markings") else { return };
+        for entry in entries.members() {
+            if let Some(id) = read_text(&entry, "marking_ref") {
+                self.used.push((id, position, Some(selected_limits(&facts.parts, &entry))));
+            }
         }
     }
 }

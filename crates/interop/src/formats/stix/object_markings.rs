@@ -29,44 +29,21 @@ impl ObjectMarkings {
     ) -> Self {
         let referenced = resolve_marking_refs(object, definitions, warnings);
         let granular = resolve_granular_markings(object, definitions, warnings);
-
-        // A granular marking whose selector matches nothing gets the empty selector, and so applies to the whole
-        // object.
-        let mut parts: BTreeMap<Selector, StatedHandling> = BTreeMap::new();
-        for (stated, text) in granular.iter().flatten() {
-            let selector = selector::parse(text).filter(|selector| selector::has_target_in(object, selector));
-            if selector.is_none() {
-                warnings.push(Warning::SelectorWithoutTarget {
-                    selector: escape_for_display(text),
-                    place: name.to_owned(),
-                });
-            }
-            let part = parts.entry(selector.unwrap_or_default()).or_default();
-            *part = part.merge(stated);
-        }
+        let mut parts = group_by_selector(granular.as_deref().unwrap_or_default(), object, name, warnings);
 
         // Some producers also put markings into extensions and custom properties.
         let mut nested_reader = NestedMarkingReader { definitions, warnings, name, found: BTreeMap::new() };
         nested_reader.read(object);
-        let mut nested = nested_reader.found;
-        let nested_for_object = nested.remove(&Selector::new()).unwrap_or_default();
-        for (selector, stated) in nested {
-            let part = parts.entry(selector).or_default();
-            *part = part.merge(&stated);
-        }
+        let nested_for_object = nested_reader.merge_into_parts(&mut parts);
 
         // The marking of the whole object comes from its marking references, and from tags in `labels`.
         let mut collector = LabelCollector::new(name, warnings);
         for stated in referenced.as_deref().unwrap_or_default() {
             collector.add(stated);
         }
-        if let Some(list) = object.get("labels") {
-            match parse_string_array(list) {
-                Some(labels) => labels.iter().for_each(|label| collector.add_tag(label)),
-                None => collector.hold_as_malformed("labels"),
-            }
-        }
+        read_label_tags(object, &mut collector);
 
+        // A list that could not be read may hide any restriction.
         if referenced.is_none() {
             collector.hold_as_malformed("object_marking_refs");
         }
@@ -80,6 +57,37 @@ impl ObjectMarkings {
     pub(super) fn marking_at(&self, path: &[Step]) -> Result<Marking, MarkingError> {
         let on_the_way = (0..=path.len()).filter_map(|depth| self.parts.get(path.get(..depth)?));
         on_the_way.fold(self.whole.clone(), |stated, part| stated.merge(part)).to_marking()
+    }
+}
+
+/// Merges the granular markings of each property. One whose selector matches nothing gets the empty selector, and so
+/// applies to the whole object.
+fn group_by_selector(
+    granular: &[(StatedHandling, String)],
+    object: &Value<'_>,
+    name: &str,
+    warnings: &mut Vec<Warning>,
+) -> BTreeMap<Selector, StatedHandling> {
+    let mut parts: BTreeMap<Selector, StatedHandling> = BTreeMap::new();
+    for (stated, text) in granular {
+        let selector = selector::parse(text).filter(|selector| selector::has_target_in(object, selector));
+        if selector.is_none() {
+            warnings
+                .push(Warning::SelectorWithoutTarget { selector: escape_for_display(text), place: name.to_owned() });
+        }
+
+        let part = parts.entry(selector.unwrap_or_default()).or_default();
+        *part = part.merge(stated);
+    }
+    parts
+}
+
+/// Reads the tags in an object's `labels`. A malformed list holds the object for review.
+fn read_label_tags(object: &Value<'_>, collector: &mut LabelCollector<'_>) {
+    let Some(list) = object.get("labels") else { return };
+    match parse_string_array(list) {
+        Some(labels) => labels.iter().for_each(|label| collector.add_tag(label)),
+        None => collector.hold_as_malformed("labels"),
     }
 }
 
@@ -193,6 +201,16 @@ impl NestedMarkingReader<'_> {
     fn add(&mut self, scope: &[Step], stated: &StatedHandling) {
         let known = self.found.entry(scope.to_vec()).or_default();
         *known = known.merge(stated);
+    }
+
+    /// Merges the markings found for single properties into `parts`, and returns that for the whole object.
+    fn merge_into_parts(mut self, parts: &mut BTreeMap<Selector, StatedHandling>) -> StatedHandling {
+        let whole = self.found.remove(&Selector::new()).unwrap_or_default();
+        for (selector, stated) in self.found {
+            let part = parts.entry(selector).or_default();
+            *part = part.merge(&stated);
+        }
+        whole
     }
 }
 

@@ -146,17 +146,7 @@ impl<'t> Parser<'t> {
 
         let (type_name, property) = self.parse_object_path()?;
         let is_negated = self.consume_keyword("NOT");
-        let (is_equality, values) = if self.consume_keyword("IN") {
-            (true, self.parse_set()?)
-        } else if self.consume_symbol("==") || self.consume_symbol("=") || self.consume_keyword("ISSUBSET") {
-            (true, vec![self.parse_literal()?])
-        } else if ["!=", "<>", "<=", ">=", "<", ">"].iter().any(|operator| self.consume_symbol(operator))
-            || ["LIKE", "MATCHES", "ISSUPERSET"].iter().any(|operator| self.consume_keyword(operator))
-        {
-            (false, vec![self.parse_literal()?])
-        } else {
-            return None;
-        };
+        let (is_equality, values) = self.parse_operator_and_values()?;
 
         // Only an equality names a value that can be searched for or blocked.
         if is_negated || !is_equality {
@@ -169,17 +159,38 @@ impl<'t> Parser<'t> {
             return Some(false);
         }
 
+        self.add_comparisons(type_name, &property, values);
+        Some(true)
+    }
+
+    /// Parses a comparison after its path. Returns whether the operator tests for equality, and the values.
+    fn parse_operator_and_values(&mut self) -> Option<(bool, Vec<String>)> {
+        if self.consume_keyword("IN") {
+            return Some((true, self.parse_set()?));
+        }
+
+        let is_equality = self.consume_symbol("==") || self.consume_symbol("=") || self.consume_keyword("ISSUBSET");
+        let has_operator = is_equality
+            || ["!=", "<>", "<=", ">=", "<", ">"].iter().any(|operator| self.consume_symbol(operator))
+            || ["LIKE", "MATCHES", "ISSUPERSET"].iter().any(|operator| self.consume_keyword(operator));
+        if !has_operator {
+            return None;
+        }
+        Some((is_equality, vec![self.parse_literal()?]))
+    }
+
+    /// Records that the pattern looks for any of `values` in a property.
+    fn add_comparisons(&mut self, type_name: &str, property: &str, values: Vec<String>) {
         self.pattern.is_disjunction |= values.len() > 1;
         // Truncate the path, which occurs once in the text but is copied for each value.
         let truncate = |text: &str| text.chars().take(PATH_CHARS_MAX).collect::<String>();
         for value in values {
             self.pattern.comparisons.push(Comparison {
                 type_name: truncate(type_name),
-                property: truncate(&property),
+                property: truncate(property),
                 value,
             });
         }
-        Some(true)
     }
 
     fn parse_object_path(&mut self) -> Option<(&'t str, String)> {

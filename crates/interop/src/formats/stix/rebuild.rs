@@ -61,14 +61,8 @@ pub(crate) fn for_each_valid_object(
             object = json::parse(text.as_bytes()).map_err(RebuildError::Value)?;
         }
 
-        match (validate(&object), read_text(&object, "type")) {
-            // Earlier releases accepted patterns of any size, so pass them through unparsed.
-            (Ok(()) | Err(InvalidStixObject::PatternTooLarge(_)), _) => visit(&object, member.marking),
-            (Err(_), Some(type_name)) => {
-                *invalid_counts.entry(crate::values::labelling::escape_for_display(&type_name)).or_default() += 1
-            }
-            // Report no loss for a withheld creator, since that would reveal its existence.
-            (Err(_), None) => {}
+        if validate_or_count_loss(&object, &mut invalid_counts) {
+            visit(&object, member.marking);
         }
         Ok(())
     })?;
@@ -80,6 +74,20 @@ pub(crate) fn for_each_valid_object(
 
     let loss = |(type_name, count)| Loss { what: format!("`{type_name}` ({count}): a required property is withheld") };
     Ok(invalid_counts.into_iter().map(loss).collect())
+}
+
+/// Returns whether an object can be served. If not, it is counted under its type.
+fn validate_or_count_loss(object: &Value<'_>, invalid_counts: &mut BTreeMap<String, usize>) -> bool {
+    // Earlier releases accepted patterns of any size, so pass them through unparsed.
+    if matches!(validate(object), Ok(()) | Err(InvalidStixObject::PatternTooLarge(_))) {
+        return true;
+    }
+
+    // A withheld creator has no type. Reporting its loss would reveal its existence.
+    if let Some(type_name) = read_text(object, "type") {
+        *invalid_counts.entry(crate::values::labelling::escape_for_display(&type_name)).or_default() += 1;
+    }
+    false
 }
 
 /// Rebuilds the document of a view. A complete copy is identical to what was published.
@@ -101,7 +109,11 @@ pub(super) fn rebuild(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
         for_each_valid_object(view, DefaultTlpMode::Implied, |object, _| push(object.raw))?;
     }
 
-    // Keep the shape in which the document was published, if the remaining objects allow it.
+    wrap_objects(view, objects, count)
+}
+
+/// Gives `count` comma-separated objects the shape in which their document was published, if their number allows it.
+fn wrap_objects(view: &VerifiedView, objects: String, count: usize) -> Result<Vec<u8>, RebuildError> {
     let container = view.units().of_kind(UnitKind::Container).next();
     let has_shape = |shape: DocumentShape| container.as_ref().is_some_and(|unit| unit.type_name == shape.name());
     if count == 1 && has_shape(DocumentShape::Object) {
@@ -157,33 +169,14 @@ fn collect_object_markings(view: &VerifiedView) -> HashMap<PathStep, Marking> {
 /// Adds placeholders, fixes selectors and tightens the label as needed. `None` if the object is unchanged.
 fn repair_object(object: &Value<'_>, marking: &Marking, is_full: bool, defaults: DefaultTlpMode) -> Option<String> {
     let type_name = read_text(object, "type")?;
-
-    // Each change is a key with its new JSON, or with `None` to remove it.
     let mut changes = Vec::new();
     let mut granular = granular_marking_refs(object);
 
+    // Redaction may have removed required properties, and the targets of selectors.
     if !is_full {
-        for key in ["name", "content"] {
-            if needs_placeholder(object, &type_name, key) {
-                changes.push((key, Some(quote_json_string(WITHHELD))));
-            }
-        }
-
-        // STIX forbids an empty report, so one whose members are all withheld refers to itself.
-        if matches!(&*type_name, "report" | "grouping") && object.get("object_refs").is_none() {
-            changes.push(("object_refs", Some(format!("[{}]", object.get("id")?.raw))));
-        }
-
-        // Selectors may point at properties that are withheld.
+        changes = list_placeholders(object, &type_name)?;
         if let Some(list) = object.get("granular_markings") {
-            granular.clear();
-            let mut entries = Vec::new();
-            for (definition_id, entry) in list.members().filter_map(|entry| adjust_selectors(object, &entry)) {
-                granular.extend(definition_id);
-                entries.push(entry);
-            }
-            let new_list = if entries.is_empty() { None } else { Some(format!("[{}]", entries.join(","))) };
-            changes.push(("granular_markings", new_list));
+            changes.push(("granular_markings", repair_granular_markings(object, list, &mut granular)));
         }
     }
 
@@ -192,7 +185,41 @@ fn repair_object(object: &Value<'_>, marking: &Marking, is_full: bool, defaults:
     if needs_label && let Some(references) = tighten_marking_refs(object, &type_name, marking, &granular) {
         changes.push(("object_marking_refs", Some(references)));
     }
+    apply_changes(object, changes)
+}
 
+/// A key with its new JSON, or with `None` to remove it.
+type PropertyChange = (&'static str, Option<String>);
+
+/// Lists stand-ins for the required properties that are withheld. `None` for an empty report without an id.
+fn list_placeholders(object: &Value<'_>, type_name: &str) -> Option<Vec<PropertyChange>> {
+    let mut changes = Vec::new();
+    for key in ["name", "content"] {
+        if needs_placeholder(object, type_name, key) {
+            changes.push((key, Some(quote_json_string(WITHHELD))));
+        }
+    }
+
+    // STIX forbids an empty report, so one whose members are all withheld refers to itself.
+    if matches!(type_name, "report" | "grouping") && object.get("object_refs").is_none() {
+        changes.push(("object_refs", Some(format!("[{}]", object.get("id")?.raw))));
+    }
+    Some(changes)
+}
+
+/// Returns the list of the granular markings that still select something, and sets `granular` to their definitions.
+fn repair_granular_markings(object: &Value<'_>, list: &Value<'_>, granular: &mut Vec<String>) -> Option<String> {
+    granular.clear();
+    let mut entries = Vec::new();
+    for (definition_id, entry) in list.members().filter_map(|entry| adjust_selectors(object, &entry)) {
+        granular.extend(definition_id);
+        entries.push(entry);
+    }
+    if entries.is_empty() { None } else { Some(format!("[{}]", entries.join(","))) }
+}
+
+/// Returns the changed object, or `None` if there are no changes.
+fn apply_changes(object: &Value<'_>, changes: Vec<PropertyChange>) -> Option<String> {
     if changes.is_empty() {
         return None;
     }

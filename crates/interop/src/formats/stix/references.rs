@@ -3,7 +3,7 @@
 //! This runs again after the detectors, because they also restrict objects.
 
 use std::borrow::Cow;
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap};
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit};
@@ -11,6 +11,7 @@ use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::units::Units;
 use jiff::Timestamp;
 
+use super::inheritance::VertexQueue;
 use super::lattice::{merge_strictest, unrestricted_marking};
 use super::units::REFERENCE;
 use super::validate::UUID_CHARS;
@@ -167,38 +168,20 @@ impl Translations {
 
 /// Propagates markings along sorted edges to a fixed point. Returns whether anything changed.
 fn propagate_markings(markings: &mut [Marking], edges: &[(usize, usize)]) -> Result<bool, ParseError> {
-    let mut queue = VecDeque::from_iter(0..markings.len());
-    let mut queued_flags = vec![true; markings.len()];
+    let mut queue = VertexQueue::with_all_vertices(markings.len());
     let mut passes = 0;
     let mut has_changed = false;
 
-    while let Some(from) = queue.pop_front() {
+    while let Some(from) = queue.pop() {
         let Some(source) = markings.get(from).cloned() else { continue };
-        if let Some(is_queued) = queued_flags.get_mut(from) {
-            *is_queued = false;
-        }
-
-        // The edges are sorted, so those that leave this node are adjacent.
-        let first_edge = edges.partition_point(|edge| edge.0 < from);
-        let outgoing = edges.get(first_edge..).unwrap_or_default().iter().take_while(|edge| edge.0 == from);
-        for &(_, to) in outgoing {
+        for to in list_targets(edges, from) {
             passes += 1;
             let Some(target) = markings.get_mut(to) else { continue };
-            let merged = merge_strictest(target, &source);
-            if merged == *target {
-                continue;
-            }
 
-            merged.check_limits()?;
-            *target = if merged == source { source.clone() } else { merged };
-            has_changed = true;
-
-            // The target has become stricter, so its own edges must be followed again.
-            if let Some(is_queued) = queued_flags.get_mut(to)
-                && !*is_queued
-            {
-                *is_queued = true;
-                queue.push_back(to);
+            // If the target becomes stricter, its own edges must be followed again.
+            if tighten_marking(target, &source)? {
+                has_changed = true;
+                queue.push(to);
             }
         }
 
@@ -208,6 +191,24 @@ fn propagate_markings(markings: &mut [Marking], edges: &[(usize, usize)]) -> Res
         }
     }
     Ok(has_changed)
+}
+
+/// Lists where the edges from a node lead. The edges are sorted, so those are adjacent.
+fn list_targets(edges: &[(usize, usize)], from: usize) -> impl Iterator<Item = usize> {
+    let first = edges.partition_point(|edge| edge.0 < from);
+    edges.get(first..).unwrap_or_default().iter().take_while(move |edge| edge.0 == from).map(|edge| edge.1)
+}
+
+/// Makes `target` at least as strict as `source`, and returns whether it changed.
+fn tighten_marking(target: &mut Marking, source: &Marking) -> Result<bool, ParseError> {
+    let merged = merge_strictest(target, source);
+    if merged == *target {
+        return Ok(false);
+    }
+
+    merged.check_limits()?;
+    *target = if merged == *source { source.clone() } else { merged };
+    Ok(true)
 }
 
 /// The id of the object whose main unit this is.

@@ -60,11 +60,16 @@ pub(super) fn split_document(
     members.push((OBJECTS.into(), objects));
 
     let rule = StixSplitRule { uuid, analysis, objects: analysis.own_objects(), metadata: Some(&metadata) };
+    let container = UnitSpec::new(UnitKind::Container, document.shape.name(), analysis.widest.clone()).with_uuid(uuid);
+    let units = split_bundle(&Value { raw: "", kind: Kind::Object(members) }, container, &rule)?;
+    Ok((units, metadata.creator.as_ref().map(|creator| creator.uuid.hyphenated())))
+}
+
+/// Cuts a bundle into units, and fails as soon as its objects have too many values.
+fn split_bundle(bundle: &Value<'_>, container: UnitSpec, rule: &StixSplitRule<'_, '_>) -> Result<Units, ParseError> {
     let mut value_count = 0;
     let mut last_counted = None;
-    let container = UnitSpec::new(UnitKind::Container, document.shape.name(), analysis.widest.clone()).with_uuid(uuid);
-    let root = Value { raw: "", kind: Kind::Object(members) };
-    let units = json::cut(&root, container, |place, value| {
+    json::cut(bundle, container, |place, value| {
         let spec = rule.unit_spec_at(place, value);
 
         // Count each object's values once, although the rule is called twice for the first object.
@@ -74,9 +79,7 @@ pub(super) fn split_document(
             value_count += spec.derived.len();
         }
         if value_count > VALUES_MAX { Err(TOO_MANY_VALUES) } else { Ok(spec) }
-    })?;
-
-    Ok((units, metadata.creator.as_ref().map(|creator| creator.uuid.hyphenated())))
+    })
 }
 
 /// The units of the outside objects in `analysis`, without a container or derived values.
@@ -227,19 +230,14 @@ impl StixSplitRule<'_, '_> {
         let mut units = Vec::with_capacity(values.len());
 
         for (number, StixValue { type_name, value, to_detect, property }) in values.into_iter().enumerate() {
+            // A value is as restricted as the property that it comes from.
             let mut marking = markings_by_property
                 .entry(property)
                 .or_insert_with_key(|name| facts.strictest_marking_at(&selector_for_key(name)))
                 .clone();
 
-            // Copy the object's times and name, unless they are more restricted than the value or only repeat it.
             let mut fields = vec![("value", quote_json_string(&value)), ("to_ids", to_detect.to_string())];
-            for copy in &copies {
-                let repeats_value = copy.key == "comment" && copy.json.contains(&value);
-                if !repeats_value && marking.at_least_as_strict_as(&copy.marking) {
-                    fields.push((copy.key, copy.json.to_owned()));
-                }
-            }
+            append_copied_properties(&mut fields, &copies, &value, &marking);
 
             // A message's recipient is rarely the attacker, and an observed mailbox could belong to anybody.
             let is_observed_mailbox = facts.type_name() == "observed-data" && type_name == "email";
@@ -306,6 +304,21 @@ struct CopiedProperty<'a> {
     key: &'static str,
     json: &'a str,
     marking: Marking,
+}
+
+/// Copies the object's times and name to a value's fields, unless they are more restricted or only repeat it.
+fn append_copied_properties(
+    fields: &mut Vec<(&'static str, String)>,
+    copies: &[CopiedProperty<'_>],
+    value: &str,
+    marking: &Marking,
+) {
+    for copy in copies {
+        let repeats_value = copy.key == "comment" && copy.json.contains(value);
+        if !repeats_value && marking.at_least_as_strict_as(&copy.marking) {
+            fields.push((copy.key, copy.json.to_owned()));
+        }
+    }
 }
 
 fn collect_copied_properties<'a>(facts: &ObjectAnalysis<'_>, object: &Value<'a>) -> Vec<CopiedProperty<'a>> {

@@ -142,6 +142,7 @@ pub(super) fn validate_and_count_values(object: &Value<'_>) -> Result<usize, Inv
         return Err(InvalidStixObject::Id(escape_for_display(&type_name)));
     }
 
+    // The required properties depend on the STIX version. An object that states none is 2.0.
     let is_2_1 = match object.get("spec_version").map(|version| version.raw) {
         None | Some("\"2.0\"") => false,
         Some("\"2.1\"") => true,
@@ -150,10 +151,11 @@ pub(super) fn validate_and_count_values(object: &Value<'_>) -> Result<usize, Inv
     check_required_properties(object, &type_name, is_2_1)?;
     check_times(object)?;
 
-    if type_name != "indicator" {
-        return Ok(0);
-    }
-    // Patterns in other languages, such as YARA, are not parsed here.
+    if type_name == "indicator" { count_pattern_values(object) } else { Ok(0) }
+}
+
+/// Parses an indicator's pattern and counts its values. Patterns in other languages, such as YARA, are not parsed.
+fn count_pattern_values(object: &Value<'_>) -> Result<usize, InvalidStixObject> {
     let Some(source) = stix_pattern(object) else { return Ok(0) };
     match Pattern::parse(&source) {
         Ok(pattern) => Ok(pattern.comparisons.len()),

@@ -1,5 +1,6 @@
 //! The values in patterns and cyber-observable objects, under the names of MISP's attribute types.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
@@ -56,24 +57,35 @@ pub(super) fn extract_values(object: &Value<'_>, type_name: &str) -> Vec<StixVal
 /// Extracts the values of an indicator's pattern. A value is for detection only if matching it alone satisfies the
 /// pattern.
 fn extract_indicator_values(indicator: &Value<'_>) -> Vec<StixValue> {
+    let mut values = match stix_pattern(indicator) {
+        Some(source) => extract_pattern_values(source),
+        None => Vec::from_iter(extract_rule(indicator)),
+    };
+
     let mut types = ["indicator_types", "labels"].into_iter().filter_map(|key| indicator.get(key));
     let is_benign = types.any(|types| types.members().any(|name| name.raw == "\"benign\""));
-    let new_value = |type_name, value, to_detect: bool| StixValue {
-        to_detect: to_detect && !is_benign,
-        ..new_observed_value(type_name, value, "pattern")
-    };
+    for value in &mut values {
+        value.to_detect &= !is_benign;
+    }
+    values
+}
 
-    // A rule in another language, such as YARA, is one value.
-    let Some(source) = stix_pattern(indicator) else {
-        let language = read_text(indicator, "pattern_type").unwrap_or_default();
-        let Some(rule_type) = RULE_TYPES.into_iter().find(|known| *known == language) else { return Vec::new() };
-        let Some(rule) = read_text(indicator, "pattern") else { return Vec::new() };
-        return vec![new_value(rule_type, rule.into_owned(), true)];
-    };
+fn new_detection_value(type_name: &'static str, value: String) -> StixValue {
+    StixValue { to_detect: true, ..new_observed_value(type_name, value, "pattern") }
+}
 
+/// Reads a rule in another language, such as YARA, as one value.
+fn extract_rule(indicator: &Value<'_>) -> Option<StixValue> {
+    let language = read_text(indicator, "pattern_type").unwrap_or_default();
+    let rule_type = RULE_TYPES.into_iter().find(|known| *known == language)?;
+    Some(new_detection_value(rule_type, read_text(indicator, "pattern")?.into_owned()))
+}
+
+/// Extracts the values that a STIX pattern looks for. Only one that satisfies the pattern alone is for detection.
+fn extract_pattern_values(source: Cow<'_, str>) -> Vec<StixValue> {
     let Ok(pattern) = Pattern::parse(&source) else { return Vec::new() };
     if let Some((type_name, value)) = match_host_and_port(&pattern) {
-        return vec![new_value(type_name, value, true)];
+        return vec![new_detection_value(type_name, value)];
     }
 
     // A hash identifies a file, regardless of other conditions on that file.
@@ -86,20 +98,20 @@ fn extract_indicator_values(indicator: &Value<'_>) -> Vec<StixValue> {
     for Comparison { type_name, property, value } in pattern.comparisons {
         let matches_alone = !pattern.is_conjunction || (is_one_file && property.starts_with("hashes."));
         if let Some(misp_type) = to_misp_attribute_type(&type_name, &property, &value) {
-            values.push(new_value(misp_type, value, matches_alone));
+            values.push(StixValue { to_detect: matches_alone, ..new_detection_value(misp_type, value) });
             continue;
         }
 
         // No attribute type describes this value exactly, so it is at most searchable.
         is_complete = false;
         if let Some(misp_type) = to_search_only_type(&type_name, &property) {
-            values.push(new_value(misp_type, value, false));
+            values.push(StixValue { to_detect: false, ..new_detection_value(misp_type, value) });
         }
     }
 
     // If the values do not say all that the pattern says, keep the pattern itself too.
     if !is_complete {
-        values.push(new_value(PATTERN, source.into_owned(), true));
+        values.push(new_detection_value(PATTERN, source.into_owned()));
     }
     values
 }

@@ -20,14 +20,10 @@ pub(super) fn serialise_fields(fields: &[Attribute], depth: usize) -> Option<Str
 fn write_value(fields: &[Attribute], depth: usize, out: &mut String) -> Option<()> {
     let first = fields.first()?;
     let Some(first_step) = first.path.get(depth) else {
-        // The path ends here, so this must be exactly one scalar.
-        if fields.len() != 1 || !is_token(&first.value) {
-            return None;
-        }
-        out.push_str(&first.value);
-        return Some(());
+        return write_scalar(fields, out);
     };
 
+    // Otherwise the next step says whether this is an object or an array. Fields that share it form a member.
     let is_object = matches!(first_step, PathStep::Key(_));
     let mut seen = Vec::new();
     out.push(if is_object { '{' } else { '[' });
@@ -57,6 +53,12 @@ fn write_value(fields: &[Attribute], depth: usize, out: &mut String) -> Option<(
 
     out.push(if is_object { '}' } else { ']' });
     Some(())
+}
+
+/// Writes the value at the end of a path, which must be exactly one scalar.
+fn write_scalar(fields: &[Attribute], out: &mut String) -> Option<()> {
+    let [field] = fields else { return None };
+    is_token(&field.value).then(|| out.push_str(&field.value))
 }
 
 /// Whether a text is exactly one scalar. Without this check, a peer could inject members that appear in no unit.

@@ -50,12 +50,7 @@ pub fn each_member(
     let depth = list.len() + 1;
 
     // A redacted copy is sorted by marking, so the units of one member can be far apart. Find the last of each first.
-    let mut last_units = HashMap::new();
-    for (number, unit) in units.iter().enumerate() {
-        if let Some(step) = find_member_step(&unit, &list)? {
-            last_units.insert(step.clone(), number);
-        }
-    }
+    let last_units = find_last_units(units, &list)?;
 
     let mut unfinished = HashMap::new();
     for (number, unit) in units.iter().enumerate() {
@@ -63,15 +58,13 @@ pub fn each_member(
         let is_last = last_units.get(step) == Some(&number);
 
         // Fast path: most members are one unit, which can be written without building a tree.
-        if is_last
-            && !unfinished.contains_key(step)
-            && !unit.attributes.iter().any(is_derived)
-            && let Some(json) = in_order::serialise_fields(&unit.attributes, depth)
-        {
-            visit(RebuiltMember { step: step.clone(), json, marking: unit.marking.clone(), generalised: Vec::new() })?;
+        let is_only_unit = is_last && !unfinished.contains_key(step);
+        if is_only_unit && let Some(member) = serialise_unit(&unit, step, depth) {
+            visit(member)?;
             continue;
         }
 
+        // Otherwise collect the member's units until its last one arrives.
         let mut member = unfinished.remove(step).unwrap_or_else(|| PartialMember::new(unit.marking.clone()));
         member.add_unit(&unit, depth)?;
         if is_last {
@@ -81,6 +74,26 @@ pub fn each_member(
         }
     }
     Ok(())
+}
+
+/// Finds the number of the last unit of each member of the array at `list`.
+fn find_last_units(units: &Units, list: &[PathStep]) -> Result<HashMap<PathStep, usize>, RebuildError> {
+    let mut last_units = HashMap::new();
+    for (number, unit) in units.iter().enumerate() {
+        if let Some(step) = find_member_step(&unit, list)? {
+            last_units.insert(step.clone(), number);
+        }
+    }
+    Ok(last_units)
+}
+
+/// Writes a member straight from its only unit, if that has just original fields in document order.
+fn serialise_unit(unit: &Unit, step: &PathStep, depth: usize) -> Option<RebuiltMember> {
+    if unit.attributes.iter().any(is_derived) {
+        return None;
+    }
+    let json = in_order::serialise_fields(&unit.attributes, depth)?;
+    Some(RebuiltMember { step: step.clone(), json, marking: unit.marking.clone(), generalised: Vec::new() })
 }
 
 /// An array member whose units have not all been seen yet.

@@ -179,16 +179,7 @@ impl JsonSplitter<'_> {
                 for (key, member) in members {
                     place.push(Step::Key(key));
                     self.path.push(PathStep::Key(key.as_ref().into()));
-
-                    // The format's rule decides whether a unit starts at this member.
-                    match (self.rule)(&place, member)? {
-                        Some(spec) => {
-                            let marking = merge_markings(&spec.marking, enclosing.marking)?;
-                            self.add_unit(spec, member, &place, &marking)?;
-                        }
-                        None => self.split_value(member, &place, enclosing)?,
-                    }
-
+                    self.split_member(member, &place, enclosing)?;
                     self.leave_member(enclosing);
                     place.pop();
                 }
@@ -203,6 +194,19 @@ impl JsonSplitter<'_> {
         }
     }
 
+    /// Starts a unit at an object's member if the format's rule says so, and descends into it.
+    fn split_member(
+        &mut self,
+        member: &Value<'_>,
+        place: &[Step<'_>],
+        enclosing: EnclosingUnit<'_>,
+    ) -> Result<(), ParseError> {
+        let Some(spec) = (self.rule)(place, member)? else { return self.split_value(member, place, enclosing) };
+        let marking = merge_markings(&spec.marking, enclosing.marking)?;
+        self.add_unit(spec, member, place, &marking)
+    }
+
+    /// Makes each member of an array a unit. One that the format's rule passes over gets the enclosing marking.
     fn split_array(
         &mut self,
         list: &Value<'_>,
@@ -217,11 +221,8 @@ impl JsonSplitter<'_> {
             let spec = spec.unwrap_or_else(|| UnitSpec::new(UnitKind::Other, SIBLING, enclosing.marking.clone()));
             let marking = merge_markings(&spec.marking, enclosing.marking)?;
 
-            self.path.push(steps.allocate(
-                spec.uuid.map(|uuid| PathStep::Uuid(uuid.0)),
-                &marking,
-                Some(enclosing.marking),
-            ));
+            let uuid_step = spec.uuid.map(|uuid| PathStep::Uuid(uuid.0));
+            self.path.push(steps.allocate(uuid_step, &marking, Some(enclosing.marking)));
             self.add_unit(spec, &member, &place, &marking)?;
             self.leave_member(enclosing);
             place.pop();

@@ -67,28 +67,16 @@ impl<'t> Label<'t> {
         let joined = words.concat();
         let has_word = |word: &str| words.iter().any(|known| known == word);
 
-        // A colour counts directly after `tlp`, or anywhere in a text that is about TLP.
-        let is_about_tlp = words.iter().any(|word| word.starts_with("tlp") || word.ends_with("tlp"))
-            || joined.contains("trafficlight");
-        let names_colour = |colour: &str| {
-            joined.split("tlp").skip(1).any(|rest| rest.starts_with(colour)) || is_about_tlp && has_word(colour)
-        };
-
         let mut labels = Vec::new();
         if joined.contains("tlpexchr") {
             labels.push(Self::ChathamHouse);
         }
 
         // Take the strictest level named. A `tlp:` with nothing readable after it holds the element for review.
-        if is_about_tlp && joined.contains("amberstrict") && !names_colour("red") {
-            labels.push(Self::AtLeast(Tlp::AmberStrict));
-        } else if let Some(colour) = COLOURS.into_iter().find(|colour| names_colour(colour)) {
-            labels.extend(tlp(colour).map(Self::AtLeast));
-        } else if labels.is_empty() && has_word("tlp") {
-            let folded = fold_to_skeleton(text);
-            if folded.contains("tlp:") || folded.contains("tlp=") {
-                labels.push(Self::Held(HeldReason::UnknownLabel));
-            }
+        if let Some(level) = Self::find_strictest_level(&words, &joined) {
+            labels.extend(level);
+        } else if labels.is_empty() && has_word("tlp") && has_tlp_assignment(text) {
+            labels.push(Self::Held(HeldReason::UnknownLabel));
         }
 
         // The other PAP levels are less strict than the default.
@@ -99,6 +87,24 @@ impl<'t> Label<'t> {
             }
         }
         labels
+    }
+
+    /// Returns the labels that the strictest colour among folded `words` implies, or `None` if they name no colour.
+    fn find_strictest_level(words: &[String], joined: &str) -> Option<Vec<Self>> {
+        let has_word = |word: &str| words.iter().any(|known| known == word);
+
+        // A colour counts directly after `tlp`, or anywhere in a text that is about TLP.
+        let is_about_tlp = words.iter().any(|word| word.starts_with("tlp") || word.ends_with("tlp"))
+            || joined.contains("trafficlight");
+        let names_colour = |colour: &str| {
+            joined.split("tlp").skip(1).any(|rest| rest.starts_with(colour)) || is_about_tlp && has_word(colour)
+        };
+
+        if is_about_tlp && joined.contains("amberstrict") && !names_colour("red") {
+            return Some(vec![Self::AtLeast(Tlp::AmberStrict)]);
+        }
+        let colour = COLOURS.into_iter().find(|colour| names_colour(colour))?;
+        Some(Vec::from_iter(tlp(colour).map(Self::AtLeast)))
     }
 
     /// Classifies a tag that is not a well-formed TLP, PAP or IEP label. One that resembles a label still restricts
@@ -129,6 +135,12 @@ impl<'t> Label<'t> {
             _ => Self::Other,
         }
     }
+}
+
+/// Whether a text has `tlp:` or `tlp=`, in any look-alike letters.
+fn has_tlp_assignment(text: &str) -> bool {
+    let folded = fold_to_skeleton(text);
+    folded.contains("tlp:") || folded.contains("tlp=")
 }
 
 /// Namespaces of national and EU classification marks.

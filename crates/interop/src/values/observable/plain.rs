@@ -25,22 +25,27 @@ pub(crate) fn clean_and_refang(text: &str) -> String {
     refang(&strip_invisible(text))
 }
 
+/// Returns the canonical spelling of a single value of a MISP type, or `None` if it is empty or invalid.
 fn normalise_part(type_name: &str, value: &str) -> Option<String> {
     let read = || parse_as_misp_type(type_name, value);
-    let bare = || try_strip_surrounding_marks(&strip_invisible(value)).map(refang);
 
     let plain = match type_name {
-        "ip-src" | "ip-dst" | "ip" => {
-            Some(read()).filter(|read| matches!(read, Observable::Address(_) | Observable::Network(_)))?.to_string()
-        }
-        "domain" | "hostname" => normalise_host(&clean_and_refang(value)).or_else(|| normalise_host(&bare()?))?,
-        "port" => value.trim().parse::<u16>().ok()?.to_string(),
-        "url" | "link" => normalise_url(&clean_and_refang(value))
-            .or_else(|| normalise_url(&bare()?))
-            .unwrap_or_else(|| clean_and_refang(value)),
+        // These are invalid unless they parse as their type.
+        "ip-src" | "ip-dst" | "ip" => match read() {
+            address @ (Observable::Address(_) | Observable::Network(_)) => address.to_string(),
+            _ => return None,
+        },
         "md5" | "sha1" | "sha224" | "sha256" | "sha384" | "sha512" | "imphash" | "ja3-fingerprint-md5" => {
-            Some(read()).filter(|read| matches!(read, Observable::Digest(_)))?.to_string()
+            match read() {
+                digest @ Observable::Digest(_) => digest.to_string(),
+                _ => return None,
+            }
         }
+        "domain" | "hostname" => normalise_with(normalise_host, value)?,
+        "port" => value.trim().parse::<u16>().ok()?.to_string(),
+
+        // These are kept even if they do not parse.
+        "url" | "link" => normalise_with(normalise_url, value).unwrap_or_else(|| clean_and_refang(value)),
         "email" | "email-src" | "email-dst" | "email-reply-to" | "whois-registrant-email" => match read() {
             Observable::Mailbox(mailbox) => mailbox.to_string(),
             _ => value.trim().to_owned(),
@@ -49,6 +54,12 @@ fn normalise_part(type_name: &str, value: &str) -> Option<String> {
     };
 
     (!plain.is_empty()).then_some(plain)
+}
+
+/// Tries `normalise` on the refanged value, and then on the value without the marks around it.
+fn normalise_with(normalise: fn(&str) -> Option<String>, value: &str) -> Option<String> {
+    normalise(&clean_and_refang(value))
+        .or_else(|| normalise(&refang(try_strip_surrounding_marks(&strip_invisible(value))?)))
 }
 
 fn normalise_host(text: &str) -> Option<String> {

@@ -102,7 +102,11 @@ impl<'t> Tokens<'t> {
             }
         }
 
-        // Take the longest prefix that parses. Without a digit, as in `add::face`, it is more likely source code.
+        Self::parse_longest_address(&candidate, possible_ends)
+    }
+
+    /// Takes the longest prefix that parses. Without a digit, as in `add::face`, it is more likely source code.
+    fn parse_longest_address(candidate: &str, possible_ends: Vec<(usize, usize)>) -> Option<(IpAddr, usize)> {
         for (length, end) in possible_ends.into_iter().rev() {
             let Some(prefix) = candidate.get(..length) else { continue };
             let is_plausible = prefix.contains(':') && prefix.contains(char::is_numeric);
@@ -162,7 +166,11 @@ impl<'t> Tokens<'t> {
             end = character_end;
         }
         self.offset = end;
+        self.build_token(first, text, start..end)
+    }
 
+    /// Classifies and normalises the text of a token, which begins with `first`.
+    fn build_token(&mut self, first: char, mut text: String, range: Range<usize>) -> Option<Token> {
         let kind = if first.is_alphanumeric() {
             TokenKind::Word
         } else if text.bytes().all(|byte| b".-+_".contains(&byte)) {
@@ -175,12 +183,12 @@ impl<'t> Tokens<'t> {
             text = " ".to_owned();
         } else if !text.is_ascii() && !self.is_decoded {
             // Unicode normalisation can turn one token into several.
-            return self.tokenise_decoded(&text, start..end);
+            return self.tokenise_decoded(&text, range);
         } else if let Some(scheme) = refang::refang_scheme(&text) {
             text = scheme.to_owned();
         }
         text.make_ascii_lowercase();
-        Some(Token { text, kind, range: start..end })
+        Some(Token { text, kind, range })
     }
 }
 

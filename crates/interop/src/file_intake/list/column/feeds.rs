@@ -10,29 +10,50 @@ const OTHER_DATES: &str = "after before birth compilation compile compiled creat
 
 /// Whether a table looks like the reports that a CERT gets about the hosts of its own country.
 pub(in crate::file_intake::list) fn is_abuse_report(columns: &[Column], sample: &[Vec<String>]) -> bool {
-    let has_header = |list: &str| columns.iter().any(|column| has_any_word(&column.words, list));
-    let has_cells = |is: &dyn Fn(&str) -> bool| (0..columns.len()).any(|at| most_cells_match(sample, at, is));
-
     // Some tables give themselves away by their format, or by the categories in them.
-    let is_n6 = has_header("category") && has_header("fqdn") && has_header("ip address");
-    let is_intelmq =
-        columns.iter().any(|column| column.header.starts_with("source.") || column.words == ["classification", "type"]);
-    if is_n6 || is_intelmq || has_victim_category(columns, sample) {
+    if has_n6_or_intelmq_headers(columns) || has_victim_category(columns, sample) {
         return true;
     }
 
+    let describes_hosts = has_as_numbers(columns, sample)
+        || is_sinkhole_log(columns)
+        || has_header(columns, "bot sinkhole")
+        || has_header(columns, SCAN_HEADERS);
+    describes_hosts && has_column_of(columns, sample, &cell::is_address)
+}
+
+/// Whether some header has one of the words in `list`.
+fn has_header(columns: &[Column], list: &str) -> bool {
+    columns.iter().any(|column| has_any_word(&column.words, list))
+}
+
+/// Whether most cells of some column match.
+fn has_column_of(columns: &[Column], sample: &[Vec<String>], is_match: &dyn Fn(&str) -> bool) -> bool {
+    (0..columns.len()).any(|index| most_cells_match(sample, index, is_match))
+}
+
+fn has_n6_or_intelmq_headers(columns: &[Column]) -> bool {
+    let is_n6 = has_header(columns, "category") && has_header(columns, "fqdn") && has_header(columns, "ip address");
+    is_n6
+        || columns
+            .iter()
+            .any(|column| column.header.starts_with("source.") || column.words == ["classification", "type"])
+}
+
+/// Whether some column holds the numbers of autonomous systems.
+fn has_as_numbers(columns: &[Column], sample: &[Vec<String>]) -> bool {
     // Team Cymru's bulk format has no header: `64500 | 192.0.2.1 | … | EXAMPLE-NET, AT`.
-    let is_bulk = has_cells(&|cell| cell.parse::<u32>().is_ok()) && has_cells(&is_as_name);
-    let has_as_numbers = is_bulk || columns.iter().any(Column::is_as_number) || has_cells(&is_as_number);
+    let is_bulk = has_column_of(columns, sample, &|cell| cell.parse::<u32>().is_ok())
+        && has_column_of(columns, sample, &is_as_name);
+    is_bulk || columns.iter().any(Column::is_as_number) || has_column_of(columns, sample, &is_as_number)
+}
 
-    // A sinkhole's log names the malware and both ends of each connection.
+/// A sinkhole's log names the malware and both ends of each connection.
+fn is_sinkhole_log(columns: &[Column]) -> bool {
     let networks = || columns.iter().filter(|column| column.is_network() || column.meaning == ColumnMeaning::Victim);
-    let is_sinkhole_log = has_header("malware botnet family")
+    has_header(columns, "malware botnet family")
         && networks().any(Column::is_destination)
-        && networks().any(|column| !column.is_destination());
-
-    let describes_hosts = has_as_numbers || is_sinkhole_log || has_header("bot sinkhole") || has_header(SCAN_HEADERS);
-    describes_hosts && has_cells(&cell::is_address)
+        && networks().any(|column| !column.is_destination())
 }
 
 fn has_victim_category(columns: &[Column], sample: &[Vec<String>]) -> bool {
@@ -53,14 +74,15 @@ fn is_as_name(cell: &str) -> bool {
 
 /// Finds categories and dates under other headers, or under none.
 pub(super) fn find_categories_and_dates(columns: &mut [Column], sample: &[Vec<String>]) {
-    let has_category = columns.iter().any(|column| column.is_category);
-    let has_date = columns.iter().any(|column| {
-        matches!(column.meaning, ColumnMeaning::Date | ColumnMeaning::FirstSeen | ColumnMeaning::LastSeen)
-    });
+    find_category_columns(columns, sample);
+    find_date_columns(columns, sample);
+}
 
+/// Marks the columns whose cells name kinds of threat or roles of hosts.
+fn find_category_columns(columns: &mut [Column], sample: &[Vec<String>]) {
+    let has_category = columns.iter().any(|column| column.is_category);
     for (index, column) in columns.iter_mut().enumerate() {
         let is_unknown = column.decided_by == "unknown";
-        let is_category = |cell: &str| category::parse_host_role(cell).is_some() && !cell::has_only_values(cell);
         if column.is_label_field {
             // A column called `Classification` can hold kinds of threat as well as labels.
             column.is_category = handling::may_classify_threats(&column.words)
@@ -68,14 +90,27 @@ pub(super) fn find_categories_and_dates(columns: &mut [Column], sample: &[Vec<St
         } else if !has_category && (is_unknown || column.meaning == ColumnMeaning::Type) {
             // A `source` or `feed` called "honeypot" says who saw the host.
             let is_origin = has_any_word(&column.words, "source feed origin sensor");
-            column.is_category = most_cells_match(sample, index, &|cell| {
-                if is_origin { category::is_victim_category(cell) } else { is_category(cell) }
-            });
+            let is_category = if is_origin { category::is_victim_category } else { is_host_role };
+            column.is_category = most_cells_match(sample, index, &is_category);
         }
+    }
+}
 
+fn is_host_role(cell: &str) -> bool {
+    category::parse_host_role(cell).is_some() && !cell::has_only_values(cell)
+}
+
+/// Finds dates by their content, unless the table already has a column of dates.
+fn find_date_columns(columns: &mut [Column], sample: &[Vec<String>]) {
+    let date_meanings = [ColumnMeaning::Date, ColumnMeaning::FirstSeen, ColumnMeaning::LastSeen];
+    if columns.iter().any(|column| date_meanings.contains(&column.meaning)) {
+        return;
+    }
+
+    for (index, column) in columns.iter_mut().enumerate() {
         // `Data` is the date in several languages.
-        let may_be_date =
-            (is_unknown || column.words == ["data"]) && !has_date && !has_any_word(&column.words, OTHER_DATES);
+        let is_undecided = column.decided_by == "unknown" || column.words == ["data"];
+        let may_be_date = is_undecided && !has_any_word(&column.words, OTHER_DATES);
         if may_be_date && most_cells_match(sample, index, &|cell| date::parse_non_numeric_time(cell).is_some()) {
             column.set_meaning(ColumnMeaning::Date, "content");
         }

@@ -101,19 +101,8 @@ fn infer_from_other_columns(columns: &mut [Column], sample: &[Vec<String>]) {
 /// Selects all columns of hashes or defanged values, and one of plain values. If several plain columns have headers, none is
 /// selected, since any could list victims.
 fn infer_from_content(columns: &mut [Column], sample: &[Vec<String>]) {
-    let mut selected = Vec::new();
-    let mut plain = Vec::new();
-    for (index, column) in columns.iter().enumerate() {
-        if column.decided_by != "unknown" || hint::is_third_party(&column.words) {
-            continue;
-        }
-        if most_cells_match(sample, index, &has_evident_values) {
-            selected.push(index);
-        }
-        if most_cells_match(sample, index, &begins_with_indicator) {
-            plain.push(index);
-        }
-    }
+    let mut selected = find_unknown_columns(columns, sample, has_evident_values);
+    let plain = find_unknown_columns(columns, sample, begins_with_indicator);
 
     // Plain values are not guessed if other columns already suggest that the table lists victims.
     let has_headers = columns.iter().any(|column| !column.header.is_empty());
@@ -125,6 +114,18 @@ fn infer_from_content(columns: &mut [Column], sample: &[Vec<String>]) {
     for index in selected {
         select_value_column(columns, sample, index);
     }
+}
+
+/// Lists the columns of unknown meaning in which most cells match, except those about third parties.
+fn find_unknown_columns(columns: &[Column], sample: &[Vec<String>], is_match: fn(&str) -> bool) -> Vec<usize> {
+    let mut found = Vec::new();
+    for (index, column) in columns.iter().enumerate() {
+        let is_candidate = column.decided_by == "unknown" && !hint::is_third_party(&column.words);
+        if is_candidate && most_cells_match(sample, index, &is_match) {
+            found.push(index);
+        }
+    }
+    found
 }
 
 fn has_evident_values(text: &str) -> bool {

@@ -153,18 +153,27 @@ impl Decoder {
             return Ok(n6::read(text.as_bytes())?.finish(&mut self.notes));
         }
         if has_records(text.as_bytes()) {
-            let root = xml::parse(&text)?;
-            if root.name == stix1::ROOT {
-                return Ok(stix1::read(&root, &mut self.holds)?.finish(&mut self.notes));
-            }
-            return Ok(openioc::read(&root)?.finish(&mut self.notes));
+            return self.decode_xml_records(&text);
         }
 
         // A mail with bare carriage returns is recognised only now that its line ends are normalised.
         if mail::is_mail(text.as_bytes()) {
             return self.decode_mailbox(text.as_bytes());
         }
+        self.decode_html_or_lines(text)
+    }
 
+    /// Decodes a STIX 1 package or an OpenIOC document.
+    fn decode_xml_records(&mut self, text: &str) -> Result<DecodedFile, IntakeError> {
+        let root = xml::parse(text)?;
+        if root.name == stix1::ROOT {
+            return Ok(stix1::read(&root, &mut self.holds)?.finish(&mut self.notes));
+        }
+        Ok(openioc::read(&root)?.finish(&mut self.notes))
+    }
+
+    /// Decodes HTML or plain lines. Refuses JSON and XML inside a mail or an archive.
+    fn decode_html_or_lines(&mut self, text: String) -> Result<DecodedFile, IntakeError> {
         let mut document = DecodedFile::default();
         if html::is_html(&text) {
             self.hold_if_struck_out(&text);
@@ -307,40 +316,57 @@ impl Decoder {
         let mut document = DecodedFile { metadata: mail.headers, ..DecodedFile::new(ListFileKind::Mail) };
         document.subject = mail.subject;
 
-        // A part that cannot be read may have a label, so it holds the list for review.
         let mut body = String::new();
-        for (number, part) in (1..).zip(mail.parts) {
-            let name = part.file_name.unwrap_or_else(|| format!("part {number}"));
-            match (part.content, part.role) {
-                (Err(reason), _) => self.hold_for_unreadable_part(&name, &reason),
-                (Ok(file), MimePartRole::Attachment) => {
-                    document.children.push(self.decode_nested_file(&name, file, part.code_page)?)
-                }
-                (Ok(bytes), _) if bytes.contains(&0) || extract::decode_text(&bytes).is_none() => {
-                    self.hold_for_unreadable_part(&name, &ExtractionError::Binary)
-                }
-                (Ok(bytes), role) => {
-                    let mut text = self.convert_to_utf8(&bytes, part.code_page);
-                    if part.is_html {
-                        self.hold_if_struck_out(&text);
-                        let html = html::extract_text(&text).map_err(|reason| unreadable_error("mail", reason))?;
-                        document.add_hidden_text(html.hidden);
-                        text = html.text;
-                    }
-                    self.hold_if_encoded(&text);
-
-                    match role {
-                        MimePartRole::Body => body.extend([&text, "\n"]),
-
-                        // Text that a mail program does not show is searched for labels, but not for values.
-                        _ => document.metadata.push(TextFragment { place: TextLocation::Body, text }),
-                    }
-                }
-            }
+        for (number, mut part) in (1..).zip(mail.parts) {
+            let name = part.file_name.take().unwrap_or_else(|| format!("part {number}"));
+            self.decode_mail_part(&name, part, &mut document, &mut body)?;
         }
 
         self.add_thread(&mut document, &body)?;
         Ok(document)
+    }
+
+    /// Adds one MIME part to its mail: as a nested file, as text of the `body`, or as metadata.
+    fn decode_mail_part(
+        &mut self,
+        name: &str,
+        part: mail::MimePart,
+        document: &mut DecodedFile,
+        body: &mut String,
+    ) -> Result<(), IntakeError> {
+        match (part.content, part.role) {
+            (Ok(file), MimePartRole::Attachment) => {
+                document.children.push(self.decode_nested_file(name, file, part.code_page)?)
+            }
+
+            // A part that cannot be read may have a label such as TLP:RED, so a person must review the list.
+            (Err(reason), _) => self.hold_for_unreadable_part(name, &reason),
+            (Ok(bytes), _) if is_binary(&bytes) => self.hold_for_unreadable_part(name, &ExtractionError::Binary),
+
+            // Everything else is text, plain or HTML.
+            (Ok(bytes), role) => {
+                let mut text = self.convert_to_utf8(&bytes, part.code_page);
+                if part.is_html {
+                    text = self.extract_mail_html(&text, document)?;
+                }
+                self.hold_if_encoded(&text);
+
+                match role {
+                    MimePartRole::Body => body.extend([&text, "\n"]),
+                    // Text that a mail program does not show is searched for labels, but not for values.
+                    _ => document.metadata.push(TextFragment { place: TextLocation::Body, text }),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the visible text of an HTML part, and adds its hidden text to the mail.
+    fn extract_mail_html(&mut self, markup: &str, document: &mut DecodedFile) -> Result<String, IntakeError> {
+        self.hold_if_struck_out(markup);
+        let html = html::extract_text(markup).map_err(|reason| unreadable_error("mail", reason))?;
+        document.add_hidden_text(html.hidden);
+        Ok(html.text)
     }
 
     /// Adds the sender's own text to a mail, and each message that it quotes as a nested file.
@@ -360,6 +386,10 @@ impl Decoder {
         }
         Ok(())
     }
+}
+
+fn is_binary(bytes: &[u8]) -> bool {
+    bytes.contains(&0) || extract::decode_text(bytes).is_none()
 }
 
 fn unreadable_error(what: &str, reason: ExtractionError) -> IntakeError {

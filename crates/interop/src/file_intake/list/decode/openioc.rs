@@ -29,36 +29,49 @@ const TYPES: [(&str, &str); 7] = [
 pub(super) fn read(root: &XmlElement) -> Result<RecordTable<5>, IntakeError> {
     let mut records = RecordTable::new(["type", "value", "comment", "time", "to_ids"]);
     let time = root.attribute("last-modified").unwrap_or_default();
-    let mut terms = Vec::new();
-    for definition in root.children_named("definition").chain(root.children_named("criteria")) {
-        collect_sufficient_terms(definition, &mut terms);
-    }
 
     let mut left_out = root.descendants().filter(|element| element.name == "IndicatorItem").count();
     let mut substrings = 0;
-    for term in terms {
+    for term in list_sufficient_terms(root) {
         let Some(kind) = find_indicator_type(term) else { continue };
-        let is_exact = match term.attribute("condition").unwrap_or_default().to_ascii_lowercase().as_str() {
-            "is" => true,
-            "contains" => kind == "hash",
-            _ => continue,
-        };
-
-        // MISP's export may leave the content empty and write the value as the id.
-        let value = match term.text_at("Content") {
-            "" => term.attribute("id").unwrap_or_default(),
-            content => content,
-        };
-        let to_ids = if is_exact { "" } else { "false" };
+        let Some(is_exact) = parse_exactness(term, kind) else { continue };
         left_out -= 1;
         substrings += usize::from(!is_exact);
-        records.add_row([kind, value, term.text_at("Comment"), time, to_ids])?;
+
+        let to_ids = if is_exact { "" } else { "false" };
+        records.add_row([kind, read_term_value(term), term.text_at("Comment"), time, to_ids])?;
     }
 
     records.add_count_note("OpenIOC terms that are not plain indicators, and not shared", left_out);
     records.add_count_note("OpenIOC terms with `contains`, which are not for detection", substrings);
     collect_metadata(root, &mut records.metadata);
     Ok(records)
+}
+
+/// Lists the terms of a document that are enough for a match by themselves.
+fn list_sufficient_terms(root: &XmlElement) -> Vec<&XmlElement> {
+    let mut terms = Vec::new();
+    for definition in root.children_named("definition").chain(root.children_named("criteria")) {
+        collect_sufficient_terms(definition, &mut terms);
+    }
+    terms
+}
+
+/// Whether a term matches a whole value rather than a substring. `None` for any other condition.
+fn parse_exactness(term: &XmlElement, kind: &str) -> Option<bool> {
+    match term.attribute("condition").unwrap_or_default().to_ascii_lowercase().as_str() {
+        "is" => Some(true),
+        "contains" => Some(kind == "hash"),
+        _ => None,
+    }
+}
+
+/// Returns a term's value. MISP's export may leave the content empty and write the value as the id.
+fn read_term_value(term: &XmlElement) -> &str {
+    match term.text_at("Content") {
+        "" => term.attribute("id").unwrap_or_default(),
+        content => content,
+    }
 }
 
 fn find_indicator_type(term: &XmlElement) -> Option<&'static str> {

@@ -9,6 +9,7 @@ use crate::file_intake::list::hint::TypeHint;
 const TRAILER_BYTES_MAX: usize = 1024;
 /// Hexadecimal digits of MD5, SHA-1, SHA-256 and SHA-512.
 const DIGEST_LENGTHS: [usize; 4] = [32, 40, 64, 128];
+const SHA256_LENGTH: usize = 64;
 /// Minimum length of a word that may have been wrapped. A shorter one does not fill a line or cell.
 const WRAPPED_BYTES_MIN: usize = 16;
 const WRAPPED_LINES_MAX: usize = 8;
@@ -23,9 +24,7 @@ pub(super) fn is_complete(file: &[u8]) -> bool {
 
 /// Joins hashes, names and URLs that continue in the next line. Their halves would be wrong indicators.
 pub(super) fn join_wrapped_values(text: &str) -> String {
-    // Symbol fonts put their bullets into the private use area.
-    let is_padding = |c: char| c.is_whitespace() || matches!(c, '•' | '●' | '▪' | '\u{e000}'..='\u{f8ff}');
-    let mut lines = text.lines().map(|line| line.trim_start_matches(is_padding).trim_end());
+    let mut lines = text.lines().map(strip_padding);
     let mut joined = String::with_capacity(text.len());
     let mut expects_sha256 = false;
 
@@ -34,12 +33,7 @@ pub(super) fn join_wrapped_values(text: &str) -> String {
             expects_sha256 = is_sha256_context(line, expects_sha256);
             joined.push_str(line);
 
-            // Take the lines that continue this line's last word, if there are any.
-            let last_word = line.rsplit(char::is_whitespace).next().unwrap_or_default();
-            let following = lines.clone().take(WRAPPED_LINES_MAX);
-            let count = count_hash_continuations(last_word, following.clone(), expects_sha256)
-                .unwrap_or_else(|| count_address_continuations(last_word, following));
-            let continuation: Vec<&str> = lines.by_ref().take(count).collect();
+            let continuation = take_continuations(line, &mut lines, expects_sha256);
             let Some((end, middle)) = continuation.split_last() else { break };
 
             joined.extend(middle.iter().copied());
@@ -55,6 +49,25 @@ pub(super) fn join_wrapped_values(text: &str) -> String {
         joined.push(if is_wrapped { ' ' } else { '\n' });
     }
     joined
+}
+
+/// Strips white space and leading bullets. Symbol fonts put their bullets into the private use area.
+fn strip_padding(line: &str) -> &str {
+    let is_padding = |c: char| c.is_whitespace() || matches!(c, '•' | '●' | '▪' | '\u{e000}'..='\u{f8ff}');
+    line.trim_start_matches(is_padding).trim_end()
+}
+
+/// Takes the lines that continue the last word of `line`, if there are any.
+fn take_continuations<'t>(
+    line: &'t str,
+    lines: &mut (impl Iterator<Item = &'t str> + Clone),
+    expects_sha256: bool,
+) -> Vec<&'t str> {
+    let last_word = line.rsplit(char::is_whitespace).next().unwrap_or_default();
+    let following = lines.clone().take(WRAPPED_LINES_MAX);
+    let count = count_hash_continuations(last_word, following.clone(), expects_sha256)
+        .unwrap_or_else(|| count_address_continuations(last_word, following));
+    lines.take(count).collect()
 }
 
 /// Whether the last kind of hash that was named is SHA-256. Half of one looks like an MD5 hash.
@@ -76,13 +89,13 @@ fn continues_sentence(line: &str, next: &str) -> bool {
         && !cell::parse_leading_values(next, TypeHint::Any).entries.first().is_some_and(ListValue::is_evident)
 }
 
-/// The number of following lines that complete a hash.
+/// Counts the `following` lines that complete a hash which the page layout has wrapped after `start`. Returns
+/// `None` if the pieces never add up to the length of a hash.
 fn count_hash_continuations<'t>(
     start: &str,
     following: impl Iterator<Item = &'t str>,
     expects_sha256: bool,
 ) -> Option<usize> {
-    let is_hex = |word: &str| word.bytes().all(|byte| byte.is_ascii_hexdigit());
     if start.len() < WRAPPED_BYTES_MIN || !is_hex(start) {
         return None;
     }
@@ -90,20 +103,19 @@ fn count_hash_continuations<'t>(
     let mut length = start.len();
     let mut complete = None;
     for (count, line) in (1..).zip(following) {
-        // A continuation is hexadecimal, and at most a little wider than the first line.
-        let Some(word) = line.split_whitespace().next() else { break };
-        if !is_hex(word) || word.len() > start.len() + 4 {
-            break;
-        }
+        let Some(word) = find_hash_fragment(line, start) else { break };
         length += word.len();
 
         // A word that is a whole hash is the next entry, unless it completes an expected SHA-256 hash.
-        if DIGEST_LENGTHS.contains(&word.len()) && !(expects_sha256 && length == 64) {
+        let completes_sha256 = expects_sha256 && length == SHA256_LENGTH;
+        if DIGEST_LENGTHS.contains(&word.len()) && !completes_sha256 {
             break;
         }
+
+        // The pieces now have the length of a hash. Read on only if a longer one is expected.
         if DIGEST_LENGTHS.contains(&length) {
             complete = Some(count);
-            if length >= 64 || !expects_sha256 {
+            if length >= SHA256_LENGTH || !expects_sha256 {
                 break;
             }
         }
@@ -114,6 +126,15 @@ fn count_hash_continuations<'t>(
         }
     }
     complete
+}
+
+/// Returns the line's first word if it can continue a hash: hexadecimal, and at most a little wider than `start`.
+fn find_hash_fragment<'t>(line: &'t str, start: &str) -> Option<&'t str> {
+    line.split_whitespace().next().filter(|word| is_hex(word) && word.len() <= start.len() + 4)
+}
+
+fn is_hex(word: &str) -> bool {
+    word.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 /// The number of following lines that continue a URL or a host name.

@@ -99,38 +99,34 @@ impl<'e> Stix1PackageReader<'e> {
             self.add_indicator_rows(element, label)?;
         }
 
-        for child in children {
-            match child.name.as_str() {
-                "Handling" if child.text.trim().is_empty() => {}
-                // Not scanned for labels: these are the attacker's own words, such as a lure's subject.
-                "Properties" => {}
-                "Marking_Structure" => {
-                    let colour = self.read_structure_tlp(child);
-                    self.restrict_package(colour);
-                }
-                _ => self.read_element(child, label)?,
+        children.into_iter().try_for_each(|child| self.read_child(child, label))
+    }
+
+    /// Reads a child of an element whose markings have been applied.
+    fn read_child(&mut self, child: &'e XmlElement, label: Option<Tlp>) -> Result<(), IntakeError> {
+        match child.name.as_str() {
+            "Handling" if child.text.trim().is_empty() => {}
+            // Not scanned for labels: these are the attacker's own words, such as a lure's subject.
+            "Properties" => {}
+            "Marking_Structure" => {
+                let colour = self.read_structure_tlp(child);
+                self.restrict_package(colour);
             }
+            _ => self.read_element(child, label)?,
         }
         Ok(())
     }
 
     /// Applies the markings among an element's children, and returns the strictest that covers the whole element.
     fn apply_markings(&mut self, element: &XmlElement, children: &[&XmlElement]) -> Option<Tlp> {
-        let is_self_contained = element.name == "Indicator"
-            && element.attribute("idref").is_none()
-            && element.find("Composite_Indicator_Expression").is_none();
+        let is_self_contained = is_self_contained_indicator(element);
         let markings = children.iter().filter(|child| child.name == "Handling").flat_map(|handling| &handling.children);
 
         let mut label = None;
         for marking in markings {
             let Some(colour) = self.read_marking_tlp(marking) else { continue };
-
-            // An XPath says what the marking covers. It is not evaluated, only compared with the usual forms.
             let path = marking.text_at("Controlled_Structure");
-            let is_local = is_xpath_for(path, "../../../descendant-or-self::node()");
-            let covers_element = (is_local && !element.name.ends_with("Package"))
-                || is_xpath_for(path, "../../../../descendant-or-self::node()")
-                || is_xpath_for(path, "//node()");
+            let covers_element = is_covered_by_xpath(element, path);
             if covers_element {
                 label = label.max(Some(colour));
             }
@@ -139,7 +135,7 @@ impl<'e> Stix1PackageReader<'e> {
             if covers_element && element.name == ROOT {
                 let package_label = TextFragment { place: TextLocation::Margin, text: colour.label().to_owned() };
                 self.records.metadata.push(package_label);
-            } else if !(is_local && is_self_contained) {
+            } else if !(is_local_xpath(path) && is_self_contained) {
                 self.restrict_package(Some(colour));
             }
         }
@@ -172,14 +168,7 @@ impl<'e> Stix1PackageReader<'e> {
 
     /// Adds a row for each value that is enough for a match of the indicator.
     fn add_indicator_rows(&mut self, indicator: &'e XmlElement, label: Option<Tlp>) -> Result<(), IntakeError> {
-        // MISP writes the confidence `None` for an attribute that is not for detection.
-        let is_context = indicator.text_at("Confidence/Value") == "None"
-            || indicator.children_named("Type").any(|kind| kind.text.trim().eq_ignore_ascii_case("benign"));
-        let to_ids = if is_context { "false" } else { "" };
-        let tlp = label.map_or("", |label| label.label());
-        let title = indicator.text_at("Title");
-        let time = indicator.attribute("timestamp").unwrap_or_default();
-        let valid_until = indicator.text_at("Valid_Time_Position/End_Time");
+        let details = read_indicator_details(indicator, label);
 
         // References can form a cycle, so each element is visited once.
         let mut pending: Vec<&XmlElement> = indicator.children_named("Observable").collect();
@@ -195,16 +184,22 @@ impl<'e> Stix1PackageReader<'e> {
                 _ if element.is_set("negate") => {}
                 "Observable" | "Object" => pending.extend(element.children.iter().chain(self.resolve_idref(element))),
                 "Observable_Composition" if element.is_disjunction() => pending.extend(element.children.iter().rev()),
-                "Properties" => {
-                    element.descendants().try_for_each(|field| self.count_visited_bytes(field))?;
-                    for (kind, field) in find_sufficient_fields(element) {
-                        for value in exact_values(field) {
-                            self.used.insert(element);
-                            self.records.add_row([kind, value, title, tlp, time, valid_until, to_ids])?;
-                        }
-                    }
-                }
+                "Properties" => self.add_object_rows(element, details)?,
                 _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds a row for each value in an object's properties that is enough for a match.
+    fn add_object_rows(&mut self, properties: &XmlElement, details: [&str; 5]) -> Result<(), IntakeError> {
+        properties.descendants().try_for_each(|field| self.count_visited_bytes(field))?;
+
+        let [title, tlp, time, valid_until, to_ids] = details;
+        for (kind, field) in find_sufficient_fields(properties) {
+            for value in exact_values(field) {
+                self.used.insert(properties);
+                self.records.add_row([kind, value, title, tlp, time, valid_until, to_ids])?;
             }
         }
         Ok(())
@@ -219,6 +214,39 @@ impl<'e> Stix1PackageReader<'e> {
         }
         Ok(())
     }
+}
+
+/// Reads the cells that all rows of an indicator have in common.
+fn read_indicator_details(indicator: &XmlElement, label: Option<Tlp>) -> [&str; 5] {
+    // MISP writes the confidence `None` for an attribute that is not for detection.
+    let is_context = indicator.text_at("Confidence/Value") == "None"
+        || indicator.children_named("Type").any(|kind| kind.text.trim().eq_ignore_ascii_case("benign"));
+    let to_ids = if is_context { "false" } else { "" };
+
+    let tlp = label.map_or("", |label| label.label());
+    let title = indicator.text_at("Title");
+    let time = indicator.attribute("timestamp").unwrap_or_default();
+    let valid_until = indicator.text_at("Valid_Time_Position/End_Time");
+    [title, tlp, time, valid_until, to_ids]
+}
+
+/// Whether the element is an indicator that neither refers to nor combines others.
+fn is_self_contained_indicator(element: &XmlElement) -> bool {
+    element.name == "Indicator"
+        && element.attribute("idref").is_none()
+        && element.find("Composite_Indicator_Expression").is_none()
+}
+
+/// Whether a marking's XPath covers all of its element. It is not evaluated, only compared with the usual forms.
+fn is_covered_by_xpath(element: &XmlElement, path: &str) -> bool {
+    (is_local_xpath(path) && !element.name.ends_with("Package"))
+        || is_xpath_for(path, "../../../../descendant-or-self::node()")
+        || is_xpath_for(path, "//node()")
+}
+
+/// Whether a marking's XPath selects the element that holds the marking.
+fn is_local_xpath(path: &str) -> bool {
+    is_xpath_for(path, "../../../descendant-or-self::node()")
 }
 
 /// Whether an XPath selects exactly these nodes, with or without their attributes.

@@ -1,5 +1,7 @@
 //! Splits the body of a mail into its own text and the messages that it quotes or forwards, each of which has its own signature.
 
+use std::iter::Peekable;
+
 use crate::file_intake::list::hint::has_word;
 use crate::formats::extract::{TextFragment, TextLocation};
 
@@ -37,26 +39,32 @@ pub(super) fn split_messages(body: &str) -> impl Iterator<Item = ThreadMessage> 
     std::iter::from_fn(move || {
         let mut message = next.take()?;
         while let Some(line) = lines.next() {
-            // A quoted message begins with two headers in a row, or with a line such as "On …, X wrote:".
-            let begins_headers = parse_header(line).is_some_and(|(name, _)| !has_word(OTHERS, &name))
-                && lines.peek().is_some_and(|line| parse_header(line).is_some());
-            if !begins_headers && !is_attribution(line) {
-                message.text.extend([line, "\n"]);
-                continue;
+            if begins_quoted_message(line, lines.peek().copied()) {
+                next = Some(read_quoted_headers(line, &mut lines));
+                break;
             }
-
-            // Its headers belong to the next message, and end this one.
-            let quoted = next.insert(ThreadMessage::default());
-            let mut header_line = Some(line);
-            while let Some(current) = header_line {
-                quoted.add_header(current);
-                let is_wrapped = current.trim_end().ends_with([',', ';', '<']);
-                header_line = lines.next_if(|line| parse_header(line).is_some() || (is_wrapped && line.contains('@')));
-            }
-            break;
+            message.text.extend([line, "\n"]);
         }
         Some(message)
     })
+}
+
+/// A quoted message begins with two headers in a row, or with a line such as "On …, X wrote:".
+fn begins_quoted_message(line: &str, next_line: Option<&str>) -> bool {
+    let is_first_header = parse_header(line).is_some_and(|(name, _)| !has_word(OTHERS, &name));
+    (is_first_header && next_line.and_then(parse_header).is_some()) || is_attribution(line)
+}
+
+/// Begins a message with the headers in `first` and the lines after it.
+fn read_quoted_headers<'t>(first: &'t str, lines: &mut Peekable<impl Iterator<Item = &'t str>>) -> ThreadMessage {
+    let mut quoted = ThreadMessage::default();
+    let mut header_line = Some(first);
+    while let Some(current) = header_line {
+        quoted.add_header(current);
+        let is_wrapped = current.trim_end().ends_with([',', ';', '<']);
+        header_line = lines.next_if(|line| parse_header(line).is_some() || (is_wrapped && line.contains('@')));
+    }
+    quoted
 }
 
 fn strip_quote_marks(line: &str) -> &str {

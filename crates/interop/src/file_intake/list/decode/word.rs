@@ -25,13 +25,10 @@ struct WordBody {
 impl WordBody {
     /// Writes the text of a WordprocessingML element and its children, keeping what Word does not show apart.
     fn read_element(&mut self, element: &XmlElement) -> Result<(), ExtractionError> {
-        let number = |path| element.find(path)?.attribute("val")?.parse::<usize>().ok();
-        let is_on = |path| element.find(path).is_some_and(|flag| flag.attribute("val").is_none() || flag.is_set("val"));
-
         match element.name.as_str() {
             // A text box floats, so its place in the text says nothing about what its label covers.
             "del" | "moveFrom" | "txbxContent" => self.add_hidden_text(element),
-            "r" if ["rPr/vanish", "rPr/strike", "rPr/dstrike"].into_iter().any(is_on) => self.add_hidden_text(element),
+            "r" if is_hidden_run(element) => self.add_hidden_text(element),
             "instrText" => self.field_codes.push_str(&element.text),
             "pPr" => {}
 
@@ -41,34 +38,43 @@ impl WordBody {
             "br" | "cr" => self.grid.text().push('\n'),
             "noBreakHyphen" => self.grid.text().push('-'),
 
-            // Paragraphs, tables, rows and cells.
-            "p" => {
-                self.read_children(element)?;
-                self.grid.text().push('\n');
-                self.hidden.push('\n');
-            }
-            "tbl" => {
-                self.grid.begin_table()?;
-                self.read_children(element)?;
-                self.grid.end_table()?;
-            }
-            "tr" => {
-                // A row can begin after some empty columns.
-                if let Some(columns @ 1..) = number("trPr/gridBefore") {
-                    self.grid.begin_cell(CellSpan { columns, ..CellSpan::default() })?;
-                }
-                self.read_children(element)?;
-                self.grid.end_row()?;
-            }
-            "tc" => {
-                let continues =
-                    element.find("tcPr/vMerge").is_some_and(|merge| merge.attribute("val") != Some("restart"));
-                self.grid.begin_cell(CellSpan { columns: number("tcPr/gridSpan").unwrap_or(1), rows: 1, continues })?;
-                self.read_children(element)?;
-            }
+            // Elements that contain others.
+            "p" => self.read_paragraph(element)?,
+            "tbl" => self.read_table(element)?,
+            "tr" => self.read_row(element)?,
+            "tc" => self.read_cell(element)?,
             _ => self.read_children(element)?,
         }
         Ok(())
+    }
+
+    fn read_paragraph(&mut self, paragraph: &XmlElement) -> Result<(), ExtractionError> {
+        self.read_children(paragraph)?;
+        self.grid.text().push('\n');
+        self.hidden.push('\n');
+        Ok(())
+    }
+
+    fn read_table(&mut self, table: &XmlElement) -> Result<(), ExtractionError> {
+        self.grid.begin_table()?;
+        self.read_children(table)?;
+        self.grid.end_table()
+    }
+
+    fn read_row(&mut self, row: &XmlElement) -> Result<(), ExtractionError> {
+        // A row can begin after some empty columns.
+        if let Some(columns @ 1..) = read_number(row, "trPr/gridBefore") {
+            self.grid.begin_cell(CellSpan { columns, ..CellSpan::default() })?;
+        }
+        self.read_children(row)?;
+        self.grid.end_row()
+    }
+
+    fn read_cell(&mut self, cell: &XmlElement) -> Result<(), ExtractionError> {
+        let continues = cell.find("tcPr/vMerge").is_some_and(|merge| merge.attribute("val") != Some("restart"));
+        let columns = read_number(cell, "tcPr/gridSpan").unwrap_or(1);
+        self.grid.begin_cell(CellSpan { columns, rows: 1, continues })?;
+        self.read_children(cell)
     }
 
     fn read_children(&mut self, element: &XmlElement) -> Result<(), ExtractionError> {
@@ -84,4 +90,15 @@ impl WordBody {
             }
         }
     }
+}
+
+/// Reads the value of the numeric property at `path`.
+fn read_number(element: &XmlElement, path: &str) -> Option<usize> {
+    element.find(path)?.attribute("val")?.parse().ok()
+}
+
+/// Whether a run of text is invisible or struck out.
+fn is_hidden_run(run: &XmlElement) -> bool {
+    let mut flags = ["rPr/vanish", "rPr/strike", "rPr/dstrike"].into_iter().filter_map(|path| run.find(path));
+    flags.any(|flag| flag.attribute("val").is_none() || flag.is_set("val"))
 }

@@ -2,7 +2,7 @@
 
 use quick_xml::Reader;
 use quick_xml::escape::resolve_predefined_entity;
-use quick_xml::events::Event;
+use quick_xml::events::{BytesRef, BytesStart, Event};
 
 use crate::formats::extract::{CodePage, attributes};
 use crate::formats::intake::IntakeError;
@@ -90,53 +90,75 @@ pub(super) fn parse(xml: &str) -> Result<XmlElement, IntakeError> {
 
 /// Builds the tree of a document without recursion, within the limits on nodes and depth.
 fn build_tree(reader: &mut Reader<&[u8]>) -> Result<XmlElement, String> {
-    // `current` is the innermost open element. It starts as a placeholder, which receives the root as its child.
-    let mut ancestors = Vec::new();
-    let mut current = XmlElement::default();
-    let mut comments = XmlElement { name: COMMENT.to_owned(), ..XmlElement::default() };
-    let mut nodes = 0;
-
+    let mut tree = TreeBuilder::default();
     loop {
         match reader.read_event().map_err(|error| error.to_string())? {
-            Event::Start(start) => {
-                let owned = attributes(&start).take(NODES_MAX).map(|(key, value)| (key.to_owned(), value.into_owned()));
-                let name = start.local_name().into_inner().to_owned();
-                let element = XmlElement { name, attributes: owned.collect(), ..XmlElement::default() };
-                nodes += 1 + element.attributes.len();
-                if nodes > NODES_MAX || ancestors.len() == DEPTH_MAX {
-                    return Err(format!("it has more than {NODES_MAX} elements and attributes, or {DEPTH_MAX} levels"));
-                }
-
-                // A malformed or repeated attribute could hide a negation or a TLP level.
-                start.attributes().try_for_each(|attribute| attribute.map(drop)).map_err(|error| error.to_string())?;
-                ancestors.push(std::mem::replace(&mut current, element));
-            }
-            Event::End(_) => {
-                let mut child = std::mem::replace(&mut current, ancestors.pop().ok_or("unexpected end tag")?);
-                child.children.shrink_to_fit();
-                current.children.push(child);
-            }
-
-            Event::Text(text) => current.text.push_str(&text),
-            Event::CData(text) => current.text.push_str(&text),
-            Event::GeneralRef(name) => match name.resolve_char_ref() {
-                Ok(Some(character)) => current.text.push(character),
-                _ => current.text.push_str(resolve_predefined_entity(&name).ok_or("it uses an unknown entity")?),
-            },
-            Event::Comment(text) => comments.text.extend([&*text, "\n"]),
-            Event::PI(text) => comments.text.extend([&*text, "\n"]),
-
-            Event::Eof if ancestors.is_empty() => break,
-            Event::Eof => return Err("it is cut off".to_owned()),
+            Event::Start(start) => tree.open_element(&start)?,
+            Event::End(_) => tree.close_element()?,
+            Event::Text(text) => tree.current.text.push_str(&text),
+            Event::CData(text) => tree.current.text.push_str(&text),
+            Event::GeneralRef(name) => tree.append_entity(&name)?,
+            Event::Comment(text) => tree.comments.extend([&*text, "\n"]),
+            Event::PI(text) => tree.comments.extend([&*text, "\n"]),
             Event::Empty(_) | Event::Decl(_) | Event::DocType(_) => {}
+            Event::Eof => return tree.into_root(),
         }
     }
+}
 
-    let [mut root] =
-        <[XmlElement; 1]>::try_from(current.children).map_err(|_| "it must have exactly one root element")?;
+#[derive(Default)]
+struct TreeBuilder {
+    ancestors: Vec<XmlElement>,
+    /// The innermost open element. It starts as a placeholder, which receives the root as its child.
+    current: XmlElement,
+    comments: String,
+    nodes: usize,
+}
 
-    // Comments and text outside the root can hold a label, so they become the root's last child.
-    comments.text.push_str(&current.text);
-    root.children.push(comments);
-    Ok(root)
+impl TreeBuilder {
+    fn open_element(&mut self, start: &BytesStart<'_>) -> Result<(), String> {
+        let owned = attributes(start).take(NODES_MAX).map(|(key, value)| (key.to_owned(), value.into_owned()));
+        let name = start.local_name().into_inner().to_owned();
+        let element = XmlElement { name, attributes: owned.collect(), ..XmlElement::default() };
+
+        self.nodes += 1 + element.attributes.len();
+        if self.nodes > NODES_MAX || self.ancestors.len() == DEPTH_MAX {
+            return Err(format!("it has more than {NODES_MAX} elements and attributes, or {DEPTH_MAX} levels"));
+        }
+
+        // A malformed or repeated attribute could hide a negation or a TLP level.
+        start.attributes().try_for_each(|attribute| attribute.map(drop)).map_err(|error| error.to_string())?;
+        self.ancestors.push(std::mem::replace(&mut self.current, element));
+        Ok(())
+    }
+
+    fn close_element(&mut self) -> Result<(), String> {
+        let parent = self.ancestors.pop().ok_or("unexpected end tag")?;
+        let mut child = std::mem::replace(&mut self.current, parent);
+        child.children.shrink_to_fit();
+        self.current.children.push(child);
+        Ok(())
+    }
+
+    /// Appends the text of a character reference or a predefined entity.
+    fn append_entity(&mut self, name: &BytesRef<'_>) -> Result<(), String> {
+        match name.resolve_char_ref() {
+            Ok(Some(character)) => self.current.text.push(character),
+            _ => self.current.text.push_str(resolve_predefined_entity(name).ok_or("it uses an unknown entity")?),
+        }
+        Ok(())
+    }
+
+    fn into_root(self) -> Result<XmlElement, String> {
+        if !self.ancestors.is_empty() {
+            return Err("it is cut off".to_owned());
+        }
+        let [mut root] =
+            <[XmlElement; 1]>::try_from(self.current.children).map_err(|_| "it must have exactly one root element")?;
+
+        // Comments and text outside the root can hold a label, so they become the root's last child.
+        let text = self.comments + self.current.text.as_str();
+        root.children.push(XmlElement { name: COMMENT.to_owned(), text, ..XmlElement::default() });
+        Ok(root)
+    }
 }

@@ -15,6 +15,9 @@ use crate::formats::intake::IntakeError;
 use crate::formats::signs::{self, RestrictionSigns};
 use crate::values::labelling::escape_for_display;
 
+/// A lone cell above this length is taken for prose rather than for a label.
+const LABEL_CELL_BYTES_MAX: usize = 20;
+
 impl ListReader<'_> {
     pub(super) fn is_row(&self, cursor: LineCursor<'_>) -> bool {
         let (Some(table), Some(line)) = (&self.table, cursor.lines.first()) else { return false };
@@ -47,33 +50,57 @@ impl ListReader<'_> {
 
         // Almost any text passes as a name. A row that has only names may therefore be the header of a new table.
         let repeats_header = record.cells.iter().zip(&table.columns).all(|(cell, column)| *cell == column.header);
-        let has_only_names =
-            parsed.row.entries.iter().all(|entry| entry.type_name == "filename" || entry.type_name == "target-org");
+        let has_only_names = has_only_names(&parsed);
         let signs = if has_only_names { table.heading_signs(&record.cells) } else { RestrictionSigns::default() };
         let is_fresh = self.previous != PreviousLine::Row;
         if has_only_names && self.begin_table(cursor, is_fresh || repeats_header)? {
             return Ok(1);
         }
 
+        self.apply_table_row(cursor, &record, parsed, signs)?;
+        Ok(record.lines)
+    }
+
+    /// Applies a row as values, as a heading or other lone cell, or as a row without values.
+    fn apply_table_row(
+        &mut self,
+        cursor: LineCursor<'_>,
+        record: &Record,
+        parsed: TableRow,
+        signs: RestrictionSigns,
+    ) -> Result<(), IntakeError> {
         // Do not mistake a heading or footer for an entry in a column of names.
-        let filled: Vec<&String> = record.cells.iter().filter(|cell| !cell.is_empty()).collect();
-        let is_text = || !ListLabels::from(signs).is_empty() || filled.iter().any(|cell| prose::is_sentence(cell));
-        let is_heading = has_only_names && filled.len() == 1 && is_text();
+        let lone_cell = find_lone_cell(record);
+        let is_text = |cell: &str| !ListLabels::from(signs).is_empty() || prose::is_sentence(cell);
+        let is_heading = has_only_names(&parsed) && lone_cell.is_some_and(is_text);
 
         if !parsed.row.entries.is_empty() && !is_heading {
-            self.add_table_row(cursor, &record, parsed)?;
-        } else if let [title] = filled.as_slice()
-            && (parsed.unread.is_none() || is_heading || !title.contains('.'))
-        {
-            // A lone cell is read like a line outside the table, but does not end the table.
-            let is_plain_prose = record.lines == 1 && cursor.signs.is_empty() && title.len() > 20;
-            let signs = if is_plain_prose { cursor.signs } else { signs };
-            self.read_text_line(LineCursor { line: title, signs, ..cursor })?;
-            self.is_interrupted = false;
-        } else {
-            self.read_row_without_values(cursor, &record, &parsed, signs);
+            return self.add_table_row(cursor, record, parsed);
         }
-        Ok(record.lines)
+
+        // An unparsed cell with a dot may be a mistyped value, which has to be reported.
+        if let Some(text) = lone_cell
+            && (parsed.unread.is_none() || is_heading || !text.contains('.'))
+        {
+            return self.read_lone_cell(LineCursor { line: text, ..cursor }, record, signs);
+        }
+
+        self.read_row_without_values(cursor, record, &parsed, signs);
+        Ok(())
+    }
+
+    /// Reads a row's only cell like a line outside the table, but does not end the table.
+    fn read_lone_cell(
+        &mut self,
+        cursor: LineCursor<'_>,
+        record: &Record,
+        signs: RestrictionSigns,
+    ) -> Result<(), IntakeError> {
+        let is_plain_prose = record.lines == 1 && cursor.signs.is_empty() && cursor.line.len() > LABEL_CELL_BYTES_MAX;
+        let signs = if is_plain_prose { cursor.signs } else { signs };
+        self.read_text_line(LineCursor { signs, ..cursor })?;
+        self.is_interrupted = false;
+        Ok(())
     }
 
     /// Reads a row that has a type but no value, heads a section of victims, or is not understood.
@@ -85,8 +112,9 @@ impl ListReader<'_> {
         signs: RestrictionSigns,
     ) {
         let filled: Vec<&String> = record.cells.iter().filter(|cell| !cell.is_empty()).collect();
-        if parsed.unread.is_none() && record.cells.first().is_some_and(|cell| TypeHint::from_type_name(cell).is_some())
-        {
+        let begins_with_type = record.cells.first().is_some_and(|cell| TypeHint::from_type_name(cell).is_some());
+
+        if parsed.unread.is_none() && begins_with_type {
             self.apply_line_labels(cursor, signs, LabelScope::Open, self.classify_text(cursor.line, signs));
         } else if let Some(title) = filled.first()
             && signs::names_victim(title)
@@ -98,7 +126,11 @@ impl ListReader<'_> {
             self.apply_line_labels(cursor, signs, LabelScope::Open, LineOutcome::NotUnderstood);
         }
 
-        // Only the row's first line was reported, so also show the cells that go on in further lines.
+        self.report_multiline_cells(cursor, &filled);
+    }
+
+    /// Reports the cells that go on in further lines, since the report of a row shows only its first line.
+    fn report_multiline_cells(&mut self, cursor: LineCursor<'_>, filled: &[&String]) {
         if filled.len() > 1 {
             let line = self.event.report.line_location(cursor.number);
             for cell in filled.iter().filter(|cell| cell.contains('\n')) {
@@ -196,4 +228,16 @@ impl ListReader<'_> {
             }
         }
     }
+}
+
+/// Whether all values of a row are names of files or organisations.
+fn has_only_names(parsed: &TableRow) -> bool {
+    parsed.row.entries.iter().all(|entry| entry.type_name == "filename" || entry.type_name == "target-org")
+}
+
+/// Returns the filled cell of a record that has exactly one.
+fn find_lone_cell(record: &Record) -> Option<&str> {
+    let mut filled = record.cells.iter().filter(|cell| !cell.is_empty());
+    let first = filled.next()?;
+    filled.next().is_none().then_some(first.as_str())
 }

@@ -155,6 +155,14 @@ impl WorkbookBudget {
                 escape_for_display(&sheet.name)
             )));
         }
+
+        let text = self.render_rows(&cells, &columns)?;
+        let is_hidden = sheet.visible != SheetVisible::Visible;
+        Ok(Sheet { name: sheet.name.clone(), text, is_hidden, hidden_rows: hidden.unwrap_or_default() })
+    }
+
+    /// Writes sorted cells with one line for each row, and charges the lines and tabs to the budget.
+    fn render_rows(&mut self, cells: &[Cell], columns: &BTreeSet<u32>) -> Result<String, IntakeError> {
         let rows = cells.last().map_or(0, |cell| cell.row as usize) + 1;
         self.lines = self.lines.checked_sub(rows).ok_or_else(too_many_lines_error)?;
 
@@ -166,11 +174,9 @@ impl WorkbookBudget {
             let number = row.first().map_or(line, |cell| cell.row);
             text.extend(std::iter::repeat_n('\n', (number - line) as usize));
             line = number;
-            push_row(&mut text, row, &columns);
+            push_row(&mut text, row, columns);
         }
-
-        let is_hidden = sheet.visible != SheetVisible::Visible;
-        Ok(Sheet { name: sheet.name.clone(), text, is_hidden, hidden_rows: hidden.unwrap_or_default() })
+        Ok(text)
     }
 }
 

@@ -100,10 +100,25 @@ struct SheetDirectory {
     targets: HashMap<String, String>,
 }
 
+impl SheetDirectory {
+    /// Records the element if it declares a sheet, or the part that an id refers to.
+    fn add_element(&mut self, element: &BytesStart<'_>) {
+        match element.local_name().as_ref() {
+            "sheet" => self.sheets.extend(find_attribute(element, "name").zip(find_attribute(element, "id"))),
+            "Relationship" => self.targets.extend(find_attribute(element, "Id").zip(find_attribute(element, "Target"))),
+            _ => {}
+        }
+    }
+}
+
+/// Whether a font name or number format is too long. The library copies these into every style that uses them.
+fn is_oversized_style(element: &BytesStart<'_>) -> bool {
+    ["name", "numFmt", "scheme"].contains(&element.local_name().as_ref()) && element.len() > STYLE_BYTES_MAX
+}
+
 /// Lists the sheets of an `.xlsx` file, and refuses one whose styles and settings would take too much memory.
 fn read_sheet_directory(package: &mut Package<'_>, names: &[String]) -> Result<SheetDirectory, IntakeError> {
-    let mut sheets = Vec::new();
-    let mut targets = HashMap::new();
+    let mut directory = SheetDirectory { sheets: Vec::new(), targets: HashMap::new() };
     let mut settings = 0;
 
     for (index, name) in names.iter().enumerate() {
@@ -114,25 +129,16 @@ fn read_sheet_directory(package: &mut Package<'_>, names: &[String]) -> Result<S
 
         for_each_xml_event(package, index, &mut |event| {
             let Event::Start(element) = event else { return Ok(()) };
-
-            // The library copies font names and number formats into every style that uses them.
             settings += 1;
-            let is_copied = is_styles && ["name", "numFmt", "scheme"].contains(&element.local_name().as_ref());
-            if settings > SETTINGS_MAX || is_copied && element.len() > STYLE_BYTES_MAX {
+            if settings > SETTINGS_MAX || (is_styles && is_oversized_style(&element)) {
                 return Err(too_large_error("the supported number or size of styles and settings"));
             }
 
-            match element.local_name().as_ref() {
-                "sheet" => sheets.extend(find_attribute(&element, "name").zip(find_attribute(&element, "id"))),
-                "Relationship" => {
-                    targets.extend(find_attribute(&element, "Id").zip(find_attribute(&element, "Target")))
-                }
-                _ => {}
-            }
+            directory.add_element(&element);
             Ok(())
         })?;
     }
-    Ok(SheetDirectory { sheets, targets })
+    Ok(directory)
 }
 
 fn read_hidden_rows(package: &mut Package<'_>, index: usize) -> Result<HiddenRows, IntakeError> {

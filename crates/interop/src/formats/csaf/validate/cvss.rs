@@ -93,11 +93,20 @@ pub(super) fn check(key: &str, object: &LocatedValue<'_>, report: &mut Validatio
         check_property(object, &vector, (property, metric, values), report);
     }
 
-    // Each base metric has a modified form: `attackVector` (AV) has `modifiedAttackVector` (MAV).
+    check_modified_properties(object, &vector, base_properties, report);
+}
+
+/// Checks the modified form of each base metric: `attackVector` (AV) has `modifiedAttackVector` (MAV).
+fn check_modified_properties(
+    object: &LocatedValue<'_>,
+    vector: &str,
+    base_properties: &[CvssProperty],
+    report: &mut ValidationReport,
+) {
     for (property, metric, values) in base_properties {
         let (initial, rest) = property.split_at(1);
         let modified = format!("modified{}{rest}", initial.to_uppercase());
-        check_property(object, &vector, (&modified, &format!("M{metric}"), &format!("{values} NOT_DEFINED")), report);
+        check_property(object, vector, (&modified, &format!("M{metric}"), &format!("{values} NOT_DEFINED")), report);
     }
 }
 

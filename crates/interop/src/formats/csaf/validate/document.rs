@@ -20,20 +20,7 @@ const PROFILES: [&str; 7] = [
 pub(super) fn check(root: &LocatedValue<'_>, report: &mut ValidationReport) {
     let Some(document) = root.get("document") else { return };
 
-    for language in [document.get("lang"), document.get("source_lang")].iter().flatten() {
-        let exists = LanguageTag::parse(&language.text()).is_ok_and(|tag| tag.is_valid());
-        report.require(exists, "6.1.12", language, "this language tag is not registered");
-    }
-
-    // `source_lang` marks the document as a translation.
-    if let Some(source) = document.get("source_lang") {
-        let is_same = source.text().eq_ignore_ascii_case(&document.text_at("lang"));
-        report.require(!is_same, "6.1.28", &source, "equals the language of the document");
-    } else {
-        let is_translator = document.has_text_at("publisher/category", "translator");
-        report.require(!is_translator, "6.1.15", &document, "a translator must state `source_lang`");
-    }
-
+    check_languages(&document, report);
     if let Some(category) = document.get("category") {
         check_category(&category, report);
     }
@@ -46,6 +33,22 @@ pub(super) fn check(root: &LocatedValue<'_>, report: &mut ValidationReport) {
             let is_valid = syntax::is_licence_expression(&licence.text());
             report.require(is_valid, "6.1.54", &licence, "invalid SPDX licence expression");
         }
+    }
+}
+
+/// Checks that the language tags are registered, and that a translation states a different source language.
+fn check_languages(document: &LocatedValue<'_>, report: &mut ValidationReport) {
+    for language in [document.get("lang"), document.get("source_lang")].iter().flatten() {
+        let exists = LanguageTag::parse(&language.text()).is_ok_and(|tag| tag.is_valid());
+        report.require(exists, "6.1.12", language, "this language tag is not registered");
+    }
+
+    if let Some(source) = document.get("source_lang") {
+        let is_same = source.text().eq_ignore_ascii_case(&document.text_at("lang"));
+        report.require(!is_same, "6.1.28", &source, "equals the language of the document");
+    } else {
+        let is_translator = document.has_text_at("publisher/category", "translator");
+        report.require(!is_translator, "6.1.15", document, "a translator must state `source_lang`");
     }
 }
 

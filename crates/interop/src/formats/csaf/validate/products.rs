@@ -60,9 +60,19 @@ impl<'a> ProductGroups<'a> {
 
         let product_ids = check_product_definitions(&products, report);
         check_cycles(&composed, report);
-        let groups = check_group_definitions(root, report);
+        let groups = Self { groups: check_group_definitions(root, report), expansions: Cell::new(0) };
+        groups.check_references(root, &composed, &product_ids, report);
+        groups
+    }
 
-        // Every ID that the document uses must be one of those.
+    /// Checks that every product or group ID that the document uses is defined.
+    fn check_references(
+        &self,
+        root: &LocatedValue<'a>,
+        composed: &[LocatedValue<'a>],
+        product_ids: &ProductIds<'a>,
+        report: &mut ValidationReport,
+    ) {
         let statements: Vec<_> = STATEMENTS.iter().flat_map(|path| root.find_all(path)).collect();
         let in_lists = REFERENCES.iter().flat_map(|path| root.find_all(path));
         let in_statements = statements.iter().flat_map(|statement| statement.find_all("product_ids/*"));
@@ -71,12 +81,11 @@ impl<'a> ProductGroups<'a> {
             let is_defined = product_ids.contains(&id.text());
             report.require(is_defined, "6.1.1", &id, "the product tree does not define this product ID");
         }
+
         for id in statements.iter().flat_map(|statement| statement.find_all("group_ids/*")) {
-            let is_defined = groups.contains_key(&id.text());
+            let is_defined = self.groups.contains_key(&id.text());
             report.require(is_defined, "6.1.4", &id, "the product tree does not define this group ID");
         }
-
-        Self { groups, expansions: Cell::new(0) }
     }
 
     /// The products that a statement names, directly or through groups.
@@ -138,31 +147,10 @@ fn check_branch<'a>(
     products: &mut Vec<LocatedValue<'a>>,
     report: &mut ValidationReport,
 ) {
-    const RANGE_WORDS: [&str; 7] = ["after", "all", "before", "earlier", "later", "prior", "versions"];
-
-    // The name must be a single version or a range, as the category says.
     let category = branch.text_at("category");
-    if let Some(name) = branch.get("name") {
-        let text = name.text().to_lowercase();
-        if category == "product_version" {
-            let is_range = text.contains(['<', '>']) || text.split_whitespace().any(|word| RANGE_WORDS.contains(&word));
-            report.require(!is_range, "6.1.31", &name, "a range needs the category product_version_range");
-        } else if category == "product_version_range" && report.is_2_1() {
-            check_range(&name, report);
-        }
-    }
-
-    // CSAF 2.1 also limits how branches nest.
+    check_branch_name(branch, &category, report);
     if report.is_2_1() {
-        let has_ancestor = |wanted: &str| ancestors.iter().any(|known| known == wanted);
-        report.require(ancestors.len() != BRANCH_DEPTH_MAX, "6.1.34", branch, "more than 30 branches are nested");
-
-        let is_stacked = category != "product_family" && has_ancestor(&category);
-        report.require(!is_stacked, "6.1.57", branch, "a branch above it has the same category");
-
-        let is_mixed = category == "product_version" && has_ancestor("product_version_range")
-            || category == "product_version_range" && has_ancestor("product_version");
-        report.require(!is_mixed, "6.1.58", branch, "one path has both a version and a version range");
+        check_branch_nesting(branch, &category, ancestors, report);
     }
 
     products.extend(branch.get("product"));
@@ -171,6 +159,38 @@ fn check_branch<'a>(
         check_branch(&child, ancestors, products, report);
     }
     ancestors.pop();
+}
+
+/// Checks that a branch's name is a single version or a range, as its category says.
+fn check_branch_name(branch: &LocatedValue<'_>, category: &str, report: &mut ValidationReport) {
+    const RANGE_WORDS: [&str; 7] = ["after", "all", "before", "earlier", "later", "prior", "versions"];
+
+    let Some(name) = branch.get("name") else { return };
+    let text = name.text().to_lowercase();
+    if category == "product_version" {
+        let is_range = text.contains(['<', '>']) || text.split_whitespace().any(|word| RANGE_WORDS.contains(&word));
+        report.require(!is_range, "6.1.31", &name, "a range needs the category product_version_range");
+    } else if category == "product_version_range" && report.is_2_1() {
+        check_range(&name, report);
+    }
+}
+
+/// Checks the limits that CSAF 2.1 sets on how branches nest.
+fn check_branch_nesting(
+    branch: &LocatedValue<'_>,
+    category: &str,
+    ancestors: &[Cow<'_, str>],
+    report: &mut ValidationReport,
+) {
+    let has_ancestor = |wanted: &str| ancestors.iter().any(|known| known == wanted);
+    report.require(ancestors.len() != BRANCH_DEPTH_MAX, "6.1.34", branch, "more than 30 branches are nested");
+
+    let is_stacked = category != "product_family" && has_ancestor(category);
+    report.require(!is_stacked, "6.1.57", branch, "a branch above it has the same category");
+
+    let is_mixed = category == "product_version" && has_ancestor("product_version_range")
+        || category == "product_version_range" && has_ancestor("product_version");
+    report.require(!is_mixed, "6.1.58", branch, "one path has both a version and a version range");
 }
 
 /// The syntax of `vers:TYPE/CONSTRAINTS`, or of the constraints alone. Their order depends on the type, and is not checked.
@@ -197,6 +217,15 @@ fn check_range(name: &LocatedValue<'_>, report: &mut ValidationReport) {
 
 /// Checks the package URLs, file hashes, and model, serial and stock numbers that identify a product.
 fn check_identification_helper(helper: &LocatedValue<'_>, report: &mut ValidationReport) {
+    check_package_urls(helper, report);
+    check_hash_algorithms(helper, report);
+    if report.is_2_1() {
+        check_wildcards(helper, report);
+    }
+}
+
+/// Checks that a product's package URLs are valid and name the same package.
+fn check_package_urls(helper: &LocatedValue<'_>, report: &mut ValidationReport) {
     let purls = [helper.find_all("purl"), helper.find_all("purls/*")].concat();
     let first = purls.first().map(strip_purl_qualifiers);
     for purl in &purls {
@@ -204,7 +233,10 @@ fn check_identification_helper(helper: &LocatedValue<'_>, report: &mut Validatio
         let is_same = Some(strip_purl_qualifiers(purl)) == first;
         report.require(is_same, "6.1.42", purl, "the package URLs of a product may differ in their qualifiers only");
     }
+}
 
+/// Checks that no file has two hashes of one algorithm.
+fn check_hash_algorithms(helper: &LocatedValue<'_>, report: &mut ValidationReport) {
     for file in helper.find_all("hashes/*") {
         let mut seen = HashSet::new();
         for algorithm in file.find_all("file_hashes/*/algorithm") {
@@ -212,14 +244,14 @@ fn check_identification_helper(helper: &LocatedValue<'_>, report: &mut Validatio
             report.require(is_new, "6.1.25", &algorithm, "the file already has a hash with this algorithm");
         }
     }
+}
 
-    // CSAF 2.1 allows one wildcard in each number. Escaped backslashes and stars do not count.
-    if report.is_2_1() {
-        for (test, path) in [("6.1.43", "model_numbers/*"), ("6.1.44", "serial_numbers/*"), ("6.1.61", "skus/*")] {
-            for number in helper.find_all(path) {
-                let stars = number.text().replace("\\\\", "").replace("\\*", "").matches('*').count();
-                report.require(stars <= 1, test, &number, "has several unescaped `*`");
-            }
+/// Checks that each number has at most one wildcard. Escaped backslashes and stars do not count.
+fn check_wildcards(helper: &LocatedValue<'_>, report: &mut ValidationReport) {
+    for (test, path) in [("6.1.43", "model_numbers/*"), ("6.1.44", "serial_numbers/*"), ("6.1.61", "skus/*")] {
+        for number in helper.find_all(path) {
+            let stars = number.text().replace("\\\\", "").replace("\\*", "").matches('*').count();
+            report.require(stars <= 1, test, &number, "has several unescaped `*`");
         }
     }
 }
@@ -248,8 +280,15 @@ fn check_cycles(composed: &[LocatedValue<'_>], report: &mut ValidationReport) {
         unresolved.push(dependencies.len());
     }
 
-    // Resolve the products that wait for nothing, which may free their dependents in turn.
-    let mut ready: Vec<usize> = (0..composed.len()).filter(|index| unresolved.get(*index) == Some(&0)).collect();
+    resolve_dependencies(dependents, &mut unresolved);
+    for (product, count) in composed.iter().zip(unresolved) {
+        report.require(count == 0, "6.1.3", product, "the definition of this product is circular");
+    }
+}
+
+/// Resolves the products that wait for nothing, which lowers the counts of their dependents and may free them in turn.
+fn resolve_dependencies(mut dependents: HashMap<usize, Vec<usize>>, unresolved: &mut [usize]) {
+    let mut ready: Vec<usize> = (0..unresolved.len()).filter(|index| unresolved.get(*index) == Some(&0)).collect();
     while let Some(index) = ready.pop() {
         for dependent in dependents.remove(&index).unwrap_or_default() {
             let Some(count) = unresolved.get_mut(dependent) else { continue };
@@ -258,9 +297,5 @@ fn check_cycles(composed: &[LocatedValue<'_>], report: &mut ValidationReport) {
                 ready.push(dependent);
             }
         }
-    }
-
-    for (product, count) in composed.iter().zip(unresolved) {
-        report.require(count == 0, "6.1.3", product, "the definition of this product is circular");
     }
 }

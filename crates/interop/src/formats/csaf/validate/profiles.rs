@@ -9,31 +9,41 @@ pub(super) fn check<'a>(root: &LocatedValue<'a>, tree: &ProductGroups<'a>, repor
     let Some(document) = root.get("document") else { return };
     let category = document.text_at("category");
 
-    match (&*category, report.is_2_1()) {
-        ("csaf_informational_advisory" | "csaf_security_incident_response", _) => {
+    match &*category {
+        "csaf_informational_advisory" => {
             check_notes_and_references(&document, report);
-            if category == "csaf_informational_advisory" {
-                forbid_member(root, "vulnerabilities", "6.1.27.3", report);
-            }
+            forbid_member(root, "vulnerabilities", "6.1.27.3", report);
         }
-        ("csaf_security_advisory" | "csaf_vex", _) | ("csaf_deprecated_security_advisory", true) => {
-            require_member(root, "product_tree", "6.1.27.4", report);
-            require_member(root, "vulnerabilities", "6.1.27.11", report);
-
-            for vulnerability in root.find_all("vulnerabilities/*") {
-                require_member(&vulnerability, "notes", "6.1.27.5", report);
-                if category == "csaf_vex" {
-                    check_vex(&vulnerability, tree, report);
-                } else {
-                    require_member(&vulnerability, "product_status", "6.1.27.6", report);
-                }
-                if category == "csaf_security_advisory" && report.is_2_1() {
-                    require_member(&vulnerability, "product_status/known_affected", "6.1.27.12", report);
-                }
-            }
+        "csaf_security_incident_response" => check_notes_and_references(&document, report),
+        "csaf_security_advisory" | "csaf_vex" => check_vulnerabilities(root, &category, tree, report),
+        "csaf_deprecated_security_advisory" if report.is_2_1() => check_vulnerabilities(root, &category, tree, report),
+        "csaf_withdrawn" | "csaf_superseded" if report.is_2_1() => {
+            check_withdrawn_or_superseded(root, &document, report)
         }
-        ("csaf_withdrawn" | "csaf_superseded", true) => check_withdrawn_or_superseded(root, &document, report),
         _ => {}
+    }
+}
+
+/// Checks that a security advisory or VEX document has products and vulnerabilities, with notes and statuses.
+fn check_vulnerabilities<'a>(
+    root: &LocatedValue<'a>,
+    category: &str,
+    tree: &ProductGroups<'a>,
+    report: &mut ValidationReport,
+) {
+    require_member(root, "product_tree", "6.1.27.4", report);
+    require_member(root, "vulnerabilities", "6.1.27.11", report);
+
+    for vulnerability in root.find_all("vulnerabilities/*") {
+        require_member(&vulnerability, "notes", "6.1.27.5", report);
+        if category == "csaf_vex" {
+            check_vex(&vulnerability, tree, report);
+        } else {
+            require_member(&vulnerability, "product_status", "6.1.27.6", report);
+        }
+        if category == "csaf_security_advisory" && report.is_2_1() {
+            require_member(&vulnerability, "product_status/known_affected", "6.1.27.12", report);
+        }
     }
 }
 
@@ -82,15 +92,24 @@ fn check_vex<'a>(vulnerability: &LocatedValue<'a>, tree: &ProductGroups<'a>, rep
         report.add("6.1.27.10", &product, "no remediation names this product");
     }
 
-    // Without a CVE, another ID must apply to each product. An ID that names no product applies to all.
+    // Without a CVE, the vulnerability needs other IDs.
     if !vulnerability.has("cve") {
-        let ids = vulnerability.find_all("ids/*");
-        if ids.is_empty() {
-            report.add("6.1.27.8", vulnerability, "this profile needs `cve` or `ids`");
-        } else if ids.iter().all(|id| id.has("product_ids") || id.has("group_ids")) {
-            for product in find_uncovered_products(vulnerability.find_all("product_status/*/*"), &ids, tree) {
-                report.add("6.1.27.8", &product, "no vulnerability ID applies to this product");
-            }
+        check_vulnerability_ids(vulnerability, tree, report);
+    }
+}
+
+/// Checks that some ID applies to each product. An ID that names no product applies to all.
+fn check_vulnerability_ids<'a>(
+    vulnerability: &LocatedValue<'a>,
+    tree: &ProductGroups<'a>,
+    report: &mut ValidationReport,
+) {
+    let ids = vulnerability.find_all("ids/*");
+    if ids.is_empty() {
+        report.add("6.1.27.8", vulnerability, "this profile needs `cve` or `ids`");
+    } else if ids.iter().all(|id| id.has("product_ids") || id.has("group_ids")) {
+        for product in find_uncovered_products(vulnerability.find_all("product_status/*/*"), &ids, tree) {
+            report.add("6.1.27.8", &product, "no vulnerability ID applies to this product");
         }
     }
 }
@@ -112,7 +131,6 @@ fn check_withdrawn_or_superseded(root: &LocatedValue<'_>, document: &LocatedValu
     forbid_member(root, "product_tree", "6.1.27.15", report);
 
     let notes = document.find_all("notes/*");
-    let is_description = |note: &LocatedValue<'_>| note.has_text_at("category", "description");
     report.require(notes.iter().any(is_description), "6.1.27.14", document, "lacks a description note");
 
     let has_history = document.find_all("tracking/revision_history/*").len() >= 2;
@@ -123,6 +141,18 @@ fn check_withdrawn_or_superseded(root: &LocatedValue<'_>, document: &LocatedValu
         return;
     }
 
+    check_reasoning_note(document, &notes, report);
+    if !document.has_text_at("category", "csaf_withdrawn") {
+        check_successor_link(document, report);
+    }
+}
+
+fn is_description(note: &LocatedValue<'_>) -> bool {
+    note.has_text_at("category", "description")
+}
+
+/// Checks that exactly one note says why the advisory was withdrawn or superseded.
+fn check_reasoning_note(document: &LocatedValue<'_>, notes: &[LocatedValue<'_>], report: &mut ValidationReport) {
     let is_withdrawn = document.has_text_at("category", "csaf_withdrawn");
     let test = if is_withdrawn { "6.1.27.17" } else { "6.1.27.18" };
     let title = if is_withdrawn { "Reasoning for Withdrawal" } else { "Reasoning for Supersession" };
@@ -130,11 +160,13 @@ fn check_withdrawn_or_superseded(root: &LocatedValue<'_>, document: &LocatedValu
     if !matches!(reasons.as_slice(), [reason] if is_description(reason)) {
         report.add(test, document, format!("needs exactly one description note with the title `{title}`"));
     }
+}
 
-    // A superseded advisory must link to its successor.
+/// Checks that a superseded advisory links to its successor.
+fn check_successor_link(document: &LocatedValue<'_>, report: &mut ValidationReport) {
     let mut successors = document.find_all("references/*");
     successors.retain(|reference| reference.text_at("summary").starts_with("Superseding Document"));
     let has_successor =
         !successors.is_empty() && successors.iter().all(|successor| successor.has_text_at("category", "external"));
-    report.require(is_withdrawn || has_successor, "6.1.27.19", document, "lacks an external `Superseding Document`");
+    report.require(has_successor, "6.1.27.19", document, "lacks an external `Superseding Document`");
 }

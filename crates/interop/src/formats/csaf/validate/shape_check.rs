@@ -20,16 +20,12 @@ impl SchemaShape {
                     report.add(test, node, format!("must be {description}"));
                 }
             }
-            Self::OneOf(choices) => {
-                let is_listed = text.is_some_and(|text| choices.split(' ').any(|choice| choice == text));
-                if !is_listed {
-                    report.add(test, node, format!("must be one of {}", choices.replace(' ', ", ")));
-                }
-            }
+            Self::OneOf(choices) => check_choice(choices, test, node, report),
             Self::Boolean => {
                 report.require(matches!(node.value.raw, "true" | "false"), test, node, "must be a boolean")
             }
 
+            // Objects and lists.
             Self::AnyObject => {
                 report.require(node.members().next().is_some(), test, node, "must be a non-empty object")
             }
@@ -40,16 +36,13 @@ impl SchemaShape {
                 check_distinct_items(test, node, report);
             }
 
+            // Shapes that delegate to another shape.
             Self::Changed(shape_2_0, shape_2_1) => {
                 let shape = if report.is_2_1() { shape_2_1 } else { shape_2_0 };
                 shape.check(test, node, report);
             }
             Self::Test(test, shape) => shape.check(test, node, report),
-            Self::Branch => {
-                structure::BRANCH.check(test, node, report);
-                let is_exclusive = node.members().count() <= 3;
-                report.require(is_exclusive, test, node, "must have `category`, `name`, and `branches` or `product`");
-            }
+            Self::Branch => check_branch(test, node, report),
         }
     }
 
@@ -59,6 +52,21 @@ impl SchemaShape {
         }
         list.items().for_each(|item| self.check(test, &item, report));
     }
+}
+
+/// Checks that a value is one of the space-separated `choices`.
+fn check_choice(choices: &str, test: &'static str, node: &LocatedValue<'_>, report: &mut ValidationReport) {
+    let is_listed = node.value.text().is_some_and(|text| choices.split(' ').any(|choice| choice == text));
+    if !is_listed {
+        report.add(test, node, format!("must be one of {}", choices.replace(' ', ", ")));
+    }
+}
+
+/// Checks a branch of the product tree, which has either further branches or a product.
+fn check_branch(test: &'static str, node: &LocatedValue<'_>, report: &mut ValidationReport) {
+    structure::BRANCH.check(test, node, report);
+    let is_exclusive = node.members().count() <= 3;
+    report.require(is_exclusive, test, node, "must have `category`, `name`, and `branches` or `product`");
 }
 
 /// Reports each item of `list` that equals an earlier one.
@@ -86,6 +94,7 @@ fn check_object(
     let version = report.version;
     let fields = fields.iter().filter(|field| field.only_in.is_none_or(|only| only == version));
 
+    // First report what is missing.
     for field in fields.clone().filter(|field| field.is_required && !node.has(field.name)) {
         report.add(test, node, format!("lacks `{}`", field.name));
     }
@@ -93,6 +102,7 @@ fn check_object(
         report.add(test, node, format!("must have {members_min} or more members"));
     }
 
+    // Then check each member against the shape of its field.
     for (key, member) in node.members() {
         match fields.clone().find(|field| field.name == key) {
             Some(field) => field.shape.check(test, &member, report),

@@ -24,12 +24,14 @@ pub(super) fn check(root: &LocatedValue<'_>, report: &mut ValidationReport) -> O
     let is_draft = tracking.has_text_at("status", "draft");
     let mut current = parse_version(&document_version)?;
 
+    // Version 0 and pre-releases are for drafts only. Each test is named by its section of the CSAF standard.
     let is_unreleased = current.major == 0 || !current.pre.is_empty();
     let status = tracking.get("status")?;
     report.require(is_draft || !is_unreleased, "6.1.17", &status, "this version needs the status draft");
     let is_allowed = is_draft || current.pre.is_empty();
     report.require(is_allowed, "6.1.20", &document_version, "only a draft may have a pre-release version");
 
+    // Revision numbers must rise with their dates.
     let mut history = read_history(&tracking, &document_version, report)?;
     check_history_order(&history, report);
 
@@ -71,6 +73,7 @@ fn read_history<'a>(
         let node = revision.get("number")?;
         let number = parse_version(&node)?;
 
+        // Each test is named by its section of the CSAF standard.
         report.require(is_draft || number.major > 0, "6.1.18", &node, "only a draft may list version 0");
         report.require(number.pre.is_empty(), "6.1.19", &node, "a revision must not be a pre-release");
         report.require(seen.insert(node.text()), "6.1.22", &node, "this version is listed twice");

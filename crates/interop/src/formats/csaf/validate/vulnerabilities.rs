@@ -70,19 +70,28 @@ pub(super) fn check<'a>(
         check_statements(vulnerability, tree, report);
         check_metrics(vulnerability, report);
 
+        // CSAF 2.1 added these tests.
         if report.is_2_1() {
             check_remediations(vulnerability, tree, &statuses, report);
             check_times(vulnerability, released, is_clear, report);
-
-            // An SSVC decision must target this vulnerability. The document's ID will do if there is no other one.
-            let mut ids: ProductIds<'a> = vulnerability.find_all("ids/*/text").iter().map(LocatedValue::text).collect();
-            ids.insert(vulnerability.text_at("cve"));
-            for target in vulnerability.find_all("metrics/*/content/ssvc_v2/target_ids/*") {
-                let id = target.text();
-                let is_own = if id == tracking_id { vulnerabilities.len() == 1 } else { ids.contains(&id) };
-                report.require(is_own, "6.1.47", &target, "is not an ID of this vulnerability");
-            }
+            check_ssvc_targets(vulnerability, &tracking_id, vulnerabilities.len(), report);
         }
+    }
+}
+
+/// Checks that SSVC decisions target their vulnerability. The document's ID will do if there is no other one.
+fn check_ssvc_targets(
+    vulnerability: &LocatedValue<'_>,
+    tracking_id: &str,
+    vulnerability_count: usize,
+    report: &mut ValidationReport,
+) {
+    let mut ids: ProductIds<'_> = vulnerability.find_all("ids/*/text").iter().map(LocatedValue::text).collect();
+    ids.insert(vulnerability.text_at("cve"));
+    for target in vulnerability.find_all("metrics/*/content/ssvc_v2/target_ids/*") {
+        let id = target.text();
+        let is_own = if id == tracking_id { vulnerability_count == 1 } else { ids.contains(&id) };
+        report.require(is_own, "6.1.47", &target, "is not an ID of this vulnerability");
     }
 }
 
@@ -124,31 +133,52 @@ fn check_statements<'a>(vulnerability: &LocatedValue<'a>, tree: &ProductGroups<'
 /// Checks each CVSS object, and that no source rates a product twice in one CVSS version, or both with and without
 /// CVSS.
 fn check_metrics(vulnerability: &LocatedValue<'_>, report: &mut ValidationReport) {
-    let mut seen_scores = HashSet::new();
-    let mut uses_cvss = HashMap::new();
+    let mut ratings = SeenRatings::default();
     for metric in [vulnerability.find_all("scores/*"), vulnerability.find_all("metrics/*")].concat() {
         // CSAF 2.1 wraps the scores in `content`, and 2.0 does not.
         let content = metric.get("content").unwrap_or_else(|| metric.clone());
-        let source = metric.text_at("source");
-        let products = metric.find_all("products/*");
-
         for (key, member) in content.members() {
-            let is_cvss = matches!(key, "cvss_v2" | "cvss_v3" | "cvss_v4");
-            if is_cvss {
-                cvss::check(key, &member, report);
-            } else if key != "qualitative_severity_rating" {
-                continue;
+            match key {
+                "cvss_v2" | "cvss_v3" | "cvss_v4" => {
+                    cvss::check(key, &member, report);
+                    ratings.record_rating(&metric, Some(&member), report);
+                }
+                "qualitative_severity_rating" => ratings.record_rating(&metric, None, report),
+                _ => {}
             }
+        }
+    }
+}
 
-            for product in &products {
-                let is_new =
-                    !is_cvss || seen_scores.insert((product.text(), source.clone(), member.text_at("version")));
+type ProductAndSource<'a> = (Cow<'a, str>, Cow<'a, str>);
+
+/// How each source has rated each product so far.
+#[derive(Default)]
+struct SeenRatings<'a> {
+    cvss_versions: HashSet<(ProductAndSource<'a>, Cow<'a, str>)>,
+    uses_cvss: HashMap<ProductAndSource<'a>, bool>,
+}
+
+impl<'a> SeenRatings<'a> {
+    /// Records a rating of the metric's products, and reports conflicts. Without a CVSS `score`, it is qualitative.
+    fn record_rating(
+        &mut self,
+        metric: &LocatedValue<'a>,
+        score: Option<&LocatedValue<'a>>,
+        report: &mut ValidationReport,
+    ) {
+        let source = metric.text_at("source");
+        let is_cvss = score.is_some();
+        for product in &metric.find_all("products/*") {
+            let key = (product.text(), source.clone());
+            if let Some(score) = score {
+                let is_new = self.cvss_versions.insert((key.clone(), score.text_at("version")));
                 report.require(is_new, "6.1.7", product, "this product already has a score of that CVSS version");
-
-                // The first rating of a product decides which kind its source uses.
-                let is_alike = *uses_cvss.entry((product.text(), source.clone())).or_insert(is_cvss) == is_cvss;
-                report.require(is_alike, "6.1.56", product, "this product has both CVSS and a qualitative rating");
             }
+
+            // The first rating of a product decides which kind its source uses.
+            let is_alike = *self.uses_cvss.entry(key).or_insert(is_cvss) == is_cvss;
+            report.require(is_alike, "6.1.56", product, "this product has both CVSS and a qualitative rating");
         }
     }
 }
@@ -174,9 +204,7 @@ fn check_remediations<'a>(
 ) {
     let mut categories_by_product: HashMap<Cow<'a, str>, BTreeSet<&str>> = HashMap::new();
     for remediation in vulnerability.find_all("remediations/*") {
-        // The schema check reports unknown categories.
-        let mut known = EXCLUSIVE.into_iter().chain(FIXES).chain(["mitigation", "workaround"]);
-        let Some(category) = known.find(|known| remediation.has_text_at("category", known)) else { continue };
+        let Some(category) = find_remediation_category(&remediation) else { continue };
 
         let mut fits_others = true;
         let mut fits_status = true;
@@ -193,6 +221,12 @@ fn check_remediations<'a>(
     }
 }
 
+/// Returns the category of a remediation, if it is known. The schema check reports unknown ones.
+fn find_remediation_category(remediation: &LocatedValue<'_>) -> Option<&'static str> {
+    let mut known = EXCLUSIVE.into_iter().chain(FIXES).chain(["mitigation", "workaround"]);
+    known.find(|known| remediation.has_text_at("category", known))
+}
+
 /// Checks that the vulnerability's times are in order, and not after `released`, the time of the newest revision.
 fn check_times(
     vulnerability: &LocatedValue<'_>,
@@ -202,6 +236,8 @@ fn check_times(
 ) {
     // An advisory that is not yet public (TLP:CLEAR) may announce a future disclosure.
     let latest_disclosure = if is_clear { released } else { None };
+
+    // Each row has the test's section in the CSAF standard, the path of its times, and the latest allowed.
     let tests = [
         ("6.1.45", "disclosure_date", latest_disclosure),
         ("6.1.49", "metrics/*/content/ssvc_v2/timestamp", released),
@@ -218,6 +254,11 @@ fn check_times(
         }
     }
 
+    check_exploitation_dates(vulnerability, report);
+}
+
+/// Checks that no exploitation is dated after the statement about it.
+fn check_exploitation_dates(vulnerability: &LocatedValue<'_>, report: &mut ValidationReport) {
     for known in vulnerability.find_all("first_known_exploitation_dates/*") {
         let is_ordered =
             parse_timestamp(&known.text_at("exploitation_date")) <= parse_timestamp(&known.text_at("date"));

@@ -112,7 +112,8 @@ impl PdfObjects {
     }
 }
 
-/// The objects outside object streams, with their numbers.
+/// Scans a PDF from start to end, and returns its top-level objects with their numbers. Comments go to `sink`.
+/// Fails if the file is encrypted.
 fn scan_objects(sink: &mut TextCollector, lexer: &mut Lexer<'_>) -> Result<Vec<(u32, Object)>> {
     let mut objects = Vec::new();
 
@@ -133,20 +134,21 @@ fn scan_objects(sink: &mut TextCollector, lexer: &mut Lexer<'_>) -> Result<Vec<(
                 None => last_two_numbers = [last_two_numbers[1], to_integer::<u32>(&value)],
             },
             Token::Keyword(b"obj") => open_object = last_two_numbers[0],
-            Token::Keyword(b"stream") => {
-                // The dictionary that was just read describes this stream.
-                let Some((number, Object::Dictionary(members))) = objects.pop() else {
-                    return Err(ExtractionError::Damaged);
-                };
-                let content = read_stream_content(lexer, members.get(b"Length").ok().and_then(to_integer))?;
-                objects.push((number, Object::Stream(Stream::new(members, content.to_vec()))));
-            }
+            Token::Keyword(b"stream") => attach_stream(lexer, &mut objects)?,
             Token::Keyword(_) => open_object = None,
             Token::Comment(text) => sink.push(TextLocation::Comment, std::str::from_utf8(text).unwrap_or_default())?,
         }
     }
 
     Ok(objects)
+}
+
+/// Reads a stream's content, and joins it with the last object, which must be the dictionary that describes it.
+fn attach_stream(lexer: &mut Lexer<'_>, objects: &mut Vec<(u32, Object)>) -> Result<()> {
+    let Some((number, Object::Dictionary(members))) = objects.pop() else { return Err(ExtractionError::Damaged) };
+    let content = read_stream_content(lexer, members.get(b"Length").ok().and_then(to_integer))?;
+    objects.push((number, Object::Stream(Stream::new(members, content.to_vec()))));
+    Ok(())
 }
 
 /// Reads the bytes after `stream`. If the length is wrong or indirect, reads up to the next `endstream`.

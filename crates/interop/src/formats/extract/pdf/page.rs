@@ -73,6 +73,38 @@ impl<'o> Canvas<'o> {
     fn advance(&mut self, distance: f32) {
         self.cursor = multiply([1.0, 0.0, 0.0, 1.0, distance, 0.0], self.cursor);
     }
+
+    /// Applies a PDF operator that changes where later text is drawn. Any other operator is ignored.
+    fn apply_state_operator(&mut self, operator: &[u8], operands: &[Object]) {
+        let number = |index| read_number(operands, index);
+        match operator {
+            // Save, restore or transform the graphics state.
+            b"q" if self.saved.len() < SAVED_STATES_MAX => self.saved.push(self.state.clone()),
+            b"Q" => {
+                if let Some(state) = self.saved.pop() {
+                    self.state = state;
+                }
+            }
+            b"cm" => self.state.transform = multiply(std::array::from_fn(number), self.state.transform),
+
+            // Set the position and spacing of the text that follows.
+            b"BT" => self.set_line(IDENTITY),
+            b"Tm" => self.set_line(std::array::from_fn(number)),
+            b"Tc" => self.state.character_spacing = number(0),
+            b"TL" => self.state.leading = number(0),
+            b"Td" => self.move_line(number(0), number(1)),
+            b"TD" => {
+                self.state.leading = -number(1);
+                self.move_line(number(0), number(1));
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Returns an operand as a number, or 0 if it is none.
+fn read_number(operands: &[Object], index: usize) -> f32 {
+    operands.get(index).and_then(|operand| operand.as_float().ok()).unwrap_or(0.0)
 }
 
 struct PdfPageReader<'r> {
@@ -97,14 +129,13 @@ pub(super) fn read_all_pages(sink: &mut TextCollector, objects: &PdfObjects) -> 
     let first_piece = reader.sink.found.pieces.len();
 
     // Visiting a page twice adds no text, because each stream is read once.
-    let all = objects.iter().filter_map(|object| object.as_dict().ok()).filter(|page| page.has_type(b"Page"));
-    for (position, page) in current.iter().copied().chain(all).enumerate() {
-        // A page inherits its resources from the nearest ancestor that has any.
-        let ancestors = std::iter::successors(Some(page), |node| objects.get_dictionary(node, b"Parent"));
-        resources = ancestors.take(DEPTH_MAX).find_map(|node| objects.get_dictionary(node, b"Resources"));
+    for (position, page) in current.iter().copied().chain(list_all_pages(objects)).enumerate() {
+        resources = find_page_resources(objects, page);
         let drawn = reader.read_page(objects.get_items(page, b"Contents"), resources)?;
 
         has_text |= drawn.text;
+
+        // Only the pages of the latest revision are the document's body.
         if position < current.len() {
             reader.sink.mark_body(first_piece);
         }
@@ -124,6 +155,17 @@ pub(super) fn read_all_pages(sink: &mut TextCollector, objects: &PdfObjects) -> 
         reader.read_loose_stream(object, resources)?;
     }
     Ok(())
+}
+
+/// Lists the pages of all revisions.
+fn list_all_pages(objects: &PdfObjects) -> impl Iterator<Item = &Dictionary> {
+    objects.iter().filter_map(|object| object.as_dict().ok()).filter(|page| page.has_type(b"Page"))
+}
+
+/// Returns a page's resources, or those of the nearest ancestor that has any.
+fn find_page_resources<'o>(objects: &'o PdfObjects, page: &'o Dictionary) -> Option<&'o Dictionary> {
+    let ancestors = std::iter::successors(Some(page), |node| objects.get_dictionary(node, b"Parent"));
+    ancestors.take(DEPTH_MAX).find_map(|node| objects.get_dictionary(node, b"Resources"))
 }
 
 impl<'r> PdfPageReader<'r> {
@@ -186,12 +228,17 @@ impl<'r> PdfPageReader<'r> {
         }
 
         // Mark the stream as read first, so that a form that draws itself does not recurse.
-        let mut drawn = DrawnContent::default();
-        self.streams.insert(key, drawn);
-
-        // Operands come before their operator.
+        self.streams.insert(key, DrawnContent::default());
         let content = decode_stream(self.sink, stream)?;
-        let mut lexer = Lexer { rest: &content, values_left: OPERAND_VALUES_MAX };
+        let drawn = self.run_operators(&content, canvas)?;
+        self.streams.insert(key, drawn);
+        Ok(drawn)
+    }
+
+    /// Runs each operator of a decoded stream with the operands that come before it.
+    fn run_operators(&mut self, content: &[u8], canvas: &mut Canvas<'r>) -> Result<DrawnContent> {
+        let mut drawn = DrawnContent::default();
+        let mut lexer = Lexer { rest: content, values_left: OPERAND_VALUES_MAX };
         let mut operands = Vec::new();
         while let Some(token) = lexer.next_token()? {
             match token {
@@ -209,8 +256,6 @@ impl<'r> PdfPageReader<'r> {
                 }
             }
         }
-
-        self.streams.insert(key, drawn);
         Ok(drawn)
     }
 
@@ -221,50 +266,34 @@ impl<'r> PdfPageReader<'r> {
         operands: &[Object],
         canvas: &mut Canvas<'r>,
     ) -> Result<DrawnContent> {
-        let number = |at: usize| operands.get(at).and_then(|operand| operand.as_float().ok()).unwrap_or(0.0);
-        let objects = self.objects;
-        let resources = canvas.resources;
-        let find_resource =
-            |kind: &[u8]| objects.get(objects.get_dictionary(resources?, kind)?, operands.first()?.as_name().ok()?);
-
         match operator {
-            // Save, restore or transform the graphics state.
-            b"q" if canvas.saved.len() < SAVED_STATES_MAX => canvas.saved.push(canvas.state.clone()),
-            b"Q" => {
-                if let Some(state) = canvas.saved.pop() {
-                    canvas.state = state;
-                }
-            }
-            b"cm" => canvas.state.transform = multiply(std::array::from_fn(number), canvas.state.transform),
-
-            // Set the position, spacing and font of the text that follows.
-            b"BT" => canvas.set_line(IDENTITY),
-            b"Tm" => canvas.set_line(std::array::from_fn(number)),
-            b"Tc" => canvas.state.character_spacing = number(0),
-            b"TL" => canvas.state.leading = number(0),
-            b"Td" => canvas.move_line(number(0), number(1)),
-            b"TD" => {
-                canvas.state.leading = -number(1);
-                canvas.move_line(number(0), number(1));
-            }
-            b"Tf" => {
-                canvas.state.font = match find_resource(b"Font") {
-                    Some(Object::Dictionary(font)) => Some(self.load_font(font)?),
-                    _ => None,
-                };
-                canvas.state.size = number(1);
-            }
-
+            b"Tf" => self.select_font(operands, canvas)?,
             // Draw text on this line, text on the next line, or a form or image.
             b"Tj" | b"TJ" => return self.draw_text(text_items(operands), canvas),
             b"T*" | b"'" | b"\"" => {
                 canvas.move_line(0.0, -canvas.state.leading);
                 return self.draw_text(text_items(operands), canvas);
             }
-            b"Do" => return self.draw_external_object(find_resource(b"XObject"), canvas),
-            _ => {}
+            b"Do" => return self.draw_external_object(self.find_resource(b"XObject", operands, canvas), canvas),
+            _ => canvas.apply_state_operator(operator, operands),
         }
         Ok(DrawnContent::default())
+    }
+
+    /// Finds the resource of the given kind that the first operand names.
+    fn find_resource(&self, kind: &[u8], operands: &[Object], canvas: &Canvas<'r>) -> Option<&'r Object> {
+        let resources = self.objects.get_dictionary(canvas.resources?, kind)?;
+        self.objects.get(resources, operands.first()?.as_name().ok()?)
+    }
+
+    /// Sets the font and size of the text that follows.
+    fn select_font(&mut self, operands: &[Object], canvas: &mut Canvas<'r>) -> Result<()> {
+        canvas.state.font = match self.find_resource(b"Font", operands, canvas) {
+            Some(Object::Dictionary(font)) => Some(self.load_font(font)?),
+            _ => None,
+        };
+        canvas.state.size = read_number(operands, 1);
+        Ok(())
     }
 
     /// Reads the text of a form. Any other external object counts as an image.
@@ -292,7 +321,7 @@ impl<'r> PdfPageReader<'r> {
 
     /// Draws a text array, which alternates strings with numbers that move the cursor back.
     fn draw_text(&mut self, items: &[Object], canvas: &mut Canvas<'_>) -> Result<DrawnContent> {
-        let GraphicsState { font, size, character_spacing, transform, .. } = canvas.state.clone();
+        let GraphicsState { font, size, .. } = canvas.state.clone();
         let before = self.text.len();
 
         for item in items {
@@ -305,28 +334,35 @@ impl<'r> PdfPageReader<'r> {
                 self.sink.record_unread(ExtractionError::Font);
                 break;
             };
-
-            // A PDF need not contain spaces or line breaks, so infer them from the gap to the previous glyph.
-            self.text.extend(infer_separator(self.end, multiply(canvas.cursor, transform), size));
-            for code in codes.chunks(font.code_bytes).map(code_from_bytes) {
-                // A run of glyphs without text could hide a label.
-                let is_mapped = font.append_text(code, &mut self.text);
-                self.unknown_glyphs = if is_mapped { 0 } else { self.unknown_glyphs + 1 };
-                if self.unknown_glyphs == UNKNOWN_GLYPHS_MAX {
-                    self.sink.record_unread(ExtractionError::Font);
-                }
-                if self.text.len() > TEXT_BYTES_MAX {
-                    return Err(ExtractionError::TooLarge);
-                }
-                canvas.advance(font.width(code) * size + character_spacing);
-            }
-
-            let [.., x, y] = multiply(canvas.cursor, transform);
-            self.end = (x, y);
+            self.draw_string(codes, font, canvas)?;
         }
 
         let added_text = self.text.get(before..).unwrap_or_default();
         Ok(DrawnContent { text: !added_text.trim().is_empty(), image: false })
+    }
+
+    /// Appends the text of a string's glyphs, and moves the cursor past them.
+    fn draw_string(&mut self, codes: &[u8], font: &Font, canvas: &mut Canvas<'_>) -> Result<()> {
+        let GraphicsState { size, character_spacing, transform, .. } = canvas.state;
+
+        // A PDF need not contain spaces or line breaks, so infer them from the gap to the previous glyph.
+        self.text.extend(infer_separator(self.end, multiply(canvas.cursor, transform), size));
+        for code in codes.chunks(font.code_bytes).map(code_from_bytes) {
+            // A run of glyphs without text could hide a label.
+            let is_mapped = font.append_text(code, &mut self.text);
+            self.unknown_glyphs = if is_mapped { 0 } else { self.unknown_glyphs + 1 };
+            if self.unknown_glyphs == UNKNOWN_GLYPHS_MAX {
+                self.sink.record_unread(ExtractionError::Font);
+            }
+            if self.text.len() > TEXT_BYTES_MAX {
+                return Err(ExtractionError::TooLarge);
+            }
+            canvas.advance(font.width(code) * size + character_spacing);
+        }
+
+        let [.., x, y] = multiply(canvas.cursor, transform);
+        self.end = (x, y);
+        Ok(())
     }
 }
 

@@ -90,10 +90,7 @@ impl<'b> Lexer<'b> {
                 Token::Keyword(word) if word == end => break,
                 Token::Keyword(b"endobj") => return Err(ExtractionError::Damaged),
                 Token::Keyword(b"R") => {
-                    // A reference is `number generation R`, and its two numbers were already read as items.
-                    let _generation = items.pop();
-                    let number = items.pop().as_ref().and_then(to_integer).ok_or(ExtractionError::Damaged)?;
-                    items.push(Object::Reference((number, 0)));
+                    fold_reference(&mut items)?;
                     continue;
                 }
                 // Booleans are irrelevant to text extraction.
@@ -145,6 +142,14 @@ impl<'b> Lexer<'b> {
             other => Some(*other),
         }
     }
+}
+
+/// Replaces the last two items by a reference, which is written as `number generation R`.
+fn fold_reference(items: &mut Vec<Object>) -> Result<()> {
+    let _generation = items.pop();
+    let number = items.pop().as_ref().and_then(to_integer).ok_or(ExtractionError::Damaged)?;
+    items.push(Object::Reference((number, 0)));
+    Ok(())
 }
 
 pub(super) fn is_space(byte: u8) -> bool {

@@ -81,7 +81,7 @@ fn check_conditions(conditions: &YamlNode, names: &BTreeSet<&str>, is_filter: bo
 
 fn check_selection(node: &YamlNode) -> Result<(), RuleError> {
     match &node.value {
-        YamlValue::List(items) if !items.is_empty() => items.iter().try_for_each(selection),
+        YamlValue::List(items) if !items.is_empty() => items.iter().try_for_each(check_selection),
         YamlValue::Map(fields) if !fields.is_empty() => {
             node.distinct_members().into_values().try_for_each(|(key, values)| check_field(key, values))
         }
@@ -95,18 +95,7 @@ fn check_selection(node: &YamlNode) -> Result<(), RuleError> {
 fn check_field(key: &YamlNode, values: &YamlNode) -> Result<(), RuleError> {
     ensure(key.is_string(), key, "the name of a field must be text")?;
     let modifiers: Vec<&str> = key.text().unwrap_or_default().split('|').skip(1).collect();
-    ensure(modifiers.len() <= MODIFIERS_MAX, key, &format!("a field has more than {MODIFIERS_MAX} modifiers"))?;
-
-    if let Some(unknown) = modifiers.iter().find(|modifier| !is_among(modifier, MODIFIERS)) {
-        return Err(invalid_rule_error(key.at, &format!("unknown modifier `{}`", escape_for_display(unknown))));
-    }
-    if let Some(late) = modifiers.iter().skip(1).find(|modifier| is_among(modifier, "re cidr exists")) {
-        return Err(invalid_rule_error(key.at, &format!("`{late}` must be the first modifier")));
-    }
-
-    let is_keyword = key.text().is_some_and(|text| text.starts_with('|'));
-    ensure(!is_keyword || !modifiers.contains(&"exists"), key, "`exists` needs a field")?;
-    ensure(!has_modifier_after(&modifiers, "utf16 utf16be wide", "utf16"), key, "the field is encoded twice")?;
+    check_modifiers(key, &modifiers)?;
 
     // Each modifier must accept the type that the one before it produces.
     for value in values.items() {
@@ -122,6 +111,21 @@ fn check_field(key: &YamlNode, values: &YamlNode) -> Result<(), RuleError> {
             .into_minor());
     }
     Ok(())
+}
+
+/// Checks the number, names and order of a field's modifiers.
+fn check_modifiers(key: &YamlNode, modifiers: &[&str]) -> Result<(), RuleError> {
+    ensure(modifiers.len() <= MODIFIERS_MAX, key, &format!("a field has more than {MODIFIERS_MAX} modifiers"))?;
+    if let Some(unknown) = modifiers.iter().find(|modifier| !is_among(modifier, MODIFIERS)) {
+        return Err(invalid_rule_error(key.at, &format!("unknown modifier `{}`", escape_for_display(unknown))));
+    }
+    if let Some(late) = modifiers.iter().skip(1).find(|modifier| is_among(modifier, "re cidr exists")) {
+        return Err(invalid_rule_error(key.at, &format!("`{late}` must be the first modifier")));
+    }
+
+    let is_keyword = key.text().is_some_and(|text| text.starts_with('|'));
+    ensure(!is_keyword || !modifiers.contains(&"exists"), key, "`exists` needs a field")?;
+    ensure(!has_modifier_after(modifiers, "utf16 utf16be wide", "utf16"), key, "the field is encoded twice")
 }
 
 /// Whether one of the space-separated modifiers `later` follows one of `earlier`.
@@ -153,7 +157,7 @@ fn infer_operand_type(value: &YamlNode) -> Result<Operand, RuleError> {
 fn apply_modifier(modifier: &str, operand: Operand, value: &YamlNode) -> Result<Operand, RuleError> {
     use Operand::{Boolean, Expression, Field, Number, Other, Text};
     let text = value.text().unwrap_or_default();
-    let needs = |needed: &str| invalid_rule_error(value.at, &format!("`{modifier}` needs {needed}"));
+    let needs = |needed: &str| unsuitable_value_error(modifier, value, needed);
 
     match (modifier, operand) {
         // pySigma prepends `.*` or a bracket, so the flags would no longer come first.
@@ -161,9 +165,6 @@ fn apply_modifier(modifier: &str, operand: Operand, value: &YamlNode) -> Result<
             if ["(?i)", "(?m)", "(?s)"].iter().any(|flag| text.starts_with(flag)) =>
         {
             Err(needs("an expression without flags at its start; use the modifiers `i`, `m` and `s`").into_minor())
-        }
-        ("windash", Text) if count_leading_dashes(text) > DASHES_MAX => {
-            Err(needs(&format!("a value with at most {DASHES_MAX} dashes")).into_minor())
         }
 
         // These leave the type as it is.
@@ -180,21 +181,39 @@ fn apply_modifier(modifier: &str, operand: Operand, value: &YamlNode) -> Result<
         ("i" | "ignorecase" | "m" | "multiline" | "s" | "dotall", _) => Err(needs("`re` before it")),
         ("exists", _) => Err(needs("true or false")),
 
-        // All others take text, some only in a certain form.
-        ("re", Text) => match regex::check(text) {
+        // All others take text.
+        ("cidr", Text) if is_network(text) => Ok(Other),
+        ("cidr", _) => Err(needs("a network, as in `192.0.2.0/24`")),
+        (_, Text) => apply_text_modifier(modifier, value),
+        _ => Err(needs("text; put the value in quotes")),
+    }
+}
+
+fn unsuitable_value_error(modifier: &str, value: &YamlNode, needed: &str) -> RuleError {
+    invalid_rule_error(value.at, &format!("`{modifier}` needs {needed}"))
+}
+
+/// Checks that a text has the form that a modifier needs, and returns its type afterwards.
+fn apply_text_modifier(modifier: &str, value: &YamlNode) -> Result<Operand, RuleError> {
+    use Operand::{Expression, Field, Text};
+    let text = value.text().unwrap_or_default();
+    let needs = |needed: &str| unsuitable_value_error(modifier, value, needed);
+
+    match modifier {
+        "re" => match regex::check(text) {
             Ok(()) => Ok(Expression),
             Err(SigmaRegexError::Invalid(cause)) => Err(needs(&format!("a regular expression: {cause}"))),
             Err(SigmaRegexError::Dialect(cause)) => {
                 Err(needs(&format!("an expression that all pySigma versions accept: {cause}")).into_minor())
             }
         },
-        ("cidr", Text) if is_network(text) => Ok(Other),
-        ("cidr", _) => Err(needs("a network, as in `192.0.2.0/24`")),
-        ("base64" | "base64offset" | "fieldref", Text) if has_wildcard(text) => Err(needs("text without `*` and `?`")),
-        ("wide" | "utf16" | "utf16be", Text) if !text.is_ascii() => Err(needs("ASCII text")),
-        ("fieldref", Text) => Ok(Field),
-        (_, Text) => Ok(Text),
-        _ => Err(needs("text; put the value in quotes")),
+        "windash" if count_leading_dashes(text) > DASHES_MAX => {
+            Err(needs(&format!("a value with at most {DASHES_MAX} dashes")).into_minor())
+        }
+        "base64" | "base64offset" | "fieldref" if has_wildcard(text) => Err(needs("text without `*` and `?`")),
+        "wide" | "utf16" | "utf16be" if !text.is_ascii() => Err(needs("ASCII text")),
+        "fieldref" => Ok(Field),
+        _ => Ok(Text),
     }
 }
 

@@ -81,26 +81,31 @@ fn check_metadata(root: &YamlNode) -> Result<(), RuleError> {
     ensure(fits, title, &format!("`title` has more than {TITLE_CHARS_MAX} characters"))?;
 
     for (key, (_, value)) in root.distinct_members() {
-        if matches!(value.value, YamlValue::Null) {
-            continue;
+        if !matches!(value.value, YamlValue::Null) {
+            check_metadata_value(key, value)?;
         }
-        if is_among(key, "references tags fields falsepositives scope related") {
-            ensure(matches!(value.value, YamlValue::List(_)), value, &format!("`{key}` must be a list"))?;
-        }
+    }
+    Ok(())
+}
 
-        match key {
-            "taxonomy" if value.text() == Some("") => return Err(invalid_rule_error(value.at, "`taxonomy` is empty")),
-            "title" | "name" | "author" | "description" | "license" | "taxonomy" => {
-                ensure(value.is_string(), value, &format!("`{key}` must be text"))?;
-            }
-            "id" => check_id(value)?,
-            "level" => check_one_of(value, key, LEVELS)?,
-            "status" => check_one_of(value, key, STATUSES)?,
-            "date" | "modified" => ensure(is_date(value), value, &format!("`{key}` must be YYYY-MM-DD"))?,
-            "tags" => value.items().iter().try_for_each(check_tag)?,
-            "related" => value.items().iter().try_for_each(check_relation)?,
-            _ => {}
+/// Checks that a value has the type and form that its key demands.
+fn check_metadata_value(key: &str, value: &YamlNode) -> Result<(), RuleError> {
+    if is_among(key, "references tags fields falsepositives scope related") {
+        ensure(matches!(value.value, YamlValue::List(_)), value, &format!("`{key}` must be a list"))?;
+    }
+
+    match key {
+        "taxonomy" if value.text() == Some("") => return Err(invalid_rule_error(value.at, "`taxonomy` is empty")),
+        "title" | "name" | "author" | "description" | "license" | "taxonomy" => {
+            ensure(value.is_string(), value, &format!("`{key}` must be text"))?;
         }
+        "id" => check_id(value)?,
+        "level" => check_one_of(value, key, LEVELS)?,
+        "status" => check_one_of(value, key, STATUSES)?,
+        "date" | "modified" => ensure(is_date(value), value, &format!("`{key}` must be YYYY-MM-DD"))?,
+        "tags" => value.items().iter().try_for_each(check_tag)?,
+        "related" => value.items().iter().try_for_each(check_relation)?,
+        _ => {}
     }
     Ok(())
 }

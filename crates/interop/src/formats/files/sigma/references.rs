@@ -23,36 +23,29 @@ pub(super) fn resolve_references(items: &mut [SigmaItem]) {
 
     for (position, SigmaItem { part, references, is_filter, .. }) in items.iter_mut().enumerate() {
         for reference in references.iter() {
-            let SigmaRuleName { text, range } = reference;
-            match index.targets.get(text).copied() {
-                Some(NameTarget::Rule(target)) if index.unusable.contains(&target) => {
-                    let cause = format!("`{}` is a filter or has `|` in its condition", escape_for_display(text));
-                    part.fault.get_or_insert(invalid_rule_error(range.start, &cause));
-                }
-                Some(NameTarget::Rule(target)) if target != position => {
+            match index.find_target(reference, position) {
+                Ok(Some(target)) => {
                     part.needs.push(target);
                     index.check_name_is_loadable(part, reference);
                     if *is_filter {
                         index.count_filter(part, reference, target);
                     }
                 }
-                Some(NameTarget::Ambiguous) => {
-                    let cause = format!("two rules are called `{}`", escape_for_display(text));
-                    let hint = "give each rule its own id and name";
-                    part.fault.get_or_insert(RuleError::new(range.start, cause, hint));
-                }
-
-                // No other rule of this file has the name.
-                _ if *is_filter => part.unmet_requirement = Some(UnmetRequirement::Rules),
-                _ => {
-                    let cause =
-                        format!("the rule `{}` is not among the other rules of this file", escape_for_display(text));
-                    let hint = "put both in one file, with `---` between them";
-                    part.fault.get_or_insert(RuleError::new(range.start, cause, hint));
-                }
+                Ok(None) if *is_filter => part.unmet_requirement = Some(UnmetRequirement::Rules),
+                Ok(None) => keep_first_error(part, missing_rule_error(reference)),
+                Err(error) => keep_first_error(part, error),
             }
         }
     }
+}
+
+fn keep_first_error(part: &mut FilePart, error: RuleError) {
+    part.fault.get_or_insert(error);
+}
+
+fn missing_rule_error(reference: &SigmaRuleName) -> RuleError {
+    let cause = format!("the rule `{}` is not among the other rules of this file", escape_for_display(&reference.text));
+    RuleError::new(reference.range.start, cause, "put both in one file, with `---` between them")
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -129,6 +122,23 @@ impl RuleIndex {
         if *count > FILTERS_MAX {
             let cause = format!("`{}` has more than {FILTERS_MAX} filters", escape_for_display(&reference.text));
             filter.set_unloadable(RuleError::new(reference.range.start, cause, "combine them into fewer filters"));
+        }
+    }
+
+    /// Finds the rule that the item at `position` refers to. `None` if no other rule of the file has the name.
+    fn find_target(&self, reference: &SigmaRuleName, position: usize) -> Result<Option<usize>, RuleError> {
+        let SigmaRuleName { text, range } = reference;
+        match self.targets.get(text).copied() {
+            Some(NameTarget::Rule(target)) if self.unusable.contains(&target) => {
+                let cause = format!("`{}` is a filter or has `|` in its condition", escape_for_display(text));
+                Err(invalid_rule_error(range.start, &cause))
+            }
+            Some(NameTarget::Rule(target)) if target != position => Ok(Some(target)),
+            Some(NameTarget::Ambiguous) => {
+                let cause = format!("two rules are called `{}`", escape_for_display(text));
+                Err(RuleError::new(range.start, cause, "give each rule its own id and name"))
+            }
+            _ => Ok(None),
         }
     }
 }

@@ -85,18 +85,9 @@ pub(super) fn check(pattern: &str) -> Result<(), SigmaRegexError> {
     let mut outer_costs = Vec::<RegexCost>::new();
     let mut cost = RegexCost::default();
     let mut group_names = BTreeSet::new();
-    let item = |size: u64| PreviousToken::Item(RegexCost { size, product: 1 });
 
     while let Some(character) = rest.next() {
         previous = match character {
-            '?' if previous == PreviousToken::Quantifier => PreviousToken::Lazy,
-            '+' if previous == PreviousToken::Quantifier => return Err(Dialect("RE2 has no possessive quantifier")),
-            '*' | '+' | '?' => cost.add_repetition(previous, 1)?,
-            '{' => match parse_repetition(&mut rest)? {
-                Some(times) => cost.add_repetition(previous, times)?,
-                None => item(1),
-            },
-
             // A group's cost is summed separately, and counts as one item once the group closes.
             '(' => match parse_group_start(&mut rest, &mut group_names)? {
                 Parenthesis::Group if outer_costs.len() == NESTING_MAX => {
@@ -113,15 +104,7 @@ pub(super) fn check(pattern: &str) -> Result<(), SigmaRegexError> {
                 let outer_cost = outer_costs.pop().ok_or(Invalid("a `)` has no `(`"))?;
                 PreviousToken::Item(std::mem::replace(&mut cost, outer_cost))
             }
-
-            // Anchors and `|` cannot be repeated.
-            '|' | '^' | '$' => PreviousToken::Nothing,
-            '\\' if rest.next_if(|next| "AbB".contains(*next)).is_some() => PreviousToken::Nothing,
-
-            '\\' => item(if parse_escape(&mut rest)?.is_some() { 1 } else { CLASS_SIZE }),
-            '[' => parse_class(&mut rest).map(|()| item(CLASS_SIZE))?,
-            '.' => item(CLASS_SIZE),
-            _ => item(1),
+            _ => parse_token(character, &mut rest, previous, &mut cost)?,
         };
 
         if let PreviousToken::Item(once) = previous {
@@ -134,6 +117,36 @@ pub(super) fn check(pattern: &str) -> Result<(), SigmaRegexError> {
         return Err(Invalid("a `(` is not closed"));
     }
     cost.check_limits()
+}
+
+/// Parses a token other than a parenthesis. A quantifier adds its repetitions of the `previous` token to `cost`.
+fn parse_token(
+    first: char,
+    rest: &mut RemainingChars<'_>,
+    previous: PreviousToken,
+    cost: &mut RegexCost,
+) -> Result<PreviousToken, SigmaRegexError> {
+    let item = |size: u64| PreviousToken::Item(RegexCost { size, product: 1 });
+    match first {
+        // Quantifiers. A brace that begins no count is a literal.
+        '?' if previous == PreviousToken::Quantifier => Ok(PreviousToken::Lazy),
+        '+' if previous == PreviousToken::Quantifier => Err(Dialect("RE2 has no possessive quantifier")),
+        '*' | '+' | '?' => cost.add_repetition(previous, 1),
+        '{' => match parse_repetition(rest)? {
+            Some(times) => cost.add_repetition(previous, times),
+            None => Ok(item(1)),
+        },
+
+        // Anchors and `|` cannot be repeated.
+        '|' | '^' | '$' => Ok(PreviousToken::Nothing),
+        '\\' if rest.next_if(|next| "AbB".contains(*next)).is_some() => Ok(PreviousToken::Nothing),
+
+        // Single characters and classes.
+        '\\' => Ok(item(if parse_escape(rest)?.is_some() { 1 } else { CLASS_SIZE })),
+        '[' => parse_class(rest).map(|()| item(CLASS_SIZE)),
+        '.' => Ok(item(CLASS_SIZE)),
+        _ => Ok(item(1)),
+    }
 }
 
 /// Parses a repetition after `{`. Returns its largest bound (at least 1), or `None` if the brace is a literal.
@@ -160,26 +173,31 @@ fn parse_group_start(
         return Ok(Parenthesis::Group);
     }
 
-    // In `(?i-s:`, the flags before the hyphen are turned on, and those after it off.
     let flags: String = std::iter::from_fn(|| rest.next_if(|c| "aimsuxU-".contains(*c))).collect();
-    let (on, off) = flags.split_once('-').unwrap_or((&flags, ""));
+    match rest.next() {
+        next if !flags.is_empty() => check_flags(&flags, next),
+        Some(':') => Ok(Parenthesis::Group),
+        Some('P') if rest.next_if_eq(&'<').is_some() => parse_group_name(rest, names).map(|()| Parenthesis::Group),
+        Some('<') if rest.peek().is_none_or(|next| !"=!".contains(*next)) => {
+            Err(Dialect("a named group is `(?P<name>`"))
+        }
+        Some('=' | '!' | '<') => Err(Dialect("RE2 has no look-ahead or look-behind")),
+        Some('>' | '#' | '(' | 'P') => Err(Dialect("RE2 has no such group")),
+        _ => Err(Invalid("unknown `(?`")),
+    }
+}
+
+/// Checks flags and the character after them. In `(?i-s:`, those before the hyphen are turned on, the others off.
+fn check_flags(flags: &str, next: Option<char>) -> Result<Parenthesis, SigmaRegexError> {
+    let (on, off) = flags.split_once('-').unwrap_or((flags, ""));
     let are_common = !flags.ends_with('-')
         && on.chars().chain(off.chars()).all(|flag| "ims".contains(flag))
         && !"ims".chars().any(|flag| on.contains(flag) && off.contains(flag));
 
-    match (rest.next(), flags.is_empty()) {
-        (Some(':'), _) if are_common => Ok(Parenthesis::Group),
-        (Some(')'), false) if are_common && off.is_empty() => Ok(Parenthesis::Flags),
-        (Some(':' | ')'), false) => Err(Dialect("only the flags `i`, `m` and `s` can be set")),
-        (Some('P'), true) if rest.next_if_eq(&'<').is_some() => {
-            parse_group_name(rest, names)?;
-            Ok(Parenthesis::Group)
-        }
-        (Some('<'), true) if rest.peek().is_none_or(|next| !"=!".contains(*next)) => {
-            Err(Dialect("a named group is `(?P<name>`"))
-        }
-        (Some('=' | '!' | '<'), true) => Err(Dialect("RE2 has no look-ahead or look-behind")),
-        (Some('>' | '#' | '(' | 'P'), true) => Err(Dialect("RE2 has no such group")),
+    match next {
+        Some(':') if are_common => Ok(Parenthesis::Group),
+        Some(')') if are_common && off.is_empty() => Ok(Parenthesis::Flags),
+        Some(':' | ')') => Err(Dialect("only the flags `i`, `m` and `s` can be set")),
         _ => Err(Invalid("unknown `(?`")),
     }
 }

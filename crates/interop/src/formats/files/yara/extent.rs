@@ -29,7 +29,7 @@ pub(super) struct ItemExtent<'t> {
 pub(super) fn next_item(text: &str, at: usize) -> Option<ItemExtent<'_>> {
     let mut code = tokenise(text, at).filter(Token::is_code);
     let first = code.clone().next()?;
-    let mut extent = ItemExtent { code: first.range(), name: None, global: None, is_directive: false, is_closed: true };
+    let extent = ItemExtent { code: first.range(), name: None, global: None, is_directive: false, is_closed: true };
 
     // A directive is a keyword and one string.
     if ["import", "include"].contains(&first.text) {
@@ -37,7 +37,11 @@ pub(super) fn next_item(text: &str, at: usize) -> Option<ItemExtent<'_>> {
         return Some(ItemExtent { code: first.start..end, is_directive: true, ..extent });
     }
 
-    // A rule ends at its closing brace. If that is missing, it ends where the next rule begins.
+    Some(scan_rule(code, extent))
+}
+
+/// Extends `extent` to the rule's closing brace. If that is missing, the rule ends where the next one begins.
+fn scan_rule<'t>(mut code: impl Iterator<Item = Token<'t>> + Clone, mut extent: ItemExtent<'t>) -> ItemExtent<'t> {
     let mut depth = 0usize;
     let mut has_begun = false;
     while let Some(token) = code.next() {
@@ -46,7 +50,7 @@ pub(super) fn next_item(text: &str, at: usize) -> Option<ItemExtent<'_>> {
             "rule" if !has_begun => extent.name = code.clone().next(),
             "rule" if begins_rule(code.clone()) => break,
             "{" => depth += 1,
-            "}" if depth <= 1 => return Some(ItemExtent { code: first.start..token.range().end, ..extent }),
+            "}" if depth <= 1 => return ItemExtent { code: extent.code.start..token.range().end, ..extent },
             "}" => depth -= 1,
             _ => {}
         }
@@ -57,7 +61,7 @@ pub(super) fn next_item(text: &str, at: usize) -> Option<ItemExtent<'_>> {
             has_begun = true;
         }
     }
-    Some(ItemExtent { is_closed: false, ..extent })
+    ItemExtent { is_closed: false, ..extent }
 }
 
 /// Whether the code after a word `rule` is a name, and then tags or a body.
@@ -85,44 +89,68 @@ impl BracketLevel {
 
 /// Bounds the depth of the tree that the parser would build for a condition.
 pub(super) fn check_condition(condition: &[Token<'_>]) -> Result<(), RuleError> {
-    let mut outer = Vec::<BracketLevel>::new();
-    let mut level = BracketLevel::default();
-    let mut previous = None::<&Token<'_>>;
-
+    let mut brackets = BracketStack::default();
+    let mut previous = None;
     for token in condition {
-        let refuse = |cause: String| Err(RuleError::new(token.start, cause, "split the rule"));
-        match token.text {
-            "(" | "[" => {
-                let is_range = previous.is_some_and(|word| word.text == "in");
-                outer.push(std::mem::replace(&mut level, BracketLevel { is_range, ..BracketLevel::default() }));
-                if outer.len() > usize::from(NESTING_MAX) {
-                    return refuse(format!("the condition has more than {NESTING_MAX} nested brackets"));
-                }
-                if is_range && outer.iter().filter(|level| level.is_range).count() >= RANGES_MAX {
-                    return refuse(format!("the condition has more than {RANGES_MAX} nested ranges"));
-                }
-            }
-            ")" | "]" => {
-                // The closed bracket becomes an operand of the level around it.
-                let depth = level.depth() + 1;
-                level = outer.pop().unwrap_or(level);
-                level.inner = level.inner.max(depth);
-            }
-            // These begin a new operand. Directly after an operator, the parser treats `and` and `or` as names instead.
-            "and" | "or" | "," if token.text == "," || previous.is_some_and(ends_operand) => {
-                level = BracketLevel { is_range: level.is_range, deepest: level.depth(), ..BracketLevel::default() };
-            }
-            "." | "}" => {}
-            _ if ends_operand(token) => {}
-            _ => level.operators += 1,
-        }
-
-        if level.depth() > CHAIN_MAX {
-            return refuse(format!("the condition has more than {CHAIN_MAX} operators in a row"));
-        }
+        brackets.add_token(token, previous).map_err(|cause| RuleError::new(token.start, cause, "split the rule"))?;
         previous = Some(token);
     }
     Ok(())
+}
+
+/// The innermost open bracket of a condition, and those around it.
+#[derive(Default)]
+struct BracketStack {
+    level: BracketLevel,
+    outer: Vec<BracketLevel>,
+}
+
+impl BracketStack {
+    /// Counts a token towards the depth. The error names the limit that it exceeds.
+    fn add_token(&mut self, token: &Token<'_>, previous: Option<&Token<'_>>) -> Result<(), String> {
+        match token.text {
+            "(" | "[" => self.open_bracket(previous)?,
+            ")" | "]" => self.close_bracket(),
+            "," => self.begin_operand(),
+            // Directly after an operator, the parser treats `and` and `or` as names instead.
+            "and" | "or" if previous.is_some_and(ends_operand) => self.begin_operand(),
+            "." | "}" => {}
+            _ if ends_operand(token) => {}
+            _ => self.level.operators += 1,
+        }
+
+        if self.level.depth() > CHAIN_MAX {
+            return Err(format!("the condition has more than {CHAIN_MAX} operators in a row"));
+        }
+        Ok(())
+    }
+
+    fn open_bracket(&mut self, previous: Option<&Token<'_>>) -> Result<(), String> {
+        let is_range = previous.is_some_and(|word| word.text == "in");
+        self.outer.push(std::mem::replace(&mut self.level, BracketLevel { is_range, ..BracketLevel::default() }));
+
+        if self.outer.len() > usize::from(NESTING_MAX) {
+            return Err(format!("the condition has more than {NESTING_MAX} nested brackets"));
+        }
+        if is_range && self.outer.iter().filter(|level| level.is_range).count() >= RANGES_MAX {
+            return Err(format!("the condition has more than {RANGES_MAX} nested ranges"));
+        }
+        Ok(())
+    }
+
+    /// The closed bracket becomes an operand of the level around it.
+    fn close_bracket(&mut self) {
+        let depth = self.level.depth() + 1;
+        if let Some(outer) = self.outer.pop() {
+            self.level = outer;
+        }
+        self.level.inner = self.level.inner.max(depth);
+    }
+
+    fn begin_operand(&mut self) {
+        self.level =
+            BracketLevel { is_range: self.level.is_range, deepest: self.level.depth(), ..BracketLevel::default() };
+    }
 }
 
 fn ends_operand(token: &Token<'_>) -> bool {

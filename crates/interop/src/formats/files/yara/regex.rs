@@ -55,8 +55,8 @@ impl CompiledSize {
             Node::Char(_) => Self::from_code_bytes(8),
             Node::Literal(_) | Node::Dot | Node::Assertion(_) => Self::from_code_bytes(2),
             Node::Group(inner) => Self::from_node(inner),
-            Node::Concat(nodes) => nodes.iter().map(Self::of).fold(Self::default(), Self::concat),
-            Node::Alternation(nodes) => Self::from_alternatives(nodes.iter().map(Self::of)),
+            Node::Concat(nodes) => nodes.iter().map(Self::from_node).fold(Self::default(), Self::concat),
+            Node::Alternation(nodes) => Self::from_alternatives(nodes.iter().map(Self::from_node)),
             Node::Repetition { node, kind: RepetitionKind::ZeroOrMore | RepetitionKind::OneOrMore, .. } => {
                 Self::from_node(node).add_branch()
             }
@@ -198,8 +198,8 @@ fn classify_start(node: &Node) -> PatternStart {
     let widest = match node {
         Node::Dot => Some(PatternStart::AnyByte),
         Node::Group(inner) => Some(classify_start(inner)),
-        Node::Concat(nodes) => nodes.iter().map(start).take_while(|it| *it != PatternStart::Particular).max(),
-        Node::Alternation(nodes) => nodes.iter().map(start).max(),
+        Node::Concat(nodes) => nodes.iter().map(classify_start).take_while(|it| *it != PatternStart::Particular).max(),
+        Node::Alternation(nodes) => nodes.iter().map(classify_start).max(),
         Node::Repetition { node, kind, .. } => Some(match classify_start(node) {
             PatternStart::AnyByte if repetition_bounds(kind).1.is_none() => PatternStart::AnyLength,
             other => other,

@@ -42,14 +42,10 @@ pub(super) fn check_references(
     let mut unused = defined.clone();
     let mut seen = BTreeSet::new();
 
+    // Tick off the strings that each distinct name or wildcard in the condition refers to.
     for token in condition {
-        let name = match token.kind {
-            YaraTokenKind::Pattern => token.text.get(1..).unwrap_or_default(),
-            _ if token.text == "them" => "*",
-            _ => continue,
-        };
-        // A bare `$` refers to the current string of a loop.
-        if name.is_empty() || !seen.insert(name) {
+        let Some(name) = parse_string_reference(token) else { continue };
+        if !seen.insert(name) {
             continue;
         }
 
@@ -63,7 +59,20 @@ pub(super) fn check_references(
         }
     }
 
-    // A leading underscore allows a string to stay unused.
+    refuse_unused_strings(unused)
+}
+
+/// Returns the name or wildcard of the strings that a token refers to. A bare `$` means the current one of a loop.
+fn parse_string_reference<'t>(token: &Token<'t>) -> Option<&'t str> {
+    match token.kind {
+        YaraTokenKind::Pattern => token.text.get(1..).filter(|name| !name.is_empty()),
+        _ if token.text == "them" => Some("*"),
+        _ => None,
+    }
+}
+
+/// Refuses the first unused string. A leading underscore allows a string to stay unused.
+fn refuse_unused_strings(unused: BTreeMap<&str, usize>) -> Result<(), RuleError> {
     let Some((name, offset)) = unused.into_iter().find(|(name, _)| !name.starts_with('_')) else { return Ok(()) };
     Err(RuleError::new(
         offset,

@@ -289,18 +289,28 @@ impl TypeChecker<'_> {
                 self.check_range(from, to)
             }
 
-            // The same for a set, as in `2 of ($a*)`, and for a set of rules.
-            E::For { selection, set, body: None } => self.check_string_set(selection, set, true),
+            _ => self.check_quantified(at, test),
+        }
+    }
+
+    /// Checks a YARA expression with a quantifier such as `2 of` or `for any`. Other expressions pass.
+    fn check_quantified(&mut self, at: usize, test: &ExpressionKind) -> Result<(), RuleError> {
+        // Only a plain `of` may count in percent, as in `50% of them`.
+        let may_be_percent = matches!(test, E::For { body: None, .. } | E::ForRules { .. });
+
+        match test {
+            // A set of strings, as in `2 of ($a*)`, or a set of rules.
+            E::For { selection, set, body: None } => self.check_string_set(selection, set, may_be_percent),
             E::ForIn { selection, set, from, to } => {
-                self.check_string_set(selection, set, false)?;
+                self.check_string_set(selection, set, may_be_percent)?;
                 self.check_range(from, to)
             }
             E::ForAt { selection, set, offset } => {
-                self.check_string_set(selection, set, false)?;
+                self.check_string_set(selection, set, may_be_percent)?;
                 self.check_integer(offset, 0).map(drop)
             }
             E::ForRules { selection, set } => {
-                self.check_quantifier(selection, true)?;
+                self.check_quantifier(selection, may_be_percent)?;
                 for rule in &set.elements {
                     let is_rule = (self.resolve)(rule.span.start, "") == Some(YaraType::Rule);
                     ensure(is_rule, rule.span.start, "`of` names no earlier rule of the file")?;
@@ -310,11 +320,11 @@ impl TypeChecker<'_> {
 
             // Loops with a body.
             E::For { selection, set, body: Some(body) } => {
-                self.check_string_set(selection, set, false)?;
+                self.check_string_set(selection, set, may_be_percent)?;
                 self.check_string_loop(at, body)
             }
             E::ForIdentifiers { selection, identifiers, iterator, body, .. } => {
-                self.check_quantifier(selection, false)?;
+                self.check_quantifier(selection, may_be_percent)?;
                 self.check_variable_loop(at, identifiers, iterator, body)
             }
             _ => Ok(()),
@@ -413,35 +423,38 @@ impl TypeChecker<'_> {
     fn infer_loop_types(&mut self, iterator: &ForIterator) -> Result<Vec<YaraType>, RuleError> {
         match iterator {
             ForIterator::Range { from, to } => self.check_range(from, to).map(|()| vec![YaraType::Integer(None)]),
+            ForIterator::List(items) => Ok(vec![self.infer_item_type(items)?]),
+            ForIterator::Identifier(identifier) => self.infer_collection_types(identifier),
+        }
+    }
 
-            // The items of a list must all be integers, or all be strings.
-            ForIterator::List(items) => {
-                let mut common = YaraType::Unknown;
-                for item in items {
-                    common = match (self.check_expression(item)?, common) {
-                        (YaraType::Integer(_), YaraType::Integer(_) | YaraType::Unknown) => YaraType::Integer(None),
-                        (YaraType::Text, YaraType::Text | YaraType::Unknown) => YaraType::Text,
-                        (YaraType::Unknown, common) => common,
-                        (other, _) => return Err(type_mismatch_error(item, "only integers or only strings", &other)),
-                    };
-                }
-                Ok(vec![common])
+    /// Returns the type of a list's items, which must all be integers, or all be strings.
+    fn infer_item_type(&mut self, items: &[Expression]) -> Result<YaraType, RuleError> {
+        let mut common = YaraType::Unknown;
+        for item in items {
+            common = match (self.check_expression(item)?, common) {
+                (YaraType::Integer(_), YaraType::Integer(_) | YaraType::Unknown) => YaraType::Integer(None),
+                (YaraType::Text, YaraType::Text | YaraType::Unknown) => YaraType::Text,
+                (YaraType::Unknown, common) => common,
+                (other, _) => return Err(type_mismatch_error(item, "only integers or only strings", &other)),
+            };
+        }
+        Ok(common)
+    }
+
+    /// A module's array (`[]`) gives one loop variable. Its dictionary (`{}`) gives a key and a value.
+    fn infer_collection_types(&mut self, identifier: &Identifier) -> Result<Vec<YaraType>, RuleError> {
+        match self.check_identifier(identifier)? {
+            YaraType::Member(path) if modules::has_path(&format!("{path}[]")) => {
+                Ok(vec![YaraType::from_member_path(path + "[]")])
             }
-
-            // A module's array (`[]`) gives one variable. Its dictionary (`{}`) gives a key and a value.
-            ForIterator::Identifier(identifier) => match self.check_identifier(identifier)? {
-                YaraType::Member(path) if modules::has_path(&format!("{path}[]")) => {
-                    Ok(vec![YaraType::from_member_path(path + "[]")])
-                }
-                YaraType::Member(path) if modules::has_path(&format!("{path}{{}}")) => {
-                    Ok(vec![YaraType::Text, YaraType::from_member_path(path + "{}")])
-                }
-                YaraType::Unknown => Ok(vec![YaraType::Unknown]),
-                other => Err(compile_error(
-                    identifier.name_span.start,
-                    format!("a loop cannot run over {}", other.describe()),
-                )),
-            },
+            YaraType::Member(path) if modules::has_path(&format!("{path}{{}}")) => {
+                Ok(vec![YaraType::Text, YaraType::from_member_path(path + "{}")])
+            }
+            YaraType::Unknown => Ok(vec![YaraType::Unknown]),
+            other => {
+                Err(compile_error(identifier.name_span.start, format!("a loop cannot run over {}", other.describe())))
+            }
         }
     }
 
@@ -468,41 +481,49 @@ impl TypeChecker<'_> {
         operation: &IdentifierOperationType,
         at: usize,
     ) -> Result<YaraType, RuleError> {
-        use IdentifierOperationType::{FunctionCall, Subfield, Subscript};
+        match operation {
+            IdentifierOperationType::Subfield(name) => infer_field_type(owner, name, at),
+            IdentifierOperationType::Subscript(index) => self.check_subscript(owner, index, at),
+            IdentifierOperationType::FunctionCall(arguments) => self.check_call(&owner, arguments, at),
+        }
+    }
+
+    /// Returns the type of `owner[index]`. In the paths of a module, `[]` marks an array and `{}` a dictionary.
+    fn check_subscript(&mut self, owner: YaraType, index: &Expression, at: usize) -> Result<YaraType, RuleError> {
         let has_member = |path: &str, rest: &str| modules::has_path(&format!("{path}{rest}"));
-
-        match (operation, owner) {
-            (Subfield(_), YaraType::Unknown) => Ok(YaraType::Unknown),
-            (Subfield(name), YaraType::Member(path)) if has_member(&path, &format!(".{name}")) => {
-                Ok(YaraType::from_member_path(format!("{path}.{name}")))
-            }
-            (Subfield(name), other) => {
-                let cause =
-                    format!("{} has no field `{}` in both YARA and YARA-X", other.describe(), escape_for_display(name));
-                Err(compile_error(at, cause))
-            }
-
-            // In the paths of a module's members, `[]` marks an array and `{}` a dictionary.
-            (Subscript(index), YaraType::Unknown) => self.check_truth_value(index).map(|()| YaraType::Unknown),
-            (Subscript(index), YaraType::Member(path)) if has_member(&path, "[]") => {
+        match owner {
+            YaraType::Unknown => self.check_truth_value(index).map(|()| YaraType::Unknown),
+            YaraType::Member(path) if has_member(&path, "[]") => {
                 self.check_integer(index, 0).map(|_| YaraType::from_member_path(path + "[]"))
             }
-            (Subscript(key), YaraType::Member(path)) if has_member(&path, "{}") => match self.check_expression(key)? {
+            YaraType::Member(path) if has_member(&path, "{}") => match self.check_expression(index)? {
                 YaraType::Text | YaraType::Unknown => Ok(YaraType::from_member_path(path + "{}")),
-                other => Err(type_mismatch_error(key, "a string", &other)),
+                other => Err(type_mismatch_error(index, "a string", &other)),
             },
-            (Subscript(_), other) => Err(compile_error(at, format!("{} has no elements", other.describe()))),
+            other => Err(compile_error(at, format!("{} has no elements", other.describe()))),
+        }
+    }
 
-            (FunctionCall(arguments), owner) => {
-                let types =
-                    arguments.iter().map(|argument| self.check_expression(argument)).collect::<Result<Vec<_>, _>>()?;
-                infer_return_type(&owner, &types).ok_or_else(|| {
-                    compile_error(
-                        at,
-                        format!("{} cannot be called like this in both YARA and YARA-X", owner.describe()),
-                    )
-                })
-            }
+    /// Returns the type of `owner(arguments)`.
+    fn check_call(&mut self, owner: &YaraType, arguments: &[Expression], at: usize) -> Result<YaraType, RuleError> {
+        let types = arguments.iter().map(|argument| self.check_expression(argument)).collect::<Result<Vec<_>, _>>()?;
+        infer_return_type(owner, &types).ok_or_else(|| {
+            compile_error(at, format!("{} cannot be called like this in both YARA and YARA-X", owner.describe()))
+        })
+    }
+}
+
+/// Returns the type of `owner.name`.
+fn infer_field_type(owner: YaraType, name: &str, at: usize) -> Result<YaraType, RuleError> {
+    match owner {
+        YaraType::Unknown => Ok(YaraType::Unknown),
+        YaraType::Member(path) if modules::has_path(&format!("{path}.{name}")) => {
+            Ok(YaraType::from_member_path(format!("{path}.{name}")))
+        }
+        other => {
+            let cause =
+                format!("{} has no field `{}` in both YARA and YARA-X", other.describe(), escape_for_display(name));
+            Err(compile_error(at, cause))
         }
     }
 }

@@ -81,34 +81,34 @@ fn amend_event(event: &Value<'_>, amendment: &Amendment, splice: &mut EditCollec
     };
 
     // Edits must come in document order, so missing fields are added first, at the start of the event.
+    prepend_missing_fields(event, amendment, tag.as_deref(), splice);
+
+    for (key, value) in fields {
+        match (key.as_ref(), amendment.timestamp, &tag, distribution) {
+            ("timestamp", Some(timestamp), ..) => splice.replace(value.raw, &format!("\"{timestamp}\"")),
+            ("Tag", _, Some(tag), _) => prepend_tag(value, tag, splice),
+            ("distribution", .., Some(level)) => splice.replace(value.raw, &format!("\"{level}\"")),
+            // Members that only repeat the event's old level follow it to the new one.
+            _ => {
+                if let Some(level) = replaced_level {
+                    inherit_repeated_distribution(key, value, level, splice);
+                }
+            }
+        }
+    }
+}
+
+/// Adds the amendment's timestamp and tag to an event that has no field for them.
+fn prepend_missing_fields(event: &Value<'_>, amendment: &Amendment, tag: Option<&str>, splice: &mut EditCollector<'_>) {
     if let Some(timestamp) = amendment.timestamp
         && event.get("timestamp").is_none()
     {
         splice.prepend(event.raw, &format!("\"timestamp\":\"{timestamp}\","));
     }
-    if let Some(tag) = &tag
+    if let Some(tag) = tag
         && event.get("Tag").is_none()
     {
         splice.prepend(event.raw, &format!("\"Tag\":[{tag}],"));
-    }
-
-    for (key, value) in fields {
-        if key == "timestamp"
-            && let Some(timestamp) = amendment.timestamp
-        {
-            splice.replace(value.raw, &format!("\"{timestamp}\""));
-        } else if key == "Tag"
-            && let Some(tag) = &tag
-        {
-            prepend_tag(value, tag, splice);
-        } else if key == "distribution"
-            && let Some(level) = distribution
-        {
-            splice.replace(value.raw, &format!("\"{level}\""));
-        } else if let Some(level) = replaced_level {
-            // Members that only repeat the event's old level follow it to the new one.
-            inherit_repeated_distribution(key, value, level, splice);
-        }
     }
 }
 

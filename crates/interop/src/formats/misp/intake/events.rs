@@ -42,7 +42,6 @@ fn visit_nested_events<'a>(text: &[u8], value: &Value<'a>, visit: Visit<'_, 'a>)
 
 /// Checks that a value is a complete event. An error includes the offending token.
 fn check_event<'a>(document: &Value<'a>) -> Result<(), (IntakeError, &'a str)> {
-    let refuse = |cause: &str, hint, value: &Value<'a>| Err((IntakeError::new(cause, hint), value.raw));
     let event = document.get(WRAPPER).unwrap_or(document);
 
     // An index entry has the event's UUID and version, so publishing it would replace the real event.
@@ -62,7 +61,16 @@ fn check_event<'a>(document: &Value<'a>) -> Result<(), (IntakeError, &'a str)> {
         };
     }
 
-    // The hub fills in a missing UUID or timestamp, but does not replace an invalid one.
+    check_identity(event)
+}
+
+/// Fails with the token of `value` as the place of the error.
+fn refuse<'a>(cause: &str, hint: &'static str, value: &Value<'a>) -> Result<(), (IntakeError, &'a str)> {
+    Err((IntakeError::new(cause, hint), value.raw))
+}
+
+/// Checks an event's UUID and timestamp. The hub fills in a missing one, but does not replace an invalid one.
+fn check_identity<'a>(event: &Value<'a>) -> Result<(), (IntakeError, &'a str)> {
     if is_blank(event.get("uuid")) && is_blank(event.get("info")) {
         return refuse("the event has neither a `uuid` nor a title", "give it a title in `info`", event);
     }

@@ -102,6 +102,16 @@ impl CustomCluster {
         }
 
         let galaxy = input.get(GALAXY).and_then(Json::as_object).ok_or(ClusterError::Incomplete)?;
+        let mut fields = Self::read_pushed_fields(input, sender, is_lowered)?;
+        copy_analyst_data(input, pushed, &mut fields);
+
+        let cluster =
+            Self::from_fields(&pick_fields(galaxy, &GALAXY_FIELDS), fields).ok_or(ClusterError::Incomplete)?;
+        if cluster.bytes > CLUSTER_BYTES_MAX { Err(ClusterError::TooLarge) } else { Ok(cluster) }
+    }
+
+    /// Returns the shareable fields of a galaxy cluster that a MISP server has pushed. It needs a UUID, type and value.
+    fn read_pushed_fields(input: &Fields, sender: &Organisation, is_lowered: bool) -> Result<Fields, ClusterError> {
         let uuid = uuid_of(input).ok_or(ClusterError::Incomplete)?;
         let type_name = scalar_to_string(input.get("type"));
         if type_name.is_empty() || scalar_to_string(input.get("value")).is_empty() {
@@ -116,6 +126,7 @@ impl CustomCluster {
             authors.retain(|author| author.as_str().is_some_and(|author| !author.contains('@')));
         }
 
+        // Add the nested lists, filtered likewise, and the fields that the hub sets itself.
         let elements = members(input, ELEMENTS).map(|element| Json::from(pick_fields(element, &["key", "value"])));
         let relations = members(input, RELATIONS).map(|relation| read_pushed_relation(relation, &uuid, is_lowered));
         let assigned_fields = [
@@ -126,19 +137,7 @@ impl CustomCluster {
             (RELATIONS, relations.collect()),
         ];
         fields.extend(assigned_fields.map(|(key, value): (&str, Json)| (key.to_owned(), value)));
-
-        // `galaxy_clusters/view` has the analyst data in the cluster or beside it.
-        for key in ElementKind::ANALYST_DATA.map(ElementKind::key) {
-            if let Some(Json::Array(list)) = input.get(key).or(pushed.get(key))
-                && !list.is_empty()
-            {
-                fields.insert(key.to_owned(), list.clone().into());
-            }
-        }
-
-        let cluster =
-            Self::from_fields(&pick_fields(galaxy, &GALAXY_FIELDS), fields).ok_or(ClusterError::Incomplete)?;
-        if cluster.bytes > CLUSTER_BYTES_MAX { Err(ClusterError::TooLarge) } else { Ok(cluster) }
+        Ok(fields)
     }
 
     /// Reads a custom cluster. Returns `None` for MISP's built-in clusters, whose tags contain a name and not a UUID.
@@ -241,6 +240,17 @@ impl CustomCluster {
     }
 }
 
+/// Copies the analyst data, which `galaxy_clusters/view` has in the cluster or beside it.
+fn copy_analyst_data(cluster: &Fields, wrapper: &Json, fields: &mut Fields) {
+    for key in ElementKind::ANALYST_DATA.map(ElementKind::key) {
+        if let Some(Json::Array(list)) = cluster.get(key).or(wrapper.get(key))
+            && !list.is_empty()
+        {
+            fields.insert(key.to_owned(), list.clone().into());
+        }
+    }
+}
+
 impl ServedEvent {
     /// The event's custom clusters that `is_wanted` accepts, each with the labels that apply where it is embedded.
     pub fn custom_clusters(&self, is_wanted: &dyn Fn(&ObjectUuid) -> bool) -> Vec<CustomCluster> {
@@ -281,18 +291,8 @@ impl Revision {
 
         let mut embedder = ClusterEmbedder { pushed, bytes: 0, embedded: HashSet::new(), targets: HashMap::new() };
         for_each_taggable(document, &mut |(kind, uuid), element| {
-            let tags: Vec<String> = tag_names(element).filter(|tag| tag.starts_with(TAG_PREFIX)).collect();
             let earlier_clusters = attached.remove(&(kind, uuid)).unwrap_or_default();
-            if tags.is_empty() && earlier_clusters.is_empty() {
-                return;
-            }
-            let Some(original) = read_galaxies(element) else { return };
-
-            let mut galaxies = original.clone();
-            embedder.embed_tagged(&tags, &earlier_clusters, &mut galaxies);
-            embedder.embed_related(&tags, &earlier_clusters, &mut galaxies);
-
-            if galaxies != original {
+            if let Some(galaxies) = embedder.update_galaxies(element, &earlier_clusters) {
                 self.update(kind, uuid, Fields::from_iter([(GALAXY.to_owned(), json!(galaxies))]));
             }
         })
@@ -326,6 +326,19 @@ struct ClusterEmbedder<'p> {
 }
 
 impl ClusterEmbedder<'_> {
+    /// Returns an element's galaxies with the clusters of its tags embedded, if that changes them.
+    fn update_galaxies(&mut self, element: &Value<'_>, earlier: &[CustomCluster]) -> Option<Vec<Fields>> {
+        let tags: Vec<String> = tag_names(element).filter(|tag| tag.starts_with(TAG_PREFIX)).collect();
+        if tags.is_empty() && earlier.is_empty() {
+            return None;
+        }
+
+        let original = read_galaxies(element)?;
+        let mut galaxies = original.clone();
+        self.embed_tagged(&tags, earlier, &mut galaxies);
+        self.embed_related(&tags, earlier, &mut galaxies);
+        (galaxies != original).then_some(galaxies)
+    }
     /// Gives an element's `galaxies` the newest cluster for each of its `tags`, and removes its other `earlier` clusters.
     fn embed_tagged(&mut self, tags: &[String], earlier: &[CustomCluster], galaxies: &mut Vec<Fields>) {
         for cluster in earlier {

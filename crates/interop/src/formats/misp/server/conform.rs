@@ -55,16 +55,7 @@ fn repair_element(element: &mut Fields, kind: RecordSchema, timestamp: u64) -> b
     // Repair each field by its rule, descending into nested records.
     let mut is_usable = true;
     for (key, rule) in kind.rules() {
-        match *rule {
-            FieldRule::List(RecordSchema::Tag) => conform_tags(element),
-            FieldRule::List(member_kind) => repair_list(element, key, member_kind, timestamp),
-            FieldRule::One(inner_kind) => match element.get_mut(key) {
-                None => {}
-                Some(Value::Object(inner)) => is_usable &= repair_element(inner, inner_kind, timestamp),
-                Some(_) => replace_field(element, key, None),
-            },
-            rule => is_usable &= repair_field(element, key, rule, timestamp),
-        }
+        is_usable &= apply_rule(element, key, *rule, timestamp);
     }
 
     // Some rules concern several fields together.
@@ -78,6 +69,21 @@ fn repair_element(element: &mut Fields, kind: RecordSchema, timestamp: u64) -> b
         _ => {}
     }
     is_usable
+}
+
+/// Repairs one field, list or nested record. Returns whether the element stays usable.
+fn apply_rule(element: &mut Fields, key: &str, rule: FieldRule, timestamp: u64) -> bool {
+    match rule {
+        FieldRule::List(RecordSchema::Tag) => conform_tags(element),
+        FieldRule::List(member_kind) => repair_list(element, key, member_kind, timestamp),
+        FieldRule::One(inner_kind) => match element.get_mut(key) {
+            None => {}
+            Some(Value::Object(inner)) => return repair_element(inner, inner_kind, timestamp),
+            Some(_) => replace_field(element, key, None),
+        },
+        rule => return repair_field(element, key, rule, timestamp),
+    }
+    true
 }
 
 fn repair_list(element: &mut Fields, key: &str, kind: RecordSchema, timestamp: u64) {

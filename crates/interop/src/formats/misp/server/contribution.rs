@@ -67,8 +67,11 @@ impl Contribution {
         let native = native.into();
         let document = parse_large(&native)?;
         let event = strip_event_wrapper(require_single_event(&document)?);
-        let Kind::Object(members) = &event.kind else { return Err(not_misp_error("`Event` is not an object")) };
+        if !matches!(event.kind, Kind::Object(_)) {
+            return Err(not_misp_error("`Event` is not an object"));
+        }
 
+        // Decide the fields that the server sets.
         let uuid = match event.get("uuid") {
             Some(_) => uuid_of(event).ok_or(ParseError::NoUuid("event"))?,
             None => new_uuid(&[b"event", &uuid_seed.0]),
@@ -76,22 +79,10 @@ impl Contribution {
         let timestamp = read_timestamp(event).filter(|timestamp| (1..now.0).contains(timestamp)).unwrap_or(now.0);
         let creator = creator.choose_replacement(event);
 
-        // Write the fields that the server sets.
-        let mut out = RawJsonWriter::begin_event();
-        let mut element_writer = NewElementWriter::new(uuid_seed, timestamp);
-        out.write_text_field("uuid", &uuid.hyphenated());
-        out.write_text_field("timestamp", &timestamp.to_string());
-        // Readers receive the event only after the hub has published it.
-        out.write_field("published", "true");
-        if let Some(creator) = creator {
-            out.write_field("Orgc", &json!({ "name": creator.name, "uuid": creator.uuid.hyphenated() }).to_string());
-        }
-
         // Copy the rest as the client wrote it, adding UUIDs to elements that have none.
-        let is_set_by_server = |key: &str| {
-            ["uuid", "timestamp", "published", STANDING].contains(&key) || (key == "Orgc" && creator.is_some())
-        };
-        for (key, value) in members.iter().filter(|(key, _)| !is_set_by_server(key)) {
+        let mut out = begin_with_server_fields(uuid, timestamp, creator);
+        let mut element_writer = NewElementWriter::new(uuid_seed, timestamp);
+        for (key, value) in event.fields().filter(|(key, _)| !is_set_by_server(key, creator)) {
             element_writer.write_field(key, value, &mut out);
         }
 
@@ -100,6 +91,23 @@ impl Contribution {
         let document = out.end_event().finish_into_buffer(native);
         Ok(Self { uuid, version: ObjectVersion(timestamp), title, is_published, document })
     }
+}
+
+/// Begins an event with the fields that the server sets.
+fn begin_with_server_fields(uuid: ObjectUuid, timestamp: u64, creator: Option<&Organisation>) -> RawJsonWriter {
+    let mut out = RawJsonWriter::begin_event();
+    out.write_text_field("uuid", &uuid.hyphenated());
+    out.write_text_field("timestamp", &timestamp.to_string());
+    // Readers receive the event only after the hub has published it.
+    out.write_field("published", "true");
+    if let Some(creator) = creator {
+        out.write_field("Orgc", &json!({ "name": creator.name, "uuid": creator.uuid.hyphenated() }).to_string());
+    }
+    out
+}
+
+fn is_set_by_server(key: &str, creator: Option<&Organisation>) -> bool {
+    ["uuid", "timestamp", "published", STANDING].contains(&key) || (key == "Orgc" && creator.is_some())
 }
 
 #[cfg(test)]

@@ -135,40 +135,47 @@ impl SearchCriteria {
             return Err(CriteriaError::Unsupported(field));
         }
 
+        // In an event search, `tags` refers to the event. Otherwise it refers to the attribute or object.
+        let mut attribute = AttributeCriteria::read(query, scope, value_mode, now)?;
+        let mut event = Self::read_event_filters(query, scope, now)?;
+        if scope == RestSearchScope::Events {
+            event.all_tags = attribute.tags.take();
+        }
+
+        let metadata = is_true(query.get("metadata"));
+        let page = parameters::read_page(query)?;
+        Ok(Self { event, attribute, metadata, page, order: ResultOrder::read(query, scope)? })
+    }
+
+    /// Reads the filters on an event's own fields from the parameters of a MISP search.
+    fn read_event_filters(query: &Fields, scope: RestSearchScope, now: u64) -> Result<EventCriteria, CriteriaError> {
         // Each filter is read from a list of parameter names, which are aliases.
         let exact_terms = |names: &[&str]| read_terms(query, names, MatchMode::Whole);
         let time_range = |names: &[&str]| TimeFilter::read(query, names, now);
-        let is_event_search = scope == RestSearchScope::Events;
 
-        // In an event search, `tags` and `timestamp` refer to the event. Otherwise they refer to the attribute or object.
-        let mut attribute = AttributeCriteria::read(query, scope, value_mode, now)?;
-        let event = EventCriteria {
+        // A bare `timestamp` refers to the event only in a search for events.
+        let timestamp_names: &[&str] =
+            if scope == RestSearchScope::Events { &["event_timestamp", "timestamp"] } else { &["event_timestamp"] };
+
+        Ok(EventCriteria {
             id: exact_terms(&["eventid", "event_id"])?,
             uuid: exact_terms(&["event_uuid"])?,
             extends: exact_terms(&["eventsExtendingUuid"])?,
             organisation: exact_terms(&["org", "orgc_id"])?,
             tags: exact_terms(&["event_tags"])?,
-            all_tags: if is_event_search { attribute.tags.take() } else { None },
+            all_tags: None,
             excluded_tags: None,
             title: read_terms(query, &["eventinfo"], MatchMode::Part)?,
             threat_level: exact_terms(&["threatlevel", "threat_level_id"])?,
             analysis: exact_terms(&["analysis"])?,
             distribution: exact_terms(&["distribution"])?,
             published: FlagFilter::read(query, "published")?,
-            timestamp: time_range(if is_event_search {
-                &["event_timestamp", "timestamp"]
-            } else {
-                &["event_timestamp"]
-            })?,
+            timestamp: time_range(timestamp_names)?,
             publish_timestamp: time_range(&["publish_timestamp", "last"])?,
             date: time_range(&["from", "datefrom", "date"])?
                 .intersect(time_range(&["to", "dateuntil"])?.into_upper_bound())
                 .round_start_to_day(),
-        };
-
-        let metadata = is_true(query.get("metadata"));
-        let page = parameters::read_page(query)?;
-        Ok(Self { event, attribute, metadata, page, order: ResultOrder::read(query, scope)? })
+        })
     }
 
     /// Applies the defaults for block lists and rule sets: only `to_ids` attributes of published events.

@@ -19,7 +19,7 @@ pub fn lower_distribution(element: &mut Fields) {
 fn lower_nested_distributions(value: &mut Value) {
     match value {
         Value::Object(element) => lower_distribution(element),
-        Value::Array(members) => members.iter_mut().for_each(lower_inside),
+        Value::Array(members) => members.iter_mut().for_each(lower_nested_distributions),
         _ => {}
     }
 }

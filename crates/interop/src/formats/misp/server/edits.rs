@@ -62,18 +62,14 @@ impl ElementAddition {
         uuid_seed: ObjectUuid,
         now: UnixSeconds,
     ) -> Result<Self, ParseError> {
-        // Clients may wrap the elements, as in `{"Attribute": ..}`.
         let body = parse(body)?;
-        let may_be_wrapper = list != ElementKind::Object || body.fields().count() == 1;
-        let body = match body.get(list.key()) {
-            Some(inner) if may_be_wrapper => inner,
-            _ => &body,
-        };
+        let body = strip_element_wrapper(&body, list);
         let elements = body.as_slice().unwrap_or(std::slice::from_ref(body));
         if elements.is_empty() || elements.iter().any(|element| !element.is_object()) {
             return Err(not_misp_error("expected an element or a list of elements"));
         }
 
+        // The update is an event that has only these elements.
         let mut out = RawJsonWriter::begin_event();
         let mut element_writer = NewElementWriter::new(uuid_seed, now.0);
         out.write_key(list.key());
@@ -85,11 +81,24 @@ impl ElementAddition {
         let change = out.end_event().finish();
 
         // Read the UUIDs back from the update, because the writer has filled in the missing ones.
-        let written = parse(&change)?;
-        let written = written.get(WRAPPER).and_then(|event| event.get(list.key())).and_then(Value::as_slice);
-        let uuids: Option<Vec<ObjectUuid>> = written.unwrap_or_default().iter().map(uuid_of).collect();
-        Ok(Self { uuids: uuids.ok_or(ParseError::NoUuid("element"))?, change })
+        Ok(Self { uuids: read_element_uuids(&change, list)?, change })
     }
+}
+
+/// Clients may wrap the elements, as in `{"Attribute": ..}`.
+fn strip_element_wrapper<'v, 'a>(body: &'v Value<'a>, list: ElementKind) -> &'v Value<'a> {
+    let may_be_wrapper = list != ElementKind::Object || body.fields().count() == 1;
+    match body.get(list.key()) {
+        Some(inner) if may_be_wrapper => inner,
+        _ => body,
+    }
+}
+
+/// Reads the UUIDs in one list of an event update. Fails if one is invalid.
+fn read_element_uuids(change: &[u8], list: ElementKind) -> Result<Vec<ObjectUuid>, ParseError> {
+    let change = parse(change)?;
+    let elements = change.get(WRAPPER).and_then(|event| event.get(list.key())).and_then(Value::as_slice);
+    elements.unwrap_or_default().iter().map(|element| uuid_of(element).ok_or(ParseError::NoUuid("element"))).collect()
 }
 
 /// An edit to an element.
@@ -149,8 +158,25 @@ impl Element<'_> {
     /// # Errors
     /// The new fields are not a strict JSON object.
     pub fn change(&self, edit: ElementEdit<'_>) -> Result<Vec<u8>, ParseError> {
-        // An update has the shape of the event, so open each list and element on the way down to this one.
         let mut out = RawJsonWriter::begin_event();
+        self.open_path(&mut out);
+
+        match edit {
+            ElementEdit::Fields(body) => self.write_changed_fields(body, &mut out)?,
+            ElementEdit::Delete => out.write_field("deleted", "true"),
+            ElementEdit::Tag { name, is_local } => write_tag(&mut out, name, ("local", is_local)),
+            ElementEdit::Untag(name) => write_tag(&mut out, name, ("deleted", true)),
+        }
+
+        for _ in &self.path {
+            out.close('}');
+            out.close(']');
+        }
+        Ok(out.end_event().finish())
+    }
+
+    /// Opens each list and element on the way down to this one, since an update has the shape of the event.
+    fn open_path(&self, out: &mut RawJsonWriter) {
         for (list, uuid) in &self.path {
             out.write_key(list.key());
             out.open('[');
@@ -162,31 +188,22 @@ impl Element<'_> {
                 out.write_text_field("timestamp", "0");
             }
         }
+    }
 
-        match edit {
-            ElementEdit::Fields(body) => {
-                let fields = parse(body)?;
-                if !fields.is_object() {
-                    return Err(not_misp_error("the change of an element is not an object"));
-                }
-
-                // Clients may wrap the fields, as in `{"Attribute": {..}}`. They cannot change the UUID.
-                let wrapper = self.path.last().and_then(|(kind, _)| fields.get(kind.key()));
-                let inner = wrapper.filter(|inner| inner.is_object()).unwrap_or(&fields);
-                for (key, value) in inner.fields().filter(|(key, _)| *key != "uuid") {
-                    out.write_field(key, value.raw);
-                }
-            }
-            ElementEdit::Delete => out.write_field("deleted", "true"),
-            ElementEdit::Tag { name, is_local } => write_tag(&mut out, name, ("local", is_local)),
-            ElementEdit::Untag(name) => write_tag(&mut out, name, ("deleted", true)),
+    /// Copies the fields that a client has sent for this element.
+    fn write_changed_fields(&self, body: &[u8], out: &mut RawJsonWriter) -> Result<(), ParseError> {
+        let fields = parse(body)?;
+        if !fields.is_object() {
+            return Err(not_misp_error("the change of an element is not an object"));
         }
 
-        for _ in &self.path {
-            out.close('}');
-            out.close(']');
+        // Clients may wrap the fields, as in `{"Attribute": {..}}`. They cannot change the UUID.
+        let wrapper = self.path.last().and_then(|(kind, _)| fields.get(kind.key()));
+        let inner = wrapper.filter(|inner| inner.is_object()).unwrap_or(&fields);
+        for (key, value) in inner.fields().filter(|(key, _)| *key != "uuid") {
+            out.write_field(key, value.raw);
         }
-        Ok(out.end_event().finish())
+        Ok(())
     }
 }
 

@@ -119,34 +119,49 @@ fn find_missing_labels<'l>(
     labels: &'l ElementLabels,
     event: Option<&ElementLabels>,
 ) -> Vec<&'l str> {
-    let is_inherited = |label: &String| match event {
-        Some(event) => event.tags.contains(label),
-        None => label == DEFAULT_PAP,
-    };
-    let has_own = |prefix: &str| {
-        own_tags.iter().any(|name| has_prefix(name, prefix))
-            || labels.tags.iter().any(|label| has_prefix(label, prefix) && !is_inherited(label))
-    };
-
-    // Clients prefer an element's own label to the event's, even if it is wider. Some drop the event's TLP for any own label.
-    let needs_pap = has_own(PAP_PREFIX);
-    // A copy of a wide label would protect nothing, and could outlive a stricter version at a server.
-    let is_wide = labels.tags.iter().any(|label| label == "tlp:green" || label == "tlp:clear");
-    let needs_tlp = (needs_pap && !is_wide) || has_own(TLP_PREFIX);
+    let repeated = list_schemes_to_repeat(own_tags, labels, event);
 
     let mut missing = Vec::new();
     for label in &labels.tags {
         // TLP 1.0 called CLEAR "white".
         let is_present =
             own_tags.contains(&label.as_str()) || (label == "tlp:clear" && own_tags.contains(&"tlp:white"));
-        let is_needed = !is_inherited(label)
-            || (needs_pap && has_prefix(label, PAP_PREFIX))
-            || (needs_tlp && has_prefix(label, TLP_PREFIX));
+        let is_needed = !is_inherited(label, event) || repeated.iter().any(|prefix| has_prefix(label, prefix));
         if is_needed && !is_present {
             missing.push(label.as_str());
         }
     }
     missing
+}
+
+/// Whether an element has a label from its event, or the event itself has it by default.
+fn is_inherited(label: &str, event: Option<&ElementLabels>) -> bool {
+    match event {
+        Some(event) => event.tags.iter().any(|tag| tag == label),
+        None => label == DEFAULT_PAP,
+    }
+}
+
+/// Lists the prefixes of the labels that an element must state even if it inherits them.
+fn list_schemes_to_repeat(
+    own_tags: &[&str],
+    labels: &ElementLabels,
+    event: Option<&ElementLabels>,
+) -> &'static [&'static str] {
+    let has_own = |prefix: &str| {
+        own_tags.iter().any(|name| has_prefix(name, prefix))
+            || labels.tags.iter().any(|label| has_prefix(label, prefix) && !is_inherited(label, event))
+    };
+
+    // Clients prefer an element's own label to the event's, even if it is wider. Some drop the event's TLP for any
+    // own label. But a copy of a wide TLP would protect nothing, and could outlive a stricter version at a server.
+    let is_wide = labels.tags.iter().any(|label| label == "tlp:green" || label == "tlp:clear");
+    match (has_own(PAP_PREFIX), has_own(TLP_PREFIX)) {
+        (true, false) if is_wide => &[PAP_PREFIX],
+        (true, _) => &[PAP_PREFIX, TLP_PREFIX],
+        (false, true) => &[TLP_PREFIX],
+        (false, false) => &[],
+    }
 }
 
 fn has_prefix(tag: &str, prefix: &str) -> bool {

@@ -28,12 +28,7 @@ impl ServedEvent {
 
         members_mut(fields, "Object").for_each(complete_template);
         for report in members_mut(fields, "EventReport") {
-            let labels = uuid_of(report).and_then(|uuid| markings.find_by_uuid(&uuid));
-            let level = labels.map_or_else(
-                || Distribution::Organisation.to_level_string(),
-                |own| own.level_inside(markings.container()),
-            );
-            set_defaults(report, [("distribution", level.into())]);
+            complete_report_distribution(report, markings);
         }
 
         unstamp_deleted_objects(fields);
@@ -60,6 +55,15 @@ impl ServedEvent {
         }
         restore.restore_children(&mut self.fields, group);
     }
+}
+
+/// Gives a report without a distribution that of its marking, or the narrowest if that is unknown.
+fn complete_report_distribution(report: &mut Fields, markings: &EventLabels) {
+    let level = match uuid_of(report).and_then(|uuid| markings.find_by_uuid(&uuid)) {
+        Some(labels) => labels.level_inside(markings.container()),
+        None => Distribution::Organisation.to_level_string(),
+    };
+    set_defaults(report, [("distribution", level.into())]);
 }
 
 /// Removes the timestamps of attributes in deleted objects.

@@ -58,21 +58,15 @@ pub(crate) fn parse_indicator(word: &str) -> Option<Indicator> {
             value = format!("{}|{port}", name.as_str());
             ("hostname|port", &[], NETWORK)
         }
-        Observable::Domain(name) => {
-            // `invoice.pdf` has the form of a domain too, so decide by the ending, or by defanging such as `[.]`.
-            let (rest, ending) = name.as_str().rsplit_once('.').filter(|(_, ending)| ending.len() > 1)?;
-            let is_known_tld =
-                !FILE_ENDINGS.contains(&ending) && (ending.len() == 2 || GENERIC_DOMAINS.contains(&ending));
-            let is_defanged = word.contains(['[', '{', '(']);
-            if !is_known_tld && !is_defanged {
-                word.clone_into(&mut value);
-                ("filename", &[], PAYLOAD)
-            } else if rest.contains('.') {
-                ("hostname", &["domain"], NETWORK)
-            } else {
-                ("domain", &["hostname"], NETWORK)
-            }
+
+        // `invoice.pdf` has the form of a domain too.
+        Observable::Domain(name) if is_file_name(name.as_str(), word)? => {
+            word.clone_into(&mut value);
+            ("filename", &[], PAYLOAD)
         }
+        Observable::Domain(name) if name.as_str().matches('.').count() > 1 => ("hostname", &["domain"], NETWORK),
+        Observable::Domain(_) => ("domain", &["hostname"], NETWORK),
+
         Observable::Url(_) => ("url", &["link"], NETWORK),
         Observable::Digest(digest) => (digest.misp_type(), &[], PAYLOAD),
         Observable::FuzzyHash(_) => ("ssdeep", &[], PAYLOAD),
@@ -85,6 +79,14 @@ pub(crate) fn parse_indicator(word: &str) -> Option<Indicator> {
     // These two types give context, and are not for detection.
     let to_ids = !["AS", "vulnerability"].contains(&type_name);
     Some(Indicator { value, original: word.to_owned(), type_name, alternatives, category, to_ids })
+}
+
+/// Tells a file from a host by its ending, or by defanging such as `[.]`. `None` if the name can be neither.
+fn is_file_name(name: &str, written: &str) -> Option<bool> {
+    let (_, ending) = name.rsplit_once('.').filter(|(_, ending)| ending.len() > 1)?;
+    let is_known_tld = !FILE_ENDINGS.contains(&ending) && (ending.len() == 2 || GENERIC_DOMAINS.contains(&ending));
+    let is_defanged = written.contains(['[', '{', '(']);
+    Some(!is_known_tld && !is_defanged)
 }
 
 #[cfg(test)]

@@ -68,6 +68,34 @@ struct ElementHistory {
     template: Option<Box<Fields>>,
 }
 
+impl ElementHistory {
+    /// Begins the history of an element whose fields have the hash `content`.
+    fn new(list: &'static str, parent: Option<ObjectUuid>, fields: &Fields, content: Option<u64>) -> Self {
+        let level = distribution_digit(fields);
+        Self { list, parent, timestamp: timestamp_of(fields), content, level, ..Self::default() }
+    }
+
+    /// Records the element's state in `version`. Returns whether that deletes it or changes its distribution.
+    fn record_version(&mut self, fields: &Fields, content: Option<u64>, version: u64) -> bool {
+        let level = distribution_digit(fields);
+        let is_deleted = is_true(fields.get("deleted"));
+        let has_changed = self.content != content;
+        let is_restricted = (has_changed && is_deleted) || self.level != level;
+
+        // MISP ignores a change unless the timestamp advances.
+        if has_changed {
+            self.timestamp = timestamp_of(fields).max(self.timestamp.saturating_add(1));
+            self.changed_in = version;
+        }
+
+        self.content = content;
+        self.level = level;
+        self.has_file |= has_file(&scalar_to_string(fields.get("type")));
+        self.was_deleted |= is_deleted;
+        is_restricted
+    }
+}
+
 impl EventHistory {
     /// Adds the next version, [prepared for a server](ServedEvent::prepare_for_server); no portions if the reader sees nothing of it.
     ///
@@ -186,73 +214,75 @@ impl EventHistory {
         out: impl Write,
     ) -> io::Result<()> {
         let mut document = DocumentWriter::new(out)?;
-
-        // Elements arrive list by list, in the order of `CONTENT`, and a list cannot be reopened. So the tombstones of
-        // a list are written just before the first element of that list or of a later one.
-        let mut pending_lists = CONTENT.iter().enumerate().peekable();
+        let mut next_list = 0;
         for portion in portions {
             let mut portion = portion?;
             mark_removed_tags(&mut portion.fields, &self.event_tags);
-
-            for (position, list) in CONTENT.into_iter().enumerate() {
-                let Some(Value::Array(elements)) = portion.fields.get_mut(list) else { continue };
-                for mut element in std::mem::take(elements) {
-                    while let Some((_, pending)) = pending_lists.next_if(|(next, _)| *next <= position) {
-                        self.write_tombstones(pending, &mut document)?;
-                    }
-                    if let Value::Object(fields) = &mut element {
-                        self.apply_to_element(fields);
-                    }
-                    document.add_member(list, &element)?;
-                }
-            }
+            self.write_elements(&mut portion.fields, &mut next_list, &mut document)?;
 
             // Only the event-level fields are left in the portion.
             document.add(portion)?;
         }
 
-        for (_, pending) in pending_lists {
-            self.write_tombstones(pending, &mut document)?;
-        }
+        self.write_tombstones_until(CONTENT.len(), &mut next_list, &mut document)?;
         document.finish(beside)
+    }
+
+    /// Moves a portion's elements to the document.
+    ///
+    /// Elements arrive in the order of `CONTENT`, and a list cannot be reopened. So the tombstones of a list are
+    /// written just before the first element of that list or of a later one.
+    fn write_elements(
+        &self,
+        portion: &mut Fields,
+        next_list: &mut usize,
+        document: &mut DocumentWriter<impl Write>,
+    ) -> io::Result<()> {
+        for (position, list) in CONTENT.into_iter().enumerate() {
+            let Some(Value::Array(elements)) = portion.get_mut(list) else { continue };
+            for mut element in std::mem::take(elements) {
+                self.write_tombstones_until(position + 1, next_list, document)?;
+                if let Value::Object(fields) = &mut element {
+                    self.apply_to_element(fields);
+                }
+                document.add_member(list, &element)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes the tombstones of the lists in `CONTENT` from `next_list` to before `end`, and advances `next_list`.
+    fn write_tombstones_until(
+        &self,
+        end: usize,
+        next_list: &mut usize,
+        document: &mut DocumentWriter<impl Write>,
+    ) -> io::Result<()> {
+        for list in CONTENT.into_iter().take(end).skip(*next_list) {
+            self.write_tombstones(list, document)?;
+            *next_list += 1;
+        }
+        Ok(())
     }
 
     /// Records an element of the version that is being added, and how it differs from the previous version.
     fn add_element(&mut self, list: &'static str, parent: Option<ObjectUuid>, fields: &Fields, was_fetched: bool) {
         let Some(uuid) = uuid_of(fields) else { return };
         let content = Some(hash_content(fields));
-        let timestamp = timestamp_of(fields);
-        let level = distribution_digit(fields);
-        let is_deleted = is_true(fields.get("deleted"));
-        let element = self.elements.entry(uuid).or_insert_with(|| ElementHistory {
-            list,
-            parent,
-            timestamp,
-            content,
-            level,
-            ..ElementHistory::default()
-        });
+        let element = self.elements.entry(uuid).or_insert_with(|| ElementHistory::new(list, parent, fields, content));
+        element.seen_in = self.versions;
 
-        // MISP ignores a change unless the timestamp advances.
-        let has_changed = element.content != content;
-        if has_changed {
-            element.timestamp = timestamp.max(element.timestamp.saturating_add(1));
-            element.changed_in = self.version;
-        }
-        if (has_changed && is_deleted) || element.level != level {
+        let is_restricted = element.record_version(fields, content, self.version);
+        if is_restricted {
             self.restricted_in = Some(self.version);
         }
 
-        element.content = content;
-        element.level = level;
-        element.seen_in = self.versions;
-        element.has_file |= has_file(&scalar_to_string(fields.get("type")));
-        element.was_deleted |= is_deleted;
-
+        // A server keeps the tags that it has fetched, so a later version must remove them explicitly.
         if was_fetched && list == "Attribute" {
             remember_tags(fields, &mut element.tags, &mut self.names);
         }
 
+        // A MISP object contains elements of its own.
         if list == "Object" {
             element.template = Some(Box::new(copy_template_fields(fields)));
             for inner_list in IN_OBJECT {

@@ -26,7 +26,7 @@ fn remove_local_data(fields: &mut Fields) {
             Value::Array(members) if LABELS.contains(&key.as_str()) => members.retain(|label| !is_unexported(label)),
             _ => {}
         }
-        objects_in(value).for_each(leave_out);
+        objects_in(value).for_each(remove_local_data);
     }
 }
 

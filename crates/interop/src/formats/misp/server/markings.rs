@@ -92,8 +92,16 @@ impl EventLabels {
 
         // MISP cannot label a title, comment or tag separately, so a restricted one restricts its whole element.
         let event = restrict_by_parts(units, container, &mut elements, &mut others, &mut nameless);
+        Self::from_markings(&event, &nameless, &elements, &others)
+    }
 
-        // Most elements have one of a few markings, so convert each marking once and refer to it by index.
+    /// Most elements have one of a few markings, so this converts each marking once and refers to it by index.
+    fn from_markings(
+        event: &Marking,
+        without_uuid: &Marking,
+        elements: &HashMap<ObjectUuid, Marking>,
+        others: &HashMap<ObjectUuid, Marking>,
+    ) -> Self {
         let mut indices = BTreeMap::new();
         for marking in elements.values().chain(others.values()) {
             indices.insert(marking, 0);
@@ -103,11 +111,11 @@ impl EventLabels {
         }
 
         Self {
-            container: ElementLabels::from_marking(&event),
-            without_uuid: ElementLabels::from_marking(&nameless),
+            container: ElementLabels::from_marking(event),
+            without_uuid: ElementLabels::from_marking(without_uuid),
             distinct: indices.keys().map(|marking| ElementLabels::from_marking(marking)).collect(),
-            by_uuid: map_to_indices(&elements, &indices),
-            others: map_to_indices(&others, &indices),
+            by_uuid: map_to_indices(elements, &indices),
+            others: map_to_indices(others, &indices),
         }
     }
 

@@ -122,11 +122,13 @@ fn merge_into_tokens(
     let old = unwrap_event_object(&document)?;
     let new = &parse_all_but_long_lists(unwrap_event_object(&change)?);
 
+    // As in MISP, an update with a timestamp must be newer than the stored event.
     let sent_time = read_timestamp(new);
     if sent_time.is_some_and(|sent_time| sent_time <= read_timestamp(old).unwrap_or(0)) {
         return Err(MergeError::NotNewer);
     }
 
+    // Merge against the event as its sender was shown it, so that fields added by serving are no change.
     let (UpdateSender::Server(event) | UpdateSender::Client(event)) = sender;
     let shown = SenderView { fields: event.fields(), is_to_server: matches!(sender, UpdateSender::Server(_)) };
     let version = context.choose_version(sender, sent_time);
@@ -134,11 +136,17 @@ fn merge_into_tokens(
     let mut merger = EventMerger { now: context.now.0, new_elements: newcomers, out: RawJsonWriter::begin_event() };
     merger.merge_fields(ElementVersions { old, new, shown }, Some(version), packed);
 
-    let title = new.get("info").filter(|title| is_change("info", title, shown)).or_else(|| old.get("info"));
-    let title = title.and_then(Value::text).unwrap_or_default().into_owned();
+    let title = choose_title(ElementVersions { old, new, shown });
     let is_published = is_true(new.get("published"));
     let merged = MergedEvent { version: ObjectVersion(version), title, is_published, document: Vec::new() };
     Ok((merged, merger.out.end_event()))
+}
+
+/// Returns the title of the update if it changes that, or else the stored one.
+fn choose_title(versions: ElementVersions<'_, '_>) -> String {
+    let ElementVersions { old, new, shown } = versions;
+    let title = new.get("info").filter(|title| is_change("info", title, shown)).or_else(|| old.get("info"));
+    title.and_then(Value::text).unwrap_or_default().into_owned()
 }
 
 /// Parses all of an event's fields, except long lists of attributes and objects.
@@ -198,7 +206,7 @@ impl EventMerger {
         new_time: Option<u64>,
         packed: Option<PackedMembers<'_>>,
     ) {
-        let ElementVersions { old, new, shown } = versions;
+        let ElementVersions { old, new, .. } = versions;
         let is_updated = new_time.is_some();
         if let Some(time) = new_time
             && old.get("timestamp").is_none()
@@ -208,42 +216,69 @@ impl EventMerger {
 
         // Stored fields keep their order, or an unchanged element would differ from the last version and be shared again.
         for (key, value) in old.fields() {
-            let change = new.get(key);
-
-            // MISP omits empty lists, so drop the stored list if a server did not send it.
-            let is_omitted_by_server = shown.is_to_server && change.is_none();
-            let is_label = TAG_KEYS.contains(&key) || GROUP.contains(&key);
-            if is_omitted_by_server && (is_element_list(key) || (is_label && is_updated)) {
-                continue;
-            }
-
-            if key == "timestamp"
-                && let Some(time) = new_time
-            {
-                self.out.write_text_field(key, &time.to_string());
-            } else if is_element_list(key) {
-                self.merge_list(key, Some(value), change, shown, packed);
-            } else if is_updated && TAG_KEYS.contains(&key) {
-                self.merge_tags(key, Some(value), change, shown);
-            } else if is_updated
-                && let Some(change) = change
-                && is_change(key, change, shown)
-            {
-                self.out.write_field(key, change.raw);
-            } else {
-                self.out.write_field(key, value.raw);
+            match new_time {
+                Some(time) if key == "timestamp" => self.out.write_text_field(key, &time.to_string()),
+                _ => self.merge_stored_field(key, value, versions, is_updated, packed),
             }
         }
 
         // Then come the fields that only the update has.
         for (key, value) in new.fields().filter(|(key, _)| old.get(key).is_none()) {
-            if is_element_list(key) {
-                self.merge_list(key, None, Some(value), shown, packed);
-            } else if is_updated && key == "Tag" {
-                self.merge_tags(key, None, Some(value), shown);
-            } else if is_updated && !TAG_KEYS.contains(&key) && is_change(key, value, shown) {
-                self.out.write_field(key, value.raw);
-            }
+            self.merge_added_field(key, value, versions.shown, is_updated, packed);
+        }
+    }
+
+    /// Writes a stored field of a MISP element, merged with the same field of its update.
+    ///
+    /// `is_updated` says that the update is newer. If it is not, only lists of child elements can change.
+    fn merge_stored_field(
+        &mut self,
+        key: &str,
+        value: &Value<'_>,
+        versions: ElementVersions<'_, '_>,
+        is_updated: bool,
+        packed: Option<PackedMembers<'_>>,
+    ) {
+        let ElementVersions { new, shown, .. } = versions;
+        let change = new.get(key);
+
+        // MISP omits empty lists, so drop the stored list if a server did not send it.
+        let is_omitted_by_server = shown.is_to_server && change.is_none();
+        let is_label = TAG_KEYS.contains(&key) || GROUP.contains(&key);
+        if is_omitted_by_server && (is_element_list(key) || (is_label && is_updated)) {
+            return;
+        }
+
+        // Elements and tags are merged one by one. Any other field is replaced or kept whole.
+        if is_element_list(key) {
+            self.merge_list(key, Some(value), change, shown, packed);
+        } else if is_updated && TAG_KEYS.contains(&key) {
+            self.merge_tags(key, Some(value), change, shown);
+        } else if is_updated
+            && let Some(change) = change
+            && is_change(key, change, shown)
+        {
+            self.out.write_field(key, change.raw);
+        } else {
+            self.out.write_field(key, value.raw);
+        }
+    }
+
+    /// Writes a field that only the update has, if it counts as a change.
+    fn merge_added_field(
+        &mut self,
+        key: &str,
+        value: &Value<'_>,
+        shown: SenderView<'_>,
+        is_updated: bool,
+        packed: Option<PackedMembers<'_>>,
+    ) {
+        if is_element_list(key) {
+            self.merge_list(key, None, Some(value), shown, packed);
+        } else if is_updated && key == "Tag" {
+            self.merge_tags(key, None, Some(value), shown);
+        } else if is_updated && !TAG_KEYS.contains(&key) && is_change(key, value, shown) {
+            self.out.write_field(key, value.raw);
         }
     }
 
@@ -256,6 +291,7 @@ impl EventMerger {
         shown: SenderView<'_>,
         packed: Option<PackedMembers<'_>>,
     ) {
+        // Keep the stored value unless the update has a list that can be merged into it.
         let can_merge_into_old = old.is_none_or(|old| old.as_slice().is_some());
         let mut incoming = match new {
             Some(new) if new.is_array() && can_merge_into_old => IncomingMembers::from_list(new),
@@ -281,6 +317,7 @@ impl EventMerger {
                 .for_each_member(key, &mut |text| self.merge_member(&reparse(text), &mut incoming, &served, shown));
         }
 
+        // What is left of the update matches no stored element, and is appended.
         for text in incoming.into_new_members(&served) {
             self.new_elements.write(&reparse(text), &mut self.out);
         }

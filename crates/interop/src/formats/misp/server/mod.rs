@@ -214,15 +214,18 @@ impl ServedEvent {
 
     /// Sets the event-level fields that a MISP server would set, and fills in those that clients expect.
     fn complete_event_fields(&mut self, context: ServerContext<'_>, version: ObjectVersion, markings: &EventLabels) {
+        self.set_server_fields(context, version, markings);
+        set_event_defaults(&mut self.fields, version);
+        add_empty_lists(&mut self.fields);
+        element::add_label_tags(&mut self.fields, markings.container(), None);
+    }
+
+    /// Sets the ids, organisations, times and distribution that a MISP event has on this server.
+    fn set_server_fields(&mut self, context: ServerContext<'_>, version: ObjectVersion, markings: &EventLabels) {
         // In MISP, `Org` is the organisation that hosts an event, and `Orgc` the one that created it.
         let mut host = organisation_to_fields(context.host);
         let fields = &mut self.fields;
-        let mut creator = match fields.remove("Orgc") {
-            Some(Value::Object(creator)) if creator.get("name").is_some_and(Value::is_string) => {
-                assign_organisation_ids(creator)
-            }
-            _ => organisation_to_fields(context.creator),
-        };
+        let mut creator = take_creator(fields, context.creator);
         let is_foreign = creator.get("uuid") != host.get("uuid");
         host.insert("local".into(), true.into());
         creator.insert("local".into(), (!is_foreign).into());
@@ -247,21 +250,6 @@ impl ServedEvent {
         ];
         fields.extend(overrides.map(|(key, value): (&str, Value)| (key.to_owned(), value)));
         fields.retain(|key, _| !["SharingGroup", "sharing_group_uuid"].contains(&key.as_str()));
-
-        // These apply only if the field is absent or withheld.
-        let defaults: [(&str, Value); 8] = [
-            ("info", TITLE_MISSING.into()),
-            ("date", timestamps::format_utc_date(timestamps::in_seconds(version.0)).into()),
-            ("threat_level_id", "4".into()),
-            ("analysis", "0".into()),
-            ("extends_uuid", "".into()),
-            ("proposal_email_lock", false.into()),
-            ("disable_correlation", false.into()),
-            ("protected", Value::Null),
-        ];
-        set_defaults(fields, defaults);
-        add_empty_lists(fields);
-        element::add_label_tags(fields, markings.container(), None);
     }
 
     /// Adds IDs, defaults, label tags and distributions to the event's attributes, objects and reports.
@@ -283,17 +271,43 @@ impl ServedEvent {
             }
         }
 
-        // A report needs label tags only if its labels differ from the event's.
-        for report in members_mut(&mut self.fields, "EventReport") {
-            if let Some(uuid) = uuid_of(report)
-                && let Some(report_labels) = markings.find_by_uuid(&uuid)
-                && report_labels.tags != labels.tags
-            {
-                element::add_label_tags(report, report_labels, Some(labels));
-            }
-        }
-
+        label_reports(&mut self.fields, markings);
         nested_distribution::set_nested_distributions(&mut self.fields, markings);
+    }
+}
+
+/// Removes the event's creator and returns it with this server's ids, or `fallback` if it has no name.
+fn take_creator(event: &mut Fields, fallback: &Organisation) -> Fields {
+    match event.remove("Orgc") {
+        Some(Value::Object(creator)) if creator.get("name").is_some_and(Value::is_string) => {
+            assign_organisation_ids(creator)
+        }
+        _ => organisation_to_fields(fallback),
+    }
+}
+
+/// Fills in the event's fields that are absent or withheld.
+fn set_event_defaults(event: &mut Fields, version: ObjectVersion) {
+    let defaults: [(&str, Value); 8] = [
+        ("info", TITLE_MISSING.into()),
+        ("date", timestamps::format_utc_date(timestamps::in_seconds(version.0)).into()),
+        ("threat_level_id", "4".into()),
+        ("analysis", "0".into()),
+        ("extends_uuid", "".into()),
+        ("proposal_email_lock", false.into()),
+        ("disable_correlation", false.into()),
+        ("protected", Value::Null),
+    ];
+    set_defaults(event, defaults);
+}
+
+/// Adds label tags to the reports whose labels differ from the event's.
+fn label_reports(event: &mut Fields, markings: &EventLabels) {
+    for report in members_mut(event, "EventReport") {
+        let Some(labels) = uuid_of(report).and_then(|uuid| markings.find_by_uuid(&uuid)) else { continue };
+        if labels.tags != markings.container().tags {
+            element::add_label_tags(report, labels, Some(markings.container()));
+        }
     }
 }
 

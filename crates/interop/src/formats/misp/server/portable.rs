@@ -39,7 +39,7 @@ pub(super) fn make_uuids_portable(fields: &mut Fields) {
                     *text = portable_uuid(&uuid).hyphenated();
                 }
             }
-            other => objects_in(other).for_each(make_portable),
+            other => objects_in(other).for_each(make_uuids_portable),
         }
     }
 }

@@ -100,40 +100,55 @@ impl Revision {
 
     /// Writes an element of the stored document and its children, with this revision's changes applied.
     fn write_element(&self, key: ElementKey, element: &Value<'_>, out: &mut RawJsonWriter) {
-        let updated = self.updated.get(&key);
-        let added = self.added.get(&key).map(Vec::as_slice).unwrap_or_default();
-        let is_updated = |name: &str| updated.is_some_and(|fields| fields.contains_key(name));
-        let has_additions = |kind: ElementKind| added.iter().any(|((new, _), _)| *new == kind);
-        let (own_kind, _) = key;
-        let child_kinds = own_kind.child_kinds().iter().copied();
-
-        // Copy the fields that stay, descending into lists of child elements.
         out.open('{');
-        for (name, value) in element.fields().filter(|(name, _)| !is_updated(name)) {
-            out.write_key(name);
-            match child_kinds.clone().find(|kind| kind.key() == name) {
-                Some(kind) if value.is_array() || (value.raw == "null" && has_additions(kind)) => {
-                    self.write_list(kind, Some(value), added, out);
-                }
-                _ => out.write_value(value.raw),
-            }
-        }
 
-        if let Some(fields) = updated {
+        // Copy the fields that stay, then write the updated ones.
+        for (name, value) in element.fields().filter(|(name, _)| !self.is_updated(key, name)) {
+            self.copy_field(key, name, value, out);
+        }
+        if let Some(fields) = self.updated.get(&key) {
             for (name, value) in fields {
                 out.write_field(name, &value.to_string());
             }
         }
 
-        // Create the lists that the element lacks for its new children.
-        for kind in child_kinds {
-            let has_list = element.get(kind.key()).is_some() || is_updated(kind.key());
-            if !has_list && has_additions(kind) {
+        self.write_new_lists(key, element, out);
+        out.close('}');
+    }
+
+    /// Copies a field of the element `key`, descending into a list of child elements.
+    fn copy_field(&self, key: ElementKey, name: &str, value: &Value<'_>, out: &mut RawJsonWriter) {
+        let (own_kind, _) = key;
+        out.write_key(name);
+        match own_kind.child_kinds().iter().find(|kind| kind.key() == name) {
+            Some(&kind) if value.is_array() || (value.raw == "null" && self.has_additions(key, kind)) => {
+                self.write_list(kind, Some(value), self.list_additions(key), out);
+            }
+            _ => out.write_value(value.raw),
+        }
+    }
+
+    /// Creates the lists that an element lacks for its new children.
+    fn write_new_lists(&self, key: ElementKey, element: &Value<'_>, out: &mut RawJsonWriter) {
+        let (own_kind, _) = key;
+        for &kind in own_kind.child_kinds() {
+            if self.has_additions(key, kind) && element.get(kind.key()).is_none() && !self.is_updated(key, kind.key()) {
                 out.write_key(kind.key());
-                self.write_list(kind, None, added, out);
+                self.write_list(kind, None, self.list_additions(key), out);
             }
         }
-        out.close('}');
+    }
+
+    fn is_updated(&self, element: ElementKey, field: &str) -> bool {
+        self.updated.get(&element).is_some_and(|fields| fields.contains_key(field))
+    }
+
+    fn list_additions(&self, parent: ElementKey) -> &[(ElementKey, String)] {
+        self.added.get(&parent).map(Vec::as_slice).unwrap_or_default()
+    }
+
+    fn has_additions(&self, parent: ElementKey, kind: ElementKind) -> bool {
+        self.list_additions(parent).iter().any(|((added_kind, _), _)| *added_kind == kind)
     }
 
     /// Writes a list of elements of one `kind`: the stored ones that are not removed, then the `added` ones that it

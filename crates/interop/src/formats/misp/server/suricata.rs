@@ -123,12 +123,7 @@ fn build_signatures(type_name: &str, value: &str) -> Option<Vec<RuleSignature>> 
             let (host, _) = value.split_once('|')?;
             build_name_signatures(host, SubdomainMatch::Alone)
         }
-        "domain|ip" => {
-            let (domain, address) = value.split_once('|')?;
-            let mut all = build_name_signatures(domain, SubdomainMatch::AndBelow)?;
-            all.extend(build_outgoing_signature(address, "any"));
-            Some(all)
-        }
+        "domain|ip" => build_resolution_signatures(value),
 
         // Content of HTTP, TLS and SMTP.
         "url" => build_url_signatures(value),
@@ -137,15 +132,26 @@ fn build_signatures(type_name: &str, value: &str) -> Option<Vec<RuleSignature>> 
             Some(vec![RuleSignature::new_outgoing("http", "user agent", options)])
         }
         "ja3-fingerprint-md5" => Some(vec![build_ja3_signature(value)?]),
-        "filename" | "email-attachment" => {
-            let options = format!("file.name; {}", format_whole_match(value, CaseMatch::Any)?);
-            let mail = RuleSignature::new("smtp any any -> any any", "attachment", options.clone());
-            let web = RuleSignature::new("http any any -> any any", "file", options);
-            Some(if type_name == "filename" { vec![web, mail] } else { vec![mail] })
-        }
+        "filename" | "email-attachment" => build_file_signatures(type_name, value),
 
         _ => None,
     }
+}
+
+/// Detects both halves of a `domain|ip` value. An invalid address is left out.
+fn build_resolution_signatures(value: &str) -> Option<Vec<RuleSignature>> {
+    let (domain, address) = value.split_once('|')?;
+    let mut all = build_name_signatures(domain, SubdomainMatch::AndBelow)?;
+    all.extend(build_outgoing_signature(address, "any"));
+    Some(all)
+}
+
+/// Detects a file by its name in mail, and also in HTTP unless its type says that it is an attachment.
+fn build_file_signatures(type_name: &str, value: &str) -> Option<Vec<RuleSignature>> {
+    let options = format!("file.name; {}", format_whole_match(value, CaseMatch::Any)?);
+    let mail = RuleSignature::new("smtp any any -> any any", "attachment", options.clone());
+    let web = RuleSignature::new("http any any -> any any", "file", options);
+    Some(if type_name == "filename" { vec![web, mail] } else { vec![mail] })
 }
 
 fn build_ja3_signature(value: &str) -> Option<RuleSignature> {

@@ -148,11 +148,8 @@ impl ServedEvent {
                 }
                 ElementKind::Report => vec![("id", id_of(&uuid)), ("event_id", event_id.clone())],
                 ElementKind::Reference => {
-                    let target_id = match ObjectUuid::parse_hyphenated(&scalar_to_string(fields.get("referenced_uuid")))
-                    {
-                        Ok(target) => id_of(&target),
-                        Err(_) => "0".into(),
-                    };
+                    let target = ObjectUuid::parse_hyphenated(&scalar_to_string(fields.get("referenced_uuid")));
+                    let target_id = if let Ok(target) = target { id_of(&target) } else { "0".into() };
                     vec![
                         ("id", id_of(&uuid)),
                         ("event_id", event_id.clone()),

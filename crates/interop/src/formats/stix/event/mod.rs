@@ -287,15 +287,8 @@ impl<'e> StixObjectWriter<'e> {
             ("object_marking_refs", self.add_marking_definitions(marking).into()),
         ]);
 
-        // STIX has no properties for these fields, so they become labels, as in MISP's own converter.
-        let mut labels = Vec::new();
-        for key in label_keys {
-            let value = field_as_text(element, key);
-            if !value.is_empty() {
-                labels.push(format!("misp:{key}=\"{value}\""));
-            }
-        }
-        labels.extend(ordinary_tags(element));
+        // The other properties are optional.
+        let labels = collect_labels(element, label_keys);
         if !labels.is_empty() {
             properties.insert("labels".into(), labels.into());
         }
@@ -321,4 +314,17 @@ impl<'e> StixObjectWriter<'e> {
         self.definitions.insert(marking.clone(), written.labels.object_marking_refs.clone());
         written.labels.object_marking_refs
     }
+}
+
+/// Lists an element's tags, after the fields for which STIX has no property, as MISP's own converter writes them.
+fn collect_labels(element: &Fields, label_keys: &[&str]) -> Vec<String> {
+    let mut labels = Vec::new();
+    for key in label_keys {
+        let value = field_as_text(element, key);
+        if !value.is_empty() {
+            labels.push(format!("misp:{key}=\"{value}\""));
+        }
+    }
+    labels.extend(ordinary_tags(element));
+    labels
 }

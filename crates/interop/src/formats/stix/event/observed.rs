@@ -60,30 +60,16 @@ impl CyberObservable {
         let with_property =
             |type_name, property, value: &str| Some(Self::new(type_name, [(Own(property), value.into())]));
         match type_name {
-            "AS" => of_value(type_name, value).into_iter().find_map(|observable| match observable {
-                Observable::AutonomousSystem(number) => {
-                    Some(Self::new("autonomous-system", [(Own("number"), number.into())]))
-                }
-                _ => None,
-            }),
+            "AS" => Self::from_as_number(value),
             "filename" => with_property("file", "name", value),
             "mutex" => with_property("mutex", "name", value),
             // STIX requires the full hive name.
             "regkey" if value.starts_with("HKEY_") => with_property("windows-registry-key", "key", value),
 
             // A composite value becomes one observable with two properties.
-            "domain|ip" => {
-                let (domain, address) = value.split_once('|')?;
-                let Observable::Domain(domain) = Observable::read(domain) else { return None };
-                let Observable::Address(address) = Observable::read(address) else { return None };
-                let resolves = (Path("resolves_to_refs[*].value"), address.to_string().into());
-                Some(Self::new("domain-name", [(Own("value"), domain.to_string().into()), resolves]))
-            }
+            "domain|ip" => Self::from_domain_and_address(value),
             "filename|md5" | "filename|sha1" | "filename|sha256" | "filename|sha512" | "malware-sample" => {
-                let (name, digest) = value.rsplit_once('|')?;
-                let digest = Digest::read(digest)?;
-                let hash = Hash(stix_algorithm_name(&digest)?);
-                Some(Self::new("file", [(Own("name"), name.into()), (hash, digest.to_string().into())]))
+                Self::from_name_and_digest(value)
             }
 
             _ if PLAIN.contains(&type_name) => {
@@ -91,6 +77,32 @@ impl CyberObservable {
             }
             _ => None,
         }
+    }
+
+    fn from_as_number(value: &str) -> Option<Self> {
+        of_value("AS", value).into_iter().find_map(|observable| match observable {
+            Observable::AutonomousSystem(number) => {
+                Some(Self::new("autonomous-system", [(Own("number"), number.into())]))
+            }
+            _ => None,
+        })
+    }
+
+    /// Reads `domain|address` as a name that resolves to the address.
+    fn from_domain_and_address(value: &str) -> Option<Self> {
+        let (domain, address) = value.split_once('|')?;
+        let Observable::Domain(domain) = Observable::read(domain) else { return None };
+        let Observable::Address(address) = Observable::read(address) else { return None };
+        let resolves = (Path("resolves_to_refs[*].value"), address.to_string().into());
+        Some(Self::new("domain-name", [(Own("value"), domain.to_string().into()), resolves]))
+    }
+
+    /// Reads `name|digest` as a file.
+    fn from_name_and_digest(value: &str) -> Option<Self> {
+        let (name, digest) = value.rsplit_once('|')?;
+        let digest = Digest::read(digest)?;
+        let hash = Hash(stix_algorithm_name(&digest)?);
+        Some(Self::new("file", [(Own("name"), name.into()), (hash, digest.to_string().into())]))
     }
 
     /// Maps a value to its STIX type and property. `is_source` says which end of the traffic a host with a port is.

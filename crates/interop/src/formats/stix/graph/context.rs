@@ -125,22 +125,8 @@ impl<'g> MarkingContext<'g> {
             self.add_property_markings(node, units_of_node(), trust);
         }
 
-        let is_relevant = match trust {
-            StoredObjectTrust::Trusted => {
-                self.add_corrections(node);
-                true
-            }
-            StoredObjectTrust::Foreign => node.is_definition() || node.restricts_others() || node.victim.is_some(),
-            StoredObjectTrust::Previous => {
-                // If a document has identical copies, only the last has value units.
-                self.corrected.remove(&node.digest);
-                if node.is_indicator() && !node.has_values {
-                    self.corrected.insert(node.digest);
-                }
-                node.restricts_others() && !is_provisional(&node.marking)
-            }
-        };
-        if !is_relevant {
+        self.update_corrections(node, trust);
+        if !can_affect_markings(node, trust) {
             return;
         }
 
@@ -151,19 +137,30 @@ impl<'g> MarkingContext<'g> {
         }
 
         // Keep the values of a restricted object, so that detectors notice if the document repeats them.
-        if trust == StoredObjectTrust::Trusted
-            && floor.is_some()
-            && !is_superseded
-            && node.marking_class().is_restricted()
-        {
-            let has_values = |unit: &Unit| unit.kind != UnitKind::Tag && unit.type_name != REFERENCE;
-            self.restricted.extend(units_of_node().filter(has_values));
+        let is_trusted_limit = trust == StoredObjectTrust::Trusted && floor.is_some();
+        if is_trusted_limit && !is_superseded && node.marking_class().is_restricted() {
+            self.restricted.extend(units_of_node().filter(can_have_values));
         }
 
         let has_publisher_label = node.has_publisher_label;
         match rebuild_object_json(units_of_node().map(|unit| blank_references(unit, &ignored.references))) {
             Some(json) => self.stored.objects.push(StoredObject { json, floor, has_publisher_label, is_foreign }),
             None => self.add_outline(node),
+        }
+    }
+
+    /// Updates which of the document's indicators count as corrected. A foreign object corrects none.
+    fn update_corrections(&mut self, node: &Node, trust: StoredObjectTrust) {
+        match trust {
+            StoredObjectTrust::Trusted => self.add_corrections(node),
+            StoredObjectTrust::Foreign => {}
+            StoredObjectTrust::Previous => {
+                // If a document has identical copies, only the last has value units.
+                self.corrected.remove(&node.digest);
+                if node.is_indicator() && !node.has_values {
+                    self.corrected.insert(node.digest);
+                }
+            }
         }
     }
 
@@ -309,6 +306,19 @@ impl<'g> MarkingContext<'g> {
         }
         StixFormat.restrict_with(document, &self.stored, std::slice::from_mut(parsed))
     }
+}
+
+/// Whether a stored object with this trust can change the markings of a document.
+fn can_affect_markings(node: &Node, trust: StoredObjectTrust) -> bool {
+    match trust {
+        StoredObjectTrust::Trusted => true,
+        StoredObjectTrust::Foreign => node.is_definition() || node.restricts_others() || node.victim.is_some(),
+        StoredObjectTrust::Previous => node.restricts_others() && !is_provisional(&node.marking),
+    }
+}
+
+fn can_have_values(unit: &Unit) -> bool {
+    unit.kind != UnitKind::Tag && unit.type_name != REFERENCE
 }
 
 /// Drops the warnings of repeats that involve a stored unit. If the document repeats one, adds a single general warning instead.

@@ -221,11 +221,11 @@ impl Node {
             other.references.get(&self.uuid).is_some_and(|reference| would_change(&self.marking, reference));
         let is_new_victim =
             self.victim == Some(other.uuid) && other.marking.identifier_role != Some(IdentifierRole::Victim);
-        if changes_reference || is_new_victim {
-            return true;
-        }
+        changes_reference || is_new_victim || self.may_pass_marking_to(other)
+    }
 
-        // Otherwise `other` must inherit its marking from this object.
+    /// Whether `other` can inherit a marking from this object that would change its own.
+    fn may_pass_marking_to(&self, other: &Self) -> bool {
         if !self.references.contains_key(&other.uuid) || !other.can_inherit_marking() {
             return false;
         }

@@ -75,14 +75,18 @@ impl Graph {
             }
         }
 
-        // Index the nodes by their own ids, and by the ids that they refer to.
-        for (position, node) in graph.nodes.iter().enumerate().filter(|(_, node)| node.is_linked()) {
-            graph.versions.entry(node.uuid).or_default().push(position);
+        graph.index_nodes();
+        graph
+    }
+
+    /// Indexes the nodes by their own ids, and by the ids that they refer to.
+    fn index_nodes(&mut self) {
+        for (position, node) in self.nodes.iter().enumerate().filter(|(_, node)| node.is_linked()) {
+            self.versions.entry(node.uuid).or_default().push(position);
             for target in node.references.keys().chain(&node.definitions) {
-                graph.referrers.entry(*target).or_default().push(position);
+                self.referrers.entry(*target).or_default().push(position);
             }
         }
-        graph
     }
 
     /// Flags the objects labelled by the publisher: those whose last marking is `label`, except the `self_marked` positions.

@@ -168,26 +168,29 @@ impl Node {
             return;
         }
 
-        for_each_id(field, &mut |(_, id)| {
-            if id == self.uuid {
-                return;
-            }
-            self.references.entry(id).or_insert_with(|| unit.marking.clone());
+        for_each_id(field, &mut |(_, id)| self.add_object_reference(id, key, unit));
+    }
 
-            // A container passes its marking on to its members, and a report also to its author.
-            let passes_marking = match self.type_name() {
-                "note" | "opinion" => false,
-                "report" | "grouping" if key == "created_by_ref" => true,
-                type_name => key == "object_refs" || (is_observable(type_name) && key != "created_by_ref"),
-            };
-            if passes_marking {
-                self.governed_ids.insert(id);
-            }
+    /// Records that the property `key` refers to the object `id`.
+    fn add_object_reference(&mut self, id: ObjectUuid, key: &str, unit: &Unit) {
+        if id == self.uuid {
+            return;
+        }
+        self.references.entry(id).or_insert_with(|| unit.marking.clone());
 
-            if key == "created_by_ref" && self.creator.is_none() {
-                self.creator = Some(id);
-            }
-        });
+        // A container passes its marking on to its members, and a report also to its author.
+        let passes_marking = match self.type_name() {
+            "note" | "opinion" => false,
+            "report" | "grouping" if key == "created_by_ref" => true,
+            type_name => key == "object_refs" || (is_observable(type_name) && key != "created_by_ref"),
+        };
+        if passes_marking {
+            self.governed_ids.insert(id);
+        }
+
+        if key == "created_by_ref" && self.creator.is_none() {
+            self.creator = Some(id);
+        }
     }
 
     /// Records that the property `key` refers to the marking definition `id`.

@@ -26,16 +26,7 @@ impl ReferenceRoles {
                 roles.translated.extend(node.references.keys());
             }
         }
-
-        // Walk from the reports to their members, and on to whatever those contain.
-        let mut containers = Vec::from_iter(graph.nodes().filter(|node| node.is_report()));
-        while let Some(container) = containers.pop() {
-            for id in container.governed_ids.iter().filter(|id| container.victim != Some(**id)) {
-                if roles.reported.insert(*id) {
-                    containers.extend(graph.versions(id));
-                }
-            }
-        }
+        roles.add_reported_ids(graph);
 
         let mut independent = HashSet::new();
         for id in graph.versions.keys() {
@@ -44,6 +35,18 @@ impl ReferenceRoles {
             }
         }
         Self { independent, ..roles }
+    }
+
+    /// Walks from the reports to their members, and on to whatever those contain.
+    fn add_reported_ids(&mut self, graph: &Graph) {
+        let mut containers = Vec::from_iter(graph.nodes().filter(|node| node.is_report()));
+        while let Some(container) = containers.pop() {
+            for id in container.governed_ids.iter().filter(|id| container.victim != Some(**id)) {
+                if self.reported.insert(*id) {
+                    containers.extend(graph.versions(id));
+                }
+            }
+        }
     }
 
     fn is_marked_independently(&self, graph: &Graph, node: &Node) -> bool {

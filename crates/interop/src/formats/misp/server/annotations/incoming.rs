@@ -93,12 +93,7 @@ impl NewAnnotation {
         annotator: Annotator<'_>,
         fallback_uuid: ObjectUuid,
     ) -> Result<Self, AnnotationError> {
-        let content_key = match kind {
-            ElementKind::Note => "note",
-            ElementKind::Opinion => "opinion",
-            _ => "related_object_uuid",
-        };
-        require_field(input, content_key)?;
+        require_field(input, choose_content_key(kind))?;
         refuse_own_labels(input, None)?;
         let uuid = read_uuid_or_fallback(input, fallback_uuid)?;
 
@@ -106,12 +101,9 @@ impl NewAnnotation {
         let mut fields = pick_fields(input, &ANALYST_FIELDS);
         raise_distribution(&mut fields, annotator.is_server);
         let creator = resolve_creator(annotator.read_server_field(input, "Orgc"), annotator.organisation);
+        replace_personal_authors(&mut fields, &creator);
 
-        // MISP fills in the analyst's mailbox, which identifies a person and would hold the annotation for review.
-        if fields.get("authors").and_then(Value::as_str).is_none_or(|authors| authors.contains('@')) {
-            fields.insert("authors".into(), creator.get("name").cloned().unwrap_or_default());
-        }
-
+        // Add the fields that the hub sets itself.
         let (subject_kind, subject_uuid) = subject;
         let assigned_fields = [
             ("uuid", uuid.hyphenated().into()),
@@ -143,6 +135,7 @@ impl NewAnnotation {
         refuse_own_distribution(input, attribute)?;
         let mut fields = read_proposed_fields(input, attribute)?;
 
+        // Add the fields that the hub sets itself. Only a MISP server may state its own time and organisation.
         let timestamp =
             scalar_to_string(annotator.read_server_field(input, "timestamp")).parse().unwrap_or(annotator.now.0);
         let assigned_fields = [
@@ -168,6 +161,23 @@ impl NewAnnotation {
     /// Whether this is a later version of `known`.
     pub fn is_newer_than(&self, known: &Annotation) -> bool {
         super::sortable_modified_time(self.kind, &self.fields) > known.modified()
+    }
+}
+
+/// Returns the key of the field without which analyst data of this kind says nothing.
+fn choose_content_key(kind: ElementKind) -> &'static str {
+    match kind {
+        ElementKind::Note => "note",
+        ElementKind::Opinion => "opinion",
+        _ => "related_object_uuid",
+    }
+}
+
+/// Names the creator as the author, if there is none or only a mailbox. MISP fills in the analyst's mailbox, which
+/// identifies a person and would hold the annotation for review.
+fn replace_personal_authors(fields: &mut Fields, creator: &Value) {
+    if fields.get("authors").and_then(Value::as_str).is_none_or(|authors| authors.contains('@')) {
+        fields.insert("authors".into(), creator.get("name").cloned().unwrap_or_default());
     }
 }
 

@@ -73,14 +73,21 @@ pub(super) fn apply_tag_changes<'t>(
     sent: &'t [Value<'_>],
     shown: &Fields,
 ) -> Vec<&'t str> {
-    let is_deleted = |tag: &&Value<'_>| is_true(tag.get("deleted"));
-    let deleted: BTreeSet<String> = sent.iter().filter(is_deleted).filter_map(tag_name).collect();
+    let deleted: BTreeSet<String> = sent.iter().filter(|tag| is_deleted(tag)).filter_map(tag_name).collect();
     let remaining = old.iter().filter(|tag| tag_name(tag).is_none_or(|name| !deleted.contains(&name)));
     let mut tags: Vec<&str> = remaining.map(|tag| tag.raw).collect();
-    if key != "Tag" {
-        return tags;
+    if key == "Tag" {
+        append_new_tags(&mut tags, old, sent, shown);
     }
+    tags
+}
 
+fn is_deleted(tag: &Value<'_>) -> bool {
+    is_true(tag.get("deleted"))
+}
+
+/// Appends the sent tags that the element does not have yet.
+fn append_new_tags<'t>(tags: &mut Vec<&'t str>, old: &[Value<'_>], sent: &'t [Value<'_>], shown: &Fields) {
     let mut known: BTreeSet<String> = old.iter().filter_map(tag_name).collect();
     for tag in sent.iter().filter(|tag| !is_deleted(tag)) {
         if let Some(name) = tag_name(tag) {
@@ -92,5 +99,4 @@ pub(super) fn apply_tag_changes<'t>(
         }
         tags.push(tag.raw);
     }
-    tags
 }
