@@ -50,17 +50,15 @@ pub(super) async fn list_advisories(
     since: Option<Date>,
     report: &mut FetchSummary,
 ) -> Result<Vec<ListedAdvisory>> {
-    let mut lists = find_feeds(&source.distributions);
-    let has_feeds = !lists.is_empty();
-    if !has_feeds {
-        lists = find_directories(&source.distributions);
-    }
+    let feeds = find_feeds(&source.distributions);
+    let has_feeds = !feeds.is_empty();
+    let lists = if has_feeds { feeds } else { find_directories(&source.distributions) };
     if lists.is_empty() || lists.len() > LISTS_MAX {
         return Err(Invalid(format!("the provider's metadata must list 1 to {LISTS_MAX} feeds or directories")));
     }
 
-    let since = since.and_then(|day| day.to_zoned(TimeZone::UTC).ok()).map(|start| start.timestamp());
-    let mut listing = MergedListing::new(since);
+    // An advisory may be on several lists, so merge them.
+    let mut listing = MergedListing::new(since.and_then(to_start_of_day));
     for list in lists {
         let faults_before = report.faults;
         let result = if has_feeds {
@@ -69,23 +67,28 @@ pub(super) async fn list_advisories(
             read_directory(source, &list, report).await
         };
 
-        // A list that is missing, or that this hub may not access, does not affect the label of any advisory.
-        let is_incomplete = match &result {
-            Ok(_) => report.faults > faults_before,
-            Err(error) => !matches!(error, FetchError::Status { status: 401 | 403 | 404 | 410, .. }),
-        };
-        if is_incomplete {
+        if may_lack_entries(&result, report.faults - faults_before) {
             listing.mark_incomplete(&list);
         }
-
-        match result {
-            Ok(files) => listing.add_files(files)?,
-            Err(error) if error.is_throttled() => return Err(error),
-            Err(error) => listing.record_error(&list, error, report),
-        }
+        listing.add_result(&list, result, report)?;
     }
 
     listing.into_sorted_files()
+}
+
+/// Returns the time at which `day` begins in UTC.
+fn to_start_of_day(day: Date) -> Option<Timestamp> {
+    day.to_zoned(TimeZone::UTC).ok().map(|start| start.timestamp())
+}
+
+/// Returns whether reading a list may have missed advisories that take their label from it.
+fn may_lack_entries(result: &Result<Vec<ListedAdvisory>>, faults: usize) -> bool {
+    match result {
+        Ok(_) => faults > 0,
+        // A list that is missing, or that this hub may not access, does not affect the label of any advisory.
+        Err(FetchError::Status { status: 401 | 403 | 404 | 410, .. }) => false,
+        Err(_) => true,
+    }
 }
 
 fn find_feeds(distributions: &[Distribution]) -> Vec<AdvisoryList> {
@@ -185,6 +188,21 @@ impl MergedListing {
         }
         files.sort_by_cached_key(|file| std::cmp::Reverse(file.updated_at()));
         Ok(files)
+    }
+
+    /// Adds the files of a list, or records why it is unreadable. Fails if the provider throttles requests.
+    fn add_result(
+        &mut self,
+        list: &AdvisoryList,
+        result: Result<Vec<ListedAdvisory>>,
+        report: &mut FetchSummary,
+    ) -> Result<()> {
+        match result {
+            Ok(files) => self.add_files(files)?,
+            Err(error) if error.is_throttled() => return Err(error),
+            Err(error) => self.record_error(list, error, report),
+        }
+        Ok(())
     }
 }
 

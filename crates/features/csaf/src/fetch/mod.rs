@@ -67,6 +67,7 @@ impl CsafFetcher {
         let listed_files = listing::list_advisories(&source, self.config.since, &mut report).await?;
         let new_files = self.select_unprocessed(listed_files, &mut report)?;
 
+        // Download a few files at a time, and verify each against the provider's keys.
         let source = &source;
         let now = self.hub.now().0;
         let downloads =
@@ -77,18 +78,14 @@ impl CsafFetcher {
         let mut outcome = Ok(());
         let mut outages_in_a_row = 0;
         while let Some((document, file)) = downloads.next().await {
-            outages_in_a_row =
-                if document.as_ref().is_err_and(FetchError::is_outage) { outages_in_a_row + 1 } else { 0 };
-
             match document {
-                Ok(document) => self.add_to_batch(file, document, &mut batch, &mut report).await?,
-                Err(error) if error.is_throttled() => outcome = Err(error),
-                Err(error) => report.record_failure(&file.url, &error.to_string()),
-            }
-
-            // Tell an unavailable file from a provider that is down, by asking for its metadata.
-            if outcome.is_ok() && outages_in_a_row % OUTAGES_PER_CHECK == 1 {
-                outcome = source.download(&source.url, METADATA_BYTES_MAX).await.map(drop);
+                Ok(document) => {
+                    outages_in_a_row = 0;
+                    self.add_to_batch(file, document, &mut batch, &mut report).await?;
+                }
+                Err(error) => {
+                    outcome = handle_failed_download(source, &file, error, &mut outages_in_a_row, &mut report).await
+                }
             }
             if outcome.is_err() {
                 break;
@@ -123,6 +120,27 @@ impl CsafFetcher {
         let (row, mark) = build_processed_record(file);
         self.state.set(&row, &mark)
     }
+}
+
+/// Reports a file that could not be fetched. Fails if the run must end, because the provider throttles or is down.
+async fn handle_failed_download(
+    source: &RemoteProvider<'_>,
+    file: &ListedAdvisory,
+    error: FetchError,
+    outages_in_a_row: &mut usize,
+    report: &mut FetchSummary,
+) -> Result<(), FetchError> {
+    if error.is_throttled() {
+        return Err(error);
+    }
+    report.record_failure(&file.url, &error.to_string());
+
+    // Tell an unavailable file from a provider that is down, by asking for its metadata.
+    *outages_in_a_row = if error.is_outage() { *outages_in_a_row + 1 } else { 0 };
+    if *outages_in_a_row % OUTAGES_PER_CHECK == 1 {
+        source.download(&source.url, METADATA_BYTES_MAX).await?;
+    }
+    Ok(())
 }
 
 /// The key and value that mark a file as processed. Includes our version, since another release may accept a rejected file.

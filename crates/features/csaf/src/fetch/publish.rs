@@ -34,6 +34,21 @@ pub(super) struct AdvisoryBatch {
     bytes: usize,
 }
 
+impl AdvisoryBatch {
+    /// Returns whether an advisory fits. A batch has one label, and at most one revision of each advisory.
+    fn can_add(&self, uuid: &ObjectUuid, label: Option<Tlp>) -> bool {
+        let is_full = self.files.len() >= BATCH_FILES_MAX || self.bytes >= BATCH_BYTES_MAX;
+        !is_full && self.label == label && !self.files.contains_key(uuid)
+    }
+
+    /// Adds an advisory, whose label becomes that of the batch.
+    fn add(&mut self, uuid: ObjectUuid, advisory: PendingAdvisory) {
+        self.label = advisory.file.label;
+        self.bytes += advisory.document.len();
+        self.files.insert(uuid, advisory);
+    }
+}
+
 /// A verified advisory in a batch.
 struct PendingAdvisory {
     file: ListedAdvisory,
@@ -92,18 +107,13 @@ impl CsafFetcher {
         let revision = RevisionRecord::new(&advisory, &document, label.or(file.label));
         let uuid = advisory.uuid();
 
-        // A batch has one label, and at most one revision of each advisory.
-        let is_full = batch.files.len() >= BATCH_FILES_MAX || batch.bytes >= BATCH_BYTES_MAX;
-        if is_full || batch.label != file.label || batch.files.contains_key(&uuid) {
+        // Make room by publishing what has been collected so far.
+        if !batch.can_add(&uuid, file.label) {
             self.publish(std::mem::take(batch), report).await?;
         }
 
         match self.claim_revision(&advisory).map_err(|error| FetchError::Paused(error.message))? {
-            RevisionStatus::New => {
-                batch.label = file.label;
-                batch.bytes += document.len();
-                batch.files.insert(uuid, PendingAdvisory { file, document, revision });
-            }
+            RevisionStatus::New => batch.add(uuid, PendingAdvisory { file, document, revision }),
             RevisionStatus::Current => self.check_unchanged(&file, uuid, &revision, report)?,
             RevisionStatus::Other => self.skip_file(&file, report)?,
         }
@@ -173,29 +183,38 @@ impl CsafFetcher {
     pub(super) async fn publish(&self, batch: AdvisoryBatch, report: &mut FetchSummary) -> Result<()> {
         let mut parts = vec![batch.files.iter().collect::<Vec<_>>()];
         while let Some(mut part) = parts.pop().filter(|part| !part.is_empty()) {
-            let documents: Vec<&[u8]> = part.iter().map(|(_, advisory)| advisory.document.as_slice()).collect();
-            let body = documents.join(&b'\n');
+            let Some(rejection) = self.try_publish_part(&part, batch.label, report).await? else { continue };
 
-            match self.publish_documents(body, batch.label).await {
-                Ok(response) => {
-                    for (uuid, advisory) in part {
-                        self.record_result(uuid, advisory, &response, report)?;
-                    }
-                }
-                // The fault is the hub's, so smaller parts would fail too.
-                Err(error) if error.kind != ErrorKind::Invalid => return Err(FetchError::Paused(error.message)),
-                Err(error) => {
-                    if let [(_, invalid)] = part.as_slice() {
-                        self.refuse_file(&invalid.file, &error.message, report)?;
-                    } else {
-                        let second_half = part.split_off(part.len() / 2);
-                        parts.extend([second_half, part]);
-                    }
-                }
+            if let [(_, invalid)] = part.as_slice() {
+                self.refuse_file(&invalid.file, &rejection.message, report)?;
+            } else {
+                let second_half = part.split_off(part.len() / 2);
+                parts.extend([second_half, part]);
             }
         }
 
         Ok(())
+    }
+
+    /// Publishes advisories in one request, and records the results. Returns the rejection if one of them is invalid.
+    async fn try_publish_part(
+        &self,
+        part: &[(&ObjectUuid, &PendingAdvisory)],
+        label: Option<Tlp>,
+        report: &mut FetchSummary,
+    ) -> Result<Option<ServiceError>> {
+        let documents: Vec<&[u8]> = part.iter().map(|(_, advisory)| advisory.document.as_slice()).collect();
+        let response = match self.publish_documents(documents.join(&b'\n'), label).await {
+            Ok(response) => response,
+            Err(error) if error.kind == ErrorKind::Invalid => return Ok(Some(error)),
+            // The fault is the hub's, so smaller parts would fail too.
+            Err(error) => return Err(FetchError::Paused(error.message)),
+        };
+
+        for (uuid, advisory) in part {
+            self.record_result(uuid, advisory, &response, report)?;
+        }
+        Ok(None)
     }
 
     /// Records whether the hub published or refused one advisory of a request.

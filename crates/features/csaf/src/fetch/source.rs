@@ -5,9 +5,9 @@ use std::path::Path;
 
 use aws_lc_rs::digest::{SHA256, SHA512, digest};
 use axum::http::header::AUTHORIZATION;
-use axum::http::{HeaderValue, Method};
+use axum::http::{HeaderValue, Method, StatusCode};
 use cresset_gateway::connector::parse_retry_after;
-use cresset_gateway::outbound::{EgressSettings, OutboundClient, OutboundError};
+use cresset_gateway::outbound::{EgressSettings, OutboundClient, OutboundError, OutboundResponse};
 use cresset_interop::csaf::DOCUMENT_BYTES_MAX;
 use data_encoding::HEXLOWER_PERMISSIVE;
 use parking_lot::Mutex;
@@ -76,26 +76,32 @@ impl<'a> RemoteProvider<'a> {
             url,
             distributions: Vec::new(),
         };
+
+        // The metadata says where the advisories are, and which keys sign them.
         let metadata: ProviderMetadata = source.download_json(&source.url, METADATA_BYTES_MAX).await?;
         source.distributions = metadata.distributions;
+        source.load_keys(&metadata.public_openpgp_keys).await?;
+        Ok(source)
+    }
 
-        // One usable key is enough. If there is none, the last error explains why.
+    /// Downloads the listed OpenPGP keys. One usable key is enough; if there is none, the last error explains why.
+    async fn load_keys(&mut self, keys: &[ListedKey]) -> Result<()> {
         let mut cause = "its metadata lists none".to_owned();
-        for key in metadata.public_openpgp_keys.iter().take(KEYS_MAX) {
-            match source.fetch_certificates(key).await {
-                Ok(certificates) => source.certificates.extend(certificates.into_iter().take(KEYS_MAX)),
+        for key in keys.iter().take(KEYS_MAX) {
+            match self.fetch_certificates(key).await {
+                Ok(certificates) => self.certificates.extend(certificates.into_iter().take(KEYS_MAX)),
                 Err(error) if error.is_throttled() => return Err(error),
                 Err(error) => {
-                    tracing::warn!(provider = config.name, %error, "ignoring an unusable OpenPGP key of a provider");
+                    tracing::warn!(provider = self.config.name, %error, "ignoring an unusable OpenPGP key of a provider");
                     cause = error.to_string();
                 }
             }
         }
 
-        if source.certificates.is_empty() && !config.allow_unsigned {
+        if self.certificates.is_empty() && !self.config.allow_unsigned {
             return Err(Invalid(format!("the provider has no usable OpenPGP key: {cause}")));
         }
-        Ok(source)
+        Ok(())
     }
 
     async fn fetch_certificates(&self, key: &ListedKey) -> Result<Vec<Certificate>> {
@@ -164,43 +170,41 @@ impl<'a> RemoteProvider<'a> {
                 return Err(Invalid(format!("{url} leads to an address without HTTPS")));
             }
 
-            // Do not wait for yet another timeout of a third-party server.
-            let misses = self.misses.lock().get(&target.origin()).copied().unwrap_or_default();
-            if misses >= MISSES_MAX && target.origin() != configured_origin {
-                return Err(Invalid(format!("{} does not answer", target.origin().ascii_serialization())));
+            let response = self.send_request(&target, is_from_home, bytes_max).await?;
+            if response.status == StatusCode::OK {
+                return Ok(response.body);
             }
 
-            let server = self.get_or_create_client(target.origin(), is_from_home)?;
-            let path = target.path().trim_start_matches('/');
-            let mut request = server.request_with_query(Method::GET, path, target.query());
-            if target.origin() == configured_origin
-                && let Some(key) = &self.authorization
-            {
-                request = request.header(AUTHORIZATION, key);
-            }
-
-            let response = server.send_allowing_redirect(request, bytes_max).await;
-            let is_unanswered = matches!(response, Err(OutboundError::Connection(_) | OutboundError::Timeout));
-            self.misses.lock().insert(target.origin(), if is_unanswered { misses + 1 } else { 0 });
-
-            let response = response?;
-            match (response.status.as_u16(), response.redirect_target()) {
-                (200, _) => return Ok(response.body),
-                (_, Some(location)) if !location.is_empty() => {
-                    let next = resolve_link(&target, location)?;
-                    // Only redirects by the configured server extend its `networks` and `ca` settings to another origin.
-                    is_from_home =
-                        target.origin() == configured_origin || (is_from_home && next.origin() == target.origin());
-                    target = next;
-                }
-                (status, _) => {
-                    let retry_after = parse_retry_after(&response.headers);
-                    return Err(FetchError::Status { url: url.to_string(), status, retry_after });
-                }
-            }
+            // Only redirects by the configured server extend its `networks` and `ca` settings to another origin.
+            let next = resolve_link(&target, require_redirect(url, &response)?)?;
+            is_from_home = target.origin() == configured_origin || (is_from_home && next.origin() == target.origin());
+            target = next;
         }
 
         Err(Invalid(format!("{url} redirects more than {REDIRECTS_MAX} times")))
+    }
+
+    /// Sends one GET request, and counts how often in a row the server has not answered.
+    async fn send_request(&self, target: &Url, is_from_home: bool, bytes_max: usize) -> Result<OutboundResponse> {
+        let is_configured_server = target.origin() == self.url.origin();
+
+        // Do not wait for yet another timeout of a third-party server.
+        let misses = self.misses.lock().get(&target.origin()).copied().unwrap_or_default();
+        if misses >= MISSES_MAX && !is_configured_server {
+            return Err(Invalid(format!("{} does not answer", target.origin().ascii_serialization())));
+        }
+
+        let server = self.get_or_create_client(target.origin(), is_from_home)?;
+        let path = target.path().trim_start_matches('/');
+        let mut request = server.request_with_query(Method::GET, path, target.query());
+        if is_configured_server && let Some(key) = &self.authorization {
+            request = request.header(AUTHORIZATION, key);
+        }
+
+        let response = server.send_allowing_redirect(request, bytes_max).await;
+        let is_unanswered = matches!(response, Err(OutboundError::Connection(_) | OutboundError::Timeout));
+        self.misses.lock().insert(target.origin(), if is_unanswered { misses + 1 } else { 0 });
+        Ok(response?)
     }
 
     /// Returns a client for `origin`. Third-party servers must be public, unless the configured server redirected to them
@@ -225,6 +229,17 @@ impl<'a> RemoteProvider<'a> {
 
         let server = OutboundClient::new(&origin.ascii_serialization(), &egress)?;
         Ok(servers.entry((origin, is_from_home)).or_insert(server).clone())
+    }
+}
+
+/// Returns the location to which `response` redirects. Any other response fails the download of `url`.
+fn require_redirect<'a>(url: &Url, response: &'a OutboundResponse) -> Result<&'a str> {
+    match response.redirect_target() {
+        Some(location) if !location.is_empty() => Ok(location),
+        _ => {
+            let retry_after = parse_retry_after(&response.headers);
+            Err(FetchError::Status { url: url.to_string(), status: response.status.as_u16(), retry_after })
+        }
     }
 }
 

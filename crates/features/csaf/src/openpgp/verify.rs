@@ -1,7 +1,5 @@
 //! Reads other providers' keys, and verifies their detached signatures.
 
-use std::borrow::Cow;
-
 use aws_lc_rs::digest::{SHA256, SHA384, SHA512, digest};
 use aws_lc_rs::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
 
@@ -94,26 +92,35 @@ impl Certificate {
                     subject = packet::encode_key_for_hashing(packet);
                     subkeys.push(ComponentKey { body: packet, binding: None, is_revoked: false });
                 }
-                SIGNATURE => {
-                    let Ok(signature) = Signature::read(packet) else { continue };
-                    let (component, signed_subject) = match (signature.kind, subkeys.last_mut()) {
-                        (DIRECT_KEY | KEY_REVOCATION, _) => (&mut primary, &[][..]),
-                        (GENERIC_CERTIFICATION..=POSITIVE_CERTIFICATION, _) => (&mut primary, subject.as_slice()),
-                        (SUBKEY_BINDING | SUBKEY_REVOCATION, Some(subkey)) => (subkey, subject.as_slice()),
-                        _ => continue,
-                    };
-
-                    // Anybody can append signatures to a certificate, so only those of the primary key count.
-                    let signed_data = [&packet::encode_key_for_hashing(body), signed_subject].concat();
-                    if signature.check(body, &signed_data).is_ok() {
-                        component.apply_self_signature(signature);
-                    }
-                }
+                SIGNATURE => apply_key_signature(packet, &subject, &mut primary, subkeys.last_mut()),
                 _ => {}
             }
         }
 
         Ok(Self { fingerprint: packet::fingerprint_text(body), signing_keys: select_signing_keys(&primary, &subkeys) })
+    }
+}
+
+/// Applies a signature packet to the key that it binds or revokes. `subject` is the user ID or subkey before it.
+fn apply_key_signature<'a>(
+    packet: &'a [u8],
+    subject: &[u8],
+    primary: &mut ComponentKey<'a>,
+    last_subkey: Option<&mut ComponentKey<'a>>,
+) {
+    let Ok(signature) = Signature::read(packet) else { return };
+    let primary_key = primary.body;
+    let (component, signed_subject) = match (signature.kind, last_subkey) {
+        (DIRECT_KEY | KEY_REVOCATION, _) => (primary, &[][..]),
+        (GENERIC_CERTIFICATION..=POSITIVE_CERTIFICATION, _) => (primary, subject),
+        (SUBKEY_BINDING | SUBKEY_REVOCATION, Some(subkey)) => (subkey, subject),
+        _ => return,
+    };
+
+    // Anybody can append signatures to a certificate, so only those of the primary key count.
+    let signed_data = [&packet::encode_key_for_hashing(primary_key), signed_subject].concat();
+    if signature.check(primary_key, &signed_data).is_ok() {
+        component.apply_self_signature(signature);
     }
 }
 
@@ -257,6 +264,40 @@ impl<'a> Signature<'a> {
         let s = pad_with_leading_zeros(values.read_integer()?, width)?;
         Ok([r, s].concat())
     }
+
+    /// Checks that this signature, made at `created`, is unexpired and covers `document`.
+    fn check_document(
+        &self,
+        document: &[u8],
+        certificates: &[Certificate],
+        created: usize,
+        now: u64,
+    ) -> Result<(), PgpError> {
+        let expiry = compute_expiry(created, self.read_numeric_subpacket(SIGNATURE_LIFETIME));
+        if expiry as u64 <= now {
+            return Err(Mismatch);
+        }
+
+        match self.kind {
+            BINARY_DOCUMENT => self.check_with_any_key(document, certificates, created),
+            TEXT_DOCUMENT => self.check_with_any_key(&convert_to_crlf(document), certificates, created),
+            _ => Err(Mismatch),
+        }
+    }
+
+    /// Tries each key that was valid at the time of signing. One match is enough.
+    fn check_with_any_key(&self, data: &[u8], certificates: &[Certificate], created: usize) -> Result<(), PgpError> {
+        let mut error = Mismatch;
+        let keys = certificates.iter().flat_map(|certificate| &certificate.signing_keys);
+        for (key, _) in keys.filter(|(_, expiry)| created < *expiry) {
+            match self.check(key, data) {
+                Ok(()) => return Ok(()),
+                Err(Unsupported) => error = Unsupported,
+                Err(_) => {}
+            }
+        }
+        Err(error)
+    }
 }
 
 fn pad_with_leading_zeros(integer: &[u8], length: usize) -> Result<Vec<u8>, PgpError> {
@@ -278,25 +319,10 @@ pub(crate) fn verify(document: &[u8], file: &[u8], certificates: &[Certificate],
         if signature.hash == SHA_1 {
             return Err(Unsupported);
         }
-        let is_expired = compute_expiry(created, signature.read_numeric_subpacket(SIGNATURE_LIFETIME)) as u64 <= now;
-        if is_expired {
-            continue;
-        }
-
-        let signed_data = match signature.kind {
-            BINARY_DOCUMENT => Cow::Borrowed(document),
-            TEXT_DOCUMENT => Cow::Owned(convert_to_crlf(document)),
-            _ => continue,
-        };
-
-        // Try each key that was valid at the time of signing. One match is enough.
-        let keys = certificates.iter().flat_map(|certificate| &certificate.signing_keys);
-        for (key, _) in keys.filter(|(_, expiry)| created < *expiry) {
-            match signature.check(key, &signed_data) {
-                Ok(()) => return Ok(()),
-                Err(Unsupported) => error = Unsupported,
-                Err(_) => {}
-            }
+        match signature.check_document(document, certificates, created, now) {
+            Ok(()) => return Ok(()),
+            Err(Unsupported) => error = Unsupported,
+            Err(_) => {}
         }
     }
 
