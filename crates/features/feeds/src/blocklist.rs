@@ -91,40 +91,45 @@ impl<S: Send + Sync> FromRequestParts<S> for BlockListRequest {
 
     /// Validates the query parameters, and then identifies the caller.
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, HttpError> {
-        let parameters = Query::<BlockListParams>::try_from_uri(&parts.uri);
-        let Query(BlockListParams { r#type, last, tlp, min_score, comments, limit, scheme }) =
-            parameters.map_err(|error| HttpError::bad_request(error.body_text()))?;
-
-        let kinds = parse_kinds(r#type.as_deref())?;
-        if limit == Some(0) {
-            return Err(HttpError::bad_request("Invalid `limit`: expected at least 1. Omit it to get the whole list."));
-        }
-
-        let tlp = parse_intake_options(tlp.as_deref(), None)?.label;
-        let min_score = match min_score {
-            Some(text) => detection::parse_min_score(&text).map_err(HttpError::bad_request)?,
-            None => 0,
-        };
-        let span_s = match last {
-            Some(text) => Some(duration::parse_seconds(&text).map_err(HttpError::bad_request)?),
-            None => None,
-        };
-
-        let filter = BlockListFilter {
-            syntax: BlockListSyntax::Text,
-            kinds,
-            span_s,
-            tlp: tlp.unwrap_or(Tlp::Red),
-            min_score,
-            keeps_scheme: scheme.unwrap_or(true),
-            is_ranked: limit.is_some(),
-        };
-        let limit = limit.unwrap_or(usize::MAX);
+        let query = Query::<BlockListParams>::try_from_uri(&parts.uri);
+        let Query(params) = query.map_err(|error| HttpError::bad_request(error.body_text()))?;
+        let filter = parse_filter(&params)?;
+        let limit = params.limit.unwrap_or(usize::MAX);
         let known_etags = parts.headers.get_all(IF_NONE_MATCH).iter().cloned().collect();
 
         let caller = Caller::from_request_parts(parts, state).await?;
-        Ok(Self { caller, filter, comments, limit, known_etags })
+        Ok(Self { caller, filter, comments: params.comments, limit, known_etags })
     }
+}
+
+/// Validates the query parameters of a block list request, and turns them into a filter.
+fn parse_filter(params: &BlockListParams) -> Result<BlockListFilter, HttpError> {
+    let kinds = parse_kinds(params.r#type.as_deref())?;
+    if params.limit == Some(0) {
+        return Err(HttpError::bad_request("Invalid `limit`: expected at least 1. Omit it to get the whole list."));
+    }
+
+    // A parameter that is omitted excludes nothing.
+    let tlp = parse_intake_options(params.tlp.as_deref(), None)?.label.unwrap_or(Tlp::Red);
+    let min_score = match &params.min_score {
+        Some(text) => detection::parse_min_score(text).map_err(HttpError::bad_request)?,
+        None => 0,
+    };
+    let span_s = match &params.last {
+        Some(text) => Some(duration::parse_seconds(text).map_err(HttpError::bad_request)?),
+        None => None,
+    };
+
+    Ok(BlockListFilter {
+        syntax: BlockListSyntax::Text,
+        kinds,
+        span_s,
+        tlp,
+        min_score,
+        keeps_scheme: params.scheme.unwrap_or(true),
+        // A list that is cut short must have its best values first.
+        is_ranked: params.limit.is_some(),
+    })
 }
 
 /// Parses the `type` parameter. The result is sorted, so that equal requests share a cached list.

@@ -74,26 +74,13 @@ pub fn run(client: &ControlClient, command: &BlocklistCommand, output: Output) -
 
 /// Formats the table of sources, followed by the objects that await a decision and any warning about PAP.
 fn format_status(status: &BlockListStatus) -> String {
-    let mut sources = Table::with_heading(0, &["source", "values", "daily limit", "waiting", "rejected"]);
-    let mut objects = Table::with_heading(0, &["waiting object", "source", "stored", "new values"]);
-    for source in &status.sources {
-        let name = &source.source;
-        let counts = [source.values, source.limit, source.waiting, source.rejected];
-        let [values, limit, waiting, rejected] = counts.map(|count| count.to_string());
-        sources.add_row([name, &values, &limit, &waiting, &rejected]);
-
-        for object in &source.waiting_objects {
-            objects.add_row([&object.uuid, name, &format_utc_time(object.stored), &object.values.to_string()]);
-        }
-    }
-
     let mut text = match status.in_use_since {
-        Some(_) => sources.render(),
+        Some(_) => render_sources(status),
         None => "Daily limits on new values are not enforced yet: they start when a client first fetches a non-empty block list.\n".to_owned(),
     };
 
     if status.sources.iter().any(|source| source.waiting > 0) {
-        text += &format!("\n{}\n", objects.render());
+        text += &format!("\n{}\n", render_waiting_objects(status));
         text += "Read them with `cresset show UUID`. Then run `cresset blocklist accept SOURCE` or `reject SOURCE`.\n";
     }
 
@@ -101,4 +88,26 @@ fn format_status(status: &BlockListStatus) -> String {
         text.push_str(&format!("\nwarning: {PAP_FINDING}\nhint: {PAP_REMEDY}\n"));
     }
     text
+}
+
+/// Renders the table of sources with their counts.
+fn render_sources(status: &BlockListStatus) -> String {
+    let mut table = Table::with_heading(0, &["source", "values", "daily limit", "waiting", "rejected"]);
+    for source in &status.sources {
+        let counts = [source.values, source.limit, source.waiting, source.rejected];
+        let [values, limit, waiting, rejected] = counts.map(|count| count.to_string());
+        table.add_row([&source.source, &values, &limit, &waiting, &rejected]);
+    }
+    table.render()
+}
+
+/// Renders the table of objects that await a decision.
+fn render_waiting_objects(status: &BlockListStatus) -> String {
+    let mut table = Table::with_heading(0, &["waiting object", "source", "stored", "new values"]);
+    for source in &status.sources {
+        for object in &source.waiting_objects {
+            table.add_row([&object.uuid, &source.source, &format_utc_time(object.stored), &object.values.to_string()]);
+        }
+    }
+    table.render()
 }

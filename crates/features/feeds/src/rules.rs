@@ -134,40 +134,63 @@ fn render_rule_set(
     let sizes = measure_files(reader, &handles, kind, ceiling)?;
     let included = select_fitting_files(sizes, SET_BYTES_MAX);
 
-    let mut omissions_named = 0;
     let membership = context.publisher.membership().snapshot();
-    let mut text = String::new();
-    let mut strictest = Tlp::Clear;
+    let mut writer =
+        RuleSetWriter { set: &mut set, included, omissions_named: 0, text: String::new(), strictest: Tlp::Clear };
     for handle in handles.iter().take_while(|_| !reader.is_cancelled()) {
-        let Some(variants) = reader.derive_cached(handle, |view| Some(RuleFileVariants::from_view(kind, &view)))?
-        else {
-            continue;
-        };
-        let Some((_, file)) = variants.find_fullest(ceiling) else { continue };
-
-        // Open the object, so that reading TLP:RED is logged even on a cache hit.
-        if file.tlp() == Tlp::Red && reader.open(handle)?.is_none() {
-            continue;
-        }
-
-        // A file that does not fit is replaced by a comment that names it.
         let origin = membership.roster.hub(&handle.origin).map_or(FORMER_MEMBER, |hub| hub.country.as_str());
-        let added = if included.contains(&file.digest()) {
-            set.add_checked(handle.object.uuid, origin, file)
-        } else if omissions_named < NAMED_MAX {
-            omissions_named += 1;
-            set.note(&format!("object {} from {origin}", handle.object.uuid.hyphenated()), "does not fit into 64 MiB")
-        } else {
-            continue;
-        };
-
-        if !added.is_empty() {
-            strictest = strictest.max(file.tlp());
+        let variants = reader.derive_cached(handle, |view| Some(RuleFileVariants::from_view(kind, &view)))?;
+        if let Some(variants) = variants
+            && let Some((_, file)) = variants.find_fullest(ceiling)
+        {
+            writer.add_file(reader, handle, origin, file)?;
         }
-        text.push_str(&added);
     }
 
-    Ok((text, strictest))
+    Ok((writer.text, writer.strictest))
+}
+
+/// The text of a rule set under construction.
+struct RuleSetWriter<'a> {
+    set: &'a mut RuleSet,
+    /// The digests of the files that fit.
+    included: BTreeSet<[u8; 32]>,
+    omissions_named: usize,
+    text: String,
+    strictest: Tlp,
+}
+
+impl RuleSetWriter<'_> {
+    /// Appends the rules of a file. A file that does not fit is replaced by a comment that names it.
+    fn add_file(
+        &mut self,
+        reader: &Reader<'_>,
+        handle: &ObjectHandle,
+        origin: &str,
+        file: &CheckedFile,
+    ) -> Result<(), HttpError> {
+        // Open the object, so that reading TLP:RED is logged even on a cache hit.
+        if file.tlp() == Tlp::Red && reader.open(handle)?.is_none() {
+            return Ok(());
+        }
+
+        let uuid = handle.object.uuid;
+        let added = if self.included.contains(&file.digest()) {
+            self.set.add_checked(uuid, origin, file)
+        } else if self.omissions_named < NAMED_MAX {
+            self.omissions_named += 1;
+            self.set.note(&format!("object {} from {origin}", uuid.hyphenated()), "does not fit into 64 MiB")
+        } else {
+            return Ok(());
+        };
+
+        // The set is labelled like the strictest file that contributes to it.
+        if !added.is_empty() {
+            self.strictest = self.strictest.max(file.tlp());
+        }
+        self.text.push_str(&added);
+        Ok(())
+    }
 }
 
 /// Returns the origin, digest and size of each file that has rules up to the label `ceiling`.

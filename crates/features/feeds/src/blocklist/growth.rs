@@ -52,14 +52,23 @@ pub(super) fn apply_growth_limit(
         find_base(object)?;
     }
     undecided.sort_by_key(|object| object.queue_position());
+    mark_waiting_objects(&accepted, undecided, decisions);
+    Ok(())
+}
 
+/// Marks the `undecided` objects that do not fit within the source's daily limit as waiting.
+fn mark_waiting_objects(
+    accepted: &[&BlockListObject],
+    undecided: Vec<&mut BlockListObject>,
+    decisions: &SourceDecisions,
+) {
     let unrejected = accepted.iter().copied().chain(undecided.iter().map(|object| &**object));
     let daily_limit = compute_daily_limit(unrejected, decisions);
-    let statuses = admit_within_limit(&accepted, &undecided, daily_limit);
+
+    let statuses = admit_within_limit(accepted, &undecided, daily_limit);
     for (object, status) in undecided.into_iter().zip(statuses) {
         object.listing_status = status;
     }
-    Ok(())
 }
 
 /// Returns how many new values a source may add within the window. Duplicate values count once.
@@ -96,36 +105,51 @@ fn admit_within_limit(
         }
     }
 
-    // The arrival time and growth of each admitted object that is still within the window.
-    let mut window = VecDeque::<(u64, usize)>::new();
-    let mut used = 0;
-    let mut statuses = Vec::with_capacity(undecided.len());
-    for object in undecided {
-        let (arrived, _) = object.queue_position();
-        while let Some(&(time, count)) = window.front()
-            && time + GROWTH_WINDOW_S <= arrived
-        {
-            used -= count;
-            window.pop_front();
-        }
+    let mut window = GrowthWindow { new_values, admitted: VecDeque::new(), used: 0, limit };
+    undecided.iter().map(|object| window.try_admit(object)).collect()
+}
 
-        let mut added: Vec<&str> = object.added_values().filter(|text| new_values.contains(text)).collect();
+/// The growth of one source within a sliding window of [`GROWTH_WINDOW_S`].
+struct GrowthWindow<'a> {
+    /// The values that no accepted or admitted object has.
+    new_values: HashSet<&'a str>,
+    /// The arrival time and growth of each admitted object that is still within the window.
+    admitted: VecDeque<(u64, usize)>,
+    used: usize,
+    limit: usize,
+}
+
+impl GrowthWindow<'_> {
+    /// Lists `object` if its new values fit within the limit, and otherwise makes it wait.
+    fn try_admit(&mut self, object: &BlockListObject) -> ListingStatus {
+        let (arrived, _) = object.queue_position();
+        self.advance_to(arrived);
+
+        let mut added: Vec<&str> = object.added_values().filter(|text| self.new_values.contains(text)).collect();
         added.dedup();
+
         // Values that replace those which a feed has dropped are not growth.
         let replaceable = object.base.as_ref().map_or(0, |base| base.replaceable);
         let growth = added.len().saturating_sub(replaceable);
-        if used + growth > limit {
-            statuses.push(ListingStatus::Waiting(added.len()));
-            continue;
+        if self.used + growth > self.limit {
+            return ListingStatus::Waiting(added.len());
         }
 
-        used += growth;
-        window.push_back((arrived, growth));
+        self.used += growth;
+        self.admitted.push_back((arrived, growth));
         for text in added {
-            new_values.remove(text);
+            self.new_values.remove(text);
         }
-        statuses.push(ListingStatus::Listed);
+        ListingStatus::Listed
     }
 
-    statuses
+    /// Forgets the growth that has left the window by `now`.
+    fn advance_to(&mut self, now: u64) {
+        while let Some(&(time, count)) = self.admitted.front()
+            && time + GROWTH_WINDOW_S <= now
+        {
+            self.used -= count;
+            self.admitted.pop_front();
+        }
+    }
 }

@@ -1,5 +1,6 @@
 //! Merges the value tables of all visible objects into one sorted block list, assessing each value from all of its reports.
 
+use std::cmp::Ordering;
 use std::hint::black_box;
 use std::ops::Range;
 use std::sync::Arc;
@@ -46,12 +47,28 @@ impl TableRowRef {
         let part = *parts.get(self.table as usize)?;
         Candidate::new(self, part, self.row as usize)
     }
+
+    /// Returns the key under which this row's value is sorted and merged.
+    fn to_value_key<'a>(self, parts: &[&'a BlockListObject], filter: &BlockListFilter) -> Option<ValueKey<'a>> {
+        let part = *parts.get(self.table as usize)?;
+        let row = part.table.rows.get(self.row as usize)?;
+        Some(filter.value_key(&part.table, row))
+    }
 }
 
 /// A row with the start of its text, which decides most comparisons.
 struct PrefixedRow {
     prefix: Prefix,
     position: TableRowRef,
+}
+
+impl PrefixedRow {
+    /// Orders rows by value. Reads their tables only if the prefixes are equal.
+    #[inline]
+    fn compare_values(&self, other: &Self, parts: &[&BlockListObject], filter: &BlockListFilter) -> Ordering {
+        let key = |row: &Self| row.position.to_value_key(parts, filter);
+        self.prefix.cmp(&other.prefix).then_with(|| key(self).cmp(&key(other)))
+    }
 }
 
 impl MergedBlockList {
@@ -64,67 +81,26 @@ impl MergedBlockList {
         now: u64,
     ) -> Self {
         let parts: Vec<&BlockListObject> = parts.filter(|part| !part.table.rows.is_empty()).collect();
-        let value_at = |position: TableRowRef| {
-            let part = *parts.get(position.table as usize)?;
-            let row = part.table.rows.get(position.row as usize)?;
-            Some(filter.value_key(&part.table, row))
-        };
 
         // Bring all reports of a value together. Each table is already sorted, and the stable sort merges such runs
         // efficiently.
         let mut sorted = collect_relevant_rows(&parts, filter);
-        sorted.sort_by(|a, b| a.prefix.cmp(&b.prefix).then_with(|| value_at(a.position).cmp(&value_at(b.position))));
-        let is_same_value =
-            |a: &PrefixedRow, b: &PrefixedRow| a.prefix == b.prefix && value_at(a.position) == value_at(b.position);
+        sorted.sort_by(|a, b| a.compare_values(b, &parts, filter));
 
-        let mut list = Self {
-            filter: filter.clone(),
-            counts: OutcomeCounts::default(),
-            digest: [0; 32],
-            valid: now..u64::MAX,
-            tables: parts.iter().map(|part| part.table.clone()).collect(),
-            entries: Vec::new(),
-            ranks: Vec::new(),
-        };
+        // Decide on each value from all of its reports.
+        let mut builder = BlockListBuilder::new(&parts, filter, now);
         let mut candidates = Vec::new();
-        let mut digest = BlockListHasher::default();
-        let mut ranked = Vec::<(Rank, TableRowRef)>::new();
-        let mut rows_done = 0;
-        let mut rows_prefetched = 0;
-
-        for reports in sorted.chunk_by(is_same_value) {
-            if rows_done >= rows_prefetched {
-                let upcoming = sorted.get(rows_done..).unwrap_or_default().iter().take(PREFETCH_ROWS);
-                list.prefetch(upcoming.map(|row| &row.position));
-                rows_prefetched = rows_done + PREFETCH_ROWS;
-            }
-            rows_done += reports.len();
-
-            // The verdict leaves in `candidates` only the reports that become entries.
+        for reports in sorted.chunk_by(|a, b| a.compare_values(b, &parts, filter).is_eq()) {
+            builder.prefetch_rows(&sorted, reports.len());
             candidates.clear();
             candidates.extend(reports.iter().filter_map(|report| report.position.to_candidate(&parts)));
+
+            // The verdict leaves in `candidates` only the reports that become entries.
             let verdict = Verdict::decide(&mut candidates, filter, guard, grouper, now);
-            list.counts.add(verdict.outcome);
-            list.valid.end = list.valid.end.min(verdict.until);
-
-            for entry in &candidates {
-                if filter.is_ranked {
-                    ranked.push((verdict.rank, entry.source));
-                } else {
-                    list.entries.push(entry.source);
-                    digest.add(&entry.part.table, entry.row, filter);
-                }
-            }
+            builder.add_value(&verdict, &candidates);
         }
 
-        if filter.is_ranked {
-            list.set_ranked_entries(ranked, &mut digest);
-            list.valid.end = list.valid.end.min(now + RANKED_AGE_MAX_S);
-        }
-
-        list.entries.shrink_to_fit();
-        list.digest = digest.finish();
-        list
+        builder.finish(now)
     }
 
     /// Stores the entries in the order of their rank, and adds them to `digest`.
@@ -186,6 +162,69 @@ impl MergedBlockList {
     fn row(&self, position: TableRowRef) -> Option<(&BlockValueTable, &BlockValueRow)> {
         let table: &BlockValueTable = self.tables.get(position.table as usize)?;
         Some((table, table.rows.get(position.row as usize)?))
+    }
+}
+
+/// A [`MergedBlockList`] under construction, to which values are added in sorted order.
+struct BlockListBuilder {
+    list: MergedBlockList,
+    digest: BlockListHasher,
+    /// The entries of a ranked list, whose order is known only at the end.
+    ranked: Vec<(Rank, TableRowRef)>,
+    rows_done: usize,
+    rows_prefetched: usize,
+}
+
+impl BlockListBuilder {
+    fn new(parts: &[&BlockListObject], filter: &BlockListFilter, now: u64) -> Self {
+        let list = MergedBlockList {
+            filter: filter.clone(),
+            counts: OutcomeCounts::default(),
+            digest: [0; 32],
+            valid: now..u64::MAX,
+            tables: parts.iter().map(|part| part.table.clone()).collect(),
+            entries: Vec::new(),
+            ranks: Vec::new(),
+        };
+        Self { list, digest: BlockListHasher::default(), ranked: Vec::new(), rows_done: 0, rows_prefetched: 0 }
+    }
+
+    /// Advances by `count` rows of `sorted`, and prefetches more once the prefetched rows are used up.
+    fn prefetch_rows(&mut self, sorted: &[PrefixedRow], count: usize) {
+        if self.rows_done >= self.rows_prefetched {
+            let upcoming = sorted.get(self.rows_done..).unwrap_or_default().iter().take(PREFETCH_ROWS);
+            self.list.prefetch(upcoming.map(|row| &row.position));
+            self.rows_prefetched = self.rows_done + PREFETCH_ROWS;
+        }
+        self.rows_done += count;
+    }
+
+    /// Counts the verdict on one value, and adds its entries.
+    fn add_value(&mut self, verdict: &Verdict, entries: &[Candidate<'_, TableRowRef>]) {
+        self.list.counts.add(verdict.outcome);
+        self.list.valid.end = self.list.valid.end.min(verdict.until);
+
+        for entry in entries {
+            if self.list.filter.is_ranked {
+                self.ranked.push((verdict.rank, entry.source));
+            } else {
+                self.list.entries.push(entry.source);
+                self.digest.add(&entry.part.table, entry.row, &self.list.filter);
+            }
+        }
+    }
+
+    /// Puts a ranked list in order, and completes the digest.
+    fn finish(self, now: u64) -> MergedBlockList {
+        let Self { mut list, mut digest, ranked, .. } = self;
+        if list.filter.is_ranked {
+            list.set_ranked_entries(ranked, &mut digest);
+            list.valid.end = list.valid.end.min(now + RANKED_AGE_MAX_S);
+        }
+
+        list.entries.shrink_to_fit();
+        list.digest = digest.finish();
+        list
     }
 }
 

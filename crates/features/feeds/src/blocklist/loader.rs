@@ -22,6 +22,14 @@ use super::table::BlockValueTable;
 /// The reports of one object as they count for the organisations that dispute them, by organisation and row.
 pub(super) type DisputedRows = BTreeMap<ObjectUuid, BTreeMap<usize, IndicatorReport>>;
 
+/// What sightings change about the rows of one object.
+#[derive(Default)]
+struct SightingEffects {
+    /// The changed reports that every organisation sees, by row.
+    sighted: Vec<(usize, IndicatorReport)>,
+    disputed: DisputedRows,
+}
+
 pub(super) struct ViewRefreshInputs<'a> {
     pub(super) context: &'a GatewayContext,
     pub(super) reader: &'a Reader<'a>,
@@ -48,30 +56,8 @@ impl ViewRefreshInputs<'_> {
         handle: &ObjectHandle,
         table: Arc<BlockValueTable>,
     ) -> Result<(BlockListObject, DisputedRows), StoreError> {
-        let mut sighted = Vec::new();
-        let mut disputed = DisputedRows::new();
-
-        if !table.rows.is_empty() {
-            let summaries = self.context.sightings.summarise_for_all_organisations(self.reader, handle)?;
-            let has_sightings = !summaries.is_empty() || !self.false_positives.is_empty();
-            let rows = if has_sightings { &*table.rows } else { &[] };
-
-            for (row_index, row) in rows.iter().enumerate() {
-                let mut sightings = summaries.get(&row.indicator).cloned().unwrap_or_default();
-                self.false_positives.add_to_sightings(&mut sightings, self.reader, table.text(row));
-
-                // To save memory, keep only the reports that sightings have changed.
-                let report = row.report.with_sightings(sightings.common);
-                if report != row.report {
-                    sighted.push((row_index, report));
-                }
-
-                for organisation in sightings.disputing_organisations() {
-                    let own_report = row.report.with_sightings(sightings.for_organisation(organisation));
-                    disputed.entry(*organisation).or_default().insert(row_index, own_report);
-                }
-            }
-        }
+        let SightingEffects { sighted, disputed } =
+            if table.rows.is_empty() { SightingEffects::default() } else { self.apply_sightings(handle, &table)? };
 
         let object = BlockListObject {
             benign: table.benign_rows(&self.guard),
@@ -83,6 +69,33 @@ impl ViewRefreshInputs<'_> {
             base: None,
         };
         Ok((object, disputed))
+    }
+
+    /// Works out how sightings, including reports of false positives, change each row of `table`.
+    fn apply_sightings(&self, handle: &ObjectHandle, table: &BlockValueTable) -> Result<SightingEffects, StoreError> {
+        let mut effects = SightingEffects::default();
+        let summaries = self.context.sightings.summarise_for_all_organisations(self.reader, handle)?;
+        if summaries.is_empty() && self.false_positives.is_empty() {
+            return Ok(effects);
+        }
+
+        for (row_index, row) in table.rows.iter().enumerate() {
+            let mut sightings = summaries.get(&row.indicator).cloned().unwrap_or_default();
+            self.false_positives.add_to_sightings(&mut sightings, self.reader, table.text(row));
+
+            // To save memory, keep only the reports that sightings have changed.
+            let report = row.report.with_sightings(sightings.common);
+            if report != row.report {
+                effects.sighted.push((row_index, report));
+            }
+
+            // An organisation that disputes the value gets a report of its own.
+            for organisation in sightings.disputing_organisations() {
+                let own_report = row.report.with_sightings(sightings.for_organisation(organisation));
+                effects.disputed.entry(*organisation).or_default().insert(row_index, own_report);
+            }
+        }
+        Ok(effects)
     }
 
     /// Applies the guard and the growth limits.
@@ -115,13 +128,9 @@ impl ViewRefreshInputs<'_> {
             return Ok(());
         }
 
-        let is_accepted = |version: &ObjectHandle| {
-            let stored = version.stored.0;
-            stored <= source.accepted_until && !source.is_rejected(&uuid, stored)
-        };
         let versions = self.list_unwithdrawn_versions(&uuid)?;
         let arrival = self.find_arrival(part, &versions, source)?;
-        let accepted = versions.into_iter().rfind(is_accepted);
+        let accepted = find_last_accepted(versions, &uuid, source);
         let version = accepted.as_ref().map(|handle| handle.object);
 
         // The earlier comparison still holds if it was made with the same version.
@@ -186,4 +195,16 @@ impl ViewRefreshInputs<'_> {
         let counted = dropped.filter(|value| !value.form().is_benign(&value.text, &self.guard));
         counted.map(|value| value.text.as_str()).collect::<HashSet<_>>().len()
     }
+}
+
+/// Returns the last of an object's `versions` that the decisions on its source accept.
+fn find_last_accepted(
+    versions: Vec<ObjectHandle>,
+    uuid: &ObjectUuid,
+    source: &SourceDecisions,
+) -> Option<ObjectHandle> {
+    versions.into_iter().rfind(|version| {
+        let stored = version.stored.0;
+        stored <= source.accepted_until && !source.is_rejected(uuid, stored)
+    })
 }

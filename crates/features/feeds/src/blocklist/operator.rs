@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -82,11 +83,9 @@ impl BlockLists {
         let request = Arc::new(());
         let hub = membership.roster.find(source).map_err(ServiceError::usage)?;
 
-        let summarise_hub = |view: &BlockListView| {
-            let parts: Vec<&BlockListObject> = view.parts.values().filter(|part| part.origin == hub.id).collect();
-            (summarise_source(&parts), list_waiting_versions(&parts))
-        };
-        let (before, waiting) = self.with_own_view(Arc::downgrade(&request), summarise_hub)?.unwrap_or_default();
+        // Look at what is waiting before the decision changes it.
+        let summary = self.with_own_view(Arc::downgrade(&request), |view| summarise_hub(view, &hub.id))?;
+        let (before, waiting) = summary.unwrap_or_default();
         if action == GrowthAction::Reject && waiting.is_empty() {
             let error = ServiceError::usage(format!("no values of {} are waiting", hub.domain));
             return Err(error.hint("to keep a listed value out, run `cresset benign add`"));
@@ -97,12 +96,7 @@ impl BlockLists {
         // Update the list of waiting sources now, without waiting for the next background check.
         self.with_own_view(Arc::downgrade(&request), |view| self.summarise_sources(view, false))?;
 
-        let values = match action {
-            GrowthAction::Accept | GrowthAction::Reject => before.waiting,
-            GrowthAction::AcceptRejected => before.waiting + before.rejected,
-            GrowthAction::Limit(_) => 0,
-        };
-        Ok((hub.domain.clone(), values))
+        Ok((hub.domain.clone(), count_decided_values(action, &before)))
     }
 
     /// Runs the background tasks. The lists are correct without them.
@@ -125,24 +119,9 @@ impl BlockLists {
     async fn monitor_growth(self: Arc<Self>, stop: CancellationToken) {
         let mut commits = self.context.access.subscribe_to_commits();
         loop {
-            // The check goes on only while `request` is alive.
-            let lists = self.clone();
-            let request = Arc::new(());
             let began = Instant::now();
-            let weak_request = Arc::downgrade(&request);
-            let mut check_task =
-                cresset_tasks::spawn_blocking(move || ReadLane::Bulk.run(|| lists.check_growth(weak_request)));
-
-            let outcome = stop.run_until_cancelled(&mut check_task).await;
-            match outcome {
-                Some(Ok(Err(error))) => tracing::warn!(%error, "cannot check the growth of block lists"),
-                Some(_) => {}
-                None => {
-                    // Cancel the check and wait for it, because it keeps the database open.
-                    drop(request);
-                    let _ = check_task.await;
-                    return;
-                }
+            if self.clone().run_growth_check(&stop).await.is_break() {
+                return;
             }
 
             // Pause in proportion to the time that the check took, so that it cannot occupy a core.
@@ -157,6 +136,26 @@ impl BlockLists {
         }
     }
 
+    /// Runs one check on a blocking thread. Breaks if `stop` is cancelled first.
+    async fn run_growth_check(self: Arc<Self>, stop: &CancellationToken) -> ControlFlow<()> {
+        // The check goes on only while `request` is alive.
+        let request = Arc::new(());
+        let weak_request = Arc::downgrade(&request);
+        let mut task = cresset_tasks::spawn_blocking(move || ReadLane::Bulk.run(|| self.check_growth(weak_request)));
+
+        let Some(outcome) = stop.run_until_cancelled(&mut task).await else {
+            // Cancel the check and wait for it, because it keeps the database open.
+            drop(request);
+            let _ = task.await;
+            return ControlFlow::Break(());
+        };
+
+        if let Ok(Err(error)) = outcome {
+            tracing::warn!(%error, "cannot check the growth of block lists");
+        }
+        ControlFlow::Continue(())
+    }
+
     /// Preloads new objects. Also records versions older than the growth window as accepted, so that they are not held back later
     /// when the source's older objects are removed.
     pub(super) fn check_growth(&self, request: Weak<()>) -> Result<(), ServiceError> {
@@ -165,18 +164,9 @@ impl BlockLists {
         self.cache.free_evicted();
         let cutoff = now.saturating_sub(GROWTH_WINDOW_S) / ACCEPT_STEP_S * ACCEPT_STEP_S;
 
-        let is_due = |hub: &HubId, parts: &[&BlockListObject]| {
-            let accepted_until = decisions.for_source(hub).accepted_until;
-            parts.iter().all(|part| !matches!(part.listing_status, ListingStatus::Waiting(_)))
-                && accepted_until < cutoff
-                && parts.iter().any(|part| accepted_until < part.stored)
-        };
-
         let due = self.with_own_view(request, |view| {
             self.summarise_sources(view, false);
-            Vec::from_iter(
-                group_by_source(view).into_iter().filter(|(hub, parts)| is_due(hub, parts)).map(|(hub, _)| hub),
-            )
+            find_sources_to_accept(view, &decisions, cutoff)
         })?;
         let due = due.unwrap_or_default();
         if due.is_empty() {
@@ -221,7 +211,12 @@ impl BlockLists {
         }
         sources.sort_by(|one, other| one.source.cmp(&other.source));
 
-        // Warn only once, when a source begins to wait.
+        self.update_waiting_sources(&sources);
+        sources
+    }
+
+    /// Remembers which of `sources` have waiting values. Warns only once, when a source begins to wait.
+    fn update_waiting_sources(&self, sources: &[SourceStatus]) {
         let mut waiting = self.waiting.lock();
         let now_waiting = sources.iter().filter(|status| status.waiting > 0).cloned().collect();
         let earlier = std::mem::replace(&mut *waiting, now_waiting);
@@ -232,9 +227,35 @@ impl BlockLists {
                 "new block list values are waiting for approval; run `cresset blocklist status`"
             );
         }
-
-        sources
     }
+}
+
+/// Returns the status of one source, and the UUID and storage time of its waiting objects.
+fn summarise_hub(view: &BlockListView, hub: &HubId) -> (SourceStatus, Vec<(ObjectUuid, u64)>) {
+    let parts: Vec<&BlockListObject> = view.parts.values().filter(|part| part.origin == *hub).collect();
+    (summarise_source(&parts), list_waiting_versions(&parts))
+}
+
+/// Counts the values that `action` accepts or rejects.
+fn count_decided_values(action: GrowthAction, before: &SourceStatus) -> usize {
+    match action {
+        GrowthAction::Accept | GrowthAction::Reject => before.waiting,
+        GrowthAction::AcceptRejected => before.waiting + before.rejected,
+        GrowthAction::Limit(_) => 0,
+    }
+}
+
+/// Finds the sources that have nothing waiting, and whose acceptance can advance to `cutoff`.
+fn find_sources_to_accept(view: &BlockListView, decisions: &GrowthDecisions, cutoff: u64) -> Vec<HubId> {
+    let mut due = Vec::new();
+    for (hub, parts) in group_by_source(view) {
+        let accepted_until = decisions.for_source(&hub).accepted_until;
+        let is_waiting = parts.iter().any(|part| matches!(part.listing_status, ListingStatus::Waiting(_)));
+        if !is_waiting && accepted_until < cutoff && parts.iter().any(|part| accepted_until < part.stored) {
+            due.push(hub);
+        }
+    }
+    due
 }
 
 /// Returns the UUID and storage time of each object that awaits a decision.

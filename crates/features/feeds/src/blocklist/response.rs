@@ -44,9 +44,7 @@ impl BlockListResponse<'_> {
             comments.extend(notices.iter().map(|notice| list.syntax().comment(notice)));
         }
 
-        // The ETag is weak, because it ignores the serial number of an RPZ zone.
-        let digest = NATIVE.digest(&[list.digest().as_slice(), comments.as_bytes()]);
-        let etag = format!("\"{:032x}\"", u128::from_be_bytes(digest.first_chunk().copied().unwrap_or_default()));
+        let etag = compute_etag(&list, &comments);
         let is_unchanged = self.known_etags.iter().any(|known| known.to_str().is_ok_and(|known| known.contains(&etag)));
 
         let headers = build_headers(&list, &etag);
@@ -57,53 +55,67 @@ impl BlockListResponse<'_> {
         }
 
         // Serial numbers wrap around (RFC 1982).
-        let mut text = list.syntax().heading(list.counts.strictest_label(), self.now as u32) + &comments;
-        if list.len < STREAMED_ENTRIES_MIN {
-            list.write_entries(0, list.len, &mut text);
-            return (headers, pap_header, notice, text).into_response();
-        }
-
-        let memory = LazyBodyMarker(list.memory_bytes() + CHUNKS_BYTES);
-        let mut response = (headers, pap_header, notice, stream_body(text, Arc::new(list))).into_response();
-        response.extensions_mut().insert(memory);
-        response
+        let preamble = list.syntax().heading(list.counts.strictest_label(), self.now as u32) + &comments;
+        (headers, pap_header, notice, render_body(preamble, list)).into_response()
     }
 
     /// Explains why the list is empty or incomplete. Counts only visible values, and names no source, which may be anonymous.
     fn build_notices(&self) -> Vec<String> {
-        let counts = &self.list.counts;
-        let mut notices = Vec::new();
-        let waiting = counts.get(Outcome::Waiting);
+        let mut notices = if self.list.len == 0 { self.explain_empty_list() } else { Vec::new() };
 
-        if self.list.len == 0 {
-            notices.push("The list is empty.".to_owned());
-            if self.is_withheld_by_pap {
-                notices.push(PAP_NOTICE.to_owned());
-            }
-
-            let reasons = [
-                (counts.get(Outcome::Benign), "are known as benign"),
-                (counts.get(Outcome::UnsafeWithoutScheme), "would match too much without their scheme"),
-                (counts.get(Outcome::Invalid), "are not valid now, or were reported as false positives"),
-                (counts.get(Outcome::LowScore), "have a score below min_score"),
-                (counts.get(Outcome::NotRecent), "are older than `last`"),
-                (counts.get(Outcome::Rejected), "the hub's operator has rejected"),
-            ];
-            for (count, reason) in reasons {
-                push_count_notice(&mut notices, count, reason);
-            }
-
-            let is_unexplained = notices.len() == 1 && waiting == 0;
-            if is_unexplained {
-                notices.push(
-                    "This account sees no detection indicator that matches the format and the parameters.".to_owned(),
-                );
-            }
-        }
-
+        let waiting = self.list.counts.get(Outcome::Waiting);
         push_count_notice(&mut notices, waiting, "wait for the hub's operator, because their source grew suddenly");
         notices
     }
+
+    /// Returns notices that tell the client why its block list has no entries.
+    fn explain_empty_list(&self) -> Vec<String> {
+        let mut notices = vec!["The list is empty.".to_owned()];
+        if self.is_withheld_by_pap {
+            notices.push(PAP_NOTICE.to_owned());
+        }
+
+        // Say how many values each check has excluded.
+        let reasons = [
+            (Outcome::Benign, "are known as benign"),
+            (Outcome::UnsafeWithoutScheme, "would match too much without their scheme"),
+            (Outcome::Invalid, "are not valid now, or were reported as false positives"),
+            (Outcome::LowScore, "have a score below min_score"),
+            (Outcome::NotRecent, "are older than `last`"),
+            (Outcome::Rejected, "the hub's operator has rejected"),
+        ];
+        for (outcome, reason) in reasons {
+            push_count_notice(&mut notices, self.list.counts.get(outcome), reason);
+        }
+
+        // If nothing was excluded or is waiting, there was nothing to list in the first place.
+        let is_unexplained = notices.len() == 1 && self.list.counts.get(Outcome::Waiting) == 0;
+        if is_unexplained {
+            notices.push(
+                "This account sees no detection indicator that matches the format and the parameters.".to_owned(),
+            );
+        }
+        notices
+    }
+}
+
+/// Computes the ETag of a list with its comments. It is weak, because it ignores the serial number of an RPZ zone.
+fn compute_etag(list: &ServedBlockList, comments: &str) -> String {
+    let digest = NATIVE.digest(&[list.digest().as_slice(), comments.as_bytes()]);
+    format!("\"{:032x}\"", u128::from_be_bytes(digest.first_chunk().copied().unwrap_or_default()))
+}
+
+/// Responds with `text` followed by the list's entries, which are streamed if there are many.
+fn render_body(mut text: String, list: ServedBlockList) -> Response {
+    if list.len < STREAMED_ENTRIES_MIN {
+        list.write_entries(0, list.len, &mut text);
+        return text.into_response();
+    }
+
+    let memory = LazyBodyMarker(list.memory_bytes() + CHUNKS_BYTES);
+    let mut response = stream_body(text, Arc::new(list)).into_response();
+    response.extensions_mut().insert(memory);
+    response
 }
 
 fn build_headers(list: &ServedBlockList, etag: &str) -> [(HeaderName, String); 8] {

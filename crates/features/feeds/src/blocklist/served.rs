@@ -80,17 +80,7 @@ impl ServedBlockList {
             }
         }
 
-        // Splice the replacements between the unchanged ranges of the shared list.
-        let mut segments = Vec::new();
-        let mut next = 0;
-        for ((rank, key), entries) in replacements {
-            let replaced = shared.find_entry_range(rank, key);
-            segments.push(Segment::Shared(next..replaced.start));
-            segments.extend(entries.into_iter().map(Segment::Own));
-            next = replaced.end;
-        }
-        segments.push(Segment::Shared(next..shared.len()));
-
+        let segments = splice_replacements(&shared, replacements);
         Self { len: segments.iter().map(Segment::len).sum(), truncated: 0, shared, segments, counts }
     }
 
@@ -136,6 +126,24 @@ impl ServedBlockList {
             offset += segment.len();
         }
     }
+}
+
+/// Splices the replacements between the unchanged ranges of the shared list.
+fn splice_replacements(
+    shared: &MergedBlockList,
+    replacements: BTreeMap<(Rank, ValueKey<'_>), Vec<String>>,
+) -> Vec<Segment> {
+    let mut segments = Vec::new();
+    let mut next = 0;
+    for ((rank, key), entries) in replacements {
+        let replaced = shared.find_entry_range(rank, key);
+        segments.push(Segment::Shared(next..replaced.start));
+        segments.extend(entries.into_iter().map(Segment::Own));
+        next = replaced.end;
+    }
+
+    segments.push(Segment::Shared(next..shared.len()));
+    segments
 }
 
 /// The values that an organisation's overlay touches, with their reports for everybody and for that organisation.

@@ -88,21 +88,15 @@ impl BlockLists {
         let inputs = self.load_refresh_inputs(&shared_reader)?;
         let guard = inputs.guard.clone();
 
+        // Catch up with the store. If anything has changed, the cached lists are outdated.
         let previous_digest = view.digest;
         view.refresh(&inputs)?;
         if view.digest != previous_digest {
             self.cache.drop_lists(client, previous_digest);
         }
 
-        // A full view drops its oldest objects. Refuse a list that would silently lack them.
         let now = self.now();
-        if filter.earliest_time(now) < view.complete_since {
-            let message = format!(
-                "The hub has more than {VALUES_MAX} values to block. Set `last` to a period that starts no earlier than {}.",
-                format_utc_time(view.complete_since)
-            );
-            return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
-        }
+        check_view_covers(view, filter.earliest_time(now))?;
 
         // Reuse the shared list if it is cached, and apply the organisation's own disputes on top.
         let key = ListKey { client: client.clone(), view_digest: view.digest, filter: filter.clone() };
@@ -168,4 +162,17 @@ impl BlockLists {
         }
         Ok(())
     }
+}
+
+/// Refuses a list that reaches back to objects which a full view has dropped, and would silently lack them.
+fn check_view_covers(view: &BlockListView, since: u64) -> Result<(), HttpError> {
+    if since >= view.complete_since {
+        return Ok(());
+    }
+
+    let message = format!(
+        "The hub has more than {VALUES_MAX} values to block. Set `last` to a period that starts no earlier than {}.",
+        format_utc_time(view.complete_since)
+    );
+    Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message))
 }

@@ -71,23 +71,8 @@ impl BlockValueTable {
         let mut rows = Vec::with_capacity(values.len());
         let mut texts = String::new();
         for (_, value) in values {
-            // Skip values over 64 KiB, which never occur in network traffic.
-            let Ok(start) = u32::try_from(texts.len()) else { continue };
-            let Ok(text_len) = u16::try_from(value.text.len()) else { continue };
-            let Ok(pattern_len) = u16::try_from(value.pattern.len()) else { continue };
-
-            texts.push_str(&value.text);
-            texts.push_str(&value.pattern);
             let report = value.times.to_report(version_time, reported);
-            rows.push(BlockValueRow {
-                start,
-                text_len,
-                pattern_len,
-                form: value.form(),
-                tlp: value.tlp,
-                indicator: value.indicator,
-                report,
-            });
+            rows.extend(pack_value(value, report, &mut texts));
         }
 
         Self {
@@ -126,6 +111,23 @@ impl BlockValueTable {
     pub(super) fn find(&self, text: &str) -> Option<usize> {
         self.rows.binary_search_by(|row| self.text(row).cmp(text)).ok()
     }
+}
+
+/// Appends a value to `texts`, and returns its row. Skips values over 64 KiB, which never occur in network traffic.
+fn pack_value(value: &ExtractedValue, report: IndicatorReport, texts: &mut String) -> Option<BlockValueRow> {
+    let row = BlockValueRow {
+        start: u32::try_from(texts.len()).ok()?,
+        text_len: u16::try_from(value.text.len()).ok()?,
+        pattern_len: u16::try_from(value.pattern.len()).ok()?,
+        form: value.form(),
+        tlp: value.tlp,
+        indicator: value.indicator,
+        report,
+    };
+
+    texts.push_str(&value.text);
+    texts.push_str(&value.pattern);
+    Some(row)
 }
 
 /// The first 16 bytes of a value, which settle most comparisons without reading its text.

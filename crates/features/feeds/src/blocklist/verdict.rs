@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use cresset_hub::access::SourceGrouper;
-use cresset_hub::detection::{ExclusionReason, IndicatorReport, assess_reports};
+use cresset_hub::detection::{ExclusionReason, IndicatorReport, ValueAssessment, assess_reports};
 use cresset_interop::benign::Guard;
 use cresset_interop::blocklist::BlockListSyntax;
 use cresset_protocol::object::marking::Tlp;
@@ -104,47 +104,63 @@ impl Verdict {
         grouper: &mut SourceGrouper,
         now: u64,
     ) -> Self {
-        // Assess the value from the reports that the growth limit does not hold back.
-        let released = candidates.iter().filter(|candidate| candidate.listing_status == ListingStatus::Listed);
-        // Sources affect only the score, and one report is one source.
-        let assessment = if candidates.len() > 1 && (filter.min_score > 0 || filter.is_ranked) {
-            let sources: Vec<_> = released.clone().map(|candidate| &candidate.part.table.source).collect();
-            let groups = grouper.group_by_source(&sources);
-            assess_reports(groups.reporters.iter().copied().zip(released.map(|candidate| candidate.report)), now)
-        } else {
-            assess_reports(released.map(|candidate| (None, candidate.report)), now)
-        };
-
+        let assessment = assess_released(candidates, filter, grouper, now);
         if let Some(outcome) = find_static_exclusion(candidates, filter, guard) {
             candidates.clear();
             return Self { outcome, rank: Rank::default(), until: u64::MAX };
         }
 
-        // The remaining checks depend on the time, so the verdict records when it may change.
         candidates
             .retain(|candidate| candidate.listing_status == ListingStatus::Listed && candidate.report.is_valid(now));
+        let strictest_label = candidates.iter().map(|candidate| candidate.row.tlp).max();
+        let verdict = Self::from_assessment(&assessment, strictest_label, filter, now);
+        match verdict.outcome {
+            Outcome::Listed(_) => deduplicate_entries(candidates, filter.syntax),
+            _ => candidates.clear(),
+        }
+        verdict
+    }
+
+    /// Applies the checks that depend on the time. `label` is the strictest among the valid reports, if there are any.
+    fn from_assessment(assessment: &ValueAssessment, label: Option<Tlp>, filter: &BlockListFilter, now: u64) -> Self {
         let until = assessment.next_change_time(filter.min_score).unwrap_or(u64::MAX);
         let recent_until = match filter.span_s {
             Some(span) => assessment.recent.saturating_add(span).saturating_add(1),
             None => u64::MAX,
         };
 
-        let strictest_label = candidates.iter().map(|candidate| candidate.row.tlp).max();
-        let outcome = match (assessment.exclusion_reason(filter.min_score), strictest_label) {
+        let outcome = match (assessment.exclusion_reason(filter.min_score), label) {
             (Some(ExclusionReason::LowScore { .. }), _) => Outcome::LowScore,
             (Some(_), _) | (None, None) => Outcome::Invalid,
             (None, Some(_)) if recent_until <= now => Outcome::NotRecent,
             (None, Some(tlp)) => {
-                deduplicate_entries(candidates, filter.syntax);
                 let seen = u32::try_from(assessment.seen).unwrap_or(u32::MAX);
                 let rank = if filter.is_ranked { Reverse((assessment.score(), seen)) } else { Rank::default() };
                 return Self { outcome: Outcome::Listed(tlp), rank, until: until.min(recent_until) };
             }
         };
-
-        candidates.clear();
         Self { outcome, rank: Rank::default(), until }
     }
+}
+
+/// Assesses a value from the reports that the growth limit does not hold back.
+fn assess_released<S>(
+    candidates: &[Candidate<'_, S>],
+    filter: &BlockListFilter,
+    grouper: &mut SourceGrouper,
+    now: u64,
+) -> ValueAssessment {
+    let released = candidates.iter().filter(|candidate| candidate.listing_status == ListingStatus::Listed);
+
+    // Sources affect only the score, and one report is one source.
+    let needs_score = filter.min_score > 0 || filter.is_ranked;
+    if candidates.len() <= 1 || !needs_score {
+        return assess_reports(released.map(|candidate| (None, candidate.report)), now);
+    }
+
+    let sources: Vec<_> = released.clone().map(|candidate| &candidate.part.table.source).collect();
+    let groups = grouper.group_by_source(&sources);
+    assess_reports(groups.reporters.iter().copied().zip(released.map(|candidate| candidate.report)), now)
 }
 
 /// Applies the checks that do not depend on the time. Returns an outcome if they exclude the value.

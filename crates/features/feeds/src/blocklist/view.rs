@@ -80,11 +80,8 @@ impl BlockListView {
 
     /// Records which objects must be loaded again: those that changed since the last refresh, or else all of them.
     fn mark_stale_objects(&mut self, inputs: &ViewRefreshInputs<'_>) -> Result<(), ServiceError> {
-        let ViewRefreshInputs { reader, guard, decisions, false_positives, .. } = inputs;
-        if let Some(before) = &self.false_positives {
-            self.stale.append(&mut inputs.context.sightings.find_affected_objects(before, false_positives)?);
-        }
-        self.false_positives = Some(false_positives.clone());
+        let ViewRefreshInputs { reader, guard, decisions, .. } = inputs;
+        self.update_false_positives(inputs)?;
 
         let (checkpoint, changed) = reader.find_changes_since(self.checkpoint.take().as_ref())?;
         // If the view is full, a withdrawal can make room for objects that did not fit, which only a full pass finds.
@@ -95,18 +92,30 @@ impl BlockListView {
             || self.decisions.revision != decisions.revision
             || self.guard_generation != guard.generation();
 
-        if let Some(mut changed) = changed {
-            self.stale.append(&mut changed);
-        } else {
-            // Start a pass over all objects, from the lowest UUID.
-            self.stale.clear();
-            self.complete_since = 0;
-            self.unread_from = Some(ObjectUuid([0; 16]));
-            self.needs_recompute = true;
+        match changed {
+            Some(mut changed) => self.stale.append(&mut changed),
+            None => self.start_full_pass(),
         }
 
         self.checkpoint = Some(checkpoint);
         Ok(())
+    }
+
+    /// Adopts the current false positives, and marks the objects that their changes affect as stale.
+    fn update_false_positives(&mut self, inputs: &ViewRefreshInputs<'_>) -> Result<(), ServiceError> {
+        if let Some(before) = &self.false_positives {
+            self.stale.append(&mut inputs.context.sightings.find_affected_objects(before, &inputs.false_positives)?);
+        }
+        self.false_positives = Some(inputs.false_positives.clone());
+        Ok(())
+    }
+
+    /// Starts a pass over all objects, from the lowest UUID.
+    fn start_full_pass(&mut self) {
+        self.stale.clear();
+        self.complete_since = 0;
+        self.unread_from = Some(ObjectUuid([0; 16]));
+        self.needs_recompute = true;
     }
 
     /// Takes one step of a pass over all objects. Returns where the next begins.

@@ -60,11 +60,7 @@ impl Connector for ListConnector {
         self.handle.set_problem(None);
 
         // Make the next downloads conditional, but stop well before the edition needs renewal or expires.
-        for (validator, condition) in [(ETAG, IF_NONE_MATCH), (LAST_MODIFIED, IF_MODIFIED_SINCE)] {
-            if let Some(value) = download.headers.get(validator) {
-                self.conditions.insert(condition, value.clone());
-            }
-        }
+        self.remember_validators(&download.headers);
         self.conditions_expire = now + (EDITION_RENEWAL_S / 2).min(retain_s.unwrap_or(u64::MAX) / 4);
         Ok(StepProgress::Idle)
     }
@@ -104,6 +100,15 @@ impl ListConnector {
             status => {
                 let problem = Problem::hinted(format!("the server returned {status}"), "check `url` and `key_file`");
                 Err(ConnectorFailure::new(&problem).with_retry_after(parse_retry_after(&response.headers)))
+            }
+        }
+    }
+
+    /// Turns the `ETag` and `Last-Modified` of a response into conditions for the next request.
+    fn remember_validators(&mut self, headers: &HeaderMap) {
+        for (validator, condition) in [(ETAG, IF_NONE_MATCH), (LAST_MODIFIED, IF_MODIFIED_SINCE)] {
+            if let Some(value) = headers.get(validator) {
+                self.conditions.insert(condition, value.clone());
             }
         }
     }
