@@ -83,6 +83,11 @@ pub(crate) async fn get(
     let (page, progress, consumer) = read_as(&access, caller, OUTPUT, read).await?;
     pad_search(started).await;
 
+    Ok(build_response(page, consumer, progress))
+}
+
+/// Responds with a page of events. The progress of a named consumer is saved only once the body has been sent.
+fn build_response(page: IntelMqPage, consumer: Option<Consumer>, progress: ConsumerProgress) -> Response {
     let headers = [
         ("content-type", "application/x-ndjson".to_owned()),
         ("cache-control", "no-store".to_owned()),
@@ -91,11 +96,11 @@ pub(crate) async fn get(
         ("x-skipped-elements-count", page.skipped.to_string()),
     ];
     let Some(consumer) = consumer else {
-        return Ok((headers, page.text).into_response());
+        return (headers, page.text).into_response();
     };
 
     let body = stream_then_save_progress(page.text.into(), consumer, progress);
-    Ok((headers, Extension(StreamingBodyMarker), body).into_response())
+    (headers, Extension(StreamingBodyMarker), body).into_response()
 }
 
 /// Reads the next page of events, and returns it with the progress to save once it has been sent.
@@ -106,13 +111,7 @@ fn read_page(
     consumer: Option<&Consumer>,
 ) -> Result<(IntelMqPage, ConsumerProgress), HttpError> {
     let limit = options.limit.unwrap_or(LIMIT_DEFAULT);
-    if !(1..=LIMIT_MAX).contains(&limit) {
-        return Err(HttpError::bad_request(format!("`limit` must be between 1 and {LIMIT_MAX}.")));
-    }
-    if options.overlap && consumer.is_none() {
-        return Err(HttpError::bad_request("`overlap` needs a `consumer`."));
-    }
-
+    check_page_options(limit, options, consumer)?;
     let pager = build_pager(context, reader, options)?;
     let stored = match consumer {
         Some(consumer) => consumer.load_progress()?,
@@ -140,12 +139,28 @@ fn read_page(
         deferred: (deferred_before, deferred_after),
     };
 
+    // On request, repeat the previous page, in case the consumer has lost it.
     if options.overlap
         && let Some(resumed) = &resumed
     {
         page.text.insert_str(0, &repeat_previous_page(&pager, resumed, limit)?);
     }
     Ok((page, progress))
+}
+
+/// Refuses a limit that is out of range, and an overlap without a consumer.
+fn check_page_options(
+    limit: usize,
+    options: &CollectEventsParams,
+    consumer: Option<&Consumer>,
+) -> Result<(), HttpError> {
+    if !(1..=LIMIT_MAX).contains(&limit) {
+        return Err(HttpError::bad_request(format!("`limit` must be between 1 and {LIMIT_MAX}.")));
+    }
+    if options.overlap && consumer.is_none() {
+        return Err(HttpError::bad_request("`overlap` needs a `consumer`."));
+    }
+    Ok(())
 }
 
 /// Creates a pager that applies the request's `last` and `min_score`.

@@ -116,11 +116,8 @@ pub(crate) async fn post(
 
     let Query(SubmitEventsParams { route_victims }) =
         options.map_err(|error| HttpError::bad_request(error.body_text()))?;
-    let is_own_organisation = matches!(caller.kind, ClientKind::Organisation | ClientKind::Person);
-    if route_victims && !(caller.publishes && is_own_organisation) {
-        return Err(HttpError::forbidden(
-            "Only publishing accounts of the hub's own organisation may route victim events to other countries.",
-        ));
+    if route_victims {
+        check_may_route_victims(&caller)?;
     }
 
     let body = read_body(body, BODY_BYTES_MAX).await?;
@@ -133,6 +130,17 @@ pub(crate) async fn post(
     };
     let receipt = cresset_tasks::spawn_blocking(task).await.map_err(|error| HttpError::internal(&error))??;
     Ok((StatusCode::ACCEPTED, Json(receipt)))
+}
+
+/// Checks that the caller may send events about victims to the hubs of their countries.
+fn check_may_route_victims(caller: &Caller) -> Result<(), HttpError> {
+    let is_own_organisation = matches!(caller.kind, ClientKind::Organisation | ClientKind::Person);
+    if caller.publishes && is_own_organisation {
+        return Ok(());
+    }
+    Err(HttpError::forbidden(
+        "Only publishing accounts of the hub's own organisation may route victim events to other countries.",
+    ))
 }
 
 impl EventIntake {
@@ -155,41 +163,40 @@ impl EventIntake {
             return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
         }
 
-        let mut chunks = Vec::new();
-        let mut screening = self.suppressions.start_screening().map_err(ServiceError::from)?;
-        for (group, events) in groups {
-            for run in split_into_batches(&events) {
-                let mut valid = Vec::with_capacity(run.len());
-                keep_publishable(&group, run, &mut screening, &mut valid, &mut receipt)?;
-                if valid.is_empty() {
-                    continue;
-                }
-
-                receipt.accepted += valid.len();
-                if group.notify.is_some() {
-                    receipt.routed += valid.len();
-                }
-                chunks.push((group.clone(), valid.len(), valid.join(",")));
-            }
-        }
+        // Screen the events now, while the client can still be told which ones are refused.
+        let chunks = self.screen_into_chunks(groups, &mut receipt)?;
         receipt.errors.sort_by_key(|error| error.event);
-
-        // With nothing to store, the request succeeds only if all its events were skipped as already shared.
         if chunks.is_empty() {
-            if let Some(InvalidEventReport { event, line, cause }) = receipt.errors.first() {
-                return Err(HttpError::bad_request(format!("Event {event} in line {line} is invalid: {cause}.")));
-            }
-            if receipt.skipped == 0 {
-                return Err(HttpError::bad_request("The request has no event."));
-            }
-            return Ok(receipt);
+            return receipt.require_all_skipped();
         }
 
+        // Acknowledge the events only once they are on disk.
         self.spool.add(chunks, self.hub.now()).map_err(|error| match error.kind {
             ErrorKind::Busy => HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error.message),
             _ => error.into(),
         })?;
         Ok(receipt)
+    }
+
+    /// Drops the events that cannot be published. Returns the rest as chunks: group, number of events and JSON.
+    fn screen_into_chunks(
+        &self,
+        groups: BTreeMap<BatchGroupKey, Vec<PostedIntelMqEvent>>,
+        receipt: &mut SubmitEventsResponse,
+    ) -> Result<Vec<(BatchGroupKey, usize, String)>, ServiceError> {
+        let mut chunks = Vec::new();
+        let mut screening = self.suppressions.start_screening()?;
+        for (group, events) in groups {
+            for run in split_into_batches(&events) {
+                let mut valid = Vec::with_capacity(run.len());
+                keep_publishable(&group, run, &mut screening, &mut valid, receipt)?;
+                if !valid.is_empty() {
+                    receipt.record_accepted(&group, valid.len());
+                    chunks.push((group.clone(), valid.len(), valid.join(",")));
+                }
+            }
+        }
+        Ok(chunks)
     }
 
     /// Parses the posted events and groups those that can share a batch. Invalid and skipped events are counted in
@@ -242,6 +249,25 @@ impl SubmitEventsResponse {
         if self.errors.len() < LISTED_MAX {
             self.errors.push(InvalidEventReport { event, line, cause });
         }
+    }
+
+    /// Counts accepted events, also as routed if their group notifies another country.
+    fn record_accepted(&mut self, group: &BatchGroupKey, count: usize) {
+        self.accepted += count;
+        if group.notify.is_some() {
+            self.routed += count;
+        }
+    }
+
+    /// Lets a request with nothing to store succeed only if all its events were skipped as already shared.
+    fn require_all_skipped(self) -> Result<Self, HttpError> {
+        if let Some(InvalidEventReport { event, line, cause }) = self.errors.first() {
+            return Err(HttpError::bad_request(format!("Event {event} in line {line} is invalid: {cause}.")));
+        }
+        if self.skipped == 0 {
+            return Err(HttpError::bad_request("The request has no event."));
+        }
+        Ok(self)
     }
 }
 

@@ -127,21 +127,42 @@ impl IntelMqPager<'_> {
             _ => 0,
         };
 
-        // Remember the first indicator that is not valid yet, so that a later page can send it.
-        let decisions = self.detector.assess_view(&authorised)?;
+        let omitted = self.assess_indicators(&authorised, handle, page)?;
+        let resume_at = self.fill_page(&authorised, &omitted, sent_before, limit, page);
+        page.next.within = resume_at.map(|sent| (version, sent));
+        Ok(resume_at.is_none())
+    }
+
+    /// Returns the indicators of an object to omit. Defers the first that is not valid yet to a later page.
+    fn assess_indicators(
+        &self,
+        authorised: &AuthorisedView,
+        handle: &ObjectHandle,
+        page: &mut IntelMqPage,
+    ) -> Result<HashSet<ObjectUuid>, HttpError> {
+        let decisions = self.detector.assess_view(authorised)?;
         let not_yet_valid = decisions.iter().filter(|(_, decision)| is_not_yet_valid(decision));
-        page.deferred
-            .extend(not_yet_valid.map(|(indicator, _)| to_deferred_indicator(indicator, handle.object.uuid.0)).min());
+        let first = not_yet_valid.map(|(indicator, _)| to_deferred_indicator(indicator, handle.object.uuid.0)).min();
+        page.deferred.extend(first);
 
-        let omitted: HashSet<ObjectUuid> = decisions
-            .into_iter()
-            .filter(|(_, decision)| self.should_omit(decision))
-            .map(|(indicator, _)| indicator.uuid)
-            .collect();
+        let omitted = decisions.into_iter().filter(|(_, decision)| self.should_omit(decision));
+        Ok(omitted.map(|(indicator, _)| indicator.uuid).collect())
+    }
 
+    /// Adds an object's events to `page`, except the first `sent_before`, which earlier pages had.
+    ///
+    /// If the page fills up, returns the number of events after which the next page must resume.
+    fn fill_page(
+        &self,
+        authorised: &AuthorisedView,
+        omitted: &HashSet<ObjectUuid>,
+        sent_before: usize,
+        limit: usize,
+        page: &mut IntelMqPage,
+    ) -> Option<usize> {
         let mut total = 0;
         let mut sent = sent_before;
-        let unconvertible = self.export_events(&authorised, |indicator, event| {
+        let unconvertible = self.export_events(authorised, |indicator, event| {
             // Count skipped events too, so that cursors stay correct when a decision changes.
             total += 1;
             if total <= sent_before || page.is_full(limit) {
@@ -161,11 +182,7 @@ impl IntelMqPager<'_> {
             page.skipped += unconvertible;
         }
 
-        let is_complete = sent >= total;
-        if !is_complete {
-            page.next.within = Some((version, sent));
-        }
-        Ok(is_complete)
+        (sent < total).then_some(sent)
     }
 
     /// Returns up to `limit` deferred events that are now valid in their object's current version, and the remaining deferrals.
@@ -194,15 +211,7 @@ impl IntelMqPager<'_> {
         let Some(authorised) = self.reader.get(&ObjectUuid(object))? else { return Ok(()) };
 
         // Deferred indicators sort by the time at which they become valid, and are sent in that order.
-        let mut unsent = BTreeSet::new();
-        for (indicator, decision) in self.detector.assess_view(&authorised)? {
-            let is_wanted = indicator.to_detect && (is_not_yet_valid(&decision) || !self.should_omit(&decision));
-            let position = to_deferred_indicator(&indicator, object);
-            if is_wanted && position >= first {
-                unsent.insert(position);
-            }
-        }
-
+        let unsent = self.list_unsent_indicators(&authorised, first)?;
         let due: HashSet<ObjectUuid> = unsent
             .iter()
             .take_while(|(valid_from, ..)| *valid_from <= self.now)
@@ -221,6 +230,24 @@ impl IntelMqPager<'_> {
             }
         });
         Ok(())
+    }
+
+    /// Lists an object's indicators, from `first` on, that are to be sent now or once they become valid.
+    fn list_unsent_indicators(
+        &self,
+        authorised: &AuthorisedView,
+        first: DeferredIndicator,
+    ) -> Result<BTreeSet<DeferredIndicator>, HttpError> {
+        let (_, _, object) = first;
+        let mut unsent = BTreeSet::new();
+        for (indicator, decision) in self.detector.assess_view(authorised)? {
+            let is_wanted = indicator.to_detect && (is_not_yet_valid(&decision) || !self.should_omit(&decision));
+            let position = to_deferred_indicator(&indicator, object);
+            if is_wanted && position >= first {
+                unsent.insert(position);
+            }
+        }
+        Ok(unsent)
     }
 
     /// Emits an object's events, and returns the number of indicators that cannot be converted.

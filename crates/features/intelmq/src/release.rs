@@ -104,23 +104,14 @@ impl SpoolPublisher {
             return Ok(());
         }
 
-        let BatchGroupKey { feed, notify, .. } = seal.group.clone();
-        // TLP:AMBER lets the receiving hub pass the notification on to the victim.
-        let default_tlp = notify.map(|_| Tlp::Amber);
-        let batch = Batch { uuid: seal.uuid, timestamp: Some(seal.time.0), feed, default_tlp, notify };
+        let batch = describe_batch(seal);
         let document = Arc::new(batch.write(&events).into_bytes());
         drop(events);
 
         // The account's permissions may have changed since it posted the events.
         let account = self.resolve_account(&seal.group);
-        if account.publishes && account.is_enabled() {
-            match self.publish(&account, &batch, document.clone()).await {
-                // A retry would fail too, and the events are already acknowledged, so submit them for review.
-                Err(error) if error.kind == ErrorKind::Invalid && self.context.publisher.check_ready().is_ok() => {
-                    tracing::warn!(%error, "IntelMQ events were refused and wait in `cresset contribution list`");
-                }
-                result => return result,
-            }
+        if self.try_publish(&account, &batch, &document).await? {
+            return Ok(());
         }
 
         let version = ObjectVersion(seal.time.0);
@@ -128,6 +119,28 @@ impl SpoolPublisher {
             NewSubmission { media_type: INTELMQ_MEDIA_TYPE, object: seal.uuid, version, title: batch.title() };
         block_in_place(|| self.context.submissions.submit(&account, submission, Arc::unwrap_or_clone(document)))
             .map(drop)
+    }
+
+    /// Publishes a batch. Returns `false` if it needs review, because the account or the content does not qualify.
+    async fn try_publish(
+        &self,
+        account: &Account,
+        batch: &Batch,
+        document: &Arc<Vec<u8>>,
+    ) -> Result<bool, ServiceError> {
+        if !account.publishes || !account.is_enabled() {
+            return Ok(false);
+        }
+
+        match self.publish(account, batch, document.clone()).await {
+            Ok(()) => Ok(true),
+            // A retry would fail too, and the events are already acknowledged, so submit them for review.
+            Err(error) if error.kind == ErrorKind::Invalid && self.context.publisher.check_ready().is_ok() => {
+                tracing::warn!(%error, "IntelMQ events were refused and wait in `cresset contribution list`");
+                Ok(false)
+            }
+            Err(error) => Err(error),
+        }
     }
 
     async fn publish(&self, account: &Account, batch: &Batch, native: Arc<Vec<u8>>) -> Result<(), ServiceError> {
@@ -174,4 +187,12 @@ impl SpoolPublisher {
         let removed = || Account { id: group.account, ..Account::for_connector("", organisation) };
         self.context.accounts.snapshot().get(&group.account).map_or_else(removed, |known| Account::clone(known))
     }
+}
+
+/// Builds the metadata with which a sealed batch is published.
+fn describe_batch(seal: &SealedEventBatch) -> Batch {
+    let BatchGroupKey { feed, notify, .. } = seal.group.clone();
+    // TLP:AMBER lets the receiving hub pass the notification on to the victim.
+    let default_tlp = notify.map(|_| Tlp::Amber);
+    Batch { uuid: seal.uuid, timestamp: Some(seal.time.0), feed, default_tlp, notify }
 }

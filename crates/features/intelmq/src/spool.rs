@@ -199,25 +199,34 @@ impl Spool {
 
             let item = SubjectDataItem::new("spooled IntelMQ events", number.0, None).with_rest_kept(chunk.events > 1);
             let should_erase = visit(item)?;
-            if !should_erase {
-                continue;
+            if should_erase {
+                self.replace_chunk(number, group, chunk, &select_unmatched_events(&text, needle)?)?;
             }
-            let remaining = select_unmatched_events(&text, needle)?;
-
-            // Block new chunks while this one is replaced. The index is rebuilt at its next use.
-            let _exclusive = self.adding.write();
-            let mut index = self.index.lock();
-            *index = None;
-
-            // Store the other events before removing the old chunk, so that a crash cannot lose them.
-            if !remaining.is_empty() {
-                let new_text = remaining.join(",");
-                let new_chunk = SpoolChunk { events: remaining.len() as u64, bytes: new_text.len() as u64, ..chunk };
-                self.stored.push(codec::encode(&SpoolRecord::Chunk(group, new_chunk)), new_text.into_bytes())?;
-            }
-            self.stored.remove(&[number])?;
         }
 
+        Ok(())
+    }
+
+    /// Replaces a stored chunk with one that has only the `remaining` events.
+    fn replace_chunk(
+        &self,
+        number: QueueNumber,
+        group: BatchGroupKey,
+        chunk: SpoolChunk,
+        remaining: &[String],
+    ) -> Result<(), ServiceError> {
+        // Block new chunks while this one is replaced. The index is rebuilt at its next use.
+        let _exclusive = self.adding.write();
+        let mut index = self.index.lock();
+        *index = None;
+
+        // Store the other events before removing the old chunk, so that a crash cannot lose them.
+        if !remaining.is_empty() {
+            let new_text = remaining.join(",");
+            let new_chunk = SpoolChunk { events: remaining.len() as u64, bytes: new_text.len() as u64, ..chunk };
+            self.stored.push(codec::encode(&SpoolRecord::Chunk(group, new_chunk)), new_text.into_bytes())?;
+        }
+        self.stored.remove(&[number])?;
         Ok(())
     }
 
