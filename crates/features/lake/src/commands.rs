@@ -65,6 +65,7 @@ fn format_export_summary(request: &ExportRequest, summary: &LakeSummary) -> Stri
     )
 }
 
+/// Formats one lake for `cresset lake status`: its location, content, health and row counts.
 fn format_status(lake: &LakeStatus) -> String {
     let account = escape_untrusted(lake.account.as_deref().unwrap_or_default());
     let content = match lake.content {

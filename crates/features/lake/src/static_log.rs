@@ -51,11 +51,7 @@ pub(crate) fn export_log(
     target.put(&checkpoint_path, head.note.into_bytes())?;
     summary.files_written = writer.files_written + 1;
 
-    for partial_folder in writer.replaced_partials {
-        for path in target.list(&partial_folder)? {
-            target.delete(&path)?;
-        }
-    }
+    writer.delete_replaced_partials()?;
     Ok(summary)
 }
 
@@ -124,6 +120,16 @@ impl TileWriter<'_> {
         }
         self.files_written += 1;
         self.target.put(&path, load_content()?)
+    }
+
+    /// Deletes the partial tiles that have been replaced.
+    fn delete_replaced_partials(&self) -> Result<(), LakeError> {
+        for folder in &self.replaced_partials {
+            for path in self.target.list(folder)? {
+                self.target.delete(&path)?;
+            }
+        }
+        Ok(())
     }
 }
 

@@ -31,7 +31,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::manifest::{EMPTY, MANIFEST, Manifest, ManifestPart};
 use self::plan::LakePart;
-use self::render::{ParquetRenderer, RenderScope};
+use self::render::{ParquetRenderer, RenderScope, RenderedPart};
 use self::scan::{FeedScanner, short_hash};
 use self::state::LakeState;
 pub use self::state::LakeSummary;
@@ -67,6 +67,14 @@ pub(crate) struct LakeExporter<'a> {
 #[derive(Default)]
 pub(crate) struct ExportCache(Option<(LakeState, ReadCheckpoint)>);
 
+/// A lake that this hub may update.
+struct OpenedLake {
+    manifest: Manifest,
+    /// The manifest as the target stores it, if it has one.
+    manifest_bytes: Option<Vec<u8>>,
+    account: Arc<Account>,
+}
+
 /// A single update run. It is aborted if the policy changes.
 struct LakeUpdateRun<'a> {
     exporter: &'a LakeExporter<'a>,
@@ -79,48 +87,25 @@ impl LakeExporter<'_> {
     /// Exports the changes up to `head`, which must have been read before this call.
     pub(crate) fn update(&self, cache: &mut ExportCache, head: Cursor) -> Result<LakeSummary, LakeError> {
         // The cache is put back only on success, so the update after a failure starts from the manifest.
-        let mut cached = cache.0.take();
-
-        let has_versioning = match self.target.check_unversioned() {
-            Ok(()) => false,
-            Err(LakeError::Versioned) => true,
-            Err(error) => return Err(error),
-        };
-        let manifest_bytes = self.target.get(MANIFEST)?;
-        let (manifest, account_lookup) = self.claim_lake(manifest_bytes.as_deref())?;
-
-        // A lake that can no longer be updated is emptied, so that queries see no stale rows.
-        if has_versioning {
-            self.clear_tables(manifest, manifest_bytes)?;
-            return Err(LakeError::Versioned);
-        }
-        let account = match account_lookup {
-            Ok(account) => account,
-            Err(error) => {
-                self.clear_tables(manifest, manifest_bytes)?;
-                return Err(error);
-            }
-        };
-
+        let cached = cache.0.take();
+        let OpenedLake { manifest, manifest_bytes, account } = self.open_lake()?;
         let request = Arc::new(());
         let reader = self.create_reader(&account, &request);
 
         // A changed manifest means that the lake was emptied, restored or remounted.
-        cached =
+        let cached =
             cached.filter(|(state, _)| state.manifest_bytes == manifest_bytes && state.account == manifest.account);
         let (checkpoint, changed) = reader.find_changes_since(cached.as_ref().map(|(_, checkpoint)| checkpoint))?;
-        if changed.is_none() {
-            // Any object may have changed.
-            cached = None;
-        }
 
+        // The cached state is of use only if it is known which objects have changed.
         let mut state = match cached {
-            Some((state, _)) => state,
-            None => LakeState::load(self.target, &self.context.access, manifest)?,
+            Some((state, _)) if changed.is_some() => state,
+            _ => LakeState::load(self.target, &self.context.access, manifest)?,
         };
         state.manifest_bytes = manifest_bytes;
         state.files_written = 0;
 
+        // Rewrite the files that are out of date.
         let scanner = FeedScanner { context: self.context, reader: &reader };
         let update = LakeUpdateRun { exporter: self, account: &account, scanner, checkpoint: &checkpoint };
         update.run(&mut state, changed, head)?;
@@ -128,6 +113,25 @@ impl LakeExporter<'_> {
         let summary = state.summary();
         cache.0 = Some((state, checkpoint));
         Ok(summary)
+    }
+
+    /// Reads the lake's manifest, and finds the account whose data it holds.
+    fn open_lake(&self) -> Result<OpenedLake, LakeError> {
+        let versioning_check = match self.target.check_unversioned() {
+            result @ (Ok(()) | Err(LakeError::Versioned)) => result,
+            Err(error) => return Err(error),
+        };
+        let manifest_bytes = self.target.get(MANIFEST)?;
+        let (manifest, account_lookup) = self.claim_lake(manifest_bytes.as_deref())?;
+
+        match versioning_check.and(account_lookup) {
+            Ok(account) => Ok(OpenedLake { manifest, manifest_bytes, account }),
+            // A lake that can no longer be updated is emptied, so that queries see no stale rows.
+            Err(error) => {
+                self.clear_tables(manifest, manifest_bytes)?;
+                Err(error)
+            }
+        }
     }
 
     /// Checks who owns the lake. Returns the manifest updated with this hub and account, and the result of the account lookup.
@@ -203,12 +207,7 @@ impl LakeUpdateRun<'_> {
         // Delete the files that belong to no part.
         state.retain_files(target, |_| true)?;
 
-        let changed_hashes: Option<Vec<u32>> = changed.map(|objects| objects.iter().map(short_hash).collect());
-        for part in &mut state.parts {
-            if changed_hashes.as_ref().is_none_or(|hashes| part.may_contain_any(hashes)) {
-                self.scan_part(part, u64::MAX)?;
-            }
-        }
+        self.rescan_changed_parts(state, changed)?;
         self.append_parts(state, head)?;
 
         // Merging leaves files without a part. They are deleted before writing, so that no row exists twice.
@@ -222,6 +221,21 @@ impl LakeUpdateRun<'_> {
             let _ = state.retain_files(target, |part| !part.is_stale);
         }
         result
+    }
+
+    /// Scans each part that may contain one of the `changed` objects, or every part if they are unknown.
+    fn rescan_changed_parts(
+        &self,
+        state: &mut LakeState,
+        changed: Option<BTreeSet<ObjectUuid>>,
+    ) -> Result<(), LakeError> {
+        let changed_hashes: Option<Vec<u32>> = changed.map(|objects| objects.iter().map(short_hash).collect());
+        for part in &mut state.parts {
+            if changed_hashes.as_ref().is_none_or(|hashes| part.may_contain_any(hashes)) {
+                self.scan_part(part, u64::MAX)?;
+            }
+        }
+        Ok(())
     }
 
     /// Splits the change feed between the last part and `head` into new parts.
@@ -249,15 +263,13 @@ impl LakeUpdateRun<'_> {
 
     /// Replaces the files of every part that is out of date, in feed order.
     fn write_outdated_parts(&self, state: &mut LakeState) -> Result<(), LakeError> {
-        let LakeExporter { context, logs, target, stop, .. } = *self.exporter;
+        let LakeExporter { context, target, .. } = *self.exporter;
 
         // First remove the outdated fingerprints from the manifest: after a crash, such a file may have the old or
         // the new content.
         let mut pending = Vec::new();
         for (position, part) in state.parts.iter_mut().enumerate().filter(|(_, part)| !part.is_current()) {
-            part.written.objects = part.written.objects.filter(|written| *written == part.objects);
-            part.written.sightings = None;
-            let scope = if part.written.objects.is_some() { RenderScope::Sightings } else { RenderScope::All };
+            let scope = clear_outdated_fingerprints(part);
             pending.push((position, scope, part.after, part.until));
         }
         state.save_manifest(target, &context.access)?;
@@ -265,11 +277,7 @@ impl LakeUpdateRun<'_> {
 
         let mut last_saved = Instant::now();
         for (position, scope, after, until) in pending {
-            // The read permit, which limits concurrent reads, is released before writing, because the target may be slow.
-            let permit = self.acquire_read_permit()?;
-            let members = self.scanner.scan(after, until, u64::MAX)?.members;
-            let rendered = ParquetRenderer { scanner: &self.scanner, logs, scope, stop }.render(&members)?;
-            drop((permit, members));
+            let rendered = self.render_part(scope, after, until)?;
             state.replace_part_files(target, position, scope, rendered)?;
 
             // Save the progress now and then, so that an interrupted export can resume.
@@ -280,6 +288,14 @@ impl LakeUpdateRun<'_> {
         }
 
         state.save_manifest(target, &context.access)
+    }
+
+    /// Renders a range of the change feed. Holds a read permit only meanwhile, because the target may be slow.
+    fn render_part(&self, scope: RenderScope, after: Cursor, until: Cursor) -> Result<RenderedPart, LakeError> {
+        let LakeExporter { logs, stop, .. } = *self.exporter;
+        let _permit = self.acquire_read_permit()?;
+        let members = self.scanner.scan(after, until, u64::MAX)?.members;
+        ParquetRenderer { scanner: &self.scanner, logs, scope, stop }.render(&members)
     }
 
     /// Waits for a permit to read one part. Fails if the update was cancelled, or if the policy or account changed.
@@ -297,4 +313,15 @@ impl LakeUpdateRun<'_> {
         }
         Ok(permit)
     }
+}
+
+/// Forgets the fingerprints of an outdated part's files, and returns which tables must be rendered again.
+fn clear_outdated_fingerprints(part: &mut LakePart) -> RenderScope {
+    part.written.sightings = None;
+    if part.written.objects == Some(part.objects) {
+        return RenderScope::Sightings;
+    }
+
+    part.written.objects = None;
+    RenderScope::All
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::ControlFlow;
 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{ObjectHandle, Reader};
@@ -53,29 +54,14 @@ impl FeedScanner<'_> {
         let mut scanned = ScannedRange { members: Vec::new(), until: after, weight: 0 };
         let mut seen = BTreeSet::new();
 
-        'feed: while scanned.until < until {
+        while scanned.until < until {
             let page = self.context.access.feed(scanned.until, FEED_PAGE).next_page()?;
             let page_end = if page.more { page.next.min(until) } else { until };
             let mut rows: Vec<_> = page.into_stored_versions().take_while(|(cursor, _)| *cursor <= until).collect();
             let is_truncated = truncate_to_capacity(&mut rows, weight_max.saturating_sub(scanned.weight));
 
-            let uuids: Vec<_> = rows.iter().map(|(_, stored)| stored.object.uuid).collect();
-            let _prefetch = self.context.access.prefetch(&uuids);
-            let results = threads::map_in_parallel(&rows, |(_, stored)| self.load_current_object(stored));
-
-            for ((cursor, stored), result) in rows.iter().zip(results) {
-                scanned.until = *cursor;
-                let Some((weight, member)) = result? else { continue };
-                if !seen.insert(stored.object.uuid) {
-                    continue;
-                }
-
-                // A hidden object adds no member, but its weight counts: a policy change can make it visible.
-                scanned.weight += weight;
-                scanned.members.extend(member);
-                if scanned.weight >= weight_max {
-                    break 'feed;
-                }
+            if self.add_rows(&rows, weight_max, &mut seen, &mut scanned)?.is_break() {
+                break;
             }
 
             // After a truncated page, the next one starts at the first row that was dropped.
@@ -86,6 +72,36 @@ impl FeedScanner<'_> {
 
         self.drop_repaired_duplicates(&mut scanned)?;
         Ok(scanned)
+    }
+
+    /// Adds the objects of one page of the change feed to `scanned`. Breaks once their size reaches `weight_max`.
+    fn add_rows(
+        &self,
+        rows: &[(Cursor, ObjectHandle)],
+        weight_max: u64,
+        seen: &mut BTreeSet<ObjectUuid>,
+        scanned: &mut ScannedRange,
+    ) -> Result<ControlFlow<()>, StoreError> {
+        // Load the objects in parallel, then take them in feed order.
+        let uuids: Vec<_> = rows.iter().map(|(_, stored)| stored.object.uuid).collect();
+        let _prefetch = self.context.access.prefetch(&uuids);
+        let results = threads::map_in_parallel(rows, |(_, stored)| self.load_current_object(stored));
+
+        for ((cursor, stored), result) in rows.iter().zip(results) {
+            scanned.until = *cursor;
+            let Some((weight, member)) = result? else { continue };
+            if !seen.insert(stored.object.uuid) {
+                continue;
+            }
+
+            // A hidden object adds no member, but its weight counts: a policy change can make it visible.
+            scanned.weight += weight;
+            scanned.members.extend(member);
+            if scanned.weight >= weight_max {
+                return Ok(ControlFlow::Break(()));
+            }
+        }
+        Ok(ControlFlow::Continue(()))
     }
 
     pub(super) fn load_sightings(&self, member: &LakeObject) -> Result<(Vec<VisibleSighting>, u64), StoreError> {
@@ -133,6 +149,12 @@ impl FeedScanner<'_> {
             earlier.push(version);
         }
 
+        let fingerprint = self.fingerprint_versions(&earlier, &current);
+        Ok(Some(LakeObject { current, earlier, fingerprint }))
+    }
+
+    /// Computes a fingerprint of what the account sees of an object's versions.
+    fn fingerprint_versions(&self, earlier: &[LakeVersion], current: &LakeVersion) -> u64 {
         let membership = self.context.hub.membership();
         let facts = |visible: &LakeVersion| {
             let ObjectHandle { object, origin, stored, units, .. } = &visible.handle;
@@ -141,8 +163,8 @@ impl FeedScanner<'_> {
             let origin = hub.map(|hub| (hub.domain.clone(), object.log, object.index));
             (object.uuid, object.version, *stored, *units, visible.grant, origin)
         };
-        let facts: Vec<_> = earlier.iter().chain([&current]).map(facts).collect();
-        Ok(Some(LakeObject { current, earlier, fingerprint: fingerprint(&codec::encode(&facts)) }))
+        let facts: Vec<_> = earlier.iter().chain([current]).map(facts).collect();
+        fingerprint(&codec::encode(&facts))
     }
 
     /// Returns the version if policy lets the account see it. Bypasses the decision cache, which a full scan would flood.

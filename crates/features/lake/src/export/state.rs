@@ -136,17 +136,11 @@ impl LakeState {
     ) -> Result<(), LakeError> {
         let Some(mut written) = self.parts.get(position).map(|part| part.written.clone()) else { return Ok(()) };
 
-        // A table without rows has no file.
         for table in Table::ALL.into_iter().filter(|table| scope == RenderScope::All || *table == Table::Sightings) {
-            if let Some((content, rows)) = rendered.files.remove(&table) {
-                self.write_file(target, (table, written.number), content)?;
-                written.rows.insert(table, rows);
-            } else {
-                self.delete_file(target, (table, written.number))?;
-                written.rows.remove(&table);
-            }
+            self.replace_table_file(target, table, &mut rendered, &mut written)?;
         }
 
+        // Record the fingerprints of the new content, against which the next update compares.
         written.sightings = Some(rendered.sightings);
         if scope == RenderScope::All {
             written.objects = Some(rendered.objects);
@@ -158,6 +152,24 @@ impl LakeState {
             part.sightings = rendered.sightings;
             part.written = written;
             part.is_stale = false;
+        }
+        Ok(())
+    }
+
+    /// Writes one table of a rendered part, and records its row count. A table without rows has no file.
+    fn replace_table_file(
+        &mut self,
+        target: &dyn LakeTarget,
+        table: Table,
+        rendered: &mut RenderedPart,
+        written: &mut ManifestPart,
+    ) -> Result<(), LakeError> {
+        if let Some((content, rows)) = rendered.files.remove(&table) {
+            self.write_file(target, (table, written.number), content)?;
+            written.rows.insert(table, rows);
+        } else {
+            self.delete_file(target, (table, written.number))?;
+            written.rows.remove(&table);
         }
         Ok(())
     }

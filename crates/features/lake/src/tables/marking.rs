@@ -20,6 +20,13 @@ pub(super) fn encode_as_tags(marking: &Marking) -> String {
         tags.push(tag.to_owned());
     }
 
+    push_restriction_tags(marking, &mut tags);
+    push_usage_tags(marking, &mut tags);
+    serde_json::Value::from(tags).to_string()
+}
+
+/// Adds the tags that say who may have the data, and when.
+fn push_restriction_tags(marking: &Marking, tags: &mut Vec<String>) {
     // An empty list of recipients allows nobody and gets a tag. An empty list of exclusions means nothing.
     let restrictions = [
         ("releasable-to", marking.releasable_to.as_ref().map(join_with_commas)),
@@ -38,8 +45,10 @@ pub(super) fn encode_as_tags(marking: &Marking) -> String {
             tags.push(format_tag(predicate, &value));
         }
     }
+}
 
-    // These get one tag for each of their values.
+/// Adds one tag for each purpose, lawful basis, licence and classification.
+fn push_usage_tags(marking: &Marking, tags: &mut Vec<String>) {
     for (predicate, values) in [
         ("purpose", &marking.purposes),
         ("lawful-basis", &marking.lawful_bases),
@@ -48,8 +57,6 @@ pub(super) fn encode_as_tags(marking: &Marking) -> String {
     ] {
         tags.extend(values.iter().map(|value| format_tag(predicate, value)));
     }
-
-    serde_json::Value::from(tags).to_string()
 }
 
 fn format_tag(predicate: &str, value: &str) -> String {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use cresset_hub::sightings::VisibleSighting;
 use cresset_interop::alert::{ALERT_MEDIA_TYPE, Alert};
 use cresset_interop::fields::{last_modified, texts};
-use cresset_interop::indicator::indicators;
+use cresset_interop::indicator::{Indicator, indicators};
 use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
 use cresset_interop::json::{RebuiltMember, each_member};
 use cresset_interop::sightings::SightingKind;
@@ -113,11 +113,7 @@ impl<'a> ObjectRowBuilder<'a> {
             let Some(attribute_marking) = markings.get(&sighting.attribute) else { continue };
             let marking = attribute_marking.merge(reporter_marking.unwrap_or(attribute_marking));
 
-            let kind = match sighting.kind {
-                SightingKind::Seen => "seen",
-                SightingKind::FalsePositive => "false-positive",
-                SightingKind::Expired => "expired",
-            };
+            let kind = format_sighting_kind(sighting.kind);
             let uuid = sighting.uuid.hyphenated();
             let attribute = sighting.attribute.hyphenated();
             let cells =
@@ -184,27 +180,33 @@ impl<'a> ObjectRowBuilder<'a> {
                 None => self.current.shared_at(),
             };
 
-            let uuid = indicator.uuid.hyphenated();
-            let row_count = indicator.observables.len().max(1);
-            for row in 0..row_count {
-                let observable = indicator.observables.get(row);
-                let canonical = observable.map(ToString::to_string);
-                let cells = [
-                    text_cell(&uuid),
-                    text_cell(&indicator.type_name),
-                    text_cell(truncate_value(&indicator.value)),
-                    Text(canonical.as_deref().map(truncate_value)),
-                    Text(observable.map(|observable| observable.kind())),
-                    Flag(indicator.to_detect),
-                    Time(indicator.first_seen),
-                    Time(indicator.last_seen),
-                    Time(Some(indicator.modified)),
-                    Time(indicator.valid_until),
-                ];
-                self.push_row(batch, Table::Observables, (self.current, shared_at), &indicator.marking, &cells)?;
-            }
+            self.add_indicator(batch, &indicator, shared_at)?;
         }
 
+        Ok(())
+    }
+
+    /// Adds the rows of one indicator to the table of observables.
+    fn add_indicator(&mut self, batch: &mut RowBatch<'_>, indicator: &Indicator, shared_at: u64) -> Result<()> {
+        let uuid = indicator.uuid.hyphenated();
+        let row_count = indicator.observables.len().max(1);
+        for row in 0..row_count {
+            let observable = indicator.observables.get(row);
+            let canonical = observable.map(ToString::to_string);
+            let cells = [
+                text_cell(&uuid),
+                text_cell(&indicator.type_name),
+                text_cell(truncate_value(&indicator.value)),
+                Text(canonical.as_deref().map(truncate_value)),
+                Text(observable.map(|observable| observable.kind())),
+                Flag(indicator.to_detect),
+                Time(indicator.first_seen),
+                Time(indicator.last_seen),
+                Time(Some(indicator.modified)),
+                Time(indicator.valid_until),
+            ];
+            self.push_row(batch, Table::Observables, (self.current, shared_at), &indicator.marking, &cells)?;
+        }
         Ok(())
     }
 
@@ -242,14 +244,7 @@ impl<'a> ObjectRowBuilder<'a> {
 
     /// Adds the row of one IntelMQ event: its most used fields as columns, and the whole event as JSON.
     fn add_event(&mut self, batch: &mut RowBatch<'_>, member: &RebuiltMember) -> Result<()> {
-        let mut event: Map<String, Value> = serde_json::from_str(&member.json).unwrap_or_default();
-
-        // Values that policy has generalised get their own keys, so that nobody takes them for exact ones.
-        for (path, _, token) in &member.generalised {
-            if let (Some(PathStep::Key(key)), Ok(value)) = (path.first(), serde_json::from_str(token)) {
-                event.insert(format!("extra.generalised.{key}"), value);
-            }
-        }
+        let event = parse_event(member);
         let json =
             if member.generalised.is_empty() { member.json.clone() } else { Value::from(event.clone()).to_string() };
 
@@ -326,6 +321,26 @@ impl<'a> ObjectRowBuilder<'a> {
         ];
 
         batch.push(table, common_cells.iter().chain(table_cells).copied())
+    }
+}
+
+/// Parses an IntelMQ event. Values that policy has generalised get their own keys, so that nobody takes them for exact.
+fn parse_event(member: &RebuiltMember) -> Map<String, Value> {
+    let mut event: Map<String, Value> = serde_json::from_str(&member.json).unwrap_or_default();
+    for (path, _, token) in &member.generalised {
+        if let (Some(PathStep::Key(key)), Ok(value)) = (path.first(), serde_json::from_str(token)) {
+            event.insert(format!("extra.generalised.{key}"), value);
+        }
+    }
+    event
+}
+
+/// Returns the value of a sighting's `kind` column.
+fn format_sighting_kind(kind: SightingKind) -> &'static str {
+    match kind {
+        SightingKind::Seen => "seen",
+        SightingKind::FalsePositive => "false-positive",
+        SightingKind::Expired => "expired",
     }
 }
 
