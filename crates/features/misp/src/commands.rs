@@ -61,17 +61,9 @@ pub fn run(client: &ControlClient, command: &MispCommand, output: Output) -> Com
             output.print_success(&client.get("/v1/misp")?, |list: &ConnectorList| format_servers(&list.servers))
         }
         MispCommand::Status(server) => output.print_success(&client.get(&route(server, ""))?, format_status),
-        MispCommand::Test(server) => {
-            let response: ConnectionTest = client.post(&route(server, "/test"), &())?;
-            output.print(&response, format_connection_test);
-            Ok(if response.error.is_none() { ExitCode::Ok } else { ExitCode::Failure })
-        }
-        MispCommand::Pull(server) | MispCommand::Push(server) => {
-            let action = if matches!(command, MispCommand::Pull(_)) { "/pull" } else { "/push" };
-            let response: SyncReport = client.post(&route(server, action), &())?;
-            output.print(&response, format_sync_report);
-            Ok(if response.error.is_none() { ExitCode::Ok } else { ExitCode::Failure })
-        }
+        MispCommand::Test(server) => run_connection_test(client, &route(server, "/test"), output),
+        MispCommand::Pull(server) => run_sync(client, &route(server, "/pull"), output),
+        MispCommand::Push(server) => run_sync(client, &route(server, "/push"), output),
         MispCommand::Withdraw { server, event } => {
             let path = route(server, &format!("/withdraw/{}", percent_encode(event)));
             let response: PublishResponse = client.post(&path, &())?;
@@ -79,6 +71,20 @@ pub fn run(client: &ControlClient, command: &MispCommand, output: Output) -> Com
             Ok(exit_code(&response))
         }
     }
+}
+
+/// Has the hub test a connection, and prints the result.
+fn run_connection_test(client: &ControlClient, route: &str, output: Output) -> CommandResult {
+    let response: ConnectionTest = client.post(route, &())?;
+    output.print(&response, format_connection_test);
+    Ok(if response.error.is_none() { ExitCode::Ok } else { ExitCode::Failure })
+}
+
+/// Has the hub pull or push, and prints the report.
+fn run_sync(client: &ControlClient, route: &str, output: Output) -> CommandResult {
+    let response: SyncReport = client.post(route, &())?;
+    output.print(&response, format_sync_report);
+    Ok(if response.error.is_none() { ExitCode::Ok } else { ExitCode::Failure })
 }
 
 fn format_servers(servers: &[ConnectorInfo]) -> String {

@@ -1,10 +1,10 @@
 //! Reports which connected MISP servers still have a copy of a withdrawn object.
 
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
 
-use crate::connector::{MispConnectorSet, SyncOutcome};
+use crate::connector::{MispConnectorSet, SyncEntry, SyncOutcome};
 use crate::reader::MispEventService;
 
 const AFTER_PULL: &str =
@@ -53,16 +53,21 @@ pub(crate) fn list_server_copies(
     // Servers that a connector pushes to.
     for connector in connectors.all() {
         let Some(entry) = connector.pushed_entry(object)? else { continue };
-        let name = connector.name();
-        copies.push(match entry.outcome {
-            SyncOutcome::StillThere => copy(name, "still-there", &format!("`cresset misp status {name}` says why")),
-            SyncOutcome::Retracted => copy(name, "taken-back", AFTER_PUSH),
-            SyncOutcome::Pushed | SyncOutcome::Incomplete if entry.version > withdrawn.0 => {
-                copy(name, "taken-back", AFTER_PUSH)
-            }
-            _ => copy(name, "pending", &format!("`cresset misp push {name}` retracts it now")),
-        });
+        let (state, detail) = describe_pushed_copy(connector.name(), &entry, withdrawn);
+        copies.push(copy(connector.name(), state, &detail));
     }
 
     Ok(copies)
+}
+
+/// Returns the state of the copy on the server `name`, and advice for the operator.
+fn describe_pushed_copy(name: &str, entry: &SyncEntry, withdrawn: ObjectVersion) -> (&'static str, String) {
+    match entry.outcome {
+        SyncOutcome::StillThere => ("still-there", format!("`cresset misp status {name}` says why")),
+        SyncOutcome::Retracted => ("taken-back", AFTER_PUSH.to_owned()),
+        SyncOutcome::Pushed | SyncOutcome::Incomplete if entry.version > withdrawn.0 => {
+            ("taken-back", AFTER_PUSH.to_owned())
+        }
+        _ => ("pending", format!("`cresset misp push {name}` retracts it now")),
+    }
 }

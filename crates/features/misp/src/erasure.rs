@@ -24,16 +24,7 @@ pub(crate) fn apply_removals(
     let mut destroyed_events = BTreeSet::new();
     for removal in removals {
         let class = events.withdrawals.class_of(&removal.uuid)?;
-
-        // Discard drafts immediately, or they would keep serving the withdrawn content until the erasure.
-        let awaits_erasure = matches!(class, Some(Class::PersonalData | Class::SourceProtection))
-            && removal.origin == events.hub.id()
-            && events.withdrawals.legal_hold(&removal.uuid)?.is_none();
-        if removal.is_erased || awaits_erasure {
-            for entry in events.contributions.discard_copies(removal)? {
-                events.clusters.remove_organisation(&entry.contribution.organisation);
-            }
-        }
+        discard_drafts_if_erased(events, removal, class)?;
 
         // Annotations and local tags go only once no version of the event is left.
         let is_destroyed = removal.is_erased && removal.live_since.is_none();
@@ -48,6 +39,24 @@ pub(crate) fn apply_removals(
     events.local_tags.remove_events(&destroyed_events).map_err(local_tags_error)?;
     if removals.iter().any(|removal| removal.is_erased) {
         storage.purge()?;
+    }
+    Ok(())
+}
+
+/// Discards the drafts and pushed clusters of a version that is erased or awaits erasure.
+fn discard_drafts_if_erased(
+    events: &MispEventService,
+    removal: &RemovedVersion,
+    class: Option<Class>,
+) -> Result<(), ServiceError> {
+    // Discard drafts immediately, or they would keep serving the withdrawn content until the erasure.
+    let awaits_erasure = matches!(class, Some(Class::PersonalData | Class::SourceProtection))
+        && removal.origin == events.hub.id()
+        && events.withdrawals.legal_hold(&removal.uuid)?.is_none();
+    if removal.is_erased || awaits_erasure {
+        for entry in events.contributions.discard_copies(removal)? {
+            events.clusters.remove_organisation(&entry.contribution.organisation);
+        }
     }
     Ok(())
 }
@@ -90,7 +99,16 @@ pub(crate) fn search_subject_data(
     for entry in events.contributions.queue.list(|_| true)? {
         search_contribution(&events.contributions, &entry, needle, visit)?;
     }
+    search_local_tags(events, needle, visit)?;
+    search_pushed_clusters(events, needle, visit)
+}
 
+/// Visits the local tags that contain the searched value, and removes those that `visit` selects.
+fn search_local_tags(
+    events: &MispEventService,
+    needle: &SubjectValueMatcher,
+    visit: SubjectItemVisitor<'_>,
+) -> Result<(), ServiceError> {
     for (organisation, event, tag) in
         events.local_tags.list_all().into_iter().filter(|(.., tag)| needle.is_in_text(tag))
     {
@@ -98,7 +116,15 @@ pub(crate) fn search_subject_data(
             events.local_tags.remove(organisation, event, &tag).map_err(local_tags_error)?;
         }
     }
+    Ok(())
+}
 
+/// Visits the organisations with a matching cluster, and removes the clusters of those that `visit` selects.
+fn search_pushed_clusters(
+    events: &MispEventService,
+    needle: &SubjectValueMatcher,
+    visit: SubjectItemVisitor<'_>,
+) -> Result<(), ServiceError> {
     for organisation in
         events.clusters.organisations_with_cluster(|cluster| needle.is_in_document(cluster.to_json().as_bytes()))
     {

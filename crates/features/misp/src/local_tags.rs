@@ -132,6 +132,12 @@ impl LocalTags {
             return Err(LocalTagsError::TooMany);
         }
 
+        self.save_all(all_tags)?;
+        Ok(outcome)
+    }
+
+    /// Replaces the tags of all organisations. The caller holds the write lock.
+    fn save_all(&self, all_tags: BTreeMap<ObjectUuid, Arc<OrganisationTags>>) -> Result<(), LocalTagsError> {
         let bytes = codec::encode(
             &all_tags.iter().flat_map(|(owner, tags)| to_rows(owner, tags)).collect::<Vec<LocalTagRow>>(),
         );
@@ -143,7 +149,7 @@ impl LocalTags {
         // Write the file first, so that no change takes effect without being durable.
         self.folder.write(FILE, &bytes)?;
         *self.tags.write() = all_tags;
-        Ok(outcome)
+        Ok(())
     }
 }
 

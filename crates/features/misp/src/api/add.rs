@@ -9,7 +9,7 @@ use cresset_interop::convert::is_converted_copy;
 use cresset_interop::misp::intake;
 use cresset_interop::misp::server::{Contribution, Creator, EventName, Revision, is_annotation_event};
 use cresset_policy::ClientKind;
-use cresset_protocol::ids::ObjectVersion;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 
 use super::editing::{PendingVersion, random_uuid};
 use super::error::{ApiError, Result, forbidden_error};
@@ -56,56 +56,73 @@ async fn prepare_new_event(api: &Arc<ApiState>, writer: &Caller, body: Vec<u8>) 
     let state = api.clone();
 
     let work = move |reader: &EventReader<'_>| {
-        let account = reader.account;
-        let organisation = account_organisation(account);
+        let event = parse_new_event(reader, body, spare_uuid, now)?;
+        claim_new_event(&state, reader, event)
+    };
+    api.read(writer, work).await
+}
 
-        // Only an organisation's account may name another creator.
-        let creator = match account.kind {
-            ClientKind::Organisation => Creator::IfUnnamed(&organisation),
-            _ => Creator::Always(&organisation),
-        };
-
-        // As in MISP, each event that is added without a UUID is a new one.
-        let body = intake::normalise(body, None)?.document;
-        let event = Contribution::read(body, creator, spare_uuid, now)?;
-        let Contribution { uuid, version, title, is_published, document } = event;
-        if is_annotation_event(&uuid) {
-            return Err(ApiError::bad_request("UUIDs of this form are reserved for notes and proposals: use another."));
-        }
-        if is_converted_copy(&uuid, &document) {
-            return Err(forbidden_error(CONVERTED));
-        }
-
-        let _lock = state.contributions.try_lock(uuid).ok_or_else(|| forbidden_error(NOT_SAVED))?;
-        if reader.with_other_formats().open_draft_or_published(EventName::Uuid(uuid))?.is_some() {
-            return Err(ApiError::event_exists(&uuid));
-        }
-
-        // Accept the UUID even if another organisation's hidden event has it: an error would reveal that event.
-        let previous = match reader.find_own_contribution(EventName::Uuid(uuid))? {
-            Some(entry) => check_uuid_reuse(reader, entry, version)?,
-            None => None,
-        };
-
-        // A server pushes custom clusters ahead of the events that are tagged with them.
-        let mut clusters = Revision::default();
-        clusters.attach_clusters(&document, None, &|tag| state.events.clusters.get(&organisation.uuid, tag))?;
-        let document = if clusters.is_empty() { document } else { clusters.apply(&document)? };
-
-        Ok(PendingVersion {
-            event: uuid,
-            version,
-            title,
-            is_published,
-            document,
-            previous,
-            authors: vec![account.id],
-            source_version: None,
-            _lock,
-        })
+/// Parses a posted event, and refuses the kinds that only the hub may create.
+fn parse_new_event(
+    reader: &EventReader<'_>,
+    body: Vec<u8>,
+    spare_uuid: ObjectUuid,
+    now: UnixSeconds,
+) -> Result<Contribution> {
+    // Only an organisation's account may name another creator.
+    let organisation = account_organisation(reader.account);
+    let creator = match reader.account.kind {
+        ClientKind::Organisation => Creator::IfUnnamed(&organisation),
+        _ => Creator::Always(&organisation),
     };
 
-    api.read(writer, work).await
+    // As in MISP, each event that is added without a UUID is a new one.
+    let body = intake::normalise(body, None)?.document;
+    let event = Contribution::read(body, creator, spare_uuid, now)?;
+
+    if is_annotation_event(&event.uuid) {
+        return Err(ApiError::bad_request("UUIDs of this form are reserved for notes and proposals: use another."));
+    }
+    if is_converted_copy(&event.uuid, &event.document) {
+        return Err(forbidden_error(CONVERTED));
+    }
+    Ok(event)
+}
+
+/// Locks the UUID of a new MISP event, and returns the event ready to save. Fails if the UUID is in use.
+fn claim_new_event(api: &ApiState, reader: &EventReader<'_>, event: Contribution) -> Result<PendingVersion> {
+    let Contribution { uuid, version, title, is_published, document } = event;
+
+    // Lock first, so that two requests cannot both find the UUID free.
+    let lock = api.contributions.try_lock(uuid).ok_or_else(|| forbidden_error(NOT_SAVED))?;
+    if reader.with_other_formats().open_draft_or_published(EventName::Uuid(uuid))?.is_some() {
+        return Err(ApiError::event_exists(&uuid));
+    }
+
+    // Accept the UUID even if another organisation's hidden event has it: an error would reveal that event.
+    let previous = match reader.find_own_contribution(EventName::Uuid(uuid))? {
+        Some(entry) => check_uuid_reuse(reader, entry, version)?,
+        None => None,
+    };
+
+    Ok(PendingVersion {
+        event: uuid,
+        version,
+        title,
+        is_published,
+        document: attach_pushed_clusters(api, &account_organisation(reader.account).uuid, document)?,
+        previous,
+        authors: vec![reader.account.id],
+        source_version: None,
+        _lock: lock,
+    })
+}
+
+/// Attaches the custom clusters that a server has pushed ahead of the event that is tagged with them.
+fn attach_pushed_clusters(api: &ApiState, organisation: &ObjectUuid, document: Vec<u8>) -> Result<Vec<u8>> {
+    let mut clusters = Revision::default();
+    clusters.attach_clusters(&document, None, &|tag| api.events.clusters.get(organisation, tag))?;
+    Ok(if clusters.is_empty() { document } else { clusters.apply(&document)? })
 }
 
 /// Checks that a new event may take the UUID of `entry`, an earlier contribution of the caller's organisation.

@@ -124,28 +124,27 @@ pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<Analy
     let mut offered = parse_offer(&upload.body)?;
 
     let work = move |reader: &EventReader<'_>| {
-        let queue = &reader.contributions().queue;
-        let organisation = reader.account.organisation.uuid;
-
-        // Strike from the offer what the hub does not need.
         reader.for_each_annotation(ListingScope::AsAuthor, &|kind, _| kind.is_analyst_data(), &mut |known| {
-            let uuid = known.own.uuid.hyphenated();
-            if let Some(offers) = offered.get_mut(known.own.kind.key())
-                && let Some(offered_time) = offers.get(&uuid)
-            {
-                // An existing item can be updated only by the organisation that submitted it.
-                let is_own = || matches!(queue.find(&known.own.holder, &organisation), Ok(Some(_)));
-                let is_newer = *offered_time > known.modified();
-                if !is_newer || !is_own() {
-                    offers.remove(&uuid);
-                }
-            }
+            remove_unwanted_offer(reader, &known, &mut offered);
             ControlFlow::Continue(())
         })?;
         Ok(offered)
     };
 
     api.read(&upload.writer, work).await.map(Json)
+}
+
+/// Removes a known item from an offer, unless the offer is newer and from the organisation that submitted the item.
+fn remove_unwanted_offer(reader: &EventReader<'_>, known: &Annotation, offered: &mut AnalystDataVersions) {
+    let uuid = known.own.uuid.hyphenated();
+    let Some(offers) = offered.get_mut(known.own.kind.key()) else { return };
+    let Some(offered_time) = offers.get(&uuid) else { return };
+
+    let queue = &reader.contributions().queue;
+    let is_own = || matches!(queue.find(&known.own.holder, &reader.account.organisation.uuid), Ok(Some(_)));
+    if *offered_time <= known.modified() || !is_own() {
+        offers.remove(&uuid);
+    }
 }
 
 /// Parses the list of analyst data that a server offers to push.
@@ -296,22 +295,8 @@ fn flatten_replies(root: AnalystItem, is_push: bool) -> Result<Vec<AnalystItem>>
     let mut next = 0;
 
     while let Some(parent) = items.get_mut(next) {
-        // The parent needs a UUID now, so that its replies can refer to it.
-        let uuid = parse_json_uuid(parent.fields.get("uuid")).unwrap_or_else(random_uuid);
-        parent.fields.insert("uuid".into(), uuid.hyphenated().into());
-        let subject = (parent.kind, uuid);
-
-        let replies_by_kind = ElementKind::ANALYST_DATA.map(|kind| (kind, parent.fields.remove(kind.key())));
-        for (kind, replies) in replies_by_kind {
-            let Some(Value::Array(replies)) = replies else { continue };
-            for reply in replies.iter().filter_map(Value::as_object) {
-                // A reply with an `id` was served to the client, and is not new.
-                if is_push || !reply.contains_key("id") {
-                    items.push(AnalystItem { kind, fields: reply.clone(), subject });
-                }
-            }
-        }
-
+        let replies = take_replies(parent, is_push);
+        items.extend(replies);
         if items.len() > NESTED_MAX {
             return Err(ApiError::bad_request(format!("A request may contain at most {NESTED_MAX} replies.")));
         }
@@ -319,6 +304,23 @@ fn flatten_replies(root: AnalystItem, is_push: bool) -> Result<Vec<AnalystItem>>
     }
 
     Ok(items)
+}
+
+/// Removes the direct replies from `parent`, and returns those that must be saved.
+fn take_replies(parent: &mut AnalystItem, is_push: bool) -> Vec<AnalystItem> {
+    // The parent needs a UUID now, so that its replies can refer to it.
+    let uuid = parse_json_uuid(parent.fields.get("uuid")).unwrap_or_else(random_uuid);
+    parent.fields.insert("uuid".into(), uuid.hyphenated().into());
+    let subject = (parent.kind, uuid);
+
+    let mut items = Vec::new();
+    for kind in ElementKind::ANALYST_DATA {
+        let Some(Value::Array(replies)) = parent.fields.remove(kind.key()) else { continue };
+        // A reply with an `id` was served to the client, and is not new.
+        let new = replies.iter().filter_map(Value::as_object).filter(|reply| is_push || !reply.contains_key("id"));
+        items.extend(new.map(|reply| AnalystItem { kind, fields: reply.clone(), subject }));
+    }
+    items
 }
 
 /// Builds the event version that adds `item`, or updates it if it exists. Returns `None` if nothing changes.
@@ -329,20 +331,12 @@ fn prepare_item_version(reader: &EventReader<'_>, item: &AnalystItem, is_push: b
     let annotator = Annotator { organisation: &organisation, is_server: is_push, now };
     let parse_item = || NewAnnotation::analyst_data(kind, &item.fields, subject, annotator, random_uuid());
 
-    let existing = match parse_json_uuid(item.fields.get("uuid")) {
-        Some(uuid) => reader.find_annotation(&|found| found == kind, EventName::Uuid(uuid))?,
-        None => None,
-    };
-    let Some(existing) = existing else {
-        let new = parse_item()?;
-        let annotated = find_target(reader, subject)?;
-        let mut edit = AnnotationEdit::begin(reader, EventName::Uuid(annotated.event))?;
-        edit.add(&annotated, new);
-        return edit.finish(is_push);
+    let Some(existing) = find_existing_item(reader, item)? else {
+        return add_item(reader, subject, parse_item()?)?.finish(is_push);
     };
 
     // A server sends the whole item, which may be out of date. A client sends only its changes.
-    let mut fields = if is_push {
+    let fields = if is_push {
         let pushed = parse_item()?;
         if !pushed.is_newer_than(&existing) {
             return Ok(None);
@@ -352,8 +346,37 @@ fn prepare_item_version(reader: &EventReader<'_>, item: &AnalystItem, is_push: b
         existing.edited(&item.fields, now)
     };
 
-    let mut edit = begin_own_annotation_edit(reader, &existing)?;
-    let annotated = find_target(reader, (subject.0, existing.subject))?;
+    update_item(reader, item, &existing, fields)?.finish(is_push)
+}
+
+/// Finds the stored annotation that has the kind and UUID of `item`.
+fn find_existing_item(reader: &EventReader<'_>, item: &AnalystItem) -> Result<Option<Annotation>> {
+    let Some(uuid) = parse_json_uuid(item.fields.get("uuid")) else { return Ok(None) };
+    let existing = reader.find_annotation(&|kind| kind == item.kind, EventName::Uuid(uuid))?;
+    Ok(existing)
+}
+
+/// Begins an edit that attaches a new annotation to the element `subject`.
+fn add_item<'r, 'a>(
+    reader: &'r EventReader<'a>,
+    subject: (ElementKind, ObjectUuid),
+    new: NewAnnotation,
+) -> Result<AnnotationEdit<'r, 'a>> {
+    let annotated = find_target(reader, subject)?;
+    let mut edit = AnnotationEdit::begin(reader, EventName::Uuid(annotated.event))?;
+    edit.add(&annotated, new);
+    Ok(edit)
+}
+
+/// Begins an edit that sets `fields` on an existing annotation of the caller's organisation.
+fn update_item<'r, 'a>(
+    reader: &'r EventReader<'a>,
+    item: &AnalystItem,
+    existing: &Annotation,
+    mut fields: Fields,
+) -> Result<AnnotationEdit<'r, 'a>> {
+    let mut edit = begin_own_annotation_edit(reader, existing)?;
+    let annotated = find_target(reader, (item.subject.0, existing.subject))?;
 
     // A note cannot move to another element. If it is stored in a separate event, it must stay as restricted as its element.
     fields.retain(|key, _| !["object_uuid", "object_type"].contains(&key.as_str()));
@@ -361,8 +384,8 @@ fn prepare_item_version(reader: &EventReader<'_>, item: &AnalystItem, is_push: b
         annotated.restrict(&mut fields, None);
     }
 
-    edit.revision.update(kind, existing.own.uuid, fields);
-    edit.finish(is_push)
+    edit.revision.update(item.kind, existing.own.uuid, fields);
+    Ok(edit)
 }
 
 /// Finds the element that analyst data refers to, if it is visible to the caller.

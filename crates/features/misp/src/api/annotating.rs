@@ -9,7 +9,7 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 
 use super::editing::{PendingVersion, begin_edit, lock_event};
 use super::error::{ApiError, Result};
-use crate::contributions::{Contribution, ContributionStatus};
+use crate::contributions::{Contribution, ContributionEntry, ContributionStatus};
 use crate::organisations::account_organisation;
 use crate::reader::{EventReader, ListingScope};
 
@@ -63,16 +63,20 @@ impl<'r, 'a> AnnotationEdit<'r, 'a> {
         }
 
         let reader = self.reader.for_event(&self.holder);
-        let name = EventName::Uuid(self.holder);
-        if self.owns_event() {
-            let edit = begin_edit(&reader, name)?;
-            if is_push {
-                return edit.amend(reader.events, self.revision);
-            }
-            return edit.merge(reader.events, b"{}", self.revision).map(Some);
+        if !self.owns_event() {
+            return self.finish_in_annotation_event(&reader, is_push);
         }
 
-        // The annotations go into the organisation's annotation event. Amend it, unless it was withdrawn.
+        let edit = begin_edit(&reader, EventName::Uuid(self.holder))?;
+        if is_push {
+            return edit.amend(reader.events, self.revision);
+        }
+        edit.merge(reader.events, b"{}", self.revision).map(Some)
+    }
+
+    /// Amends the organisation's annotation event, or starts one if there is none or it was withdrawn.
+    fn finish_in_annotation_event(self, reader: &EventReader<'_>, is_push: bool) -> Result<Option<PendingVersion>> {
+        let name = EventName::Uuid(self.holder);
         let stored = reader.find_own_contribution(name)?;
         let replaces = match &stored {
             Some(entry) if entry.contribution.state == ContributionStatus::Published => {
@@ -80,19 +84,34 @@ impl<'r, 'a> AnnotationEdit<'r, 'a> {
             }
             _ => None,
         };
-        if stored.is_some() && replaces.is_none() {
-            let pending = begin_edit(&reader, name)?.amend(reader.events, self.revision)?;
-            return Ok(pending.map(|pending| PendingVersion { is_published: true, ..pending }));
+        if stored.is_none() || replaces.is_some() {
+            return self.start_annotation_event(reader, stored, replaces, is_push);
         }
 
-        // Otherwise start an empty one. Its version is a timestamp, which must be later than a withdrawn version.
-        let lock = lock_event(&reader, self.holder)?;
+        let pending = begin_edit(reader, name)?.amend(reader.events, self.revision)?;
+        Ok(pending.map(|pending| PendingVersion { is_published: true, ..pending }))
+    }
+
+    /// Creates the event that holds an organisation's notes on another organisation's event.
+    ///
+    /// If an earlier one was withdrawn, `stored` is its record and `replaces` its version.
+    fn start_annotation_event(
+        self,
+        reader: &EventReader<'_>,
+        stored: Option<ContributionEntry>,
+        replaces: Option<ObjectVersion>,
+        is_push: bool,
+    ) -> Result<Option<PendingVersion>> {
+        let lock = lock_event(reader, self.holder)?;
         let account = reader.account;
+
+        // The version is a timestamp, which must be later than a withdrawn version.
         let mut now = reader.now();
         if let Some(withdrawn) = replaces {
             now = UnixSeconds(now.0.max(withdrawn.0.saturating_add(1)));
         }
-        if reader.find_own_contribution(name)? != stored {
+
+        if reader.find_own_contribution(EventName::Uuid(self.holder))? != stored {
             // Another account of the organisation has just created the annotation event, so retry.
             drop(lock);
             return self.finish(is_push);

@@ -2,11 +2,11 @@
 
 use cresset_hub::access::SearchTerm;
 use cresset_interop::misp::server::{ElementAddition, EventName, Revision, ServedEvent};
-use cresset_protocol::ids::ObjectVersion;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 
 use super::editing::lock_event;
 use super::error::Result;
-use crate::contributions::{Contribution, ContributionStatus};
+use crate::contributions::{Contribution, ContributionEntry, ContributionStatus};
 use crate::reader::EventReader;
 
 pub(super) struct AppendedElements {
@@ -23,36 +23,23 @@ pub(super) fn append_as_patch(
     duplicate: Option<&[Vec<SearchTerm>]>,
 ) -> Result<Option<AppendedElements>> {
     let contributions = reader.contributions();
-    let Some(unlocked_entry) = reader.find_own_contribution(name)? else { return Ok(None) };
-    let Contribution { event, organisation, .. } = unlocked_entry.contribution;
-
-    // Load the entry again under the lock, because another request may have changed it.
+    let Some(entry) = reader.find_own_contribution(name)? else { return Ok(None) };
+    let Contribution { event, organisation, .. } = entry.contribution;
     let _lock = lock_event(reader, event)?;
-    let Some(entry) = contributions.queue.find(&event, &organisation)? else { return Ok(None) };
-    if entry != unlocked_entry {
-        return Ok(None);
-    }
-    if entry.contribution.state == ContributionStatus::OnHold || reader.is_overtaken(&entry)? {
+    if !can_patch(reader, &entry)? {
         return Ok(None);
     }
 
-    // A version is a timestamp, which must be later than the last released one.
+    // Build the patch from only the part of the event that the addition needs.
     let now = reader.now();
-    let version = match contributions.last_released_version(&entry)? {
-        Some(released) => ObjectVersion(now.0.max(released.0.saturating_add(1))),
-        None => ObjectVersion(now.0),
-    };
+    let version = choose_next_version(contributions.last_released_version(&entry)?, now);
     let Some(patch) = contributions.prepare_patch(&entry, addition, duplicate, version)? else { return Ok(None) };
     let Some(saw_all) = reader.has_full_view_by_part(&entry, &patch.part)? else { return Ok(None) };
-
-    // Attaching a custom cluster takes a full merge.
-    let mut clusters = Revision::default();
-    let pushed_cluster = |tag: &str| reader.events.clusters.get(&organisation, tag);
-    clusters.attach_clusters(&patch.document, Some(&patch.document), &pushed_cluster)?;
-    if !clusters.is_empty() {
+    if needs_cluster(reader, &organisation, &patch.document)? {
         return Ok(None);
     }
 
+    // Save the patch, which makes the event a draft.
     let account = reader.account.id;
     let contribution = Contribution {
         version,
@@ -71,4 +58,29 @@ pub(super) fn append_as_patch(
     Ok(Some(AppendedElements {
         visible_part: reader.open_draft_part(&saved, part)?.and_then(|event| event.join_portions()),
     }))
+}
+
+/// Returns whether `entry` is still current and not on hold. The event must be locked.
+fn can_patch(reader: &EventReader<'_>, entry: &ContributionEntry) -> Result<bool> {
+    // Load the entry again under the lock, because another request may have changed it.
+    let Contribution { event, organisation, state, .. } = &entry.contribution;
+    if reader.contributions().queue.find(event, organisation)?.as_ref() != Some(entry) {
+        return Ok(false);
+    }
+    Ok(*state != ContributionStatus::OnHold && !reader.is_overtaken(entry)?)
+}
+
+/// Chooses a version: a timestamp, which must be later than the last released one.
+fn choose_next_version(released: Option<ObjectVersion>, now: UnixSeconds) -> ObjectVersion {
+    match released {
+        Some(released) => ObjectVersion(now.0.max(released.0.saturating_add(1))),
+        None => ObjectVersion(now.0),
+    }
+}
+
+/// Returns whether a custom cluster must be attached to `document`, which takes a full merge.
+fn needs_cluster(reader: &EventReader<'_>, organisation: &ObjectUuid, document: &[u8]) -> Result<bool> {
+    let mut clusters = Revision::default();
+    clusters.attach_clusters(document, Some(document), &|tag| reader.events.clusters.get(organisation, tag))?;
+    Ok(!clusters.is_empty())
 }

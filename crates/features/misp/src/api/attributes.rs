@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use axum::Json;
 use axum::extract::State;
 use cresset_gateway::Caller;
+use cresset_interop::benign::Guard;
 use cresset_interop::misp::server::{
     Element, ElementEdit, ElementKind, Fields, Indicator, ServedEvent, indicators, is_true,
 };
@@ -104,6 +105,7 @@ pub(super) async fn import_text(State(api): Api, upload: Upload) -> Result<Json<
     let name = upload.parse_subject()?;
     let params = upload.parse_fields(ATTRIBUTE)?;
 
+    // A preview only lists what the text contains.
     if is_true(params.get("returnMetaAttributes")) {
         let list = move |reader: &EventReader<'_>| {
             reader.open_draft_or_published(name)?.ok_or_else(ApiError::event_not_found)?;
@@ -114,18 +116,7 @@ pub(super) async fn import_text(State(api): Api, upload: Upload) -> Result<Json<
 
     let publisher = api.publisher.clone();
     let new_attributes = move |_: &EventReader<'_>, event: &ServedEvent| {
-        let existing = types_and_values(event);
-        let guard = publisher.benign().current_guard();
-
-        let mut attributes = Vec::new();
-        for indicator in extract_indicators(&params)? {
-            let warnings = guard.warning_lists().find(indicator.type_name, &indicator.value);
-            let is_on_warning_list = !warnings.is_empty();
-            if !existing.contains(&(indicator.type_name, indicator.value.as_str())) {
-                attributes.extend(build_attribute(indicator, &params, is_on_warning_list));
-            }
-        }
-
+        let attributes = build_new_attributes(event, &params, &publisher.benign().current_guard())?;
         if attributes.is_empty() {
             return Ok(None);
         }
@@ -133,6 +124,19 @@ pub(super) async fn import_text(State(api): Api, upload: Upload) -> Result<Json<
     };
 
     run_to_completion(async move { elements::add(&api, &upload, ATTRIBUTE, new_attributes).await }).await.map(Json)
+}
+
+/// Builds an attribute for each indicator in the posted text that the event does not have yet.
+fn build_new_attributes(event: &ServedEvent, params: &Fields, guard: &Guard) -> Result<Vec<Fields>> {
+    let existing = types_and_values(event);
+    let mut attributes = Vec::new();
+    for indicator in extract_indicators(params)? {
+        let is_on_warning_list = !guard.warning_lists().find(indicator.type_name, &indicator.value).is_empty();
+        if !existing.contains(&(indicator.type_name, indicator.value.as_str())) {
+            attributes.extend(build_attribute(indicator, params, is_on_warning_list));
+        }
+    }
+    Ok(attributes)
 }
 
 /// Returns the type and value of each of the event's attributes that is not deleted.

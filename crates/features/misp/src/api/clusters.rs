@@ -42,11 +42,8 @@ const OTHER_PARAMETERS: [&str; 8] =
 pub(super) async fn push(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
         let writer = &upload.writer;
-        let pushed = params::parse::<Vec<Value>>(&upload.body)?;
-        let parse_cluster = |cluster| CustomCluster::pushed(cluster, &account_organisation(writer), upload.is_server);
-        let clusters: Result<Vec<CustomCluster>, _> = pushed.iter().map(parse_cluster).collect();
-        let clusters =
-            clusters.map_err(|error| forbidden_error(format!("Could not import galaxy clusters: {error}.")))?;
+        let clusters = parse_pushed_clusters(&upload)?;
+        let total = clusters.len();
 
         let mut imported = 0;
         for cluster in clusters.into_iter().map(Arc::new) {
@@ -56,13 +53,22 @@ pub(super) async fn push(State(api): Api, OriginalUri(uri): OriginalUri, upload:
             }
         }
 
-        let ignored = pushed.len() - imported;
+        let ignored = total - imported;
         Ok(success_response(
             uri.path(),
             &format!("Galaxy clusters imported. {imported} imported, {ignored} ignored, 0 failed."),
         ))
     };
     run_to_completion(work).await
+}
+
+/// Parses the clusters of a push. One invalid cluster fails all of them.
+fn parse_pushed_clusters(upload: &Upload) -> Result<Vec<CustomCluster>> {
+    let pushed = params::parse::<Vec<Value>>(&upload.body)?;
+    let organisation = account_organisation(&upload.writer);
+    let clusters: Result<Vec<_>, _> =
+        pushed.iter().map(|cluster| CustomCluster::pushed(cluster, &organisation, upload.is_server)).collect();
+    clusters.map_err(|error| forbidden_error(format!("Could not import galaxy clusters: {error}.")))
 }
 
 /// Updates the events that are tagged with `cluster`, or with a cluster that relates to it.
@@ -86,30 +92,29 @@ async fn update_related_events(api: &Arc<ApiState>, writer: &Caller, cluster: &C
 
 /// Puts a cluster into the organisation's events that have its tag already.
 async fn update_events(api: &Arc<ApiState>, writer: &Caller, tag: String) -> Result<()> {
-    let tagged = api.read(writer, move |reader| {
-        let mut events = Vec::new();
-        reader.for_each_listed_event(
-            ListingScope::Own,
-            &reader.build_query(&IndexSelection::with_tag(&tag))?,
-            &mut |listed| {
-                let Some(line) = listed.index_entry()? else { return Ok(ControlFlow::Continue(())) };
-                let mut tags = line.event_tags().chain(line.attribute_tags().keys().cloned());
-                if tags.any(|(name, _)| name == tag) {
-                    events.push(*listed.uuid());
-                }
-                Ok(ControlFlow::Continue(()))
-            },
-        )?;
-        Ok(events)
-    });
-
-    for event in tagged.await? {
+    let tagged = api.read(writer, move |reader| find_tagged_events(reader, &tag)).await?;
+    for event in tagged {
         let amend = move |reader: &EventReader<'_>| {
             Ok((begin_edit(reader, EventName::Uuid(event))?.amend(reader.events, Revision::default())?, ()))
         };
         prepare_and_save(api, writer, amend).await?;
     }
     Ok(())
+}
+
+/// Finds the organisation's events that have `tag`, on the event or on an attribute.
+fn find_tagged_events(reader: &EventReader<'_>, tag: &str) -> Result<Vec<ObjectUuid>> {
+    let query = reader.build_query(&IndexSelection::with_tag(tag))?;
+    let mut events = Vec::new();
+    reader.for_each_listed_event(ListingScope::Own, &query, &mut |listed| {
+        let Some(line) = listed.index_entry()? else { return Ok(ControlFlow::Continue(())) };
+        let mut tags = line.event_tags().chain(line.attribute_tags().keys().cloned());
+        if tags.any(|(name, _)| name == tag) {
+            events.push(*listed.uuid());
+        }
+        Ok(ControlFlow::Continue(()))
+    })?;
+    Ok(events)
 }
 
 /// Searches the custom clusters of visible events. With `minimal`, returns only UUIDs and versions, for synchronisation.
@@ -125,10 +130,8 @@ pub(super) async fn search(State(api): Api, caller: Caller, headers: HeaderMap, 
     check_search_parameters(&params)?;
     let page = super::read::parse_page(&params)?;
     let filter = ClusterFilter::from_params(&params);
-    let is_minimal = is_true(params.get("minimal"));
+    let detail = ClusterDetail::from_request(&params, &caller, &headers);
     let is_server = is_server(&caller, &headers);
-    // This is how a MISP server asks which of its clusters it needs to push.
-    let is_before_push = is_minimal && params.contains_key("uuid") && caller.may_write() && is_misp_server(&headers);
 
     let work = move |reader: &EventReader<'_>| {
         let reader = &if is_server { reader.for_redistribution() } else { reader.clone() };
@@ -137,23 +140,42 @@ pub(super) async fn search(State(api): Api, caller: Caller, headers: HeaderMap, 
             .map(|cluster| (cluster.to_fields(), cluster))
             .filter(|(fields, _)| filter.matches(fields));
 
-        let mut results = Vec::new();
-        for (mut fields, cluster) in matching.skip(page.skipped()).take(page.taken()) {
-            if is_minimal {
-                fields.retain(|key, _| ["uuid", "version"].contains(&key.as_str()));
-            }
-
-            // Copies inside events carry those events' markings and cannot be reused. Report version 0 so the
-            // server pushes the cluster.
-            if is_before_push && reader.events.clusters.get(&reader.account.organisation.uuid, &cluster.tag).is_none() {
-                fields.insert("version".into(), "0".into());
-            }
-            results.push(json!({ "GalaxyCluster": fields }));
-        }
-        Ok(results)
+        let on_page = matching.skip(page.skipped()).take(page.taken());
+        Ok(on_page.map(|(fields, cluster)| detail.render_cluster(reader, &cluster, fields)).collect::<Vec<_>>())
     };
 
     Ok(Json(json!({ "response": api.read_bulk(&caller, work).await? })))
+}
+
+/// How much a search says about each cluster.
+#[derive(Clone, Copy)]
+struct ClusterDetail {
+    is_minimal: bool,
+    /// A MISP server is asking which of its clusters it needs to push.
+    is_before_push: bool,
+}
+
+impl ClusterDetail {
+    fn from_request(params: &Fields, caller: &Caller, headers: &HeaderMap) -> Self {
+        let is_minimal = is_true(params.get("minimal"));
+        let is_before_push = is_minimal && params.contains_key("uuid") && caller.may_write() && is_misp_server(headers);
+        Self { is_minimal, is_before_push }
+    }
+
+    /// Turns the fields of a cluster into a search result.
+    fn render_cluster(self, reader: &EventReader<'_>, cluster: &CustomCluster, mut fields: Fields) -> Value {
+        if self.is_minimal {
+            fields.retain(|key, _| ["uuid", "version"].contains(&key.as_str()));
+        }
+
+        // Copies inside events carry those events' markings and cannot be reused. Report version 0 so the server
+        // pushes the cluster.
+        let organisation = &reader.account.organisation.uuid;
+        if self.is_before_push && reader.events.clusters.get(organisation, &cluster.tag).is_none() {
+            fields.insert("version".into(), "0".into());
+        }
+        json!({ "GalaxyCluster": fields })
+    }
 }
 
 /// Rejects the filters and formats that a cluster search does not support.
@@ -264,6 +286,49 @@ impl ClusterCollector {
         }
         ControlFlow::Continue(())
     }
+
+    /// Adds the clusters of the named events, up to the size limit.
+    fn add_named_events(
+        &mut self,
+        reader: &EventReader<'_>,
+        events: &[EventName],
+        is_wanted: &dyn Fn(&ObjectUuid) -> bool,
+    ) -> Result<()> {
+        for name in events {
+            let Some(event) = reader.open_published(*name)? else { continue };
+            if self.add_event(&event, is_wanted).is_break() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the clusters of all published events, up to the size limit.
+    fn add_published_events(
+        &mut self,
+        reader: &EventReader<'_>,
+        is_wanted: &dyn Fn(&ObjectUuid) -> bool,
+    ) -> Result<()> {
+        reader.for_each_index_entry(&IndexSelection::with_kinds([ElementKind::Cluster]), &mut |handle, line| {
+            // Load an event only if its index entry lists a wanted cluster.
+            let has_wanted = line.has_element(&|kind, uuid| kind == ElementKind::Cluster && is_wanted(uuid));
+            if has_wanted && let Some(event) = reader.load_content(handle)? {
+                return Ok(self.add_event(&event, is_wanted));
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok(())
+    }
+
+    /// Adds the clusters that the caller has pushed, where they are newer.
+    fn add_pushed_clusters(&mut self, reader: &EventReader<'_>, is_wanted: &dyn Fn(&ObjectUuid) -> bool) {
+        for pushed in reader.events.clusters.list_pushed_by(reader.account) {
+            let is_newest = self.clusters.get(&pushed.uuid).is_none_or(|known| known.version < pushed.version);
+            if is_wanted(&pushed.uuid) && is_newest {
+                self.clusters.insert(pushed.uuid, CustomCluster::clone(&pushed));
+            }
+        }
+    }
 }
 
 /// Collects the clusters of `events` or, if `None`, of all published events plus the clusters that the caller has pushed.
@@ -274,46 +339,23 @@ fn collect_clusters(
 ) -> Result<BTreeMap<ObjectUuid, CustomCluster>> {
     let mut collector = ClusterCollector::default();
     match events {
-        Some(events) => {
-            for name in events {
-                let Some(event) = reader.open_published(*name)? else { continue };
-                if collector.add_event(&event, is_wanted).is_break() {
-                    break;
-                }
-            }
-        }
-        None => {
-            reader.for_each_index_entry(&IndexSelection::with_kinds([ElementKind::Cluster]), &mut |handle, line| {
-                // Load an event only if its index entry lists a wanted cluster.
-                let has_wanted = line.has_element(&|kind, uuid| kind == ElementKind::Cluster && is_wanted(uuid));
-                if has_wanted && let Some(event) = reader.load_content(handle)? {
-                    return Ok(collector.add_event(&event, is_wanted));
-                }
-                Ok(ControlFlow::Continue(()))
-            })?
-        }
+        Some(events) => collector.add_named_events(reader, events, is_wanted)?,
+        None => collector.add_published_events(reader, is_wanted)?,
     }
-
-    let ClusterCollector { mut clusters, bytes } = collector;
-    if bytes > RESPONSE_BYTES_MAX {
+    if collector.bytes > RESPONSE_BYTES_MAX {
         return Err(ApiError::response_too_long());
     }
 
     if events.is_none() {
-        for pushed in reader.events.clusters.list_pushed_by(reader.account) {
-            let is_newest = clusters.get(&pushed.uuid).is_none_or(|known| known.version < pushed.version);
-            if is_wanted(&pushed.uuid) && is_newest {
-                clusters.insert(pushed.uuid, CustomCluster::clone(&pushed));
-            }
-        }
+        collector.add_pushed_clusters(reader, is_wanted);
     }
-    Ok(clusters)
+    Ok(collector.clusters)
 }
 
 /// One value or a list of them, in lower case.
 fn to_lowercase_strings(value: &Value) -> Vec<String> {
     match value {
-        Value::Array(values) => values.iter().flat_map(texts).collect(),
+        Value::Array(values) => values.iter().flat_map(to_lowercase_strings).collect(),
         Value::String(text) => vec![text.to_lowercase()],
         other => vec![other.to_string()],
     }

@@ -16,7 +16,7 @@ use super::error::{ApiError, Result};
 use super::saving::{SavedEvent, respond_with_saved_event, run_blocking_with_state, run_to_completion, save_version};
 use super::upload::Upload;
 use super::{Api, ApiState, JsonResult, schemas};
-use crate::contributions::{Contribution, ContributionStatus};
+use crate::contributions::{Contribution, ContributionEntry, ContributionStatus};
 use crate::reader::EventReader;
 
 const DRAFT_DELETED: &str =
@@ -82,22 +82,28 @@ pub(super) async fn publish(State(api): Api, OriginalUri(uri): OriginalUri, uplo
             ));
         };
 
-        let SavedEvent { event, state, release, .. } = save_version(&api, &upload.writer, pending).await?;
-        let warning = release.as_ref().and_then(|release| release.get("warning")?.as_str());
-        let message = match state {
-            ContributionStatus::Submitted => "Event submitted: an operator of this hub will publish or reject it",
-            ContributionStatus::OnHold => "Event published: it will be sent when its hold ends",
-            _ => warning.unwrap_or("Event published without alerts"),
-        };
-
-        let Json(mut response) = success_response(uri.path(), api.events.ids.get_or_assign_id(&event), message);
-        if let (Some(release), Some(fields)) = (release, response.as_object_mut()) {
-            fields.insert("Release".to_owned(), release);
-        }
-        Ok(Json(response))
+        let saved = save_version(&api, &upload.writer, pending).await?;
+        Ok(build_publish_response(&api, uri.path(), saved))
     };
 
     run_to_completion(work).await
+}
+
+/// Tells the author whether the event was published, held or submitted, and who receives it.
+fn build_publish_response(api: &ApiState, path: &str, saved: SavedEvent) -> Json<Value> {
+    let SavedEvent { event, state, release, .. } = saved;
+    let warning = release.as_ref().and_then(|release| release.get("warning")?.as_str());
+    let message = match state {
+        ContributionStatus::Submitted => "Event submitted: an operator of this hub will publish or reject it",
+        ContributionStatus::OnHold => "Event published: it will be sent when its hold ends",
+        _ => warning.unwrap_or("Event published without alerts"),
+    };
+
+    let Json(mut response) = success_response(path, api.events.ids.get_or_assign_id(&event), message);
+    if let (Some(release), Some(fields)) = (release, response.as_object_mut()) {
+        fields.insert("Release".to_owned(), release);
+    }
+    Json(response)
 }
 
 /// Returns an event's UUID, and the version to publish unless the event is already published or on hold.
@@ -201,21 +207,26 @@ fn delete_draft(reader: &EventReader<'_>, name: EventName) -> Result<(ObjectUuid
     if entry.contribution.state == ContributionStatus::Published {
         return Ok((event, DraftDeletion::NoDraft));
     }
+    Ok((event, revert_draft(reader, entry)?))
+}
 
+/// Replaces a draft with the event's published version, or removes the event if it has none.
+fn revert_draft(reader: &EventReader<'_>, entry: ContributionEntry) -> Result<DraftDeletion> {
+    let contributions = reader.contributions();
     let Some(version) = contributions.published_version(&entry)? else {
         if contributions.withdrawn_version(&entry)?.is_some() {
             contributions.discard(&entry)?;
         } else {
             contributions.queue.remove(&entry)?;
         }
-        return Ok((event, DraftDeletion::WholeEvent));
+        return Ok(DraftDeletion::WholeEvent);
     };
 
     // Go back to the published version, and to its authors if the draft has recorded them.
     let draft = entry.contribution;
     let authors = if draft.published == Some(version) { draft.published_authors.clone() } else { None };
     contributions.queue.mark_published(Contribution { version, authors, source_version: None, ..draft })?;
-    Ok((event, DraftDeletion::NextVersion))
+    Ok(DraftDeletion::NextVersion)
 }
 
 async fn withdraw(api: &Arc<ApiState>, caller: &Caller, uuid: ObjectUuid, reason: &str) -> Result<()> {

@@ -90,13 +90,12 @@ pub(super) fn lock_own_event(
     reader.restore_contribution(name)?;
 
     let Some(known) = reader.find_own_contribution(name)? else {
-        return Err(if reader.open_published(name)?.is_some() {
-            forbidden_error(NOT_THEIRS)
-        } else {
-            ApiError::event_not_found()
-        });
+        // Admit that the event exists only if the caller can see it anyway.
+        let is_visible = reader.open_published(name)?.is_some();
+        return Err(if is_visible { forbidden_error(NOT_THEIRS) } else { ApiError::event_not_found() });
     };
 
+    // Load the entry again under the lock, because another request may have changed it.
     let lock = lock_event(reader, known.contribution.event)?;
     let entry = reader
         .find_own_contribution(EventName::Uuid(known.contribution.event))?
@@ -134,9 +133,7 @@ impl EventEdit<EventView> {
         // Keep the stored event and the caller's view of it packed, to save memory during the merge.
         let (mut edit, view) = self.replace_view(());
         edit.document = edit.document.pack()?;
-        let visible_event = PackedServedEvent::of(view.portions().map(|portion| portion.map(Cow::into_owned)));
-        let visible_event = visible_event.ok().flatten().ok_or_else(ApiError::event_not_found)?;
-        drop(view);
+        let visible_event = pack_view(view)?;
 
         let change = intake::normalise_change(change)?;
         match is_push {
@@ -165,6 +162,12 @@ impl EventEdit<EventView> {
         let source_version = pushed_version.filter(|version| *version < merged.version);
         edit.finish(events, merged, &revision, source_version)
     }
+}
+
+/// Packs what the caller sees of an event, and frees the view.
+fn pack_view(view: EventView) -> Result<PackedServedEvent> {
+    let packed = PackedServedEvent::of(view.portions().map(|portion| portion.map(Cow::into_owned)));
+    packed.ok().flatten().ok_or_else(ApiError::event_not_found)
 }
 
 fn merge_error(error: MergeError) -> ApiError {
@@ -241,6 +244,7 @@ impl<S> EventEdit<S> {
         Ok(revision.attach_clusters(document, Some(&self.document.annotated()), &pushed)?)
     }
 
+    /// Applies `revision` to the merged event, and returns the result as the version to save.
     fn finish(
         self,
         events: &MispEventService,
@@ -248,23 +252,25 @@ impl<S> EventEdit<S> {
         revision: &Revision,
         source_version: Option<ObjectVersion>,
     ) -> Result<PendingVersion> {
-        let Self { entry, document: old, view: shown, editor, authors, lock: _lock, .. } = self;
-        drop(shown);
+        let Self { entry, document: old, view, editor, authors, lock, .. } = self;
+        // Free the view before the document is copied.
+        drop(view);
+
         let MergedEvent { version, title, is_published, document } = merged;
         let document = if revision.is_empty() { document } else { revision.apply(&document)? };
         let authors = events.contributions.authors_after_edit(&authors, editor, &old, &document);
-        let event = entry.contribution.event;
-        let before = Some(entry.contribution);
+
+        // The event stays locked until the version is saved.
         Ok(PendingVersion {
-            event,
+            event: entry.contribution.event,
             version,
             title,
             is_published,
             document,
-            previous: before,
+            previous: Some(entry.contribution),
             authors,
             source_version,
-            _lock,
+            _lock: lock,
         })
     }
 }

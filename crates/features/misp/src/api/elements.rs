@@ -13,7 +13,7 @@ use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use serde_json::{Value, json};
 
 use super::appending::append_as_patch;
-use super::editing::{NOT_THEIRS, begin_edit, random_uuid};
+use super::editing::{NOT_THEIRS, PendingVersion, begin_edit, random_uuid};
 use super::error::{ApiError, Result, forbidden_error};
 use super::params::list_items;
 use super::saving::{load_saved_event, save_version};
@@ -86,13 +86,7 @@ pub(super) async fn add_members(
     // Try a patch first, which does not load the whole event.
     if body.len() <= PATCH_BYTES_MAX {
         let body = body.clone();
-        let work = move |reader: &EventReader<'_>| {
-            let Ok(addition) = ElementAddition::of_kind(&body, kind, random_uuid(), reader.now()) else {
-                return Ok(None);
-            };
-            let appended = append_as_patch(reader, name, &addition, duplicate.as_deref())?;
-            Ok(appended.map(|appended| elements_to_json(appended.visible_part.as_ref(), kind, &addition.uuids)))
-        };
+        let work = move |reader: &EventReader<'_>| try_add_as_patch(reader, name, kind, &body, duplicate.as_deref());
         if let Some(added) = api.read(&upload.writer, work).await? {
             return Ok(added);
         }
@@ -100,6 +94,19 @@ pub(super) async fn add_members(
 
     // The full merge also reports why an addition is invalid.
     add(api, &upload, kind, move |_, event| check(event).map(|()| Some(body))).await
+}
+
+/// Saves the posted elements as a patch, and returns them. Returns `None` if they need a full merge.
+fn try_add_as_patch(
+    reader: &EventReader<'_>,
+    name: EventName,
+    kind: ElementKind,
+    body: &[u8],
+    duplicate: Option<&[Vec<SearchTerm>]>,
+) -> Result<Option<Vec<Value>>> {
+    let Ok(addition) = ElementAddition::of_kind(body, kind, random_uuid(), reader.now()) else { return Ok(None) };
+    let appended = append_as_patch(reader, name, &addition, duplicate)?;
+    Ok(appended.map(|appended| elements_to_json(appended.visible_part.as_ref(), kind, &addition.uuids)))
 }
 
 /// Adds the elements that `build_elements` returns as JSON to an event; returns them as the caller then sees them.
@@ -153,34 +160,47 @@ pub(super) async fn edit(
             let is_visible = locate_element(reader, ListingScope::Published, kinds, name)?.is_some();
             return Err(if is_visible { forbidden_error(NOT_THEIRS) } else { ApiError::event_not_found() });
         };
-
-        let mut event_edit = begin_edit(reader, EventName::Uuid(event))?;
-        let element = event_edit.view.find(kind, EventName::Uuid(uuid)).ok_or_else(ApiError::event_not_found)?;
-
-        let mut revision = Revision::default();
-        let change = match build_change(&element)? {
-            ElementChange::Merge(change) => change,
-            ElementChange::Local(change) => {
-                // A draft keeps its timestamp, which is its version.
-                if !event_edit.is_released() {
-                    event_edit.now = UnixSeconds(event_edit.entry.contribution.version.0);
-                }
-                change
-            }
-
-            // Once an event is released, others must learn of a deletion, so it can only be a soft one.
-            ElementChange::Delete { is_hard: true } if !event_edit.is_released() => {
-                revision.remove(kind, uuid);
-                b"{}".to_vec()
-            }
-            ElementChange::Delete { .. } => build_soft_deletion(&element, kind)?,
-        };
-        Ok((event_edit.merge(reader.events, &change, revision)?, kind, uuid))
+        Ok((prepare_element_edit(reader, event, kind, uuid, Box::new(build_change))?, kind, uuid))
     };
 
     let (pending, kind, uuid) = api.read(writer, work).await?;
     let saved = save_version(api, writer, pending).await?;
     Ok(EditedElement { event: load_saved_event(api, writer, &saved).await?, kind, uuid })
+}
+
+/// Decides how an element changes, given its current state.
+type ChangeBuilder = Box<dyn FnOnce(&Element<'_>) -> Result<ElementChange>>;
+
+/// Builds the next version of a MISP event, in which one element (such as an attribute) is changed or deleted.
+fn prepare_element_edit(
+    reader: &EventReader<'_>,
+    event: ObjectUuid,
+    kind: ElementKind,
+    uuid: ObjectUuid,
+    build_change: ChangeBuilder,
+) -> Result<PendingVersion> {
+    let mut event_edit = begin_edit(reader, EventName::Uuid(event))?;
+    let element = event_edit.view.find(kind, EventName::Uuid(uuid)).ok_or_else(ApiError::event_not_found)?;
+
+    let mut revision = Revision::default();
+    let change = match build_change(&element)? {
+        ElementChange::Merge(change) => change,
+        ElementChange::Local(change) => {
+            // A draft keeps its timestamp, which is its version.
+            if !event_edit.is_released() {
+                event_edit.now = UnixSeconds(event_edit.entry.contribution.version.0);
+            }
+            change
+        }
+
+        // Once an event is released, others must learn of a deletion, so it can only be a soft one.
+        ElementChange::Delete { is_hard: true } if !event_edit.is_released() => {
+            revision.remove(kind, uuid);
+            b"{}".to_vec()
+        }
+        ElementChange::Delete { .. } => build_soft_deletion(&element, kind)?,
+    };
+    event_edit.merge(reader.events, &change, revision)
 }
 
 /// Finds an element of the first of `kinds` that has `name`. Returns its event, its kind and its UUID.

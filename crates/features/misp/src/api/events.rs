@@ -22,7 +22,7 @@ use super::params::MispParams;
 use super::read::pad_not_found;
 use super::streaming::stream_response;
 use super::{Api, ApiState, schemas};
-use crate::reader::{EventReader, EventView, ListingScope, VisibleDrafts};
+use crate::reader::{EventReader, EventView, ListWithEtag, ListingScope, VisibleDrafts};
 
 /// Lists the visible events, including those converted from other formats. With `minimal`, returns the short list that servers use
 /// to pull.
@@ -43,29 +43,39 @@ pub(super) async fn index(State(api): Api, caller: Caller, headers: HeaderMap, p
     }
 
     let is_minimal = is_true(params.fields.get("minimal"));
-    // Servers that pull get no drafts.
-    let with_drafts = !is_minimal && !is_true(params.fields.get("published"));
+    // This is how a MISP server asks for the events that it may pull.
     let is_pull = is_minimal && is_true(params.fields.get("published"));
     let request = IndexRequest { criteria, is_minimal, is_pull };
 
-    let page_with_etag = api.read_bulk(&caller, move |reader| {
-        let reader = &match (is_pull, is_minimal) {
-            (true, _) => reader.for_pull(),
-            (false, true) => reader.clone(),
-            (false, false) => reader.with_other_formats(),
-        };
-        let drafts = if with_drafts { reader.list_drafts()? } else { VisibleDrafts::default() };
-
-        // The ETag is cached only if the result depends on the store alone. Drafts and relative times such as `7d`
-        // can change the result without a change to the store.
-        let is_stable = drafts.lines.is_empty() && drafts.overtaken.is_empty() && !request.criteria.asks_for_times();
-        let cache_key = if is_stable { Some(format!("index {}", Value::Object(params.fields))) } else { None };
-        reader.build_list_with_etag(cache_key.as_deref(), etag_matcher(headers), || request.build_page(reader, &drafts))
-    });
+    let page_with_etag = api.read_bulk(&caller, move |reader| read_index(reader, &request, params.fields, headers));
 
     Ok(conditional_response(page_with_etag.await?, |EventIndexPage { body, count }| {
         ([(CONTENT_TYPE, "application/json; charset=UTF-8".to_owned()), (RESULT_COUNT, count.to_string())], body)
     }))
+}
+
+/// Builds a page of the event index with its ETag, unless `headers` show that the client has it.
+fn read_index(
+    reader: &EventReader<'_>,
+    request: &IndexRequest,
+    params: Fields,
+    headers: HeaderMap,
+) -> Result<ListWithEtag<EventIndexPage>> {
+    let reader = &match (request.is_pull, request.is_minimal) {
+        (true, _) => reader.for_pull(),
+        (false, true) => reader.clone(),
+        (false, false) => reader.with_other_formats(),
+    };
+
+    // Servers that pull get no drafts.
+    let with_drafts = !request.is_minimal && !is_true(params.get("published"));
+    let drafts = if with_drafts { reader.list_drafts()? } else { VisibleDrafts::default() };
+
+    // The ETag is cached only if the result depends on the store alone. Drafts and relative times such as `7d` can
+    // change the result without a change to the store.
+    let is_stable = drafts.lines.is_empty() && drafts.overtaken.is_empty() && !request.criteria.asks_for_times();
+    let cache_key = if is_stable { Some(format!("index {}", Value::Object(params))) } else { None };
+    reader.build_list_with_etag(cache_key.as_deref(), etag_matcher(headers), || request.build_page(reader, &drafts))
 }
 
 /// Returns the parts of an event that the caller may see. Use `HEAD` to check whether it exists.

@@ -52,10 +52,7 @@ fn build_manifest(reader: &EventReader<'_>) -> Result<String> {
     let fetches = reader.load_last_fetches()?;
 
     let mut append_entry = |uuid: &ObjectUuid, event: &Fields| {
-        let separator = if body.len() > 1 { "," } else { "" };
-        let line = build_manifest_entry(event, reader.listed_timestamp(&fetches, uuid)?);
-        body.push_str(&format!("{separator}\"{}\":{line}", portable_uuid(uuid).hyphenated()));
-        if body.len() > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(()) }
+        append_manifest_entry(&mut body, uuid, &build_manifest_entry(event, reader.listed_timestamp(&fetches, uuid)?))
     };
 
     reader.scan_index_entries::<ApiError>(&Query::default(), |handle, entry| {
@@ -74,6 +71,13 @@ fn build_manifest(reader: &EventReader<'_>) -> Result<String> {
         }
     }
     Ok(body + "}")
+}
+
+/// Appends one member to the manifest's JSON object. Fails if the text grows too long.
+fn append_manifest_entry(body: &mut String, uuid: &ObjectUuid, line: &Value) -> Result<()> {
+    let separator = if body.len() > 1 { "," } else { "" };
+    body.push_str(&format!("{separator}\"{}\":{line}", portable_uuid(uuid).hyphenated()));
+    if body.len() > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(()) }
 }
 
 /// One event of the feed: `UUID.json`.

@@ -96,27 +96,29 @@ struct MatchingAttribute {
 pub(super) async fn find(State(api): Api, caller: Caller, params: MispParams) -> Result<Json<FindValuesResponse>> {
     let values = parse_values(&params.fields)?;
     let started = Instant::now();
-    let response = api.read(&caller, move |reader| {
-        let sought: Vec<SearchValue> = values.iter().map(|value| SearchValue::read(value)).collect();
-        let terms: Vec<Vec<SearchTerm>> = sought.iter().map(|sought| vec![SearchTerm::Value(sought.clone())]).collect();
-
-        let all = reader.with_other_formats().for_unmarked_output();
-        let found =
-            all.find_values(&terms, EVENTS_MAX, |handle, event, matcher| match_event(reader, handle, event, matcher))?;
-
-        let results = values.into_iter().zip(sought).zip(found).map(|((value, sought), found)| FindValuesResult {
-            value,
-            kind: sought.kind(),
-            events: found.results,
-            more: found.more,
-        });
-        Ok(FindValuesResponse { values: results.collect() })
-    });
-    let response = response.await;
+    let response = api.read(&caller, move |reader| search_values(reader, values)).await;
 
     // Always padded: the latency would reveal hidden matches.
     pad_latency(started).await;
     response.map(Json)
+}
+
+/// Finds the visible events that contain each of `values`.
+fn search_values(reader: &EventReader<'_>, values: Vec<String>) -> Result<FindValuesResponse> {
+    let sought: Vec<SearchValue> = values.iter().map(|value| SearchValue::read(value)).collect();
+    let terms: Vec<Vec<SearchTerm>> = sought.iter().map(|sought| vec![SearchTerm::Value(sought.clone())]).collect();
+
+    let all = reader.with_other_formats().for_unmarked_output();
+    let found =
+        all.find_values(&terms, EVENTS_MAX, |handle, event, matcher| match_event(reader, handle, event, matcher))?;
+
+    let results = values.into_iter().zip(sought).zip(found).map(|((value, sought), found)| FindValuesResult {
+        value,
+        kind: sought.kind(),
+        events: found.results,
+        more: found.more,
+    });
+    Ok(FindValuesResponse { values: results.collect() })
 }
 
 fn parse_values(fields: &Fields) -> Result<Vec<String>> {
@@ -143,32 +145,45 @@ fn match_event(
     let mut summary = None;
 
     for portion in event.readable_portions() {
-        for (_, attribute) in portion.attributes() {
-            if is_true(attribute.get("deleted")) {
-                continue;
-            }
-
-            let field = |key: &str| attribute.get(key).and_then(Value::as_str).unwrap_or_default();
-            let type_name = field("type");
-            let value = field("value");
-
-            // A value also matches where a comment or a free-text attribute mentions it.
-            let is_text = MispSchema::type_named(type_name).single() == Some(ValueKind::Text);
-            let mentioned = in_text(field("comment")).chain(in_text(if is_text { value } else { "" }));
-            let observables = of_value(type_name, value).into_iter().chain(mentioned);
-
-            for position in matcher.match_observables(observables) {
-                let summary = summary.get_or_insert_with(|| summarise_event(reader, handle, &portion));
-                let attributes = &mut matches.entry(position).or_insert_with(|| summary.clone()).attributes;
-                if attributes.len() < ATTRIBUTES_MAX {
-                    let uuid = field("uuid").into();
-                    attributes.push(MatchingAttribute { uuid, type_name: type_name.into(), value: value.into() });
-                }
-            }
+        for (position, attribute) in match_attributes(&portion, matcher) {
+            let summary = summary.get_or_insert_with(|| summarise_event(reader, handle, &portion));
+            matches.entry(position).or_insert_with(|| summary.clone()).add_attribute(attribute);
         }
     }
 
     matches.into_iter().collect()
+}
+
+/// Pairs each matching attribute that is not deleted with the position of the searched value.
+fn match_attributes<'e>(event: &'e ServedEvent, matcher: &TermMatcher<'_>) -> Vec<(usize, &'e Fields)> {
+    let mut matches = Vec::new();
+    for (_, attribute) in event.attributes().filter(|(_, attribute)| !is_true(attribute.get("deleted"))) {
+        let type_name = get_text(attribute, "type");
+        let value = get_text(attribute, "value");
+
+        // A value also matches where a comment or a free-text attribute mentions it.
+        let is_text = MispSchema::type_named(type_name).single() == Some(ValueKind::Text);
+        let mentioned = in_text(get_text(attribute, "comment")).chain(in_text(if is_text { value } else { "" }));
+        for position in matcher.match_observables(of_value(type_name, value).into_iter().chain(mentioned)) {
+            matches.push((position, attribute));
+        }
+    }
+    matches
+}
+
+impl MatchingEvent {
+    /// Lists an attribute, unless the list is full.
+    fn add_attribute(&mut self, attribute: &Fields) {
+        if self.attributes.len() < ATTRIBUTES_MAX {
+            let [uuid, type_name, value] = ["uuid", "type", "value"].map(|key| get_text(attribute, key).to_owned());
+            self.attributes.push(MatchingAttribute { uuid, type_name, value });
+        }
+    }
+}
+
+/// Returns a text field, or an empty string if there is none.
+fn get_text<'f>(fields: &'f Fields, key: &str) -> &'f str {
+    fields.get(key).and_then(Value::as_str).unwrap_or_default()
 }
 
 fn summarise_event(reader: &EventReader<'_>, handle: &ObjectHandle, event: &ServedEvent) -> MatchingEvent {

@@ -1,6 +1,5 @@
 //! Builds the event index.
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
@@ -9,7 +8,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use cresset_hub::access::{ObjectHandle, Visibility};
 use cresset_interop::misp::server::{IndexEntry, SearchCriteria, SortKey};
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 
 use super::error::{ApiError, Result};
 use super::read::RESPONSE_BYTES_MAX;
@@ -217,8 +216,12 @@ impl EventIndexBuilder<'_> {
             IndexRow::Line(line) => (Some(key_of_line(line)), BufferedIndexRow::Line(Box::new(line.clone()))),
         };
         let Some(key) = key else { return Ok(()) };
+        self.buffer_row(key, row)
+    }
 
-        // Keep only the rows that sort before the end of the page.
+    /// Buffers a row for sorting. Keeps only the rows that sort before the end of the page.
+    fn buffer_row(&mut self, key: SortKey, row: BufferedIndexRow) -> Result<()> {
+        let page = &self.request.criteria.page;
         self.sorted.insert((key, self.index.count), row);
         self.index.count += 1;
         if self.sorted.len() > page.skipped().saturating_add(page.taken()) {
@@ -246,21 +249,31 @@ impl EventIndexBuilder<'_> {
 
     /// Appends a row. Returns `false` if the event has no index entry.
     fn write_row(&mut self, row: IndexRow<'_>) -> Result<bool> {
-        let (line, last_sighting) = match row {
-            IndexRow::Line(line) => (Cow::Borrowed(line), None),
+        let json = match row {
+            IndexRow::Line(line) => self.render_line(line, None)?,
             IndexRow::Published(handle) => {
-                let line = match self.request.is_minimal {
-                    true => self.reader.minimal_index_entry(handle)?,
-                    false => self.take_line(handle)?,
-                };
-                let Some(mut line) = line else { return Ok(false) };
-                if let Some(status) = self.drafts.overtaken.get(&handle.object.uuid) {
-                    line = line.in_place_of_own(status.clone());
-                }
-                (Cow::Owned(line), self.reader.last_sighting(handle)?)
+                let Some(line) = self.load_published_line(handle)? else { return Ok(false) };
+                self.render_line(&line, self.reader.last_sighting(handle)?)?
             }
         };
 
+        let body = &mut self.index.body;
+        let separator = if body.len() > 1 { "," } else { "" };
+        body.push_str(separator);
+        body.push_str(&json);
+        if body.len() > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(true) }
+    }
+
+    /// Loads the index entry of a published event, with the status of any draft that it has overtaken.
+    fn load_published_line(&mut self, handle: &ObjectHandle) -> Result<Option<IndexEntry>> {
+        let line =
+            if self.request.is_minimal { self.reader.minimal_index_entry(handle)? } else { self.take_line(handle)? };
+        let Some(status) = self.drafts.overtaken.get(&handle.object.uuid) else { return Ok(line) };
+        Ok(line.map(|line| line.in_place_of_own(status.clone())))
+    }
+
+    /// Renders an index entry as JSON.
+    fn render_line(&self, line: &IndexEntry, last_sighting: Option<UnixSeconds>) -> Result<String> {
         // A pulling server fetches an event again only if its timestamp advances, so the hub may list a later one.
         let event = line.fields().get("uuid").and_then(|uuid| ObjectUuid::parse_hyphenated(uuid.as_str()?).ok());
         let timestamp = match event {
@@ -279,11 +292,7 @@ impl EventIndexBuilder<'_> {
             }
         }
 
-        let body = &mut self.index.body;
-        let separator = if body.len() > 1 { "," } else { "" };
-        body.push_str(separator);
-        body.push_str(&json.to_string());
-        if body.len() > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(true) }
+        Ok(json.to_string())
     }
 }
 

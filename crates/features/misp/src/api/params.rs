@@ -3,6 +3,7 @@
 use axum::RequestPartsExt;
 use axum::extract::{FromRequest, MatchedPath, Query, RawPathParams, Request};
 use axum::http::StatusCode;
+use axum::http::request::Parts;
 use cresset_gateway::body::read_body;
 use cresset_interop::json::marks;
 use cresset_interop::misp::server::Fields;
@@ -37,14 +38,7 @@ impl<S: Send + Sync> FromRequest<S> for MispParams {
         let path = parts.extract::<RawPathParams>().await.map_err(|_| unreadable_error("path"))?;
         for (name, value) in &path {
             match name {
-                "named" => {
-                    // The router has decoded `value`, so cut the undecoded tail out of the URI.
-                    let route = parts.extensions.get::<MatchedPath>().ok_or_else(|| unreadable_error("path"))?.as_str();
-                    let prefix_segments = route.matches('/').count();
-                    let raw_tail =
-                        parts.uri.path().splitn(prefix_segments + 1, '/').nth(prefix_segments).unwrap_or_default();
-                    params.add_tail(raw_tail, value);
-                }
+                "named" => params.add_tail(extract_raw_tail(&parts)?, value),
                 _ => params.subject = value.strip_suffix(".json").unwrap_or(value).to_owned(),
             }
         }
@@ -95,6 +89,13 @@ impl MispParams {
             }
         }
     }
+}
+
+/// Cuts the route's wildcard tail out of the URI, because the router offers it only decoded.
+fn extract_raw_tail(parts: &Parts) -> Result<&str> {
+    let route = parts.extensions.get::<MatchedPath>().ok_or_else(|| unreadable_error("path"))?.as_str();
+    let prefix_segments = route.matches('/').count();
+    Ok(parts.uri.path().splitn(prefix_segments + 1, '/').nth(prefix_segments).unwrap_or_default())
 }
 
 pub(super) fn as_value_list(value: &Value) -> &[Value] {

@@ -41,25 +41,11 @@ pub(super) async fn index(
     let mut list = ProposalList::from_params(&params.fields)?;
 
     let work = move |reader: &EventReader<'_>| {
-        let is_pull = list.is_pull();
-        let reader = &if is_pull { reader.for_redistribution() } else { reader.clone() };
-        let is_proposal = |kind, _: &ObjectUuid| kind == PROPOSAL;
-        let mut add = |proposal| list.add(proposal);
-
+        let reader = &if list.is_pull() { reader.for_redistribution() } else { reader.clone() };
         match event {
-            Some(name) => {
-                let event = reader.open_draft_or_published(name)?.ok_or_else(ApiError::event_not_found)?;
-                for annotation in reader.load_annotations(ListingScope::AsAuthor, &event)? {
-                    if annotation.own.kind == PROPOSAL && add(annotation).is_break() {
-                        break;
-                    }
-                }
-            }
-            // Pulling servers get only published proposals.
-            None if is_pull => reader.for_each_annotation(ListingScope::Published, &is_proposal, &mut add)?,
-            None => reader.for_unmarked_output().for_each_annotation(ListingScope::AsAuthor, &is_proposal, &mut add)?,
+            Some(name) => list.add_event(reader, name)?,
+            None => list.add_all_events(reader)?,
         }
-
         if list.bytes > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(list.items) }
     };
     api.read_padded(&caller, work).await.map(Json)
@@ -120,6 +106,30 @@ impl ProposalList {
         }
 
         if self.bytes > RESPONSE_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
+
+    /// Adds the proposals on one event.
+    fn add_event(&mut self, reader: &EventReader<'_>, name: EventName) -> Result<()> {
+        let event = reader.open_draft_or_published(name)?.ok_or_else(ApiError::event_not_found)?;
+        for annotation in reader.load_annotations(ListingScope::AsAuthor, &event)? {
+            if annotation.own.kind == PROPOSAL && self.add(annotation).is_break() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the proposals on all visible events. Pulling servers get only published ones.
+    fn add_all_events(&mut self, reader: &EventReader<'_>) -> Result<()> {
+        let is_pull = self.is_pull();
+        let is_proposal = |kind, _: &ObjectUuid| kind == PROPOSAL;
+        let mut add = |proposal| self.add(proposal);
+        if is_pull {
+            reader.for_each_annotation(ListingScope::Published, &is_proposal, &mut add)?;
+        } else {
+            reader.for_unmarked_output().for_each_annotation(ListingScope::AsAuthor, &is_proposal, &mut add)?;
+        }
+        Ok(())
     }
 }
 
@@ -199,6 +209,7 @@ fn merge_pushed_proposals(
     name: EventName,
     pushed: &[Fields],
 ) -> Result<(Option<PendingVersion>, (usize, usize))> {
+    // Load what the hub already has: the event's annotations, and the attributes that the proposals would change.
     let mut edit = AnnotationEdit::begin(reader, name)?;
     let event = reader.open_draft_or_published(name)?.ok_or_else(ApiError::event_not_found)?;
     let annotations = reader.load_annotations(ListingScope::AsAuthor, &event)?;
@@ -213,36 +224,52 @@ fn merge_pushed_proposals(
     let mut stored = 0;
     let mut failed = 0;
     for fields in pushed {
-        let (target, attribute) = match changed_attribute_uuid(fields) {
-            None => (&whole_event, None),
-            Some(uuid) => {
-                // MISP also pushes proposals on attributes that it has withheld. They repeat the value, so they
-                // are not stored.
-                let Some((target, attribute)) = attributes.get(&uuid) else {
-                    failed += 1;
-                    continue;
-                };
-                (target, Some(attribute))
-            }
-        };
-        let Ok(proposal) = NewAnnotation::proposal(fields, attribute, annotator, random_uuid()) else {
-            failed += 1;
-            continue;
-        };
-
-        match existing.get(&proposal.uuid) {
-            Some(known) if !proposal.is_newer_than(known) => continue,
-            Some(known) if edit.contains_annotation(known) => {
-                edit.revision.update(PROPOSAL, proposal.uuid, proposal.fields)
-            }
-            // Only the event's owner may close another organisation's proposal.
-            Some(_) if !edit.owns_event() => continue,
-            _ => edit.add(target, proposal),
+        // An unusable proposal is counted, and does not stop the others.
+        match parse_pushed_proposal(fields, &whole_event, &attributes, annotator) {
+            Some((target, proposal)) => stored += usize::from(store_if_newer(&mut edit, &existing, target, proposal)),
+            None => failed += 1,
         }
-        stored += 1;
     }
 
     Ok((edit.finish(true)?, (stored, failed)))
+}
+
+/// Parses a pushed proposal, and finds the event or attribute that it is about.
+fn parse_pushed_proposal<'t>(
+    fields: &Fields,
+    event: &'t AnnotationTarget,
+    attributes: &'t HashMap<ObjectUuid, (AnnotationTarget, Fields)>,
+    annotator: Annotator<'_>,
+) -> Option<(&'t AnnotationTarget, NewAnnotation)> {
+    let (target, attribute) = match changed_attribute_uuid(fields) {
+        None => (event, None),
+        Some(uuid) => {
+            // MISP also pushes proposals on attributes that it has withheld. They repeat the value, so they are not
+            // stored.
+            let (target, attribute) = attributes.get(&uuid)?;
+            (target, Some(attribute))
+        }
+    };
+    Some((target, NewAnnotation::proposal(fields, attribute, annotator, random_uuid()).ok()?))
+}
+
+/// Adds a proposal to `edit`, or updates an older copy. Returns whether it was stored.
+fn store_if_newer(
+    edit: &mut AnnotationEdit<'_, '_>,
+    existing: &HashMap<ObjectUuid, &Annotation>,
+    target: &AnnotationTarget,
+    proposal: NewAnnotation,
+) -> bool {
+    match existing.get(&proposal.uuid) {
+        Some(known) if !proposal.is_newer_than(known) => return false,
+        Some(known) if edit.contains_annotation(known) => {
+            edit.revision.update(PROPOSAL, proposal.uuid, proposal.fields)
+        }
+        // Only the event's owner may close another organisation's proposal.
+        Some(_) if !edit.owns_event() => return false,
+        _ => edit.add(target, proposal),
+    }
+    true
 }
 
 /// Returns the attribute that a pushed proposal would change, or `None` if it proposes a new one.
@@ -319,24 +346,7 @@ async fn save_proposal(
     request_fields: Fields,
 ) -> Result<Fields> {
     let name = upload.parse_subject()?;
-    let store = move |reader: &EventReader<'_>| {
-        let found = reader.locate_element(ListingScope::AsAuthor, kind, name)?.ok_or_else(ApiError::event_not_found)?;
-        let element = found.element().ok_or_else(ApiError::event_not_found)?;
-        let target = found.event.target(&element);
-
-        let organisation = account_organisation(reader.account);
-        let annotator = Annotator { organisation: &organisation, is_server: false, now: reader.now() };
-        let attribute = if kind == ElementKind::Attribute { Some(element.fields) } else { None };
-        let proposal = NewAnnotation::proposal(&request_fields, attribute, annotator, random_uuid())?;
-
-        let mut edit = AnnotationEdit::begin(reader, EventName::Uuid(target.event))?;
-        let uuid = proposal.uuid;
-        let fields = proposal.fields.clone();
-        // Repeating a discarded proposal reopens it.
-        edit.revision.update(PROPOSAL, uuid, pick_state_fields(&fields));
-        edit.add(&target, proposal);
-        Ok((edit.finish(false)?, (uuid, fields)))
-    };
+    let store = move |reader: &EventReader<'_>| prepare_proposal(reader, kind, name, &request_fields);
     let (uuid, submitted) = prepare_and_save(&api, &upload.writer, store).await?;
 
     // If the saved proposal is not visible to the caller, echo what was submitted.
@@ -346,6 +356,31 @@ async fn save_proposal(
         Some(saved) => Ok(saved.fields),
         None => Ok(submitted),
     }
+}
+
+/// Builds the version that stores a client's proposal. Also returns the proposal's UUID and fields.
+fn prepare_proposal(
+    reader: &EventReader<'_>,
+    kind: ElementKind,
+    name: EventName,
+    request_fields: &Fields,
+) -> Result<(Option<PendingVersion>, (ObjectUuid, Fields))> {
+    let found = reader.locate_element(ListingScope::AsAuthor, kind, name)?.ok_or_else(ApiError::event_not_found)?;
+    let element = found.element().ok_or_else(ApiError::event_not_found)?;
+    let target = found.event.target(&element);
+
+    let organisation = account_organisation(reader.account);
+    let annotator = Annotator { organisation: &organisation, is_server: false, now: reader.now() };
+    let attribute = if kind == ElementKind::Attribute { Some(element.fields) } else { None };
+    let proposal = NewAnnotation::proposal(request_fields, attribute, annotator, random_uuid())?;
+
+    let mut edit = AnnotationEdit::begin(reader, EventName::Uuid(target.event))?;
+    let uuid = proposal.uuid;
+    let fields = proposal.fields.clone();
+    // Repeating a discarded proposal reopens it.
+    edit.revision.update(PROPOSAL, uuid, pick_state_fields(&fields));
+    edit.add(&target, proposal);
+    Ok((edit.finish(annotator.is_server)?, (uuid, fields)))
 }
 
 fn pick_state_fields(proposal: &Fields) -> Fields {
@@ -392,21 +427,7 @@ async fn close_proposal(api: Arc<ApiState>, upload: Upload, resolution: Resoluti
         let proposal = find_open_proposal(reader, &name)?;
         let now = reader.now();
         let mut annotations = AnnotationEdit::begin(reader, EventName::Uuid(proposal.own.event))?;
-
-        // The event's owner may accept or discard a proposal. Its author may only discard it.
-        let is_own_proposal = annotations.contains_annotation(&proposal);
-        let is_allowed = annotations.owns_event() || (is_own_proposal && resolution == Resolution::Discard);
-        if !is_allowed {
-            return Err(forbidden_error(NOT_THEIRS));
-        }
-
-        // Another organisation's proposal cannot be edited, so a closed copy supersedes it.
-        let closed = proposal.closed(now);
-        if is_own_proposal {
-            annotations.revision.update(PROPOSAL, closed.uuid, pick_state_fields(&closed.fields));
-        } else {
-            annotations.add(&proposal.own, closed);
-        }
+        mark_closed(&mut annotations, &proposal, resolution, now)?;
         if resolution == Resolution::Discard {
             return Ok((annotations.finish(false)?, ()));
         }
@@ -416,6 +437,29 @@ async fn close_proposal(api: Arc<ApiState>, upload: Upload, resolution: Resoluti
         Ok((Some(edit.merge(reader.events, &change, annotations.revision)?), ()))
     };
     prepare_and_save(&api, &upload.writer, work).await
+}
+
+/// Marks a proposal as closed. The event's owner may accept or discard it; its author may only discard it.
+fn mark_closed(
+    annotations: &mut AnnotationEdit<'_, '_>,
+    proposal: &Annotation,
+    resolution: Resolution,
+    now: UnixSeconds,
+) -> Result<()> {
+    let is_own_proposal = annotations.contains_annotation(proposal);
+    let is_allowed = annotations.owns_event() || (is_own_proposal && resolution == Resolution::Discard);
+    if !is_allowed {
+        return Err(forbidden_error(NOT_THEIRS));
+    }
+
+    // Another organisation's proposal cannot be edited, so a closed copy supersedes it.
+    let closed = proposal.closed(now);
+    if is_own_proposal {
+        annotations.revision.update(PROPOSAL, closed.uuid, pick_state_fields(&closed.fields));
+    } else {
+        annotations.add(&proposal.own, closed);
+    }
+    Ok(())
 }
 
 /// Builds the change to `event` that accepting `proposal` makes.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::response::Response;
 use cresset_gateway::Caller;
 use cresset_hub::access::{CarriedMarkings, OutputTarget};
-use cresset_interop::misp::server::{EventName, Fields, ServedSighting, lower_distribution};
+use cresset_interop::misp::server::{EventName, Fields, ServedEvent, ServedSighting, lower_distribution};
 use cresset_policy::ExportSurface;
 use tokio::time::Instant;
 
@@ -47,24 +47,30 @@ fn write_pulled_event(
             portion.add_last_word();
             needs_notice = false;
         }
-
-        match surface {
-            // MISP does not lower the distribution of events from a feed, so do it here.
-            ExportSurface::Feed => lower_distribution(portion.fields_mut()),
-            _ => portion.lower_analyst_data(),
-        }
+        lower_for_surface(&mut portion, surface);
         Ok(portion)
     });
 
-    // Send sightings next to the event: MISP reads those inside an attribute only if the attribute has changed.
-    let mut extra_fields = Fields::new();
-    if !pulled.sightings.is_empty() {
-        let sightings = pulled.sightings.iter().map(ServedSighting::for_server).collect();
-        extra_fields.insert("Sighting".to_owned(), sightings);
-    }
-
+    let extra_fields = build_sighting_fields(&pulled.sightings);
     pulled.history.write_with(portions, &extra_fields, out).map_err(|error| match error.kind() {
         io::ErrorKind::InvalidData => ApiError::event_not_found(),
         _ => ApiError::interrupted(),
     })
+}
+
+/// Lowers the distribution levels that the receiving MISP server does not lower itself.
+fn lower_for_surface(portion: &mut ServedEvent, surface: ExportSurface) {
+    match surface {
+        ExportSurface::Feed => lower_distribution(portion.fields_mut()),
+        _ => portion.lower_analyst_data(),
+    }
+}
+
+/// Lists sightings next to the event: MISP reads those inside an attribute only if the attribute has changed.
+fn build_sighting_fields(sightings: &[ServedSighting]) -> Fields {
+    let mut fields = Fields::new();
+    if !sightings.is_empty() {
+        fields.insert("Sighting".to_owned(), sightings.iter().map(ServedSighting::for_server).collect());
+    }
+    fields
 }

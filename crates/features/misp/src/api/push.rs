@@ -65,18 +65,7 @@ fn select_wanted_events(reader: &EventReader<'_>, offers: Vec<PushOffer>) -> Res
     // Deduplicate, so that repeating an offer cannot amplify the timing difference of a hidden event.
     let offered: BTreeSet<_> =
         offers.iter().filter_map(|offer| ObjectUuid::parse_hyphenated(&offer.event.uuid).ok()).collect();
-
-    let mut visible = BTreeSet::new();
-    let all_formats = reader.with_other_formats();
-    for event in &offered {
-        if reader.is_cancelled() {
-            break;
-        }
-        // A server that has pulled the event offers it under the mapped UUID.
-        if all_formats.can_see(&reader.events.resolve_stored_uuid(event)?)? {
-            visible.insert(*event);
-        }
-    }
+    let visible = select_visible_events(reader, &offered)?;
 
     let mut own_versions = reader.own_versions(&offered)?;
     for (event, version) in &mut own_versions {
@@ -86,6 +75,19 @@ fn select_wanted_events(reader: &EventReader<'_>, offers: Vec<PushOffer>) -> Res
 
     let events = offers.into_iter().map(|offer| offer.event);
     Ok(events.filter(|event| is_wanted(event, &own_versions, &visible)).collect())
+}
+
+/// Keeps the offered events that the caller can already see at this hub.
+fn select_visible_events(reader: &EventReader<'_>, offered: &BTreeSet<ObjectUuid>) -> Result<BTreeSet<ObjectUuid>> {
+    let mut visible = BTreeSet::new();
+    let all_formats = reader.with_other_formats();
+    for event in offered.iter().take_while(|_| !reader.is_cancelled()) {
+        // A server that has pulled the event offers it under the mapped UUID.
+        if all_formats.can_see(&reader.events.resolve_stored_uuid(event)?)? {
+            visible.insert(*event);
+        }
+    }
+    Ok(visible)
 }
 
 /// Signals support for event reports. A MISP server omits them from pushes unless this response has a `description`.

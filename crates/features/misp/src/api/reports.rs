@@ -27,27 +27,29 @@ pub(super) async fn index(State(api): Api, caller: Caller, params: MispParams) -
         None => None,
     };
 
-    let work = move |reader: &EventReader<'_>| {
-        let mut reports = Vec::new();
-        let mut bytes = 0;
+    api.read_padded(&caller, move |reader| list_reports(reader, event)).await.map(Json)
+}
 
-        if let Some(name) = event {
-            let event = reader.open_draft_or_published(name)?.ok_or_else(ApiError::event_not_found)?;
-            bytes += append_reports(&event, &mut reports);
-        } else {
-            // The index narrows the scan to the events that have reports.
-            let query = reader.build_query(&IndexSelection::with_kinds([REPORT]))?;
-            reader.for_unmarked_output().for_each_listed_event(ListingScope::WithDrafts, &query, &mut |listed| {
-                if let Some(event) = listed.open()? {
-                    bytes += append_reports(&event, &mut reports);
-                }
-                Ok(if bytes > RESPONSE_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
-            })?;
-        }
+/// Collects the reports of one event or of all. Fails if they are too long for a response.
+fn list_reports(reader: &EventReader<'_>, event: Option<EventName>) -> Result<Vec<Value>> {
+    let mut reports = Vec::new();
+    let mut bytes = 0;
 
-        if bytes > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(reports) }
-    };
-    api.read_padded(&caller, work).await.map(Json)
+    if let Some(name) = event {
+        let event = reader.open_draft_or_published(name)?.ok_or_else(ApiError::event_not_found)?;
+        bytes += append_reports(&event, &mut reports);
+    } else {
+        // The index narrows the scan to the events that have reports.
+        let query = reader.build_query(&IndexSelection::with_kinds([REPORT]))?;
+        reader.for_unmarked_output().for_each_listed_event(ListingScope::WithDrafts, &query, &mut |listed| {
+            if let Some(event) = listed.open()? {
+                bytes += append_reports(&event, &mut reports);
+            }
+            Ok(if bytes > RESPONSE_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        })?;
+    }
+
+    if bytes > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(reports) }
 }
 
 /// Appends the event's reports that are not deleted. Returns their size as JSON, in bytes.

@@ -116,22 +116,36 @@ async fn publish_now(api: &Arc<ApiState>, caller: &Caller, mut pending: PendingV
     };
     let (pending, claimed, previous) = run_blocking_with_state(api, claim).await?;
 
-    let published = api.publisher.publish_from_gateway(document.clone()).await;
-    let published = published.map_err(ApiError::from).and_then(|report| Ok((build_release_section(&report)?, report)));
-    let (release, report) = match published {
+    let (state, release) = match release_document(api, document.clone()).await {
         Ok(published) => published,
         Err(error) => return Err(revert_claim(api, claimed, previous, error).await),
     };
-    let state = if report.hold.is_some() { ContributionStatus::OnHold } else { ContributionStatus::Published };
     tracing::info!(account = %caller.id, event = %pending.event.hyphenated(), "published an account's event");
 
     let contribution = build_contribution(api, caller, &pending, state.clone());
+    record_publication(api, caller, contribution, document).await;
+    Ok(SavedEvent { event: pending.event, title: pending.title, state, release: Some(release) })
+}
+
+/// Publishes a document. Returns its new state, and the `Release` section of the response.
+async fn release_document(api: &ApiState, document: PublishDocument) -> Result<(ContributionStatus, Value)> {
+    let report = api.publisher.publish_from_gateway(document).await?;
+    let state = if report.hold.is_some() { ContributionStatus::OnHold } else { ContributionStatus::Published };
+    Ok((state, build_release_section(&report)?))
+}
+
+/// Records a release and logs the access. The event is published already, so errors do not fail the request.
+async fn record_publication(
+    api: &Arc<ApiState>,
+    caller: &Caller,
+    contribution: Contribution,
+    document: PublishDocument,
+) {
     let contributions = api.contributions.clone();
-    let event = pending.event;
-    let is_on_hold = state == ContributionStatus::OnHold;
+    let event = contribution.event;
+    let is_on_hold = contribution.state == ContributionStatus::OnHold;
     let record_release = move || contributions.record_release(contribution, is_on_hold, &document);
     if let Ok(Err(error)) = cresset_tasks::spawn_blocking(record_release).await {
-        // It is published already, so the request must not fail.
         tracing::error!(event = %event.hyphenated(), %error, "cannot record the release; the published event will not be editable");
     }
 
@@ -139,8 +153,6 @@ async fn publish_now(api: &Arc<ApiState>, caller: &Caller, mut pending: PendingV
     if logged.await.is_err() {
         tracing::error!("cannot write to the access log");
     }
-
-    Ok(SavedEvent { event, title: pending.title, state, release: Some(release) })
 }
 
 /// If the previous version is waiting for its hold window to end, cancels it, so that only the corrected version is sent.
@@ -215,40 +227,40 @@ pub(super) async fn respond_with_saved_event(
     is_brief: bool,
 ) -> Result<Response> {
     let name = EventName::Uuid(saved.event);
-    let find = move |reader: &EventReader<'_>| {
-        let change = move |portion: &mut ServedEvent| {
-            if is_brief {
-                portion.retain_outline();
-            }
-        };
-        let event = if is_brief {
-            reader.for_brief_response().open_draft_or_published(name)?.map(EventView::into_brief)
-        } else {
-            reader.open_draft_or_published(name)?
-        };
-        Ok(event.map(|event| (event, change)))
-    };
-
-    let mut release = Fields::new();
-    if let Some(section) = saved.release {
-        release.insert("Release".to_owned(), section);
-    }
-
-    match stream_event(api.clone(), caller.clone(), release.clone(), find).await {
-        Err(error) if error.is_not_found() => {
-            // The event is not in the log yet, so return a minimal response.
-            let event = json!({
-                "id": api.events.ids.get_or_assign_id(&saved.event).to_string(),
-                "uuid": saved.event.hyphenated(),
-                "info": saved.title,
-                "published": false,
-            });
-            let mut response = Fields::from_iter([("Event".to_owned(), event)]);
-            response.extend(release);
-            Ok(Json(response).into_response())
+    let shorten = move |portion: &mut ServedEvent| {
+        if is_brief {
+            portion.retain_outline();
         }
+    };
+    let find =
+        move |reader: &EventReader<'_>| Ok(open_saved_event(reader, name, is_brief)?.map(|event| (event, shorten)));
+
+    let release = Fields::from_iter(saved.release.map(|section| ("Release".to_owned(), section)));
+    match stream_event(api.clone(), caller.clone(), release.clone(), find).await {
+        Err(error) if error.is_not_found() => Ok(build_minimal_response(api, &saved.event, &saved.title, release)),
         result => result,
     }
+}
+
+/// Opens a saved event, or only as much of it as a brief response needs.
+fn open_saved_event(reader: &EventReader<'_>, name: EventName, is_brief: bool) -> Result<Option<EventView>> {
+    if is_brief {
+        return Ok(reader.for_brief_response().open_draft_or_published(name)?.map(EventView::into_brief));
+    }
+    Ok(reader.open_draft_or_published(name)?)
+}
+
+/// Builds the response for a saved event that is not in the log yet.
+fn build_minimal_response(api: &ApiState, uuid: &ObjectUuid, title: &str, release: Fields) -> Response {
+    let event = json!({
+        "id": api.events.ids.get_or_assign_id(uuid).to_string(),
+        "uuid": uuid.hyphenated(),
+        "info": title,
+        "published": false,
+    });
+    let mut response = Fields::from_iter([("Event".to_owned(), event)]);
+    response.extend(release);
+    Json(response).into_response()
 }
 
 pub(super) fn success_response(path: &str, message: &str) -> Json<Value> {

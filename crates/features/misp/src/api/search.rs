@@ -18,11 +18,14 @@ use axum::response::Response;
 use cresset_gateway::Caller;
 use cresset_gateway::limits::pad_search;
 use cresset_hub::access::{ObjectHandle, Query, ReadLane};
+use cresset_hub::publish::Publisher;
 use cresset_interop::misp::server::{
-    Fields, IndexFeature, Page, RestSearchScope, SearchCriteria, ServedEvent, SightingsByAttribute,
+    Fields, IndexFeature, Page, RestSearchScope, ResultOrder, SearchCriteria, ServedEvent, SightingsByAttribute,
+    SortKey,
 };
 use cresset_interop::misp::warninglist::WarningLists;
 use cresset_interop::stix::{BundleWriter, EventConverter, SharedStixObjects};
+use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use serde_json::Value;
 use tokio::time::Instant;
@@ -81,42 +84,14 @@ async fn rest_search(api: Api, caller: Caller, params: MispParams, scope: RestSe
 
 /// Runs a search as `caller`, and streams the results in the requested format.
 async fn search(State(api): Api, caller: Caller, params: Fields, scope: RestSearchScope) -> Result<Response> {
-    let criteria = SearchCriteria::read(&params, scope, api.hub.now().0)?;
-    let options = SearchOutputOptions::from_params(&params, scope)?;
-    let criteria = if options.format.is_for_detection() { criteria.for_detection() } else { criteria };
-    if options.format == ReturnFormat::Suricata && !criteria.admits_indicators() {
-        let message =
-            "There are no rules for attributes that are deleted or have `to_ids` off. Ask for them in another format.";
-        return Err(ApiError::bad_request(message));
-    }
-
+    let (criteria, options) = parse_search(&params, scope, api.hub.now().0)?;
     let publisher = api.publisher.clone();
     let started = Instant::now();
     let is_lookup = is_value_lookup(&criteria);
     let lane = if is_lookup { ReadLane::Lookup } else { ReadLane::Bulk };
 
     let response = stream_response(api, caller, options.output_target().in_lane(lane), move |reader, out| {
-        let reader = reader.with_other_formats();
-        let reader = &if options.has_single_elements() { reader.for_attribute_search(&criteria)? } else { reader };
-        let query = reader.build_search_query(&criteria)?;
-        let guard = publisher.benign().current_guard();
-        let detection = DetectionResultFilter::new(reader, &criteria, &options)?;
-        let search = RestSearch {
-            reader,
-            query: &query,
-            criteria: &criteria,
-            options: &options,
-            warning_lists: guard.warning_lists(),
-            detection_filter: detection.as_ref(),
-        };
-
-        let page = search.run()?;
-
-        // Say so if a block list is empty only because PAP labels forbid acting on the matches.
-        let is_emptied_by_pap = options.format.is_for_detection() && page.is_empty() && search.is_limited_by_pap()?;
-        out.headers = options.response_headers(page.count, page.skipped, is_emptied_by_pap);
-        search.write_response(page, out)?;
-        out.write_all(options.body_suffix(is_emptied_by_pap).as_bytes()).map_err(write_error)
+        write_search_results(reader, &publisher, &criteria, &options, out)
     });
     let response = response.await;
 
@@ -125,6 +100,53 @@ async fn search(State(api): Api, caller: Caller, params: Fields, scope: RestSear
         pad_search(started).await;
     }
     response
+}
+
+/// Parses what to search for and how to return it. Refuses criteria that the format cannot serve.
+fn parse_search(params: &Fields, scope: RestSearchScope, now: u64) -> Result<(SearchCriteria, SearchOutputOptions)> {
+    let criteria = SearchCriteria::read(params, scope, now)?;
+    let options = SearchOutputOptions::from_params(params, scope)?;
+    let criteria = if options.format.is_for_detection() { criteria.for_detection() } else { criteria };
+
+    if options.format == ReturnFormat::Suricata && !criteria.admits_indicators() {
+        let message =
+            "There are no rules for attributes that are deleted or have `to_ids` off. Ask for them in another format.";
+        return Err(ApiError::bad_request(message));
+    }
+    Ok((criteria, options))
+}
+
+/// Runs a search over what `reader` may see, and writes the response's headers and body to `out`.
+fn write_search_results(
+    reader: &EventReader<'_>,
+    publisher: &Publisher,
+    criteria: &SearchCriteria,
+    options: &SearchOutputOptions,
+    out: &mut ResponseWriter,
+) -> Result<()> {
+    // Objects of other formats are searched too, as if they were MISP events.
+    let reader = reader.with_other_formats();
+    let reader = &if options.has_single_elements() { reader.for_attribute_search(criteria)? } else { reader };
+
+    // Collect the whole page first, because the headers count its results.
+    let query = reader.build_search_query(criteria)?;
+    let guard = publisher.benign().current_guard();
+    let detection = DetectionResultFilter::new(reader, criteria, options)?;
+    let search = RestSearch {
+        reader,
+        query: &query,
+        criteria,
+        options,
+        warning_lists: guard.warning_lists(),
+        detection_filter: detection.as_ref(),
+    };
+    let page = search.run()?;
+
+    // Say so if a block list is empty only because PAP labels forbid acting on the matches.
+    let is_emptied_by_pap = options.format.is_for_detection() && page.is_empty() && search.is_limited_by_pap()?;
+    out.headers = options.response_headers(page.count, page.skipped, is_emptied_by_pap);
+    search.write_response(page, out)?;
+    out.write_all(options.body_suffix(is_emptied_by_pap).as_bytes()).map_err(write_error)
 }
 
 /// Whether a search asks for particular values, elements or words, as opposed to a bulk export.
@@ -148,50 +170,15 @@ struct RestSearch<'r, 'a> {
 impl RestSearch<'_, '_> {
     /// Collects the requested page of results.
     fn run(&self) -> Result<RestSearchPage> {
-        let Self { reader, criteria, options: form, .. } = *self;
-        if form.format == ReturnFormat::Text && criteria.is_plain() && !form.without_listed {
+        let Self { criteria, options, .. } = *self;
+        if options.format == ReturnFormat::Text && criteria.is_plain() && !options.without_listed {
             return self.list_values();
         }
 
-        let mut page = RestSearchPage::new(criteria, form.format);
-        let accept = |handle: &ObjectHandle| criteria.accept_published(handle.object.version, handle.stored);
-        // An order by event comes from records or index entries, so events are sorted before any is opened.
-        let event_order = criteria.order.as_ref().filter(|order| order.is_by_event());
-        let mut to_sort = Vec::new();
-        // Events selected by an index nearly always match, so they are opened without checking their entries first.
-        let is_selective = !self.query.terms.is_empty() && event_order.is_none();
-
-        let mut visit = |listed: &ListedEvent<'_, '_>| -> Result<ControlFlow<()>, ContributionError> {
-            match listed.published_handle() {
-                Some(handle) if !accept(handle) => return Ok(ControlFlow::Continue(())),
-                Some(_) if is_selective => return self.fill_page(self.open_if_matching(listed)?, &mut page),
-                _ => {}
-            }
-            if !self.entry_may_match(listed)? {
-                return Ok(ControlFlow::Continue(()));
-            }
-
-            let Some(order) = event_order else { return self.fill_page(listed.open()?, &mut page) };
-            if let Some(key) = listed.sort_key(order)? {
-                to_sort.push((key, *listed.uuid()));
-            }
-            Ok(ControlFlow::Continue(()))
-        };
-
-        let opens_every_event = is_selective || (event_order.is_none() && !criteria.asks_for_event_fields());
-        if opens_every_event {
-            // One extra result shows that the page is full.
-            let expected = criteria.page.skipped().saturating_add(criteria.page.taken()).saturating_add(1);
-            reader.for_each_prefetched_event(self.listing_scope(), self.query, accept, expected, &mut visit)?;
-        } else {
-            reader.for_each_listed_event(self.listing_scope(), self.query, &mut visit)?;
-        }
-
-        to_sort.sort_unstable();
-        for (_, uuid) in to_sort {
-            if self.fill_page(reader.open_listed_event(self.listing_scope(), uuid)?, &mut page)?.is_break() {
-                break;
-            }
+        let mut page = RestSearchPage::new(criteria, options.format);
+        match &criteria.order {
+            Some(order) if order.is_by_event() => self.fill_in_event_order(order, &mut page)?,
+            _ => self.fill_in_listing_order(&mut page)?,
         }
 
         if page.is_too_long() {
@@ -199,6 +186,66 @@ impl RestSearch<'_, '_> {
         }
         page.finish_sorting();
         Ok(page)
+    }
+
+    /// Fills the page in an order that comes from records or index entries, so events are sorted before any is opened.
+    fn fill_in_event_order(&self, order: &ResultOrder, page: &mut RestSearchPage) -> Result<()> {
+        let mut events = Vec::<(SortKey, ObjectUuid)>::new();
+        self.reader.for_each_listed_event(self.listing_scope(), self.query, &mut |listed| {
+            let is_accepted = listed.published_handle().is_none_or(|handle| self.accepts_version(handle));
+            if is_accepted
+                && self.entry_may_match(listed)?
+                && let Some(key) = listed.sort_key(order)?
+            {
+                events.push((key, *listed.uuid()));
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+
+        events.sort_unstable();
+        for (_, uuid) in events {
+            if self.fill_page(self.reader.open_listed_event(self.listing_scope(), uuid)?, page)?.is_break() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fills the page from the events as they are listed. Reads ahead if every event will be opened.
+    fn fill_in_listing_order(&self, page: &mut RestSearchPage) -> Result<()> {
+        let Self { reader, criteria, query, .. } = *self;
+        let mut visit = |listed: &ListedEvent<'_, '_>| self.add_listed_event(listed, page);
+
+        let opens_every_event = !query.terms.is_empty() || !criteria.asks_for_event_fields();
+        if opens_every_event {
+            // One extra result shows that the page is full.
+            let expected = criteria.page.skipped().saturating_add(criteria.page.taken()).saturating_add(1);
+            let accept = |handle: &ObjectHandle| criteria.accept_published(handle.object.version, handle.stored);
+            reader.for_each_prefetched_event(self.listing_scope(), query, accept, expected, &mut visit)?;
+        } else {
+            reader.for_each_listed_event(self.listing_scope(), query, &mut visit)?;
+        }
+        Ok(())
+    }
+
+    /// Opens an event if it may match, and adds its results. Breaks once the page is full.
+    fn add_listed_event(
+        &self,
+        listed: &ListedEvent<'_, '_>,
+        page: &mut RestSearchPage,
+    ) -> Result<ControlFlow<()>, ContributionError> {
+        match listed.published_handle() {
+            Some(handle) if !self.accepts_version(handle) => Ok(ControlFlow::Continue(())),
+            // Events selected by an index nearly always match, so they are opened without checking their entries first.
+            Some(_) if !self.query.terms.is_empty() => self.fill_page(self.open_if_matching(listed)?, page),
+            _ if self.entry_may_match(listed)? => self.fill_page(listed.open()?, page),
+            _ => Ok(ControlFlow::Continue(())),
+        }
+    }
+
+    /// Returns whether the version and storage time of a published event meet the criteria.
+    fn accepts_version(&self, handle: &ObjectHandle) -> bool {
+        self.criteria.accept_published(handle.object.version, handle.stored)
     }
 
     /// Opens a published event, and returns it if it passes the filters on event fields.
@@ -235,37 +282,40 @@ impl RestSearch<'_, '_> {
 
     /// Runs a plain search for a list of values, which renders only the events that need it.
     fn list_values(&self) -> Result<RestSearchPage> {
-        let Self { reader, criteria, options: form, .. } = *self;
-        let mut page = RestSearchPage::new(criteria, form.format);
-
-        for handle in reader.scan(self.query) {
+        let mut page = RestSearchPage::new(self.criteria, self.options.format);
+        for handle in self.reader.scan(self.query) {
             let handle = &handle?;
-            if !criteria.accept_published(handle.object.version, handle.stored) {
-                continue;
-            }
-            if criteria.asks_for_event_fields()
-                && !reader.load_index_entry(handle)?.is_some_and(|line| criteria.may_hold(&line))
-            {
-                continue;
-            }
-
-            // Reading the indicators directly is much cheaper than rendering the event, but not always possible.
-            let has_room = if let Some(mut indicators) = reader.find_plain_matches(handle, criteria)? {
-                if let Some(filter) = self.detection_filter {
-                    filter.retain(handle, &mut indicators)?;
-                }
-                page.add(matches::render_block_list(indicators))
-            } else if let Some(event) = reader.load_content(handle)? {
-                self.add_matches(&event, &mut page)?
-            } else {
-                true
-            };
-            if !has_room {
+            if self.published_may_match(handle)? && !self.add_values(handle, &mut page)? {
                 break;
             }
         }
 
         if page.is_too_long() { Err(ApiError::response_too_long()) } else { Ok(page) }
+    }
+
+    /// Returns whether a published event may match, without opening it.
+    fn published_may_match(&self, handle: &ObjectHandle) -> Result<bool> {
+        if !self.accepts_version(handle) {
+            return Ok(false);
+        }
+        if !self.criteria.asks_for_event_fields() {
+            return Ok(true);
+        }
+        Ok(self.reader.load_index_entry(handle)?.is_some_and(|line| self.criteria.may_hold(&line)))
+    }
+
+    /// Adds an event's matching values; returns whether the page has room for more.
+    fn add_values(&self, handle: &ObjectHandle, page: &mut RestSearchPage) -> Result<bool> {
+        // Reading the indicators directly is much cheaper than rendering the event, but not always possible.
+        if let Some(mut indicators) = self.reader.find_plain_matches(handle, self.criteria)? {
+            if let Some(filter) = self.detection_filter {
+                filter.retain(handle, &mut indicators)?;
+            }
+            return Ok(page.add(matches::render_block_list(indicators)));
+        }
+
+        let Some(event) = self.reader.load_content(handle)? else { return Ok(true) };
+        Ok(self.add_matches(&event, page)?)
     }
 
     /// Analysts find their organisation's drafts, as in MISP. Exports to other tools have published events only.
@@ -286,25 +336,32 @@ impl RestSearch<'_, '_> {
 
     /// Adds an event's matches to the results; returns whether the page has room for more.
     fn add_matches(&self, event: &EventView, page: &mut RestSearchPage) -> Result<bool, ContributionError> {
-        let Self { criteria, options: form, .. } = *self;
-        if form.scope == RestSearchScope::Events {
-            if !self.matches_after_filtering(event)? {
-                return Ok(true);
-            }
-
-            // These formats have one result for each event. The others list its attributes.
-            if matches!(form.format, ReturnFormat::Json | ReturnFormat::Stix) {
-                return self.add_event(event, page);
-            }
+        if self.options.scope != RestSearchScope::Events {
+            return self.add_elements(event, page);
+        }
+        if !self.matches_after_filtering(event)? {
+            return Ok(true);
         }
 
+        match self.options.format {
+            // These formats have one result for each event. The others list its attributes.
+            ReturnFormat::Json | ReturnFormat::Stix => self.add_event(event, page),
+            _ => self.add_elements(event, page),
+        }
+    }
+
+    /// Adds an event's matching attributes or objects; returns whether the page has room for more.
+    fn add_elements(&self, event: &EventView, page: &mut RestSearchPage) -> Result<bool, ContributionError> {
         let mut sightings = self.load_sightings(event)?;
         for portion in event.readable_portions() {
             let mut portion = self.filter_portion(portion)?;
-            if form.with_sightings {
+            if self.options.with_sightings {
                 portion.to_mut().add_sightings(&mut sightings);
             }
-            if !page.add(matches::find_and_render(&portion, criteria, form, self.warning_lists)) || page.is_too_long() {
+
+            let has_room =
+                page.add(matches::find_and_render(&portion, self.criteria, self.options, self.warning_lists));
+            if !has_room || page.is_too_long() {
                 return Ok(false);
             }
         }
@@ -357,17 +414,7 @@ impl RestSearch<'_, '_> {
                 portion.retain(|_| false);
                 store_error = Some(error);
             }
-
-            portion.add_sightings(&mut sightings);
-            if self.options.without_listed {
-                self.remove_warning_listed(portion);
-            }
-            related.add_to(portion);
-            self.criteria.narrow(portion);
-            if self.criteria.metadata {
-                portion.retain_metadata();
-            }
-            self.options.detail.apply_to_element(portion.fields_mut(), self.warning_lists);
+            self.shape_portion(portion, &mut sightings, &mut related);
         };
 
         let written = match self.options.format {
@@ -378,6 +425,26 @@ impl RestSearch<'_, '_> {
             Some(error) => Err(error),
             None => Ok(written),
         }
+    }
+
+    /// Adds the requested context to a portion of an event, and removes what was not asked for.
+    fn shape_portion(
+        &self,
+        portion: &mut ServedEvent,
+        sightings: &mut SightingsByAttribute,
+        related: &mut RelatedEvents,
+    ) {
+        portion.add_sightings(sightings);
+        if self.options.without_listed {
+            self.remove_warning_listed(portion);
+        }
+        related.add_to(portion);
+
+        self.criteria.narrow(portion);
+        if self.criteria.metadata {
+            portion.retain_metadata();
+        }
+        self.options.detail.apply_to_element(portion.fields_mut(), self.warning_lists);
     }
 
     fn write_response(&self, mut page: RestSearchPage, out: &mut ResponseWriter) -> Result<()> {

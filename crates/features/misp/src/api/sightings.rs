@@ -12,7 +12,8 @@ use cresset_gateway::limits::pad_latency;
 use cresset_gateway::{Caller, RESULT_COUNT};
 use cresset_hub::access::SearchTerm;
 use cresset_interop::misp::server::{
-    EventName, ServedSighting, SightingCriteria, SightingReport, SightingReportSubject, portable_uuid, pushed_sightings,
+    EventName, ServedEvent, ServedSighting, SightingCriteria, SightingReport, SightingReportSubject, portable_uuid,
+    pushed_sightings,
 };
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
@@ -266,10 +267,7 @@ impl SightingCollector<'_, '_> {
             }
             (SightingScope::Attribute, Some(attributes)) => {
                 for name in attributes {
-                    let Some(location) = reader.find_attribute(*name)? else { continue };
-                    // Load only the part of the event that has the attribute.
-                    let narrowed = reader.with_element_filter(vec![SearchTerm::Element(location.attribute)]);
-                    self.add_event(&narrowed, EventName::Uuid(location.event), Some(location.attribute))?;
+                    self.add_attribute(*name)?;
                 }
             }
             _ => {
@@ -280,6 +278,14 @@ impl SightingCollector<'_, '_> {
         }
 
         Ok(self.sightings)
+    }
+
+    /// Adds the sightings of one attribute. Loads only the part of its event that has it.
+    fn add_attribute(&mut self, name: EventName) -> Result<()> {
+        let reader = self.reader;
+        let Some(location) = reader.find_attribute(name)? else { return Ok(()) };
+        let narrowed = reader.with_element_filter(vec![SearchTerm::Element(location.attribute)]);
+        self.add_event(&narrowed, EventName::Uuid(location.event), Some(location.attribute))
     }
 
     /// Opens an event with `event_reader` and adds its matching sightings: all, or those of one `attribute`.
@@ -296,16 +302,7 @@ impl SightingCollector<'_, '_> {
         };
         let Some(event) = event else { return Ok(()) };
 
-        let mut sightings = if self.is_pull {
-            self.reader.load_sightings(event.uuid())?
-        } else {
-            self.reader.load_sightings_with_draft(&event)?
-        };
-        if let Some(attribute) = attribute {
-            sightings.retain(|served| served.sighting.attribute == attribute);
-        }
-        sightings.retain(|served| self.criteria.accept(served));
-
+        let sightings = self.load_matching_sightings(&event, attribute)?;
         for sighting in join_with_context(sightings, &event, self.criteria) {
             self.bytes += sighting.estimated_bytes();
             self.sightings.push(sighting);
@@ -317,6 +314,20 @@ impl SightingCollector<'_, '_> {
         // If the client has disconnected, any error will do to stop the search.
         if self.reader.is_cancelled() { Err(ApiError::response_too_long()) } else { Ok(()) }
     }
+
+    /// Loads the sightings of an event that meet the criteria: all, or those of one `attribute`.
+    fn load_matching_sightings(&self, event: &EventView, attribute: Option<ObjectUuid>) -> Result<Vec<ServedSighting>> {
+        let mut sightings = if self.is_pull {
+            self.reader.load_sightings(event.uuid())?
+        } else {
+            self.reader.load_sightings_with_draft(event)?
+        };
+        if let Some(attribute) = attribute {
+            sightings.retain(|served| served.sighting.attribute == attribute);
+        }
+        sightings.retain(|served| self.criteria.accept(served));
+        Ok(sightings)
+    }
 }
 
 /// Joins one event's sightings with the requested attribute and event data.
@@ -326,38 +337,64 @@ fn join_with_context(
     criteria: &SightingCriteria,
 ) -> impl Iterator<Item = SightingWithContext> + use<> {
     let sighted: HashSet<String> = sightings.iter().map(|served| served.sighting.attribute.hyphenated()).collect();
-    let mut values = HashMap::new();
-    let mut attributes = HashMap::new();
-    let mut metadata = None;
 
     // Most events have no sightings, and need not be read.
+    let mut context = SightingContext::default();
     if !sightings.is_empty() {
-        for portion in event.readable_portions() {
-            for (_, fields) in portion.attributes() {
-                let Some(uuid) = fields.get("uuid").and_then(Value::as_str) else { continue };
-                if !sighted.contains(uuid) {
-                    continue;
-                }
-                values.insert(uuid.to_owned(), fields.get("value").cloned().unwrap_or_default());
-                if criteria.with_attribute {
-                    attributes.insert(uuid.to_owned(), Value::Object(fields.clone()));
-                }
-            }
+        context.add_event(event, &sighted, criteria);
+    }
 
+    // Copy lazily, so that the caller can stop at the size limit.
+    sightings.into_iter().map(move |sighting| context.attach_to(sighting))
+}
+
+/// What one event says about its sighted attributes, by their UUIDs.
+#[derive(Default)]
+struct SightingContext {
+    values: HashMap<String, Value>,
+    attributes: HashMap<String, Value>,
+    event: Option<Value>,
+}
+
+impl SightingContext {
+    /// Copies the requested data from each portion of an event.
+    fn add_event(&mut self, event: &EventView, sighted: &HashSet<String>, criteria: &SightingCriteria) {
+        for portion in event.readable_portions() {
+            self.add_attributes(&portion, sighted, criteria);
             if criteria.with_event {
                 let mut portion = portion.into_owned();
                 portion.retain_metadata();
-                metadata = Some(Value::Object(portion.fields().clone()));
+                self.event = Some(Value::Object(portion.fields().clone()));
             }
         }
     }
 
-    // Copy lazily, so that the caller can stop at the size limit.
-    sightings.into_iter().map(move |sighting| {
+    /// Copies the value of each sighted attribute and, if requested, the whole attribute.
+    fn add_attributes(&mut self, portion: &ServedEvent, sighted: &HashSet<String>, criteria: &SightingCriteria) {
+        for (_, fields) in portion.attributes() {
+            let Some(uuid) = fields.get("uuid").and_then(Value::as_str) else { continue };
+            if !sighted.contains(uuid) {
+                continue;
+            }
+
+            self.values.insert(uuid.to_owned(), fields.get("value").cloned().unwrap_or_default());
+            if criteria.with_attribute {
+                self.attributes.insert(uuid.to_owned(), Value::Object(fields.clone()));
+            }
+        }
+    }
+
+    /// Pairs a sighting with a copy of its context.
+    fn attach_to(&self, sighting: ServedSighting) -> SightingWithContext {
         let uuid = sighting.sighting.attribute.hyphenated();
-        let value = values.get(&uuid).cloned().unwrap_or_default();
-        SightingWithContext { sighting, value, attribute: attributes.get(&uuid).cloned(), event: metadata.clone() }
-    })
+        let value = self.values.get(&uuid).cloned().unwrap_or_default();
+        SightingWithContext {
+            sighting,
+            value,
+            attribute: self.attributes.get(&uuid).cloned(),
+            event: self.event.clone(),
+        }
+    }
 }
 
 impl SightingWithContext {

@@ -75,23 +75,34 @@ pub(super) async fn remove_tag(State(api): Api, OriginalUri(uri): OriginalUri, r
             None => {}
         }
 
-        let name = tag.clone();
-        let remove = move |element: &Element<'_>| Ok(ElementChange::Merge(element.change(ElementEdit::Untag(&name))?));
-        let changed = edit(&api, require_write_access(&caller)?, &TAGGABLE, element, remove).await?;
-
-        // A label that is derived from the marking is still served after the edit.
-        let element = changed.event.as_ref().and_then(|event| event.find(changed.kind, EventName::Uuid(changed.uuid)));
-        if element.is_some_and(|element| element.has_tag(&tag)) {
-            return Err(ApiError::bad_request(
-                "This label is derived from the event's marking and cannot be removed. Attach another label instead.",
-            ));
-        }
+        let changed = untag_own_element(&api, &caller, element, &tag).await?;
         Ok(success_response(
             uri.path(),
             &format!("Tag {tag} successfully removed from {}.", format_element_name(&changed)),
         ))
     };
     run_to_completion(work).await
+}
+
+/// Removes a tag from an element of the caller's organisation.
+async fn untag_own_element(
+    api: &Arc<ApiState>,
+    caller: &Caller,
+    element: EventName,
+    tag: &str,
+) -> Result<EditedElement> {
+    let name = tag.to_owned();
+    let remove = move |element: &Element<'_>| Ok(ElementChange::Merge(element.change(ElementEdit::Untag(&name))?));
+    let changed = edit(api, require_write_access(caller)?, &TAGGABLE, element, remove).await?;
+
+    // A label that is derived from the marking is still served after the edit.
+    let served = changed.event.as_ref().and_then(|event| event.find(changed.kind, EventName::Uuid(changed.uuid)));
+    if served.is_some_and(|element| element.has_tag(tag)) {
+        return Err(ApiError::bad_request(
+            "This label is derived from the event's marking and cannot be removed. Attach another label instead.",
+        ));
+    }
+    Ok(changed)
 }
 
 /// Changes the local tags on another organisation's visible event. For any other target, does nothing and returns `None`.

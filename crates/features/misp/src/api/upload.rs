@@ -56,14 +56,7 @@ impl FromRequest<Arc<ApiState>> for Upload {
         let path = parts.extract::<RawPathParams>().await;
         let path = path.map_err(|_| ApiError::bad_request("The path of the request cannot be read."))?;
         let is_server = is_misp_server(&parts.headers);
-        let mut subject = String::new();
-        let mut parameters = Vec::new();
-        for (name, value) in &path {
-            match name {
-                "named" => parameters = value.split('/').map(str::to_owned).collect(),
-                _ => subject = value.strip_suffix(".json").unwrap_or(value).to_owned(),
-            }
-        }
+        let (subject, parameters) = split_path(&path);
         let is_brief = parameters.iter().any(|parameter| parameter == METADATA_ONLY);
 
         // One transfer at a time for each organisation, so that its slow clients leave a permit for others.
@@ -74,16 +67,7 @@ impl FromRequest<Arc<ApiState>> for Upload {
 
         // A MISP server that pushes asks for a brief response.
         let may_push = is_brief && (is_server || writer.kind == ClientKind::Organisation);
-        let prepare = move |api: &ApiState| {
-            let mut body = intake::decode(body, DOCUMENT_BYTES_MAX)?;
-            // A proxy may have replaced the user agent.
-            let is_push = may_push && (is_server || has_push_mark(&body));
-            if is_push {
-                restore_pushed_distribution(&mut body);
-            }
-            resolve_groups(&mut body, &api.publisher.group_ids());
-            Ok((is_push, body))
-        };
+        let prepare = move |api: &ApiState| decode_body(api, body, may_push, is_server);
         let (is_push, body) = run_blocking_with_state(api, prepare).await?;
 
         Ok(Self { writer, subject, is_brief, is_push, is_server, parameters, body, _permit: permit })
@@ -114,6 +98,32 @@ impl Upload {
         ["1", "true", "hard:1"].iter().any(|parameter| self.has_parameter(parameter))
             || params::parse::<Fields>(&self.body).is_ok_and(|fields| is_true(fields.get("hard")))
     }
+}
+
+/// Splits a path into the name of what it addresses and the parameters that follow.
+fn split_path(path: &RawPathParams) -> (String, Vec<String>) {
+    let mut subject = String::new();
+    let mut parameters = Vec::new();
+    for (name, value) in path {
+        match name {
+            "named" => parameters = value.split('/').map(str::to_owned).collect(),
+            _ => subject = value.strip_suffix(".json").unwrap_or(value).to_owned(),
+        }
+    }
+    (subject, parameters)
+}
+
+/// Decodes a body and resolves its sharing groups. Also returns whether it is a server's push.
+fn decode_body(api: &ApiState, body: Vec<u8>, may_push: bool, is_server: bool) -> Result<(bool, Vec<u8>)> {
+    let mut body = intake::decode(body, DOCUMENT_BYTES_MAX)?;
+
+    // A proxy may have replaced the user agent.
+    let is_push = may_push && (is_server || has_push_mark(&body));
+    if is_push {
+        restore_pushed_distribution(&mut body);
+    }
+    resolve_groups(&mut body, &api.publisher.group_ids());
+    Ok((is_push, body))
 }
 
 pub(super) fn is_misp_server(headers: &HeaderMap) -> bool {

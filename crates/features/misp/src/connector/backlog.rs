@@ -41,17 +41,10 @@ impl PushCandidates {
             };
             Ok((checkpoint, reader.compute_fingerprints(events.as_ref())?, events))
         });
-        let (checkpoint, shown, events) = read.await?;
+        let (checkpoint, visible, examined) = read.await?;
 
-        // A pushed event that was examined and has no fingerprint is hidden now.
-        let mut hidden = Vec::new();
-        for (event, entry) in state.entries() {
-            let was_examined = events.as_ref().is_none_or(|events| events.contains(event));
-            if entry.is_retractable() && was_examined && !shown.contains_key(event) {
-                hidden.push(*event);
-            }
-        }
-        Ok(Self { hidden, visible: shown, checkpoint, has_offers })
+        let hidden = find_hidden_events(state, examined.as_ref(), &visible);
+        Ok(Self { hidden, visible, checkpoint, has_offers })
     }
 
     /// The events that the next round must examine again: all hidden ones, and visible ones that satisfy `needs_work`.
@@ -65,4 +58,20 @@ impl PushCandidates {
         let checkpoint = self.checkpoint.clone();
         (unfinished.len() <= CARRIED_MAX).then_some(PushBacklog { checkpoint, unfinished, has_offers: self.has_offers })
     }
+}
+
+/// Finds the pushed events that were examined (all, if `None`) and are no longer visible.
+fn find_hidden_events(
+    state: &SyncState,
+    examined: Option<&BTreeSet<ObjectUuid>>,
+    visible: &BTreeMap<ObjectUuid, EventFingerprint>,
+) -> Vec<ObjectUuid> {
+    let mut hidden = Vec::new();
+    for (event, entry) in state.entries() {
+        let was_examined = examined.is_none_or(|events| events.contains(event));
+        if entry.is_retractable() && was_examined && !visible.contains_key(event) {
+            hidden.push(*event);
+        }
+    }
+    hidden
 }

@@ -22,8 +22,8 @@ use super::rounds::{self, ScheduledSync};
 use super::server::{MispServerCapabilities, MispServerClient};
 use super::source::PullSource;
 use super::{
-    ConnectionTest, ConnectorConfig, ConnectorError, ConnectorInfo, ConnectorStatus, MispConnector, SyncDirection,
-    SyncReport, SyncState, pull, push, sync_links,
+    ConnectionTest, ConnectorConfig, ConnectorError, ConnectorInfo, ConnectorStatus, EventOutcome, MispConnector,
+    SyncDirection, SyncReport, SyncState, pull, push, sync_links,
 };
 use crate::api::ApiState;
 use crate::organisations::host_organisation;
@@ -110,10 +110,7 @@ impl MispConnector {
         };
 
         // Count all outcomes before the list of events is cut short.
-        let mut outcomes = BTreeMap::<String, usize>::new();
-        for event in &processed {
-            *outcomes.entry(event.outcome.clone()).or_default() += 1;
-        }
+        let outcomes = count_outcomes(&processed);
         processed.truncate(EVENTS_SHOWN_MAX);
 
         let retry_after = error.as_ref().and_then(ConnectorError::retry_after);
@@ -166,20 +163,20 @@ impl MispConnector {
         if self.config.push {
             warnings.extend(check_push_permissions(&server, &capabilities).await);
         }
-
-        // A pull publishes only the events of local or configured organisations.
-        match server.fetch_local_organisations().await {
-            Ok(organisations) if organisations.is_empty() && self.config.organisations.is_empty() => {
-                warnings.push("the server has no local organisation, so none of its events is published".to_owned());
-            }
-            Ok(_) => {}
-            Err(error) => {
-                warnings.push(format!("{error}; name the organisations whose events are yours in `organisations`"))
-            }
-        }
-
+        warnings.extend(self.check_local_organisations(&server).await);
         warnings.extend(sync_links::check_links(&server).await);
         Ok((format!("MISP {}", capabilities.version), warnings))
+    }
+
+    /// Warns if a pull would publish nothing: it takes only the events of local or configured organisations.
+    async fn check_local_organisations(&self, server: &MispServerClient) -> Option<String> {
+        match server.fetch_local_organisations().await {
+            Ok(organisations) if organisations.is_empty() && self.config.organisations.is_empty() => {
+                Some("the server has no local organisation, so none of its events is published".to_owned())
+            }
+            Ok(_) => None,
+            Err(error) => Some(format!("{error}; name the organisations whose events are yours in `organisations`")),
+        }
     }
 
     /// Reads as the server's account, on a blocking thread.
@@ -209,6 +206,15 @@ impl MispConnector {
             None => Ok(guard.insert(SyncState::open(self.state_store.clone(), &self.config.id)?)),
         }
     }
+}
+
+/// Counts events by outcome.
+fn count_outcomes(events: &[EventOutcome]) -> BTreeMap<String, usize> {
+    let mut outcomes = BTreeMap::new();
+    for event in events {
+        *outcomes.entry(event.outcome.clone()).or_default() += 1;
+    }
+    outcomes
 }
 
 /// Returns warnings about the permissions that pushing needs and that the API key lacks.

@@ -11,7 +11,7 @@ use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::{EarlierVersion, PublishResponse};
 use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::misp::server::{Contribution, Creator, forget_all};
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 
 use super::failures::FailureCounter;
 use super::server::{MispServerClient, RemoteIndexEntry};
@@ -59,16 +59,18 @@ pub(super) async fn check_unlisted(
         let entry = if connector.config.withdraw && !is_mass_loss {
             withdraw(connector, event, entry).await?
         } else {
-            let name = &connector.config.name;
-            let uuid = event.hyphenated();
-            let caution = if is_mass_loss { "many events vanished at once, check the API key; " } else { "" };
-            let detail =
-                format!("{caution}other hubs still have the event: `cresset misp withdraw {name} {uuid}` empties it");
-            SyncEntry { detail, ..entry }
+            SyncEntry { detail: format_withdrawal_advice(&connector.config.name, &event, is_mass_loss), ..entry }
         };
         state.record(vec![(event, entry)])?;
     }
     Ok(())
+}
+
+/// Tells the operator how to withdraw an event that has vanished from the server `name`.
+fn format_withdrawal_advice(name: &str, event: &ObjectUuid, is_mass_loss: bool) -> String {
+    let uuid = event.hyphenated();
+    let caution = if is_mass_loss { "many events vanished at once, check the API key; " } else { "" };
+    format!("{caution}other hubs still have the event: `cresset misp withdraw {name} {uuid}` empties it")
 }
 
 /// Asks the server about unlisted events. Returns those that were deleted or unpublished, and records the others
@@ -182,32 +184,23 @@ impl MispConnector {
         let invalid = |_| ServiceError::usage(format!("invalid event UUID `{event}`"));
         let uuid = ObjectUuid::parse_hyphenated(event).map_err(invalid)?;
 
-        // Only an event that was published for this server, and that the server no longer shares, qualifies.
+        // The sync state stays locked, so that no run interferes.
         let mut guard = self.state.lock().await;
         let state = self.open_state(&mut guard)?;
-        let ended = [SyncOutcome::Deleted, SyncOutcome::Unpublished, SyncOutcome::Refused];
-        let entry = match state.get(&uuid) {
-            Some(entry) if entry.is_theirs && ended.contains(&entry.outcome) => entry.clone(),
-            _ => return Err(not_withdrawable_error(event, &self.config.name)),
-        };
+        let entry =
+            find_withdrawable_entry(state, &uuid).ok_or_else(|| not_withdrawable_error(event, &self.config.name))?;
 
         let contributions = &self.events.contributions;
         let now = self.hub.now();
         let _lock =
             contributions.try_lock(uuid).ok_or_else(|| ServiceError::usage("somebody is changing this event"))?;
-        let incomplete = || ServiceError::not_found_text("this hub does not have the complete event");
-        let published = contributions.load_published(&uuid)?.ok_or_else(incomplete)?;
-        let version = published.version;
-        let document = published.native.ok_or_else(incomplete)?;
-
-        let emptied = forget_all(&document, now).map_err(ServiceError::integrity)?;
-        let last_version = Contribution::read(emptied, Creator::IfUnnamed(&host_organisation(&self.hub)), uuid, now)
-            .map_err(ServiceError::integrity)?;
+        let (version, last_version) = self.build_emptied_event(uuid, now)?;
 
         // Skip the hold window (the publishing delay), because the withdrawal below would cancel a delayed publish.
         let without_hold = PublishQuery { hold_s: Some(0), ..PublishQuery::default() };
         let report = self.publisher.publish(None, last_version.document, without_hold).await?;
 
+        // Withdraw the earlier versions only once the empty one is out.
         if report.objects.iter().all(|object| object.refused.is_none()) {
             let request = self.withdrawal_request(uuid, "deleted or restricted on the server");
             cresset_tasks::block_in_place(|| self.events.withdrawals.withdraw_up_to(&request, version))?;
@@ -217,6 +210,28 @@ impl MispConnector {
         }
         Ok(report)
     }
+
+    /// Returns an event's published version, and a successor without content.
+    fn build_emptied_event(
+        &self,
+        uuid: ObjectUuid,
+        now: UnixSeconds,
+    ) -> Result<(ObjectVersion, Contribution), ServiceError> {
+        let incomplete = || ServiceError::not_found_text("this hub does not have the complete event");
+        let published = self.events.contributions.load_published(&uuid)?.ok_or_else(incomplete)?;
+        let document = published.native.ok_or_else(incomplete)?;
+
+        let emptied = forget_all(&document, now).map_err(ServiceError::integrity)?;
+        let successor = Contribution::read(emptied, Creator::IfUnnamed(&host_organisation(&self.hub)), uuid, now)
+            .map_err(ServiceError::integrity)?;
+        Ok((published.version, successor))
+    }
+}
+
+/// Returns an event's entry if it was published for this server, and the server no longer shares it.
+fn find_withdrawable_entry(state: &SyncState, event: &ObjectUuid) -> Option<SyncEntry> {
+    let ended = [SyncOutcome::Deleted, SyncOutcome::Unpublished, SyncOutcome::Refused];
+    state.get(event).filter(|entry| entry.is_theirs && ended.contains(&entry.outcome)).cloned()
 }
 
 fn not_withdrawable_error(event: &str, name: &str) -> ServiceError {

@@ -37,21 +37,36 @@ pub(super) async fn pull(connector: &MispConnector, source: &PullSource, state: 
     let mut cursor = listed_until.min(now.saturating_sub(CLOCK_SKEW_S));
 
     for (event, proposals) in by_event {
-        match state.get(&event).map(|entry| entry.outcome) {
-            Some(outcome) if outcome.is_on_both_sides() => {
-                let caller = Caller::new(connector.account.clone(), None);
-                import_proposals(&connector.api, &caller, event, proposals).await.map_err(ConnectorError::Paused)?;
-            }
-            // Keep the cursor before these proposals until their event has been published.
-            Some(SyncOutcome::Waiting | SyncOutcome::OnHold) => {
-                let oldest = proposals.iter().filter_map(parse_timestamp).min().unwrap_or(cursor);
-                cursor = cursor.min(oldest.saturating_sub(1).max(now.saturating_sub(FIRST_RUN_S)));
-            }
-            _ => {}
+        if let Some(resume_at) =
+            import_or_defer(connector, state.get(&event).map(|entry| entry.outcome), event, proposals, cursor).await?
+        {
+            cursor = cursor.min(resume_at.max(now.saturating_sub(FIRST_RUN_S)));
         }
     }
 
     Ok(state.set_cursor(PullCursor { proposals_since: Some(cursor.max(since)), ..state.cursor().clone() })?)
+}
+
+/// Imports the proposals on one event. If the event is not published yet, returns a time before them to resume at.
+async fn import_or_defer(
+    connector: &MispConnector,
+    outcome: Option<SyncOutcome>,
+    event: ObjectUuid,
+    proposals: Vec<Fields>,
+    cursor: u64,
+) -> Result<Option<u64>> {
+    match outcome {
+        Some(outcome) if outcome.is_on_both_sides() => {
+            let caller = Caller::new(connector.account.clone(), None);
+            import_proposals(&connector.api, &caller, event, proposals).await.map_err(ConnectorError::Paused)?;
+            Ok(None)
+        }
+        Some(SyncOutcome::Waiting | SyncOutcome::OnHold) => {
+            let oldest = proposals.iter().filter_map(parse_timestamp).min().unwrap_or(cursor);
+            Ok(Some(oldest.saturating_sub(1)))
+        }
+        _ => Ok(None),
+    }
 }
 
 struct ProposalListing {
@@ -102,26 +117,8 @@ pub(super) async fn select_for_push(
         return Ok(Vec::new());
     }
 
-    // Servers store some values in lower case.
-    let identity =
-        |proposal: &Fields| ["uuid", "type", "value"].map(|key| field_to_string(proposal, key).to_lowercase());
-    let mut closed_on_server = HashMap::new();
-    for remote in server.fetch_proposals(&super::server::format_remote_uuid(event)).await? {
-        closed_on_server.insert(identity(&remote), is_true(remote.get("deleted")));
-    }
-
-    let mut missing = Vec::new();
-    for proposal in proposals.into_iter().map(Annotation::into_portable) {
-        let is_closed = is_true(proposal.get("deleted"));
-        let needs_push = match closed_on_server.get(&identity(&proposal)) {
-            Some(is_closed_on_server) => is_closed && !is_closed_on_server,
-            None => !is_closed,
-        };
-        if needs_push {
-            missing.push(proposal);
-        }
-    }
-
+    let remote = server.fetch_proposals(&super::server::format_remote_uuid(event)).await?;
+    let mut missing = find_unsynced(proposals, &remote);
     if !missing.is_empty() {
         // MISP stores these ids unchanged and cannot resolve an organisation by name.
         let (organisation, _) = server.fetch_own_organisation().await?;
@@ -130,6 +127,21 @@ pub(super) async fn select_for_push(
         }
     }
     Ok(missing)
+}
+
+/// Keeps the open proposals that `remote` lacks, and the closed ones that are still open there.
+fn find_unsynced(proposals: Vec<Annotation>, remote: &[Fields]) -> Vec<Fields> {
+    // Servers store some values in lower case.
+    let identity =
+        |proposal: &Fields| ["uuid", "type", "value"].map(|key| field_to_string(proposal, key).to_lowercase());
+    let is_closed = |proposal: &Fields| is_true(proposal.get("deleted"));
+    let closed_on_server: HashMap<_, _> = remote.iter().map(|known| (identity(known), is_closed(known))).collect();
+
+    let needs_push = |proposal: &Fields| match closed_on_server.get(&identity(proposal)) {
+        Some(is_closed_on_server) => is_closed(proposal) && !is_closed_on_server,
+        None => !is_closed(proposal),
+    };
+    proposals.into_iter().map(Annotation::into_portable).filter(needs_push).collect()
 }
 
 fn parse_timestamp(proposal: &Fields) -> Option<u64> {

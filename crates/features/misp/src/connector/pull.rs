@@ -3,7 +3,7 @@
 //! New entries of the server's index are recorded first, and then processed one by one. So a run can be interrupted at any point, and an
 //! unchanged index costs one request.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use cresset_gateway::outbound::OutboundError;
@@ -59,30 +59,11 @@ pub(super) async fn run(connector: &MispConnector, state: &mut SyncState) -> Res
 
 /// Fetches and publishes each event that is waiting, and records its outcome. Stops after repeated failures.
 async fn process_waiting(connector: &MispConnector, source: &PullSource, state: &mut SyncState) -> Result<()> {
-    let mut due = state.entries_with_outcome(&[SyncOutcome::Waiting]);
-    if connector.config.kind == MispSourceKind::Feed {
-        // A web server may serve a feed's manifest before an event's file is complete, so try those again.
-        let incomplete = state.entries_with_outcome(&[SyncOutcome::Gone, SyncOutcome::Unreadable]).into_iter();
-        due.extend(incomplete.filter(|(_, entry)| entry.failures < FEED_ATTEMPTS_MAX));
-        // Events that always fail end the stage, so they must come last.
-        due.sort_by_key(|(_, entry)| entry.failures);
-    }
-
     let mut failures = FailureCounter::default();
-    for (event, waiting) in due {
+    for (event, waiting) in list_due_events(connector, state) {
         match pull_event(connector, source, state, &event, &waiting).await {
-            Ok((outcome, detail)) => {
-                // After a restore, only the hub's register knows what this connector published since the backup.
-                let is_recovered = outcome == SyncOutcome::Unchanged
-                    && connector.publisher.find_owner(&event)?
-                        == Some(Owner::Organisation(owner_organisation(connector)));
-                let is_theirs = waiting.is_theirs
-                    || is_recovered
-                    || matches!(outcome, SyncOutcome::Published | SyncOutcome::OnHold);
-
-                let attempts = if outcome == waiting.outcome { waiting.failures.saturating_add(1) } else { 0 };
-                let entry = SyncEntry::new(waiting.version, outcome, detail);
-                state.record(vec![(event, SyncEntry { is_theirs, failures: attempts, ..entry })])?;
+            Ok(outcome) => {
+                state.record(vec![(event, build_pulled_entry(connector, &event, &waiting, outcome)?)])?;
                 failures.record_success();
             }
             Err(error) => {
@@ -96,14 +77,42 @@ async fn process_waiting(connector: &MispConnector, source: &PullSource, state: 
     Ok(())
 }
 
-/// Records which events are new or changed.
+/// Lists the events to fetch, in order.
+fn list_due_events(connector: &MispConnector, state: &SyncState) -> Vec<(ObjectUuid, SyncEntry)> {
+    let mut due = state.entries_with_outcome(&[SyncOutcome::Waiting]);
+    if connector.config.kind == MispSourceKind::Feed {
+        // A web server may serve a feed's manifest before an event's file is complete, so try those again.
+        let incomplete = state.entries_with_outcome(&[SyncOutcome::Gone, SyncOutcome::Unreadable]).into_iter();
+        due.extend(incomplete.filter(|(_, entry)| entry.failures < FEED_ATTEMPTS_MAX));
+        // Events that always fail end the stage, so they must come last.
+        due.sort_by_key(|(_, entry)| entry.failures);
+    }
+    due
+}
+
+/// Builds the entry that replaces `waiting` once its event has an outcome.
+fn build_pulled_entry(
+    connector: &MispConnector,
+    event: &ObjectUuid,
+    waiting: &SyncEntry,
+    (outcome, detail): OutcomeWithReason,
+) -> Result<SyncEntry> {
+    // After a restore, only the hub's register knows what this connector published since the backup.
+    let is_recovered = outcome == SyncOutcome::Unchanged
+        && connector.publisher.find_owner(event)? == Some(Owner::Organisation(owner_organisation(connector)));
+    let is_theirs =
+        waiting.is_theirs || is_recovered || matches!(outcome, SyncOutcome::Published | SyncOutcome::OnHold);
+
+    let failures = if outcome == waiting.outcome { waiting.failures.saturating_add(1) } else { 0 };
+    Ok(SyncEntry { is_theirs, failures, ..SyncEntry::new(waiting.version, outcome, detail) })
+}
+
+/// Reads the event index of a MISP server or feed, and queues the events that are new or changed for fetching.
 async fn record_index_changes(connector: &MispConnector, source: &PullSource, state: &mut SyncState) -> Result<()> {
     let basis = rules_digest(connector);
     let is_same_basis = state.cursor().basis == basis;
     if !is_same_basis {
-        // Retry events that were not shared: under other rules, or with another version of this program, they may be.
-        let unshared = state.entries_with_outcome(&UNSHARED).into_iter();
-        state.record(unshared.map(|(event, entry)| (event, waiting_entry(entry.version, Some(&entry)))).collect())?;
+        retry_unshared_events(state)?;
     }
     retry_expired_holds(connector, state)?;
     record_ended_holds(connector, state)?;
@@ -114,17 +123,7 @@ async fn record_index_changes(connector: &MispConnector, source: &PullSource, st
     restore_pushed_uuids(&mut index.events, state);
 
     let local_creators = source.fetch_local_creators(&connector.config).await?;
-    let mut new_entries = Vec::new();
-    for event in &index.events {
-        let is_local = match &local_creators {
-            Some(local) => event.creator.is_some_and(|creator| local.contains(&creator)),
-            None => true,
-        };
-        if is_local && is_new(event, state) {
-            new_entries.push((event.uuid, waiting_entry(event.timestamp, state.get(&event.uuid))));
-        }
-    }
-    state.left_out = state.record(new_entries)?;
+    state.left_out = state.record(select_new_events(&index.events, local_creators.as_ref(), state))?;
 
     if connector.config.kind == MispSourceKind::Server {
         missing::record_unlisted(state, &index.events)?;
@@ -135,6 +134,29 @@ async fn record_index_changes(connector: &MispConnector, source: &PullSource, st
     let etag = if state.left_out == 0 { index.etag } else { None };
     state.set_cursor(PullCursor { etag, basis, ..state.cursor().clone() })?;
     Ok(())
+}
+
+/// Queues the events that were not shared: under other rules, or with another version of this program, they may be.
+fn retry_unshared_events(state: &mut SyncState) -> Result<()> {
+    let unshared = state.entries_with_outcome(&UNSHARED).into_iter();
+    state.record(unshared.map(|(event, entry)| (event, waiting_entry(entry.version, Some(&entry)))).collect())?;
+    Ok(())
+}
+
+/// Builds a waiting entry for each new or changed event of `creators`, or of anybody if that is `None`.
+fn select_new_events(
+    listed: &[RemoteIndexEntry],
+    creators: Option<&BTreeSet<ObjectUuid>>,
+    state: &SyncState,
+) -> Vec<(ObjectUuid, SyncEntry)> {
+    let mut entries = Vec::new();
+    for event in listed {
+        let is_local = creators.is_none_or(|local| event.creator.is_some_and(|creator| local.contains(&creator)));
+        if is_local && is_new(event, state) {
+            entries.push((event.uuid, waiting_entry(event.timestamp, state.get(&event.uuid))));
+        }
+    }
+    entries
 }
 
 /// Gives events that were pushed under a mapped UUID their own UUID back, so that they do not count as new.
@@ -223,17 +245,29 @@ async fn pull_event(
     // Acquired after the download: a slow server must not keep accounts from writing.
     let _upload = connector.api.uploads.acquire().await.map_err(|_| ConnectorError::Stopped)?;
     let contribution = match parse_event(connector, *event, document).await? {
-        Ok(contribution) if contribution.uuid != *event => {
-            return Ok((SyncOutcome::Unreadable, "the server returned a different event".to_owned()));
-        }
-        Ok(contribution) if !contribution.is_published && connector.config.kind == MispSourceKind::Server => {
-            return Ok((SyncOutcome::Gone, "it is not published any more".to_owned()));
-        }
         Ok(contribution) => contribution,
         Err(error) if error.is_transient() => return Err(ConnectorError::Paused(error.to_string())),
         Err(error) => return Ok((SyncOutcome::Unreadable, ServiceError::from(error).message)),
     };
 
+    // The download must be the event that the index promised.
+    if contribution.uuid != *event {
+        return Ok((SyncOutcome::Unreadable, "the server returned a different event".to_owned()));
+    }
+    if !contribution.is_published && connector.config.kind == MispSourceKind::Server {
+        return Ok((SyncOutcome::Gone, "it is not published any more".to_owned()));
+    }
+    claim_and_publish(connector, state, event, contribution, waiting).await
+}
+
+/// Locks a downloaded event, records the server as its owner, and publishes it.
+async fn claim_and_publish(
+    connector: &MispConnector,
+    state: &mut SyncState,
+    event: &ObjectUuid,
+    contribution: Contribution,
+    waiting: &SyncEntry,
+) -> Result<OutcomeWithReason> {
     let _lock = connector.events.contributions.try_lock(*event).ok_or(ConnectorError::Changing)?;
     // An account may have submitted it during the download.
     if let Some(resolution) = decide_without_fetching(connector, event, waiting)? {
@@ -303,17 +337,8 @@ async fn publish_event(
     contribution: Contribution,
     waiting: &SyncEntry,
 ) -> Result<OutcomeWithReason> {
-    let event = &contribution.uuid;
-    let mut document = contribution.document;
-
-    // An event that returns after a withdrawal needs a later version than the one that MISP reuses.
-    if let Some(version) = min_republish_version(connector, event, waiting)?
-        && version > contribution.version
-    {
-        let mut revision = Revision::default();
-        revision.set_version(version);
-        document = revision.apply(&document).map_err(|_| ConnectorError::Unreadable("events/view"))?;
-    }
+    let event = contribution.uuid;
+    let document = raise_version_if_withdrawn(connector, contribution, waiting)?;
 
     // Publish without an operator's Unix user id, because a MISP server cannot give approvals.
     let published = connector.publisher.publish(None, document, PublishQuery::default()).await;
@@ -327,9 +352,21 @@ async fn publish_event(
     if outcome == SyncOutcome::Refused && waiting.is_theirs {
         let object = published.as_ref().ok().and_then(|report| report.objects.first());
         let earlier = object.map(|object| object.earlier.as_slice()).unwrap_or_default();
-        detail = missing::describe_earlier_versions(connector, event, earlier, &detail);
+        detail = missing::describe_earlier_versions(connector, &event, earlier, &detail);
     }
     Ok((outcome, detail))
+}
+
+/// Returns an event's document. If it returns after a withdrawal, it gets a later version than the one MISP reuses.
+fn raise_version_if_withdrawn(connector: &MispConnector, event: Contribution, waiting: &SyncEntry) -> Result<Vec<u8>> {
+    match min_republish_version(connector, &event.uuid, waiting)? {
+        Some(version) if version > event.version => {
+            let mut revision = Revision::default();
+            revision.set_version(version);
+            revision.apply(&event.document).map_err(|_| ConnectorError::Unreadable("events/view"))
+        }
+        _ => Ok(event.document),
+    }
 }
 
 /// Determines the outcome without fetching the event, if its owner or its published versions already decide it.

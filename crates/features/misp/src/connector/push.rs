@@ -1,8 +1,9 @@
 //! Push: sends the server what policy lets this hub's own organisation see. Retractions go first.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
+use cresset_hub::access::Unavailability;
 use cresset_hub::compressed::CompressedBuffer;
 use cresset_interop::misp::server::{DocumentWriter, Fields, ServedEvent, in_seconds, lower_distribution};
 use cresset_protocol::ids::ObjectUuid;
@@ -13,7 +14,7 @@ use serde_json::Value;
 use super::backlog::PushCandidates;
 use super::failures::{FailureCounter, StageErrors};
 use super::remote_copy::RemoteCopy;
-use super::server::MispServerClient;
+use super::server::{MispServerCapabilities, MispServerClient};
 use super::sync_state::SyncProgress;
 use super::update::{DeletionMode, add_retractions, raise_timestamp_above};
 use super::verify::MissingOnServer;
@@ -42,7 +43,37 @@ pub(super) async fn run(
     if !is_full_push && !state.entries().any(|(_, entry)| entry.may_be_stored()) {
         return Ok(());
     }
+    // If nothing has changed, the server is not contacted.
+    let plan = plan_push(connector, state, is_full_push, retries).await?;
+    if plan.is_empty(state) {
+        return Ok(());
+    }
+    execute_push(connector, state, plan).await
+}
 
+/// What one push must send.
+struct PushPlan {
+    retractions: Vec<(ObjectUuid, Unavailability)>,
+    due: DueEvents,
+    visible: BTreeMap<ObjectUuid, EventFingerprint>,
+    /// Whether new events, sightings and annotations are sent too.
+    is_full_push: bool,
+}
+
+impl PushPlan {
+    fn is_empty(&self, state: &SyncState) -> bool {
+        let has_extras = self.is_full_push && has_sightings_or_context_to_push(state, &self.visible);
+        self.retractions.is_empty() && self.due.updates.is_empty() && self.due.offers.is_empty() && !has_extras
+    }
+}
+
+/// Works out what to retract, update and offer, without contacting the server.
+async fn plan_push(
+    connector: &MispConnector,
+    state: &mut SyncState,
+    is_full_push: bool,
+    retries: bool,
+) -> Result<PushPlan> {
     let candidates = PushCandidates::collect(connector, state, is_full_push).await?;
     // Save the backlog first, so that anything that fails or is deferred in this round is retried in the next.
     state.backlog = candidates.build_backlog(|event, fingerprint| match state.get(event) {
@@ -52,22 +83,28 @@ pub(super) async fn run(
 
     let PushCandidates { visible, hidden, .. } = candidates;
     let retractions = retraction::select_and_record(connector, state, hidden).await?;
-    let DueEvents { updates, mut offers } = select_due_events(connector, state, &visible, retries);
+    let mut due = select_due_events(connector, state, &visible, retries);
     if !is_full_push {
-        offers.clear();
+        due.offers.clear();
     }
-    let has_extras = is_full_push && has_sightings_or_context_to_push(state, &visible);
-    if retractions.is_empty() && updates.is_empty() && offers.is_empty() && !has_extras {
-        // Nothing has changed, so the server is not contacted.
-        return Ok(());
-    }
+    Ok(PushPlan { retractions, due, visible, is_full_push })
+}
 
+/// Connects to the server, and checks that the API key has the sync permission.
+async fn connect_for_sync(connector: &MispConnector) -> Result<(MispServerClient, MispServerCapabilities)> {
     let server = MispServerClient::connect(&connector.config)?;
     let capabilities = server.fetch_capabilities().await?;
     if !capabilities.can_sync {
         // Without the sync permission, the server would record the sync user's organisation as each event's creator.
         return Err(ConnectorError::NoSync);
     }
+    Ok((server, capabilities))
+}
+
+/// Sends what `plan` lists, stage by stage.
+async fn execute_push(connector: &MispConnector, state: &mut SyncState, plan: PushPlan) -> Result<()> {
+    let PushPlan { retractions, due: DueEvents { updates, offers }, visible, is_full_push } = plan;
+    let (server, capabilities) = connect_for_sync(connector).await?;
 
     // A stage that fails does not keep the later ones from running.
     let mut stages = StageErrors::default();
@@ -150,24 +187,17 @@ fn select_due_events(
     let mut offers = Vec::new();
 
     for (event, fingerprint) in visible {
-        let Some(entry) = state.get(event) else {
-            offers.push((*event, *fingerprint));
-            continue;
-        };
-        if entry.outcome.is_from_server() {
-            continue;
-        }
-
-        let progress = entry.progress();
-        let needs_push = is_outdated(entry, fingerprint, retries);
-        if progress.was_pushed {
-            // Policy can change what the server may see of an event, without a new version.
-            let has_view_changed = progress.view != fingerprint.view;
-            if needs_push || (may_retract && has_view_changed) {
-                updates.push((*event, *fingerprint));
+        match state.get(event) {
+            Some(entry) if entry.outcome.is_from_server() => {}
+            Some(entry) if entry.progress().was_pushed => {
+                // Policy can change what the server may see of an event, without a new version.
+                let has_view_changed = entry.progress().view != fingerprint.view;
+                if is_outdated(entry, fingerprint, retries) || (may_retract && has_view_changed) {
+                    updates.push((*event, *fingerprint));
+                }
             }
-        } else if needs_push {
-            offers.push((*event, *fingerprint));
+            Some(entry) if !is_outdated(entry, fingerprint, retries) => {}
+            _ => offers.push((*event, *fingerprint)),
         }
     }
 
@@ -187,49 +217,10 @@ async fn push_all(
     failures: &mut FailureCounter,
 ) -> Result<()> {
     for (event, fingerprint) in events {
-        let version = fingerprint.version;
         let previous = state.get(&event).cloned();
-        let mut progress = previous.as_ref().map(SyncEntry::progress).unwrap_or_default();
-        let was_pushed = progress.was_pushed;
-        progress.was_pushed = true;
-
-        // Record a first push before it begins, so that a crash cannot leave an untracked copy on the server.
-        if !was_pushed {
-            let begun = SyncEntry::new(version, SyncOutcome::Failed, "the hub stopped while pushing this event");
-            let left_out = state.record(vec![(event, SyncEntry { marks: Some(progress), ..begun })])?;
-            if left_out > 0 {
-                let server = &connector.config.name;
-                let event = event.hyphenated();
-                tracing::warn!(
-                    server,
-                    event,
-                    "event not pushed: the sync state is full, so it could not be retracted later"
-                );
-                continue;
-            }
-        }
-
-        let push = EventPush { connector, server, event, version, previous: previous.as_ref() };
-        match push.run(state, &mut progress).await {
-            Ok(Some(entry)) => {
-                progress.was_pushed = was_pushed || entry.outcome != SyncOutcome::Declined;
-                progress.view = fingerprint.view;
-                progress.failed_updates = 0;
-                progress.is_verified = true;
-                state.record(vec![(event, SyncEntry { marks: Some(progress), ..entry })])?;
-                failures.record_success();
-            }
-            // Withdrawn or restricted meanwhile; the next run handles it.
-            Ok(None) => {
-                let hidden =
-                    SyncEntry::new(version, SyncOutcome::Failed, "the event is no longer visible to this connector");
-                state.record(vec![(event, SyncEntry { marks: Some(progress), ..hidden })])?;
-            }
-            Err(error) => {
-                let failed = failed_push_entry(previous, version, &error);
-                state.record(vec![(event, SyncEntry { marks: Some(progress.with_failed_update()), ..failed })])?;
-                failures.record_failure(error)?;
-            }
+        let push = EventPush { connector, server, event, version: fingerprint.version, previous: previous.as_ref() };
+        if push.previous_progress().was_pushed || push.record_first_attempt(state)? {
+            push.run_and_record(state, fingerprint.view, failures).await?;
         }
     }
 
@@ -273,6 +264,68 @@ enum UpdateAttempt {
 }
 
 impl EventPush<'_> {
+    /// Returns the progress that was recorded before this push.
+    fn previous_progress(&self) -> SyncProgress {
+        self.previous.map(SyncEntry::progress).unwrap_or_default()
+    }
+
+    /// Records a first push before it begins, so that a crash cannot leave an untracked copy on the server. Returns
+    /// `false` if the state is full.
+    fn record_first_attempt(&self, state: &mut SyncState) -> Result<bool> {
+        let progress = SyncProgress { was_pushed: true, ..self.previous_progress() };
+        let begun = SyncEntry::new(self.version, SyncOutcome::Failed, "the hub stopped while pushing this event");
+        let left_out = self.record_entry(state, begun, progress)?;
+        if left_out > 0 {
+            let server = &self.connector.config.name;
+            let event = self.event.hyphenated();
+            tracing::warn!(
+                server,
+                event,
+                "event not pushed: the sync state is full, so it could not be retracted later"
+            );
+        }
+        Ok(left_out == 0)
+    }
+
+    /// Pushes the event to the MISP server and records the outcome. `view` is a digest of what the server may see.
+    async fn run_and_record(&self, state: &mut SyncState, view: u64, failures: &mut FailureCounter) -> Result<()> {
+        let before = self.previous_progress();
+        let mut progress = SyncProgress { was_pushed: true, ..before };
+
+        match self.run(state, &mut progress).await {
+            // The server has answered. If it declined a first push, there is nothing to retract later.
+            Ok(Some(entry)) => {
+                let was_pushed = before.was_pushed || entry.outcome != SyncOutcome::Declined;
+                let verified = SyncProgress { was_pushed, view, failed_updates: 0, is_verified: true, ..progress };
+                self.record_entry(state, entry, verified)?;
+                failures.record_success();
+            }
+            // Withdrawn or restricted meanwhile; the next run handles it.
+            Ok(None) => {
+                let reason = "the event is no longer visible to this connector";
+                self.record_entry(state, SyncEntry::new(self.version, SyncOutcome::Failed, reason), progress)?;
+            }
+            Err(error) => {
+                let failed = failed_push_entry(self.previous.cloned(), self.version, &error);
+                self.record_entry(state, failed, progress.with_failed_update())?;
+                failures.record_failure(error)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Stores the event's entry with `progress`. Returns the number of entries that did not fit.
+    fn record_entry(&self, state: &mut SyncState, entry: SyncEntry, progress: SyncProgress) -> Result<usize> {
+        Ok(state.record(vec![(self.event, SyncEntry { marks: Some(progress), ..entry })])?)
+    }
+
+    /// Returns whether an earlier push left this very version on the server.
+    fn was_version_stored(&self) -> bool {
+        let Some(previous) = self.previous else { return false };
+        previous.version == self.version
+            && matches!(previous.outcome, SyncOutcome::Pushed | SyncOutcome::Incomplete | SyncOutcome::StillThere)
+    }
+
     /// Pushes the event, and deletes elements that the server is no longer allowed to have. Returns `None` if there
     /// is nothing to push. After an error, the next run retries.
     async fn run(&self, state: &mut SyncState, progress: &mut SyncProgress) -> Result<Option<SyncEntry>> {
@@ -301,14 +354,10 @@ impl EventPush<'_> {
 
     /// Creates the event on a server that does not have it. Returns `None` if there is nothing to push.
     async fn add_to_server(&self, state: &mut SyncState, progress: &mut SyncProgress) -> Result<Option<SyncEntry>> {
-        let Self { connector, server, event, version, previous } = *self;
+        let Self { connector, server, event, version, .. } = *self;
 
         // Respect a deletion on the server: only a new version is pushed again.
-        if let Some(previous) = previous
-            && matches!(previous.outcome, SyncOutcome::Pushed | SyncOutcome::Incomplete | SyncOutcome::StillThere)
-            && progress.is_verified
-            && previous.version == version
-        {
+        if progress.is_verified && self.was_version_stored() {
             return Ok(Some(SyncEntry::new(version, SyncOutcome::Declined, "it was deleted on the server")));
         }
 
@@ -329,13 +378,14 @@ impl EventPush<'_> {
             return Ok(Some(SyncEntry::new(version, outcome, reason)));
         }
 
+        // Read the event back, because MISP may drop parts of it silently.
         let stored = server.fetch_remote_copy(&event).await?;
         Ok(Some(verify_push(version, &expected, stored.as_ref())))
     }
 
     /// Brings `remote`, the server's copy, in line with what the server may see now.
     async fn update_on_server(&self, remote: RemoteCopy, deletion: DeletionMode) -> Result<UpdateAttempt> {
-        let Self { connector, server, event, version, previous } = *self;
+        let Self { connector, server, event, .. } = *self;
         let Some(mut body) = connector.read(move |reader| load_document(reader, event)).await? else {
             return Ok(UpdateAttempt::Hidden);
         };
@@ -344,35 +394,56 @@ impl EventPush<'_> {
             return Ok(UpdateAttempt::Hidden);
         };
 
-        let is_stored =
-            MissingOnServer::from_comparison(&RemoteCopy::from_outgoing_event(fields)?, &remote).describe().is_none();
+        // Compare the two copies, and mark what the server must delete.
+        let missing = MissingOnServer::from_comparison(&RemoteCopy::from_outgoing_event(fields)?, &remote);
         let update = add_retractions(fields, &remote, &known, deletion);
-        let is_current = is_stored && !update.differs;
-        let has_removals = !update.removed.is_empty();
-        let is_removed = |element: &ObjectUuid| update.removed.contains(element);
-
-        // Each push alerts the server's users, so send none that would change nothing.
-        if is_current && !has_removals {
-            return Ok(UpdateAttempt::Finished(SyncEntry::new(version, SyncOutcome::Pushed, "")));
-        }
-        let is_backing_off =
-            previous.is_some_and(|entry| entry.version == version && retraction::is_backing_off(entry));
-        if is_current || (is_backing_off && has_removals) {
-            return Ok(UpdateAttempt::Skipped { remaining: remote.count_undeleted(&is_removed) });
+        let is_current = missing.describe().is_none() && !update.differs;
+        if let Some(outcome) = self.skip_needless_update(&remote, is_current, &update.removed) {
+            return Ok(outcome);
         }
 
         // Proposals would keep a removed value. Deleting them changes the server's copy, and ours must be newer.
+        let is_removed = |element: &ObjectUuid| update.removed.contains(element);
         if let Some(changed) = retraction::remove_proposals(server, &event, &remote, &is_removed).await? {
             raise_timestamp_above(fields, changed.saved);
         }
         let expected = RemoteCopy::from_outgoing_event(fields)?;
         drop(remote);
+        self.send_update(body, &expected, &update.removed).await
+    }
 
+    /// Returns the outcome if an update would change nothing. Each push alerts the server's users, so none is sent.
+    fn skip_needless_update(
+        &self,
+        remote: &RemoteCopy,
+        is_current: bool,
+        removed: &BTreeSet<ObjectUuid>,
+    ) -> Option<UpdateAttempt> {
+        if removed.is_empty() {
+            return is_current.then(|| UpdateAttempt::Finished(SyncEntry::new(self.version, SyncOutcome::Pushed, "")));
+        }
+
+        let is_backing_off =
+            self.previous.is_some_and(|entry| entry.version == self.version && retraction::is_backing_off(entry));
+        if !is_current && !is_backing_off {
+            return None;
+        }
+        Some(UpdateAttempt::Skipped { remaining: remote.count_undeleted(&|element| removed.contains(element)) })
+    }
+
+    /// Sends an updated event to the MISP server, and checks that it has stored it and deleted the `removed` elements.
+    async fn send_update(
+        &self,
+        body: Value,
+        expected: &RemoteCopy,
+        removed: &BTreeSet<ObjectUuid>,
+    ) -> Result<UpdateAttempt> {
+        let Self { server, event, version, .. } = *self;
         if let Some(reason) = server.check_for_refusal(server.edit_event(&event, &body).await).await? {
-            let entry = if has_removals {
-                retraction::refused_deletion_entry(version, &reason)
-            } else {
+            let entry = if removed.is_empty() {
                 SyncEntry::new(version, SyncOutcome::Declined, reason)
+            } else {
+                retraction::refused_deletion_entry(version, &reason)
             };
             return Ok(UpdateAttempt::Finished(entry));
         }
@@ -380,11 +451,11 @@ impl EventPush<'_> {
 
         // MISP reports success even if it ignores a part of the update, so read the event back.
         let stored = server.fetch_remote_copy(&event).await?;
-        let remaining = stored.as_ref().map_or(0, |stored| stored.count_undeleted(&is_removed));
+        let remaining = stored.as_ref().map_or(0, |stored| stored.count_undeleted(&|uuid| removed.contains(uuid)));
         if remaining > 0 {
             return Ok(UpdateAttempt::DeletionsIgnored { remaining });
         }
-        Ok(UpdateAttempt::Finished(verify_push(version, &expected, stored.as_ref())))
+        Ok(UpdateAttempt::Finished(verify_push(version, expected, stored.as_ref())))
     }
 }
 

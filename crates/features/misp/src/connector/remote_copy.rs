@@ -115,7 +115,7 @@ impl RemoteCopy {
         let is_living = |element: &Self| !element.is_deleted && element.uuid.as_ref().is_some_and(fits);
         let notes = self.notes.iter().filter(|note| !self.is_deleted && is_living(note)).count();
         let inside = [&self.attributes, &self.objects, &self.reports].into_iter().flatten();
-        notes + inside.map(|element| usize::from(is_living(element)) + element.count_living(fits)).sum::<usize>()
+        notes + inside.map(|element| usize::from(is_living(element)) + element.count_undeleted(fits)).sum::<usize>()
     }
 }
 
@@ -220,45 +220,52 @@ impl From<RawRemoteElement> for RemoteCopy {
     /// Reduces a parsed element to what a comparison needs. Its content is kept only as a hash.
     fn from(raw: RawRemoteElement) -> Self {
         let is_deleted = raw.deleted.is_true();
-        let content_hash = hash_content(|name| {
-            let field = match name {
-                "type" => &raw.r#type,
-                "value" => &raw.value,
-                "comment" => &raw.comment,
-                "info" => &raw.info,
-                "name" => &raw.name,
-                "content" => &raw.content,
-                "first_seen" => &raw.first_seen,
-                "last_seen" => &raw.last_seen,
-                _ => return None,
-            };
-            Some(&field.0)
-        });
-
-        let tags =
-            raw.tags.into_iter().filter(|tag| !tag.local.is_true() && !tag.deleted.is_true()).map(|tag| tag.name.0);
-        let open_proposals = raw.proposals.iter().filter(|proposal| !proposal.deleted.is_true());
-        let lists = RemoteChildren {
-            proposals: open_proposals.filter_map(|proposal| proposal.id.0.parse().ok()).collect(),
-            tags: tags.collect(),
-            attributes: deduplicate_by_uuid(raw.attributes),
-            objects: deduplicate_by_uuid(raw.objects),
-            reports: deduplicate_by_uuid(raw.reports),
-            references: deduplicate_by_uuid(raw.references),
-            notes: [raw.notes, raw.opinions, raw.relationships].into_iter().flatten().collect(),
-        };
-
         // This hub retracts an element by deleting it and overwriting its content with a placeholder.
-        let content_fields = [&raw.value, &raw.comment, &raw.name];
+        let has_placeholder = [&raw.value, &raw.comment, &raw.name].into_iter().any(|field| field.0 == DELETED);
+
         Self {
             uuid: ObjectUuid::parse_hyphenated(&raw.uuid.0).ok(),
             saved: raw.timestamp.0.parse().unwrap_or_default(),
             is_deleted,
-            is_emptied: is_deleted && content_fields.into_iter().any(|field| field.0 == DELETED),
+            is_emptied: is_deleted && has_placeholder,
             has_file: has_file(&raw.r#type.0),
-            content_hash,
-            lists: if lists.is_empty() { None } else { Some(Box::new(lists)) },
+            content_hash: hash_content(|name| raw.get_content_field(name)),
+            lists: raw.into_children(),
         }
+    }
+}
+
+impl RawRemoteElement {
+    /// Returns a field that counts as content, by its JSON name.
+    fn get_content_field(&self, name: &str) -> Option<&str> {
+        let field = match name {
+            "type" => &self.r#type,
+            "value" => &self.value,
+            "comment" => &self.comment,
+            "info" => &self.info,
+            "name" => &self.name,
+            "content" => &self.content,
+            "first_seen" => &self.first_seen,
+            "last_seen" => &self.last_seen,
+            _ => return None,
+        };
+        Some(&field.0)
+    }
+
+    /// Returns the element's shared tags, open proposals and child elements, if it has any.
+    fn into_children(self) -> Option<Box<RemoteChildren>> {
+        let shared_tags = self.tags.into_iter().filter(|tag| !tag.local.is_true() && !tag.deleted.is_true());
+        let open_proposals = self.proposals.iter().filter(|proposal| !proposal.deleted.is_true());
+        let lists = RemoteChildren {
+            proposals: open_proposals.filter_map(|proposal| proposal.id.0.parse().ok()).collect(),
+            tags: shared_tags.map(|tag| tag.name.0).collect(),
+            attributes: deduplicate_by_uuid(self.attributes),
+            objects: deduplicate_by_uuid(self.objects),
+            reports: deduplicate_by_uuid(self.reports),
+            references: deduplicate_by_uuid(self.references),
+            notes: [self.notes, self.opinions, self.relationships].into_iter().flatten().collect(),
+        };
+        if lists.is_empty() { None } else { Some(Box::new(lists)) }
     }
 }
 

@@ -41,10 +41,14 @@ pub(super) async fn select_and_record(
         Ok(retractions)
     });
     let retractions = lookup.await?;
+    record_pending(state, &retractions)?;
+    Ok(retractions)
+}
 
-    // Record them before contacting the server, so that `status` shows them while it is down.
+/// Records retractions before the server is contacted, so that `status` shows them while it is down.
+fn record_pending(state: &mut SyncState, retractions: &[(ObjectUuid, Unavailability)]) -> Result<()> {
     let mut entries = Vec::new();
-    for (event, _) in &retractions {
+    for (event, _) in retractions {
         if let Some(entry) = state.get(event)
             && entry.outcome != SyncOutcome::StillThere
         {
@@ -55,8 +59,7 @@ pub(super) async fn select_and_record(
         }
     }
     state.record(entries)?;
-
-    Ok(retractions)
+    Ok(())
 }
 
 /// Retracts each event from the server, and records the outcome. Stops after repeated failures.
@@ -101,13 +104,12 @@ async fn retract(
     known: Option<&KnownElements>,
     previous: &SyncEntry,
 ) -> Result<SyncEntry> {
-    let retracted = || Ok(SyncEntry::new(previous.version, SyncOutcome::Retracted, ""));
     let was_added = previous.progress().was_added;
     if known.is_none() && was_added && server.has_event(event).await? {
         // Delete first, because reading the copy can fail. The read then confirms the deletion.
         server.check_for_refusal(server.delete_event(event).await).await?;
     }
-    let Some(mut remote) = server.fetch_remote_copy(event).await? else { return retracted() };
+    let Some(remote) = server.fetch_remote_copy(event).await? else { return Ok(build_retracted_entry(previous)) };
 
     // This hub did not create the server's event, which may be an unrelated one with the same UUID.
     if !was_added {
@@ -117,18 +119,31 @@ async fn retract(
         ));
     }
 
-    let must_remove = &|element: &ObjectUuid| known.is_none_or(|known| known.contains(element));
-    if !is_backing_off(previous) {
-        // Also discard proposals for new attributes. MISP only hides discarded proposals.
-        for proposal in &remote.proposals {
-            server.check_for_refusal(server.discard_proposal(*proposal).await).await?;
-        }
-        remote = remove_proposals(server, event, &remote, must_remove).await?.unwrap_or(remote);
+    if is_backing_off(previous) {
+        return Ok(report_remains(&remote, known, previous));
     }
+    empty_remote_event(server, event, remote, known, previous).await
+}
+
+/// Deletes the `known` elements (all, if `None`) from `remote`, the MISP server's copy of an event.
+async fn empty_remote_event(
+    server: &MispServerClient,
+    event: &ObjectUuid,
+    mut remote: RemoteCopy,
+    known: Option<&KnownElements>,
+    previous: &SyncEntry,
+) -> Result<SyncEntry> {
+    let must_remove = &|element: &ObjectUuid| known.is_none_or(|known| known.contains(element));
+
+    // Also discard proposals for new attributes. MISP only hides discarded proposals.
+    for proposal in &remote.proposals {
+        server.check_for_refusal(server.discard_proposal(*proposal).await).await?;
+    }
+    remote = remove_proposals(server, event, &remote, must_remove).await?.unwrap_or(remote);
 
     // Some MISP versions ignore a deletion that also empties the element, so fall back to a bare one.
     for deletion in [DeletionMode::Emptied, DeletionMode::Bare] {
-        if is_empty(&remote, must_remove) || is_backing_off(previous) {
+        if is_empty(&remote, must_remove) {
             break;
         }
 
@@ -136,18 +151,25 @@ async fn retract(
         if let Some(reason) = server.check_for_refusal(server.edit_event(event, &emptied).await).await? {
             return Ok(refused_deletion_entry(previous.version, &reason));
         }
-        match server.fetch_remote_copy(event).await? {
-            None => return retracted(),
-            Some(updated) => remote = updated,
-        }
+        let Some(updated) = server.fetch_remote_copy(event).await? else { return Ok(build_retracted_entry(previous)) };
+        remote = updated;
     }
 
-    // Anything left that may have come from this hub is reported to the operator.
+    Ok(report_remains(&remote, known, previous))
+}
+
+/// Builds the final entry. Anything left that may have come from this hub is reported to the operator.
+fn report_remains(remote: &RemoteCopy, known: Option<&KnownElements>, previous: &SyncEntry) -> SyncEntry {
     let may_be_ours = &|element: &ObjectUuid| known.is_none_or(|known| known.may_contain(element));
-    if is_empty(&remote, may_be_ours) {
-        return retracted();
+    if is_empty(remote, may_be_ours) {
+        return build_retracted_entry(previous);
     }
-    Ok(ignored_deletion_entry(previous, previous.version, remote.count_undeleted(may_be_ours)))
+    ignored_deletion_entry(previous, previous.version, remote.count_undeleted(may_be_ours))
+}
+
+/// Builds the entry of an event that is gone from the server.
+fn build_retracted_entry(previous: &SyncEntry) -> SyncEntry {
+    SyncEntry::new(previous.version, SyncOutcome::Retracted, "")
 }
 
 /// Hard-deletes retracted attributes that have proposals, because proposals repeat the value and survive a soft delete. If any were

@@ -81,7 +81,15 @@ impl MispConnector {
         if self.config.kind == MispSourceKind::Feed || must_pause {
             return pull_result;
         }
+        self.push_after_pull(pull_report, pull_result).await
+    }
 
+    /// Runs the push of a round. If both fail, the pull's error is the one that is returned.
+    async fn push_after_pull(
+        &self,
+        pull_report: Option<SyncReport>,
+        pull_result: Result<(), ConnectorFailure>,
+    ) -> Result<(), ConnectorFailure> {
         // The server's own events must be known before anything is pushed. Retractions are sent in any case.
         let is_listed = pull_result.is_ok() || self.state.lock().await.as_ref().is_some_and(|state| state.is_listed);
         let pushes = self.config.push && is_listed;
@@ -97,10 +105,15 @@ impl MispConnector {
 
         if pushes && !self.config.pull {
             // Otherwise a server that is down would go unnoticed until there is something to push.
-            let ping = async { MispServerClient::connect(&self.config)?.fetch_capabilities().await };
-            ping.await.map_err(|error| ConnectorFailure::new(&error).with_retry_after(error.retry_after()))?;
+            self.ping_server().await?;
         }
         Ok(())
+    }
+
+    /// Checks that the server answers.
+    async fn ping_server(&self) -> Result<(), ConnectorFailure> {
+        let ping = async { MispServerClient::connect(&self.config)?.fetch_capabilities().await };
+        ping.await.map(drop).map_err(|error| ConnectorFailure::new(&error).with_retry_after(error.retry_after()))
     }
 
     /// Reports events that await a retry or did not fit into the sync state. Their errors do not fail a whole run.
@@ -114,24 +127,28 @@ impl MispConnector {
             }
         }
 
-        let problem = if state.left_out > 0 {
-            Some(Problem::hinted(
-                format!("no room for {} of the listed events: a connector tracks about 500,000", state.left_out),
-                "limit the events that the server lists for this connector, and fetch the others with a second connector",
-            ))
-        } else if failed > 0 {
-            let name = &self.config.name;
-            let events = if failed == 1 { "event" } else { "events" };
-            Some(Problem::hinted(
-                format!("{failed} {events} could not be transferred"),
-                format!("`cresset misp status {name}` says why"),
-            ))
-        } else {
-            None
-        };
-
         self.handle.set_backlog(waiting + state.left_out as u64);
-        self.handle.set_problem(problem);
+        self.handle.set_problem(self.describe_backlog(state.left_out, failed));
+    }
+
+    /// Explains to the operator that events were left out or, failing that, could not be transferred.
+    fn describe_backlog(&self, left_out: usize, failed: u64) -> Option<Problem> {
+        if left_out > 0 {
+            return Some(Problem::hinted(
+                format!("no room for {left_out} of the listed events: a connector tracks about 500,000"),
+                "limit the events that the server lists for this connector, and fetch the others with a second connector",
+            ));
+        }
+        if failed == 0 {
+            return None;
+        }
+
+        let name = &self.config.name;
+        let events = if failed == 1 { "event" } else { "events" };
+        Some(Problem::hinted(
+            format!("{failed} {events} could not be transferred"),
+            format!("`cresset misp status {name}` says why"),
+        ))
     }
 }
 

@@ -70,19 +70,7 @@ async fn push_event_sightings(
 ) -> Result<usize> {
     let mut pushed = 0;
     for batch in sightings.chunks(BATCH_MAX) {
-        let uuids: Vec<String> = batch.iter().map(|served| served.sighting.uuid.hyphenated()).collect();
-        let known = match server.query_known_sightings(event, &uuids).await {
-            Ok(known) => known,
-            // The event is gone there, or hidden from this key.
-            Err(ConnectorError::Refused { status: 403..=405, .. }) => return Ok(pushed),
-            Err(error) => return Err(error),
-        };
-
-        let missing: Vec<Value> = batch
-            .iter()
-            .filter(|served| !known.contains(&served.sighting.uuid))
-            .map(ServedSighting::for_server)
-            .collect();
+        let Some(missing) = select_missing_sightings(server, event, batch).await? else { return Ok(pushed) };
         if missing.is_empty() {
             continue;
         }
@@ -99,6 +87,23 @@ async fn push_event_sightings(
     Ok(pushed)
 }
 
+/// Returns the sightings that the server lacks, or `None` if the event is gone there or hidden from this key.
+async fn select_missing_sightings(
+    server: &MispServerClient,
+    event: &ObjectUuid,
+    batch: &[ServedSighting],
+) -> Result<Option<Vec<Value>>> {
+    let uuids: Vec<String> = batch.iter().map(|served| served.sighting.uuid.hyphenated()).collect();
+    let known = match server.query_known_sightings(event, &uuids).await {
+        Ok(known) => known,
+        Err(ConnectorError::Refused { status: 403..=405, .. }) => return Ok(None),
+        Err(error) => return Err(error),
+    };
+
+    let missing = batch.iter().filter(|served| !known.contains(&served.sighting.uuid));
+    Ok(Some(missing.map(ServedSighting::for_server).collect()))
+}
+
 /// Records the time of each event's last sighting, as the server's index has it.
 pub(super) fn record_listed(state: &mut SyncState, listed: &[RemoteIndexEntry]) -> Result<()> {
     let marks = listed.iter().filter_map(|event| {
@@ -113,15 +118,7 @@ pub(super) fn record_listed(state: &mut SyncState, listed: &[RemoteIndexEntry]) 
 /// Imports the server's sightings, as if it had pushed them.
 pub(super) async fn pull(connector: &MispConnector, source: &PullSource, state: &mut SyncState) -> Result<()> {
     let PullSource::Server(server) = source else { return Ok(()) };
-
-    // An event is due if the server's index shows another time for its last sighting than at the last pull.
-    let mut due = Vec::new();
-    for (event, entry) in state.entries() {
-        let progress = entry.progress();
-        if entry.outcome.is_on_both_sides() && progress.listed != progress.sightings_pulled_until {
-            due.push((*event, progress));
-        }
-    }
+    let due = list_events_to_pull(state);
     if due.is_empty() {
         return Ok(());
     }
@@ -129,39 +126,70 @@ pub(super) async fn pull(connector: &MispConnector, source: &PullSource, state: 
     let local_creators = source.fetch_local_creators(&connector.config).await?.unwrap_or_default();
     let mut failures = FailureCounter::default();
     for (event, progress) in due {
-        let now = connector.hub.now().0;
-        let response = server
-            .fetch_sightings(&event)
-            .await
-            .and_then(|body| parse_local_sightings(event, &body, &local_creators, now));
-        let sightings = match response {
-            Ok(sightings) => sightings,
-            // A retry would fail in the same way, and block other events.
-            Err(
-                error @ (ConnectorError::Unreadable(_)
-                | ConnectorError::Refused { status: 400 | 403..=405, .. }
-                | ConnectorError::Outbound(OutboundError::TooLarge(_))),
-            ) => {
-                tracing::warn!(event = %event.hyphenated(), %error, "skipping the sightings of an event");
-                Vec::new()
+        match fetch_local_sightings(server, event, &local_creators, connector.hub.now().0).await {
+            Ok(sightings) => {
+                state.sightings += import_sightings(connector, event, sightings).await?;
+                state.record_progress(vec![(
+                    event,
+                    SyncProgress { sightings_pulled_until: progress.listed, ..progress },
+                )])?;
+                failures.record_success();
             }
-            Err(error) => {
-                failures.record_failure(error)?;
-                continue;
-            }
-        };
-
-        if !sightings.is_empty() {
-            let added = connector.read(move |reader| match reader.open_published(EventName::Uuid(event))? {
-                Some(event) => reader.import_sightings(&event, sightings, SightingReporterScope::Local),
-                None => Ok(0),
-            });
-            state.sightings += added.await?;
+            Err(error) => failures.record_failure(error)?,
         }
-        state.record_progress(vec![(event, SyncProgress { sightings_pulled_until: progress.listed, ..progress })])?;
-        failures.record_success();
     }
     Ok(())
+}
+
+/// Lists the events for which the server's index shows another time of the last sighting than at the last pull.
+fn list_events_to_pull(state: &SyncState) -> Vec<(ObjectUuid, SyncProgress)> {
+    let mut due = Vec::new();
+    for (event, entry) in state.entries() {
+        let progress = entry.progress();
+        if entry.outcome.is_on_both_sides() && progress.listed != progress.sightings_pulled_until {
+            due.push((*event, progress));
+        }
+    }
+    due
+}
+
+/// Downloads the sightings of one event. A permanent failure counts as having none.
+async fn fetch_local_sightings(
+    server: &MispServerClient,
+    event: ObjectUuid,
+    local_creators: &BTreeSet<ObjectUuid>,
+    now: u64,
+) -> Result<Vec<(Sighting, String)>> {
+    let response = server.fetch_sightings(&event).await;
+    match response.and_then(|body| parse_local_sightings(event, &body, local_creators, now)) {
+        // A retry would fail in the same way, and block other events.
+        Err(
+            error @ (ConnectorError::Unreadable(_)
+            | ConnectorError::Refused { status: 400 | 403..=405, .. }
+            | ConnectorError::Outbound(OutboundError::TooLarge(_))),
+        ) => {
+            tracing::warn!(event = %event.hyphenated(), %error, "skipping the sightings of an event");
+            Ok(Vec::new())
+        }
+        result => result,
+    }
+}
+
+/// Stores sightings if their event is visible, and returns how many are new.
+async fn import_sightings(
+    connector: &MispConnector,
+    event: ObjectUuid,
+    sightings: Vec<(Sighting, String)>,
+) -> Result<usize> {
+    if sightings.is_empty() {
+        return Ok(0);
+    }
+
+    let added = connector.read(move |reader| match reader.open_published(EventName::Uuid(event))? {
+        Some(event) => reader.import_sightings(&event, sightings, SightingReporterScope::Local),
+        None => Ok(0),
+    });
+    added.await
 }
 
 /// Keeps the sightings of the server's local organisations, and anonymous ones. Others arrive through their own hubs.

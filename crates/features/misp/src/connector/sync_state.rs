@@ -181,20 +181,10 @@ impl SyncState {
         let mut shards = Vec::with_capacity(SHARDS);
         let mut unencrypted_shards = BTreeSet::new();
         for number in 0..SHARDS {
-            let Some(bytes) = stored.get(&shard_name(number))? else {
-                shards.push(Shard::new());
-                continue;
-            };
-            let entries: Vec<(ObjectUuid, SyncEntry)> = codec::decode(&bytes, SHARD_BYTES_MAX).unwrap_or_else(|error| {
-                tracing::error!(server, %error, "a shard of the sync state is damaged: its events will be compared again");
-                Vec::new()
-            });
-            if entries.iter().any(|(_, entry)| !entry.detail.is_empty()) {
+            let (shard, has_plain_details) = load_shard(&stored, number, server)?;
+            if has_plain_details {
                 unencrypted_shards.insert(number);
             }
-
-            let mut shard = Shard::from_iter(entries);
-            load_details(&stored, number, &mut shard)?;
             shards.push(shard);
         }
 
@@ -329,6 +319,20 @@ impl SyncState {
     pub(super) fn entries(&self) -> impl Iterator<Item = (&ObjectUuid, &SyncEntry)> {
         self.shards.iter().flatten()
     }
+}
+
+/// Loads one shard. Also returns whether it was stored with unencrypted details.
+fn load_shard(stored: &KeyValueStore, number: usize, server: &str) -> Result<(Shard, bool), StoreError> {
+    let Some(bytes) = stored.get(&shard_name(number))? else { return Ok((Shard::new(), false)) };
+    let entries: Vec<(ObjectUuid, SyncEntry)> = codec::decode(&bytes, SHARD_BYTES_MAX).unwrap_or_else(|error| {
+        tracing::error!(server, %error, "a shard of the sync state is damaged: its events will be compared again");
+        Vec::new()
+    });
+    let has_plain_details = entries.iter().any(|(_, entry)| !entry.detail.is_empty());
+
+    let mut shard = Shard::from_iter(entries);
+    load_details(stored, number, &mut shard)?;
+    Ok((shard, has_plain_details))
 }
 
 /// Fills in the details of a shard's entries, which are stored separately and encrypted.

@@ -71,19 +71,29 @@ pub(super) fn build_emptied_event(
     let mut fields = Fields::from_iter(event_fields.map(|(key, value): (&str, Value)| (key.to_owned(), value)));
 
     for list in DELETABLE {
-        let mut deletions = Vec::<Value>::new();
-        for element in remote.elements_in_list(list) {
-            let is_selected = element.uuid.as_ref().is_some_and(must_remove);
-            // An element that is already empty need not be sent again.
-            if is_selected && (has_content(element, must_remove) || element.count_undeleted(must_remove) > 0) {
-                deletions.push(build_deletion(list, element, must_remove, deletion).into());
-            }
-        }
-        fields.insert(list.to_owned(), deletions.into());
+        fields.insert(list.to_owned(), build_list_deletions(list, remote, must_remove, deletion).into());
     }
 
     unstamp_deleted_objects(&mut fields);
     json!({ "Event": fields })
+}
+
+/// Builds the deletions for one list of an event, such as `Attribute`.
+fn build_list_deletions(
+    list: &str,
+    remote: &RemoteCopy,
+    must_remove: &impl Fn(&ObjectUuid) -> bool,
+    deletion: DeletionMode,
+) -> Vec<Value> {
+    let mut deletions = Vec::new();
+    for element in remote.elements_in_list(list) {
+        let is_selected = element.uuid.as_ref().is_some_and(must_remove);
+        // An element that is already empty need not be sent again.
+        if is_selected && (has_content(element, must_remove) || element.count_undeleted(must_remove) > 0) {
+            deletions.push(build_deletion(list, element, must_remove, deletion).into());
+        }
+    }
+    deletions
 }
 
 struct UpdateBuilder<'a> {
@@ -138,19 +148,31 @@ impl UpdateBuilder<'_> {
             if let Some(Value::Object(member)) = member {
                 matched += 1;
                 differs |= self.reconcile_member(list, member, remote, inherited);
-            } else if self.must_remove(&uuid) && has_content(remote, &|child| self.must_remove(child)) {
-                // Retract even if the element is already deleted on the server, because a soft delete keeps the value.
-                members.push(build_deletion(list, remote, &|child| self.must_remove(child), self.deletion).into());
-                self.record_removal(remote);
+            } else if let Some(deletion) = self.retract_absent_member(list, uuid, remote) {
+                members.push(deletion.into());
                 differs = true;
-            } else if !remote.is_deleted && self.known.has_gaps && !self.current.contains(&uuid) {
-                // The element may come from an erased version or have been added on the server. Report it for a manual check.
-                self.removed.insert(uuid);
             }
         }
 
         let has_new_members = matched < positions.len();
         differs || has_new_members
+    }
+
+    /// Handles an element that only the server has. Returns its deletion if it came from this hub and has content.
+    fn retract_absent_member(&mut self, list: &str, uuid: ObjectUuid, remote: &RemoteCopy) -> Option<Fields> {
+        // Retract even if the element is already deleted on the server, because a soft delete keeps the value.
+        let must_remove = |element: &ObjectUuid| self.must_remove(element);
+        if must_remove(&uuid) && has_content(remote, &must_remove) {
+            let deletion = build_deletion(list, remote, &must_remove, self.deletion);
+            self.record_removal(remote);
+            return Some(deletion);
+        }
+
+        // It may come from an erased version or have been added on the server. Report it for a manual check.
+        if !remote.is_deleted && self.known.has_gaps && !self.current.contains(&uuid) {
+            self.removed.insert(uuid);
+        }
+        None
     }
 
     /// Gives a member that both sides have a later timestamp if it has changed. Returns whether it has.

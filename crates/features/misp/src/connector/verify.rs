@@ -57,16 +57,21 @@ impl MissingOnServer {
         self.add_absent_elements(&pushed.notes, &remote.notes);
 
         for list in DELETABLE {
-            let stored: HashMap<_, _> =
-                remote.elements_in_list(list).iter().map(|element| (element.uuid, element)).collect();
-            for element in pushed.elements_in_list(list).iter().filter(|element| !element.is_deleted) {
-                match stored.get(&element.uuid) {
-                    // A user of the server has deleted the element.
-                    Some(stored) if stored.is_deleted && !stored.is_emptied => {}
-                    // MISP has tags on events and attributes only.
-                    Some(stored) if stored.saved >= element.saved => self.compare(element, stored, list == "Attribute"),
-                    _ => self.add_element(element),
-                }
+            self.compare_list(list, pushed, remote);
+        }
+    }
+
+    /// Compares one list of child elements, such as `Attribute`.
+    fn compare_list(&mut self, list: &str, pushed: &RemoteCopy, remote: &RemoteCopy) {
+        let stored: HashMap<_, _> =
+            remote.elements_in_list(list).iter().map(|element| (element.uuid, element)).collect();
+        for element in pushed.elements_in_list(list).iter().filter(|element| !element.is_deleted) {
+            match stored.get(&element.uuid) {
+                // A user of the server has deleted the element.
+                Some(stored) if stored.is_deleted && !stored.is_emptied => {}
+                // MISP has tags on events and attributes only.
+                Some(stored) if stored.saved >= element.saved => self.compare(element, stored, list == "Attribute"),
+                _ => self.add_element(element),
             }
         }
     }

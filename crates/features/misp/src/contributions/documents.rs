@@ -129,18 +129,7 @@ impl Contributions {
         }
         let Some(positions) = self.find_positions(entry, terms)? else { return Ok(None) };
         let Some(mut head) = self.queue.load_decoded::<DraftHead>(entry.number.0)? else { return Ok(None) };
-
-        // The newest elements are in the head. Older ones are in chunks, of which only the relevant ones are read.
-        let chunked_below = head.recent.first().map_or(NO_POSITION, |first| first.position);
-        let chunks: BTreeSet<u64> =
-            positions.range(..chunked_below).filter_map(|position| layout.find_chunk(*position)).collect();
-
-        let is_selected = |element: &DraftElement| positions.contains(&element.position);
-        let mut elements = Vec::from_iter(take(&mut head.recent).into_iter().filter(is_selected));
-        for number in chunks {
-            let Some(chunk) = self.queue.load_decoded::<Vec<DraftElement>>(number)? else { return Ok(None) };
-            elements.extend(chunk.into_iter().filter(is_selected));
-        }
+        let Some(elements) = self.load_elements(layout, take(&mut head.recent), &positions)? else { return Ok(None) };
 
         // A draft may only add to a published version, whose matching elements then belong to the part too.
         let base = match self.find_base_version(entry, layout)? {
@@ -152,6 +141,27 @@ impl Contributions {
         }
 
         Ok(assemble_document(&head, base, &elements, &[]).and_then(|document| self.mark_part(&head, &document)))
+    }
+
+    /// Loads a draft's elements at `positions`. Returns `None` if a chunk is unreadable.
+    fn load_elements(
+        &self,
+        layout: &DraftLayout,
+        recent: Vec<DraftElement>,
+        positions: &BTreeSet<u32>,
+    ) -> Result<Option<Vec<DraftElement>>, StoreError> {
+        // The newest elements are in the head. Older ones are in chunks, of which only the relevant ones are read.
+        let chunked_below = recent.first().map_or(NO_POSITION, |first| first.position);
+        let chunks: BTreeSet<u64> =
+            positions.range(..chunked_below).filter_map(|position| layout.find_chunk(*position)).collect();
+
+        let is_selected = |element: &DraftElement| positions.contains(&element.position);
+        let mut elements = Vec::from_iter(recent.into_iter().filter(is_selected));
+        for number in chunks {
+            let Some(chunk) = self.queue.load_decoded::<Vec<DraftElement>>(number)? else { return Ok(None) };
+            elements.extend(chunk.into_iter().filter(is_selected));
+        }
+        Ok(Some(elements))
     }
 
     /// Marks the document of a part. `None` if the result could differ from marking the whole draft.

@@ -44,14 +44,7 @@ impl Contributions {
         version: ObjectVersion,
     ) -> Result<Option<DraftPatch>> {
         let Some((layout, mut head)) = self.load_patch_target(entry)? else { return Ok(None) };
-
-        let uuids = Vec::from_iter(addition.uuids.iter().copied().map(SearchTerm::Element));
-        if self.may_match_layout(entry, &layout, &[uuids])? {
-            return Ok(None);
-        }
-        if let Some(groups) = duplicate
-            && self.may_match_layout(entry, &layout, groups)?
-        {
+        if self.may_conflict(entry, &layout, addition, duplicate)? {
             return Ok(None);
         }
 
@@ -66,6 +59,23 @@ impl Contributions {
 
         head.version = Some(version);
         Ok(self.mark_addition(layout, head, base, addition))
+    }
+
+    /// Returns whether the event may already have one of the new UUIDs, or a term from each group of `duplicate`.
+    fn may_conflict(
+        &self,
+        entry: &ContributionEntry,
+        layout: &DraftLayout,
+        addition: &ElementAddition,
+        duplicate: Option<&[Vec<SearchTerm>]>,
+    ) -> Result<bool> {
+        let uuids = Vec::from_iter(addition.uuids.iter().copied().map(SearchTerm::Element));
+        if self.may_match_layout(entry, layout, &[uuids])? {
+            return Ok(true);
+        }
+
+        let Some(groups) = duplicate else { return Ok(false) };
+        Ok(self.may_match_layout(entry, layout, groups)?)
     }
 
     /// Saves a patch. `contribution` has the size of the draft before it.

@@ -246,6 +246,12 @@ impl ContributionQueue {
             }
         }
 
+        self.destroy_unreferenced(outdated, &index);
+        Ok(index)
+    }
+
+    /// Destroys the `outdated` records to which no entry of `index` refers.
+    fn destroy_unreferenced(&self, mut outdated: BTreeSet<QueueNumber>, index: &ContributionIndex) {
         for part in index.values().flat_map(|entry| entry.contribution.part_numbers()) {
             outdated.remove(&part);
         }
@@ -256,7 +262,6 @@ impl ContributionQueue {
         {
             tracing::warn!(%error, "cannot remove outdated drafts: the next start tries again");
         }
-        Ok(index)
     }
 
     fn update(&self, index: &mut ContributionIndex, entry: ContributionEntry) -> Result<ContributionEntry> {
@@ -280,6 +285,7 @@ impl ContributionQueue {
             ..with_short_title(contribution)
         };
 
+        // Reuse the draft's record if there is one.
         let bytes = codec::encode(&contribution);
         let number = match index.get(&index_key(&contribution)) {
             Some(previous) => {
@@ -293,13 +299,18 @@ impl ContributionQueue {
         let entry = ContributionEntry { number, contribution };
         index.insert(index_key(&entry.contribution), entry.clone());
 
-        // Evict the oldest published entries once there are too many.
+        self.evict_oldest(index)?;
+        Ok(entry)
+    }
+
+    /// Evicts the oldest published entries once there are too many.
+    fn evict_oldest(&self, index: &mut ContributionIndex) -> Result<()> {
         while index.len() > ENTRIES_MAX {
             let Some(oldest) = least_recently_changed(index).cloned() else { break };
             self.stored.remove(&[oldest.number])?;
             index.remove(&index_key(&oldest.contribution));
         }
-        Ok(entry)
+        Ok(())
     }
 }
 

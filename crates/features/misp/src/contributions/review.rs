@@ -127,6 +127,18 @@ impl Contributions {
             )));
         }
 
+        self.claim_and_publish(operator, contribution, document, query, plan).await
+    }
+
+    /// Claims an event for the organisation that submitted it, and publishes it. Also returns its UUID if accepted.
+    async fn claim_and_publish(
+        self: &Arc<Self>,
+        operator: Option<u32>,
+        contribution: Contribution,
+        document: Vec<u8>,
+        query: PublishQuery,
+        plan: Vec<u8>,
+    ) -> Result<(PublishResponse, Option<ObjectUuid>), ServiceError> {
         // Keep a copy, so that the author can still read the event if publishing is delayed.
         let copy = document.clone().into();
         let previous = self.claim(&contribution)?;
@@ -141,7 +153,9 @@ impl Contributions {
             return Ok((report?, None));
         }
 
+        // Record the release, so that the author can go on editing the event.
         let this = self.clone();
+        let event = contribution.event;
         let released = Contribution { since: self.hub.now(), ..contribution };
         let record = move || this.record_release(released, is_on_hold, &copy);
         cresset_tasks::spawn_blocking(record).await.map_err(|_| ServiceError::internal("publishing stopped"))??;

@@ -37,21 +37,9 @@ impl EventReader<'_> {
         visit: &mut dyn FnMut(Annotation) -> ControlFlow<()>,
     ) -> Result<()> {
         let is_wanted = |kind: ElementKind, uuid: &ObjectUuid| kind.is_annotation() && is_wanted(kind, uuid);
+        let events = self.find_annotated_events(listing, selection, &is_wanted)?;
 
-        // First find the annotated events from the index. An annotation is stored either in its event or in a
-        // separate annotation event, and each kind needs its own scan.
-        let mut events = BTreeSet::new();
-        let query = self.build_query(selection)?;
-        for query in [query.clone(), Query { uuids: annotation_events(None), ..query }] {
-            self.for_event(query.uuids.start()).for_each_listed_event(listing, &query, &mut |listed| {
-                if let Some(line) = listed.index_entry()?.filter(|line| line.has_element(&is_wanted)) {
-                    events.insert(line.annotated_event().unwrap_or(*listed.uuid()));
-                }
-                Ok(ControlFlow::Continue(()))
-            })?;
-        }
-
-        // Then read the annotations through their events, so that those on hidden elements stay hidden.
+        // Read the annotations through their events, so that those on hidden elements stay hidden.
         for name in events.into_iter().map(EventName::Uuid) {
             let event = if listing == ListingScope::Published {
                 self.open_published(name)?
@@ -66,6 +54,28 @@ impl EventReader<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Finds, from the index, the events that have a wanted annotation.
+    fn find_annotated_events(
+        &self,
+        listing: ListingScope,
+        selection: &IndexSelection,
+        is_wanted: &dyn Fn(ElementKind, &ObjectUuid) -> bool,
+    ) -> Result<BTreeSet<ObjectUuid>> {
+        let mut events = BTreeSet::new();
+        let query = self.build_query(selection)?;
+
+        // An annotation is stored in its event or in a separate annotation event, and each kind needs its own scan.
+        for query in [query.clone(), Query { uuids: annotation_events(None), ..query }] {
+            self.for_event(query.uuids.start()).for_each_listed_event(listing, &query, &mut |listed| {
+                if let Some(line) = listed.index_entry()?.filter(|line| line.has_element(is_wanted)) {
+                    events.insert(line.annotated_event().unwrap_or(*listed.uuid()));
+                }
+                Ok(ControlFlow::Continue(()))
+            })?;
+        }
+        Ok(events)
     }
 
     /// The first annotation with this UUID or id whose kind `is_kind` accepts.
@@ -118,23 +128,28 @@ impl EventReader<'_> {
             }
             Ok(ControlFlow::Continue(()))
         })?;
-        if candidates.is_empty() {
-            return Ok(candidates);
-        }
-
-        let mut visible = HashSet::new();
-        for portion in event.readable_portions() {
-            visible.extend(portion.elements(&|_, _| true).iter().filter_map(|element| element.identity()));
-        }
-
-        // An annotation is shown only if its subject is. Each pass makes one more level of replies visible.
-        let mut annotations = Vec::new();
-        for _ in 0..REPLY_DEPTH_MAX {
-            let (ready, rest): (Vec<Annotation>, _) =
-                candidates.into_iter().partition(|annotation| visible.contains(&annotation.subject));
-            annotations.extend(ready.into_iter().filter(|annotation| visible.insert(annotation.own.uuid)));
-            candidates = rest;
-        }
-        Ok(annotations)
+        Ok(select_visible_annotations(candidates, event))
     }
+}
+
+/// Keeps the annotations whose subject is visible in `event`, and the replies to them.
+fn select_visible_annotations(mut candidates: Vec<Annotation>, event: &EventView) -> Vec<Annotation> {
+    if candidates.is_empty() {
+        return candidates;
+    }
+
+    let mut visible = HashSet::new();
+    for portion in event.readable_portions() {
+        visible.extend(portion.elements(&|_, _| true).iter().filter_map(|element| element.identity()));
+    }
+
+    // An annotation is shown only if its subject is. Each pass makes one more level of replies visible.
+    let mut annotations = Vec::new();
+    for _ in 0..REPLY_DEPTH_MAX {
+        let (ready, rest): (Vec<Annotation>, _) =
+            candidates.into_iter().partition(|annotation| visible.contains(&annotation.subject));
+        annotations.extend(ready.into_iter().filter(|annotation| visible.insert(annotation.own.uuid)));
+        candidates = rest;
+    }
+    annotations
 }

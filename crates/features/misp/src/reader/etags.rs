@@ -46,11 +46,7 @@ impl EventReader<'_> {
             (Some(cached), Some(changed)) if !self.may_affect_lists(&changed)? => {
                 ListWithEtag { etag: cached.etag, list: None }
             }
-            _ => {
-                let list = build()?;
-                let etag = compute_etag(list.as_ref());
-                ListWithEtag { list: if is_known(&etag) { None } else { Some(list) }, etag }
-            }
+            _ => attach_etag(build()?, &is_known),
         };
 
         // A cancelled scan ends early, and its list is incomplete.
@@ -74,6 +70,12 @@ impl EventReader<'_> {
         }
         Ok(false)
     }
+}
+
+/// Computes the entity tag of a list, and drops the list if the client has it.
+fn attach_etag<T: AsRef<str>>(list: T, is_known: &dyn Fn(&str) -> bool) -> ListWithEtag<T> {
+    let etag = compute_etag(list.as_ref());
+    ListWithEtag { list: if is_known(&etag) { None } else { Some(list) }, etag }
 }
 
 fn compute_etag(body: &str) -> String {

@@ -52,6 +52,12 @@ impl PulledEvent {
             false => ServedEvent::is_over(self.event.readable_portions()),
         }
     }
+
+    /// Appends the served content to the history, as the version `newest`.
+    fn add_to_history(&mut self, newest: &ObjectHandle) {
+        let portions = portions_for_server(&self.event, self.has_groups, self.is_feed).flatten();
+        self.history.add(served_version(newest), false, portions);
+    }
 }
 
 /// Converts an event, piece by piece, to the form that MISP servers accept. Yields `None` for a piece that cannot be rebuilt.
@@ -73,72 +79,106 @@ fn portions_for_server(
     })
 }
 
+/// What is known about one pull before the event is loaded.
+struct PullRequest {
+    uuid: ObjectUuid,
+    newest: ObjectHandle,
+    /// The versions that the newest one replaces. A withdrawn newest version is among them.
+    superseded: Vec<ObjectHandle>,
+    /// The versions that this account has fetched before.
+    fetched: Vec<ObjectVersion>,
+    /// `None` if the server gets only an empty placeholder.
+    grant: Option<ReadGrant>,
+}
+
 impl EventReader<'_> {
     /// Prepares an event for a server that pulls or reads the feed, and records the fetch. Returns `None` if the
     /// account could see no version of it.
     pub(crate) fn serve_pull(&self, name: EventName) -> Result<Option<PulledEvent>, StoreError> {
-        let Some(uuid) = self.resolve_pulled_event(name)? else { return Ok(None) };
-        let mut versions = self.objects.versions(&uuid)?;
-        let Some(newest) = versions.last().cloned() else { return Ok(None) };
-        let is_feed = self.objects.surface() == ExportSurface::Feed;
-        let fetched = self.fetched_versions(&uuid)?;
+        let Some(request) = self.authorise_pull(name)? else { return Ok(None) };
+        let Some(mut pulled) = self.load_pulled_event(&request)? else { return Ok(None) };
+        self.assign_timestamps(&request, &mut pulled)?;
 
-        // Without a grant the server gets an empty placeholder, but only if it could see the event before.
-        let grant = if newest.is_withdrawn {
-            if fetched.is_empty() {
-                return Ok(None);
-            }
-            None
-        } else {
-            match self.visibility(&newest)? {
-                Visibility::Visible(grant) => Some(grant),
-                Visibility::Hidden if self.was_visible(&newest)? => None,
-                Visibility::Hidden | Visibility::Unreadable => return Ok(None),
-            }
-        };
-
-        // Replay the earlier versions, to find the elements that the server must delete.
-        versions.retain(|handle| newest.is_withdrawn || handle.object != newest.object);
-        // Omit tag tombstones for a withdrawn event, because they would repeat the tag names.
-        let mut history = self.replay_versions(&uuid, &versions, &fetched, !newest.is_withdrawn)?;
-
-        let event = match grant {
-            Some(_) => self.load_content(&newest)?,
-            None => Some(self.empty_placeholder(&newest).into()),
-        };
-        let Some(event) = event else { return Ok(None) };
-        let has_groups = grant.as_ref().is_some_and(|grant| self.may_see_sharing_groups(&newest, grant));
-        let portions = || portions_for_server(&event, has_groups, is_feed).flatten();
-        if !versions.is_empty() && !newest.is_withdrawn {
-            history.add(served_version(&newest), false, portions());
-        }
-
-        // The server ignores whatever is not newer than its copy, so choose timestamps by its last fetch.
-        let previous = self.previous_fetch(&uuid, &fetched)?;
-        let state = self.compute_served_state(&newest, grant.as_ref())?;
-        let mut served =
-            LastFetch::compute_next(previous, state, self.now().0, |version| history.restricts_after(version));
-        if self.has_view_changed(previous, &versions)? {
-            // Other rights turn other elements of the fetched version into deletions, which the server was never sent.
-            served.repeated = None;
-        }
-        if let Some((from, timestamp)) = served.restamp {
-            if versions.is_empty() {
-                history.add(served_version(&newest), false, portions());
-            }
-            history.restamp_repeating(ObjectVersion(from), timestamp, served.repeated.unwrap_or(timestamp));
-        }
-
-        self.record_served(&uuid, previous, served);
+        // Remember what the server got, so that it can be told to delete it later.
+        let PullRequest { uuid, newest, fetched, grant, .. } = request;
         if !newest.is_withdrawn {
             self.record_fetch(&newest.object, fetched);
         }
         if let Some(grant) = &grant {
+            let portions = || portions_for_server(&pulled.event, pulled.has_groups, pulled.is_feed).flatten();
             self.record_outline(&newest, grant, || EventOutline::of(portions()));
         }
 
-        let sightings = if is_feed && grant.is_some() { self.anonymised_sightings(&uuid)? } else { Vec::new() };
-        Ok(Some(PulledEvent { event, has_groups, is_feed, timestamp: served.timestamp, history, sightings }))
+        if pulled.is_feed && grant.is_some() {
+            pulled.sightings = self.anonymised_sightings(&uuid)?;
+        }
+        Ok(Some(pulled))
+    }
+
+    /// Finds an event's versions, and decides what the server may get of it.
+    fn authorise_pull(&self, name: EventName) -> Result<Option<PullRequest>, StoreError> {
+        let Some(uuid) = self.resolve_pulled_event(name)? else { return Ok(None) };
+        let mut superseded = self.objects.versions(&uuid)?;
+        let Some(newest) = superseded.last().cloned() else { return Ok(None) };
+        let fetched = self.fetched_versions(&uuid)?;
+
+        // Without a grant the server gets an empty placeholder, but only if it could see the event before.
+        if newest.is_withdrawn {
+            let was_fetched = !fetched.is_empty();
+            return Ok(was_fetched.then_some(PullRequest { uuid, newest, superseded, fetched, grant: None }));
+        }
+        let grant = match self.visibility(&newest)? {
+            Visibility::Visible(grant) => Some(grant),
+            Visibility::Hidden if self.was_visible(&newest)? => None,
+            Visibility::Hidden | Visibility::Unreadable => return Ok(None),
+        };
+
+        superseded.retain(|handle| handle.object != newest.object);
+        Ok(Some(PullRequest { uuid, newest, superseded, fetched, grant }))
+    }
+
+    /// Loads the event, and replays its earlier versions to find the elements that the server must delete.
+    fn load_pulled_event(&self, request: &PullRequest) -> Result<Option<PulledEvent>, StoreError> {
+        let PullRequest { uuid, newest, superseded, fetched, grant } = request;
+        // Omit tag tombstones for a withdrawn event, because they would repeat the tag names.
+        let history = self.replay_versions(uuid, superseded, fetched, !newest.is_withdrawn)?;
+
+        let event = match grant {
+            Some(_) => self.load_content(newest)?,
+            None => Some(self.empty_placeholder(newest).into()),
+        };
+        let Some(event) = event else { return Ok(None) };
+        let has_groups = grant.as_ref().is_some_and(|grant| self.may_see_sharing_groups(newest, grant));
+        let is_feed = self.objects.surface() == ExportSurface::Feed;
+
+        let mut pulled = PulledEvent { event, has_groups, is_feed, timestamp: 0, history, sightings: Vec::new() };
+        if !superseded.is_empty() && !newest.is_withdrawn {
+            pulled.add_to_history(newest);
+        }
+        Ok(Some(pulled))
+    }
+
+    /// Chooses and records timestamps by the server's last fetch: it ignores whatever is not newer than its copy.
+    fn assign_timestamps(&self, request: &PullRequest, pulled: &mut PulledEvent) -> Result<(), StoreError> {
+        let previous = self.previous_fetch(&request.uuid, &request.fetched)?;
+        let state = self.compute_served_state(&request.newest, request.grant.as_ref())?;
+        let mut served =
+            LastFetch::compute_next(previous, state, self.now().0, |version| pulled.history.restricts_after(version));
+        if self.has_view_changed(previous, &request.superseded)? {
+            // Other rights turn other elements of the fetched version into deletions, which the server was never sent.
+            served.repeated = None;
+        }
+
+        if let Some((from, timestamp)) = served.restamp {
+            if request.superseded.is_empty() {
+                pulled.add_to_history(&request.newest);
+            }
+            pulled.history.restamp_repeating(ObjectVersion(from), timestamp, served.repeated.unwrap_or(timestamp));
+        }
+
+        pulled.timestamp = served.timestamp;
+        self.record_served(&request.uuid, previous, served);
+        Ok(())
     }
 
     /// The stored UUID of the event that a server names, unless that is out of this reader's scope.
@@ -169,7 +209,6 @@ impl EventReader<'_> {
         with_tags: bool,
     ) -> Result<EventHistory, StoreError> {
         let mut history = EventHistory::default();
-        let is_feed = self.objects.surface() == ExportSurface::Feed;
         let has_withdrawn = versions.iter().any(|handle| handle.is_withdrawn);
         let outlines = if has_withdrawn { self.load_outlines(event)? } else { Vec::new() };
         let find_outline = |version| outlines.iter().find(|(outlined, _)| *outlined == version);
@@ -184,21 +223,8 @@ impl EventReader<'_> {
         let mut remaining = limit_to_replay_budget(&relevant).iter().peekable();
         while let Some(handle) = remaining.next() {
             let version = handle.object.version;
-            let was_fetched = fetched.contains(&version);
-            let timestamp = ObjectVersion(in_seconds(first_sent_version(version, fetched).0));
-
-            if handle.is_withdrawn
-                && let Some((_, outline)) = find_outline(version)
-            {
-                // The content may be destroyed, but the outline says which elements the server got.
-                history.add_outline(timestamp, outline);
-            } else if was_fetched || !is_converted(handle) {
-                // A converted attribute's UUID could confirm a guess of its value, so send deletions only for fetched versions.
-                let earlier = self.open_superseded(handle)?;
-                let portions =
-                    earlier.iter().flat_map(|(event, has_groups)| portions_for_server(event, *has_groups, is_feed));
-                history.add(timestamp, with_tags && was_fetched && !handle.is_withdrawn, portions.flatten());
-            }
+            let outline = find_outline(version).map(|(_, outline)| outline);
+            self.replay_version(&mut history, handle, outline, fetched, with_tags)?;
 
             // A run of withdrawn versions ends in an empty one. Pruning removes no values; the next edition does.
             let ends_withdrawn_run = handle.is_withdrawn && remaining.peek().is_none_or(|next| !next.is_withdrawn);
@@ -208,6 +234,39 @@ impl EventReader<'_> {
         }
 
         Ok(history)
+    }
+
+    /// Adds one earlier version of an event to `history`. Its `outline` lists the elements that the server got.
+    fn replay_version(
+        &self,
+        history: &mut EventHistory,
+        handle: &ObjectHandle,
+        outline: Option<&EventOutline>,
+        fetched: &[ObjectVersion],
+        with_tags: bool,
+    ) -> Result<(), StoreError> {
+        let version = handle.object.version;
+        let timestamp = ObjectVersion(in_seconds(first_sent_version(version, fetched).0));
+
+        // The content of a withdrawn version may be destroyed, but its outline remains.
+        if handle.is_withdrawn
+            && let Some(outline) = outline
+        {
+            history.add_outline(timestamp, outline);
+            return Ok(());
+        }
+
+        // A converted attribute's UUID could confirm a guess of its value, so send deletions only for fetched versions.
+        let was_fetched = fetched.contains(&version);
+        if !was_fetched && is_converted(handle) {
+            return Ok(());
+        }
+
+        let is_feed = self.objects.surface() == ExportSurface::Feed;
+        let earlier = self.open_superseded(handle)?;
+        let portions = earlier.iter().flat_map(|(event, has_groups)| portions_for_server(event, *has_groups, is_feed));
+        history.add(timestamp, with_tags && was_fetched && !handle.is_withdrawn, portions.flatten());
+        Ok(())
     }
 
     /// An empty placeholder for an event that is no longer visible to the account, or that it fetched before a withdrawal.

@@ -76,6 +76,12 @@ impl ListedEvent<'_, '_> {
             None => Ok(self.index_entry()?.map(|line| order.key(line.fields(), line.fields()))),
         }
     }
+
+    /// Returns whether the event may have an element, judging by its index entry, which lists no attributes.
+    fn may_contain(&self, kind: ElementKind, name: EventName) -> Result<bool, StoreError> {
+        let is_wanted = |other, uuid: &ObjectUuid| other == kind && name.is_of(uuid);
+        Ok(kind == ElementKind::Attribute || self.index_entry()?.is_some_and(|line| line.has_element(&is_wanted)))
+    }
 }
 
 impl LocatedElement {
@@ -233,16 +239,11 @@ impl<'a> EventReader<'a> {
         let reader =
             if selection.is_everything() { self.clone() } else { self.with_element_filter(query.terms.concat()) };
 
-        let is_wanted = |other, uuid: &ObjectUuid| other == kind && name.is_of(uuid);
         let mut found = None;
         reader.for_each_listed_event(listing, &query, &mut |listed| {
             // Opening is costly, so check the event's index entry first, unless the search index has selected it.
-            // Index entries do not list attributes.
             let is_selected = listed.published_handle().is_some() && !selection.is_everything();
-            let may_contain = is_selected
-                || kind == ElementKind::Attribute
-                || listed.index_entry()?.is_some_and(|line| line.has_element(&is_wanted));
-            if may_contain {
+            if is_selected || listed.may_contain(kind, name)? {
                 found = listed.open()?.and_then(|event| LocatedElement::find_in_event(&event, kind, name));
             }
             Ok(if found.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })

@@ -79,10 +79,21 @@ impl EventReader<'_> {
             outlines.stored.set(&outline_key(event, &copy), outline.as_bytes())?;
         }
 
-        let (needed, unused): (BTreeSet<ServedCopyId>, _) =
-            outlines.load_copy_ids(&row)?.into_iter().chain([copy]).partition(is_needed);
+        let (needed, unused) = outlines.load_copy_ids(&row)?.into_iter().chain([copy]).partition(is_needed);
+        self.replace_copies(event, needed, unused)
+    }
+
+    /// Stores the copies that the account's server may hold, and releases the outlines of the `unused` ones.
+    fn replace_copies(
+        &self,
+        event: &ObjectUuid,
+        needed: BTreeSet<ServedCopyId>,
+        unused: BTreeSet<ServedCopyId>,
+    ) -> Result<(), StoreError> {
+        let outlines = &self.events.outlines;
         let numbers = needed.into_iter().flat_map(|(version, digest)| [version, digest]);
-        outlines.stored.set(&row, &numbers.flat_map(u64::to_be_bytes).collect::<Vec<u8>>())?;
+        let bytes: Vec<u8> = numbers.flat_map(u64::to_be_bytes).collect();
+        outlines.stored.set(&self.account_copies_key(event), &bytes)?;
 
         if unused.is_empty() { Ok(()) } else { outlines.remove_unused(event, unused) }
     }

@@ -21,17 +21,16 @@ use crate::organisations::{host_organisation, member_organisation};
 impl<'a> EventReader<'a> {
     /// One event; `None` if it is absent or hidden.
     pub(crate) fn open_published(&self, name: EventName) -> Result<Option<EventView>, StoreError> {
-        let number = match self.events.ids.resolve(name)? {
-            EventName::Uuid(uuid) => {
-                let Some(handle) = self.current_handle(&self.events.resolve_stored_uuid(&uuid)?)? else {
-                    return Ok(None);
-                };
-                return self.load_content(&handle);
-            }
-            EventName::Number(number) => number,
+        let uuid = match self.events.ids.resolve(name)? {
+            EventName::Uuid(uuid) => self.events.resolve_stored_uuid(&uuid)?,
+            EventName::Number(number) => return self.open_by_legacy_id(name, number),
         };
+        let Some(handle) = self.current_handle(&uuid)? else { return Ok(None) };
+        self.load_content(&handle)
+    }
 
-        // An unregistered number may be a legacy id, which is a prefix of the UUID.
+    /// Opens an event by an unregistered number, which may be a legacy id: a prefix of the UUID.
+    fn open_by_legacy_id(&self, name: EventName, number: u64) -> Result<Option<EventView>, StoreError> {
         let Some(first) = first_uuid(number) else { return Ok(None) };
         let last = first_uuid(number + 1).unwrap_or(ObjectUuid([u8::MAX; 16]));
         // Several events may have the same legacy id, some of them hidden.

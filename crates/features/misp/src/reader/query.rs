@@ -1,5 +1,7 @@
 //! Turns the conditions of a MISP request into a query for the hub's indexes.
 
+use std::collections::BTreeSet;
+
 use cresset_hub::access::{Query, SearchTerm};
 use cresset_interop::misp::server::{EventName, IndexFeature, IndexSelection, SearchCriteria, first_uuid};
 use cresset_interop::words::NormalisedWords;
@@ -13,18 +15,7 @@ impl EventReader<'_> {
         // An event must have at least one term of each group.
         let mut terms = Vec::new();
         for features in &selection.required {
-            let mut group = Vec::new();
-            for feature in features {
-                self.add_terms(feature, &mut group)?;
-            }
-
-            // Local tags are not indexed, so add their events by UUID.
-            let is_wanted = |tag: &String| features.contains(&IndexFeature::Tag(tag.to_lowercase()));
-            if features.iter().any(|feature| matches!(feature, IndexFeature::Tag(_))) {
-                let tagged = self.local_tags.iter().filter(|(_, tags)| tags.iter().any(is_wanted));
-                group.extend(tagged.map(|(event, _)| SearchTerm::Element(*event)));
-            }
-            terms.push(group);
+            terms.push(self.build_term_group(features)?);
         }
 
         Ok(Query {
@@ -33,6 +24,22 @@ impl EventReader<'_> {
             modified_since: selection.modified_from.map_or(0, |from| from.0),
             ..Query::default()
         })
+    }
+
+    /// Lists the search terms of which an event has at least one if it has any of `features`.
+    fn build_term_group(&self, features: &BTreeSet<IndexFeature>) -> Result<Vec<SearchTerm>, StoreError> {
+        let mut group = Vec::new();
+        for feature in features {
+            self.add_terms(feature, &mut group)?;
+        }
+
+        // Local tags are not indexed, so add their events by UUID.
+        let is_wanted = |tag: &String| features.contains(&IndexFeature::Tag(tag.to_lowercase()));
+        if features.iter().any(|feature| matches!(feature, IndexFeature::Tag(_))) {
+            let tagged = self.local_tags.iter().filter(|(_, tags)| tags.iter().any(is_wanted));
+            group.extend(tagged.map(|(event, _)| SearchTerm::Element(*event)));
+        }
+        Ok(group)
     }
 
     /// Like [`Self::build_query`], for all filters of a search. Text filters use the word index.

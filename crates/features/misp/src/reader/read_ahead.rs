@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::num::NonZeroUsize;
 use std::ops::ControlFlow;
 use std::sync::LazyLock;
-use std::thread::{Builder, available_parallelism, scope};
+use std::thread::{Builder, Scope, ScopedJoinHandle, available_parallelism, scope};
 
 use cresset_hub::access::{ObjectHandle, READERS_MAX};
 use cresset_provenance::StoreError;
@@ -43,6 +43,20 @@ impl HandleBatches<'_> {
     }
 }
 
+/// Handles, and the content of those that were read ahead.
+#[derive(Default)]
+struct RenderedBatch {
+    handles: Vec<ObjectHandle>,
+    events: Vec<Option<EventView>>,
+}
+
+/// A batch that is being rendered.
+struct RunningBatch<'scope> {
+    handles: Vec<ObjectHandle>,
+    /// `None` if the thread could not be started.
+    thread: Option<ScopedJoinHandle<'scope, Result<Vec<Option<EventView>>, StoreError>>>,
+}
+
 impl EventReader<'_> {
     /// Visits each handle in order, with its [content](Self::content) if that was read ahead. `expected` is how many of them the caller
     /// probably needs.
@@ -55,49 +69,58 @@ impl EventReader<'_> {
         let mut handles = handles.fuse();
         let mut batches = HandleBatches { handles: &mut handles, taken: 0, limit: expected.max(1) };
 
+        // The first batch may already fill the page, so start no worker before it is visited.
+        let first = batches.next_batch(0)?;
+        let first = RenderedBatch { events: self.render_small_events(&first)?, handles: first };
+        if first.handles.is_empty() || first.visit_each(&mut visit)?.is_break() {
+            return Ok(());
+        }
+
+        // From then on, workers render the next batches while the current one is visited.
         scope(|scope| {
             let mut running = VecDeque::new();
-            let mut batch = batches.next_batch(0)?;
-            let mut events = self.render_small_events(&batch)?;
-            let mut is_first = true;
-
             loop {
-                // Keep the workers busy. The first batch may already fill the page, so start none before it is
-                // visited.
-                while !is_first && running.len() < *THREADS {
-                    let pending_batches = running.len() + usize::from(!batch.is_empty());
-                    let next = batches.next_batch(pending_batches)?;
-                    if next.is_empty() {
-                        break;
-                    }
-                    let copy = next.clone();
-                    let worker = Builder::new().spawn_scoped(scope, move || self.render_small_events(&copy));
-                    running.push_back((next, worker));
-                }
-                if batch.is_empty() && running.is_empty() {
+                let batch = self.join_batch(running.pop_front())?;
+                self.start_workers(scope, &mut batches, &batch, &mut running)?;
+
+                let is_exhausted = batch.handles.is_empty() && running.is_empty();
+                if is_exhausted || batch.visit_each(&mut visit)?.is_break() {
                     return Ok(());
                 }
-
-                for (handle, event) in batch.iter().zip(events) {
-                    if visit(handle, event)?.is_break() {
-                        return Ok(());
-                    }
-                }
-                is_first = false;
-
-                (batch, events) = match running.pop_front() {
-                    Some((next, worker)) => {
-                        let rendered = match worker {
-                            Ok(thread) => thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?,
-                            // The thread could not be started, so do its work here.
-                            Err(_) => self.render_small_events(&next)?,
-                        };
-                        (next, rendered)
-                    }
-                    None => (Vec::new(), Vec::new()),
-                };
             }
         })
+    }
+
+    /// Starts rendering further batches, until all threads are busy or no more are needed.
+    fn start_workers<'scope>(
+        &'scope self,
+        scope: &'scope Scope<'scope, '_>,
+        batches: &mut HandleBatches<'_>,
+        current: &RenderedBatch,
+        running: &mut VecDeque<RunningBatch<'scope>>,
+    ) -> Result<(), StoreError> {
+        while running.len() < *THREADS {
+            let pending_batches = running.len() + usize::from(!current.handles.is_empty());
+            let handles = batches.next_batch(pending_batches)?;
+            if handles.is_empty() {
+                break;
+            }
+
+            let copy = handles.clone();
+            let thread = Builder::new().spawn_scoped(scope, move || self.render_small_events(&copy)).ok();
+            running.push_back(RunningBatch { handles, thread });
+        }
+        Ok(())
+    }
+
+    /// Waits for a batch, or renders it here if it has no thread. Returns an empty one if none is running.
+    fn join_batch(&self, batch: Option<RunningBatch<'_>>) -> Result<RenderedBatch, StoreError> {
+        let Some(RunningBatch { handles, thread }) = batch else { return Ok(RenderedBatch::default()) };
+        let events = match thread {
+            Some(thread) => thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?,
+            None => self.render_small_events(&handles)?,
+        };
+        Ok(RenderedBatch { handles, events })
     }
 
     /// The content of those events that [`cresset_hub::access::Reader::open_small_objects`] opens. Their numeric ids are registered together.
@@ -113,5 +136,20 @@ impl EventReader<'_> {
             Some(event.with_local_tags(self.local_tags_of(&handle.object.uuid)))
         };
         Ok(handles.iter().map(render).collect())
+    }
+}
+
+impl RenderedBatch {
+    /// Visits each handle with its content, until `visit` breaks.
+    fn visit_each(
+        self,
+        visit: &mut impl FnMut(&ObjectHandle, Option<EventView>) -> Result<ControlFlow<()>>,
+    ) -> Result<ControlFlow<()>> {
+        for (handle, event) in self.handles.iter().zip(self.events) {
+            if visit(handle, event)?.is_break() {
+                return Ok(ControlFlow::Break(()));
+            }
+        }
+        Ok(ControlFlow::Continue(()))
     }
 }

@@ -131,21 +131,7 @@ impl EventReader<'_> {
         for spelling in values.iter().flat_map(|value| spellings("", value)) {
             matches.insert(spelling.to_lowercase(), BTreeSet::new());
         }
-        let terms = Vec::from_iter(matches.keys().cloned().map(SearchTerm::Exact));
-        let reader = self.with_element_filter(terms.clone());
-        let query = Query { terms: vec![terms], ..Query::default() };
-
-        reader.for_each_draft(&query, &mut |draft| {
-            if let Some(event) = draft.open()? {
-                add_matching_attributes(&event, &mut matches);
-            }
-            Ok(ControlFlow::Continue(()))
-        })?;
-        for handle in self.scan(&query) {
-            if let Some(event) = reader.load_content(&handle?)? {
-                add_matching_attributes(&event, &mut matches);
-            }
-        }
+        self.collect_attributes(&mut matches)?;
 
         // A cancelled search is incomplete, and must not be acted on.
         if self.is_cancelled() {
@@ -153,6 +139,26 @@ impl EventReader<'_> {
         }
         let distinct: BTreeSet<AttributeRef> = matches.into_values().flatten().collect();
         Ok(distinct.into_iter().collect())
+    }
+
+    /// Searches drafts and published events for the keys of `matches`, and adds the attributes that have them.
+    fn collect_attributes(&self, matches: &mut AttributesByValue) -> Result<()> {
+        let terms = Vec::from_iter(matches.keys().cloned().map(SearchTerm::Exact));
+        let reader = self.with_element_filter(terms.clone());
+        let query = Query { terms: vec![terms], ..Query::default() };
+
+        reader.for_each_draft(&query, &mut |draft| {
+            if let Some(event) = draft.open()? {
+                add_matching_attributes(&event, matches);
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        for handle in self.scan(&query) {
+            if let Some(event) = reader.load_content(&handle?)? {
+                add_matching_attributes(&event, matches);
+            }
+        }
+        Ok(())
     }
 
     /// Adds a sighting of each attribute; returns those that were added.
@@ -184,15 +190,7 @@ impl EventReader<'_> {
             return Ok(0);
         }
 
-        // Servers may know an attribute by a mapped UUID.
-        let stored: HashMap<_, _> =
-            attribute_uuids(event).into_iter().map(|uuid| (portable_uuid(&uuid), uuid)).collect();
-        pushed.retain_mut(|(sighting, _)| {
-            let Some(uuid) = stored.get(&portable_uuid(&sighting.attribute)) else { return false };
-            sighting.attribute = *uuid;
-            true
-        });
-
+        resolve_sighted_attributes(event, &mut pushed);
         let added = match reporters {
             SightingReporterScope::Local => self.events.sightings.store_reported(self.objects.principal(), pushed)?,
             SightingReporterScope::Any => self.events.sightings.store_relayed(self.objects.principal(), pushed)?,
@@ -245,6 +243,16 @@ impl EventReader<'_> {
         let known = accounts.organisation_accounts(*organisation).next();
         known.map(|account| account.organisation.name.clone())
     }
+}
+
+/// Points sightings at the stored UUIDs of their attributes, which servers may know by mapped ones. Drops the rest.
+fn resolve_sighted_attributes(event: &EventView, sightings: &mut Vec<(Sighting, String)>) {
+    let stored: HashMap<_, _> = attribute_uuids(event).into_iter().map(|uuid| (portable_uuid(&uuid), uuid)).collect();
+    sightings.retain_mut(|(sighting, _)| {
+        let Some(uuid) = stored.get(&portable_uuid(&sighting.attribute)) else { return false };
+        sighting.attribute = *uuid;
+        true
+    });
 }
 
 /// The attributes found for each searched value, which is in lower case.

@@ -13,7 +13,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
 use super::converted::is_converted;
-use super::{EventReader, ListingScope};
+use super::{EventReader, EventView, ListingScope};
 use crate::contributions::ContributionError;
 
 /// Digests that detect changes in an account's view of an event.
@@ -140,19 +140,7 @@ impl EventReader<'_> {
             return Ok(EventContext::default());
         };
 
-        let mut context = EventContext::default();
-        let mut seen = BTreeSet::new();
-        if with_own {
-            for portion in event.readable_portions() {
-                let mut portion = portion.into_owned();
-                portion.leave_out_own_notes();
-                let clusters = portion.custom_clusters(&|_| true).into_iter();
-                context.clusters.extend(clusters.filter(|cluster| seen.insert((ElementKind::Cluster, cluster.uuid))));
-                let own = portion.annotations().into_iter();
-                context.annotations.extend(own.filter(|one| seen.insert((one.own.kind, one.own.uuid))));
-            }
-        }
-
+        let mut context = if with_own { collect_embedded_context(&event) } else { EventContext::default() };
         context.annotations.extend(self.load_external_annotations(ListingScope::Published, &event)?);
         Ok(context)
     }
@@ -209,4 +197,20 @@ impl EventReader<'_> {
         }
         Ok(KnownElements { elements, tags, has_gaps, converted: None })
     }
+}
+
+/// Collects the custom clusters and annotations that are stored in the event itself, each once.
+fn collect_embedded_context(event: &EventView) -> EventContext {
+    let mut context = EventContext::default();
+    let mut seen = BTreeSet::new();
+    for portion in event.readable_portions() {
+        let mut portion = portion.into_owned();
+        portion.leave_out_own_notes();
+
+        let clusters = portion.custom_clusters(&|_| true).into_iter();
+        context.clusters.extend(clusters.filter(|cluster| seen.insert((ElementKind::Cluster, cluster.uuid))));
+        let annotations = portion.annotations().into_iter();
+        context.annotations.extend(annotations.filter(|one| seen.insert((one.own.kind, one.own.uuid))));
+    }
+    context
 }

@@ -92,11 +92,17 @@ impl LastFetch {
         let must_override =
             state.view.is_none() || version < min_timestamp || restricts_after(ObjectVersion(fetched_version));
         let timestamp = if must_override { version.max(min_timestamp).max(now) } else { version };
+        Self::from_change(previous, state, timestamp, must_override)
+    }
+
+    /// Records the fetch of changed content at `timestamp`, and decides which elements get that timestamp too.
+    fn from_change(previous: Self, state: ServedState, timestamp: u64, must_override: bool) -> Self {
+        let old_state = previous.state;
 
         // If the server's copy is or was emptied, or policy changed, any element may be wrong there: give all a new
         // timestamp.
         let affects_all = state.view.is_none() || old_state.view.is_none() || old_state.version == state.version;
-        let restamp_from = if affects_all { 0 } else { fetched_version };
+        let restamp_from = if affects_all { 0 } else { in_seconds(old_state.version) };
         // Once restamped, elements are ahead of the author's timestamps, so later updates must be restamped too.
         let needs_restamp = must_override || previous.restamp.is_some();
         let restamp = if needs_restamp { Some((restamp_from, timestamp)) } else { None };

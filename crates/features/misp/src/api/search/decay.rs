@@ -26,49 +26,42 @@ pub(super) struct DecayOptions {
 impl DecayOptions {
     /// Parses the decay parameters of a search. They adjust the default model, which is the only one.
     pub(super) fn from_params(params: &Fields) -> Result<Self, CriteriaError> {
-        let models = non_empty_parameter(params, "decayingModel").map(as_value_list).unwrap_or_default();
-        if !models.iter().all(|model| parse_number(model).is_some_and(|id| id == 0.0 || id == MODEL_ID as f64)) {
-            return Err(CriteriaError::Invalid(
-                "decayingModel",
-                "1, the only model here; change it with `modelOverrides`",
-            ));
-        }
-
-        let mut model = DecayModel::DEFAULT;
-        let mut threshold = f64::from(RECOMMENDED_MIN_SCORE);
-        let no_overrides = Fields::new();
-        let overrides = match non_empty_parameter(params, "modelOverrides") {
-            Some(overrides) => overrides.as_object().ok_or_else(invalid_override_error)?,
-            None => &no_overrides,
+        check_model_ids(params)?;
+        let excludes_decayed = is_true(params.get("excludeDecayed"));
+        let mut options = Self {
+            is_shown: excludes_decayed || is_true(params.get("includeDecayScore")),
+            excludes_decayed,
+            with_full_model: is_true(params.get("includeFullModel")),
+            model: DecayModel::DEFAULT,
+            threshold: f64::from(RECOMMENDED_MIN_SCORE),
         };
 
-        let positive =
-            |value: &Value| parse_number(value).filter(|number| *number > 0.0).ok_or_else(invalid_override_error);
-        for (name, value) in overrides.iter().filter(|(_, value)| !value.is_null()) {
-            match name.as_str() {
-                "lifetime" => model.lifetime_days = positive(value)?,
-                "decay_speed" => model.decay_speed = positive(value)?,
-                "default_base_score" => model.base_score = parse_score(value).ok_or_else(invalid_override_error)?,
-                "threshold" => threshold = parse_score(value).ok_or_else(invalid_override_error)?,
-                // MISP accepts it as an override and ignores it, too.
-                "base_score_config" => {}
-                _ => return Err(invalid_override_error()),
-            }
+        if let Some(overrides) = non_empty_parameter(params, "modelOverrides") {
+            options.apply_overrides(overrides).ok_or_else(invalid_override_error)?;
         }
 
         // `score` takes precedence over a threshold in the overrides.
         if let Some(value) = non_empty_parameter(params, "score") {
-            threshold = parse_score(value).ok_or(CriteriaError::Invalid("score", "a number from 0 to 100"))?;
+            options.threshold = parse_score(value).ok_or(CriteriaError::Invalid("score", "a number from 0 to 100"))?;
         }
+        Ok(options)
+    }
 
-        let excludes_decayed = is_true(params.get("excludeDecayed"));
-        Ok(Self {
-            is_shown: excludes_decayed || is_true(params.get("includeDecayScore")),
-            excludes_decayed,
-            with_full_model: is_true(params.get("includeFullModel")),
-            model,
-            threshold,
-        })
+    /// Applies `modelOverrides`. Returns `None` if one is unknown or invalid.
+    fn apply_overrides(&mut self, overrides: &Value) -> Option<()> {
+        let parse_positive = |value: &Value| parse_number(value).filter(|number| *number > 0.0);
+        for (name, value) in overrides.as_object()?.iter().filter(|(_, value)| !value.is_null()) {
+            match name.as_str() {
+                "lifetime" => self.model.lifetime_days = parse_positive(value)?,
+                "decay_speed" => self.model.decay_speed = parse_positive(value)?,
+                "default_base_score" => self.model.base_score = parse_score(value)?,
+                "threshold" => self.threshold = parse_score(value)?,
+                // MISP accepts it as an override and ignores it, too.
+                "base_score_config" => {}
+                _ => return None,
+            }
+        }
+        Some(())
     }
 
     pub(super) fn has_decayed(&self, decision: &DetectionDecision) -> bool {
@@ -95,6 +88,15 @@ impl DecayOptions {
             "decayed": self.has_decayed(decision), "DecayingModel": model,
         }])
     }
+}
+
+/// Refuses a search that names a model other than the only one.
+fn check_model_ids(params: &Fields) -> Result<(), CriteriaError> {
+    let models = non_empty_parameter(params, "decayingModel").map(as_value_list).unwrap_or_default();
+    if models.iter().all(|model| parse_number(model).is_some_and(|id| id == 0.0 || id == MODEL_ID as f64)) {
+        return Ok(());
+    }
+    Err(CriteriaError::Invalid("decayingModel", "1, the only model here; change it with `modelOverrides`"))
 }
 
 /// A parameter, unless it has one of the values that clients send for "none".

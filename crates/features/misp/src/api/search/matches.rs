@@ -38,10 +38,24 @@ pub(super) fn find_and_render<'e>(
                 matches.iter().map(|(_, object)| filter_object_attributes(object, criteria)).collect();
             render_stix(convert_objects(event, objects.iter()))
         }
-        ReturnFormat::Stix => render_stix(convert_attributes(event, matches.iter().map(|(_, attribute)| *attribute))),
         ReturnFormat::Json if returns_objects(options) => render_each(matches, move |(_, object)| {
             Some(options.detail.render_object(fields, filter_object_attributes(object, criteria), lists).to_string())
         }),
+        _ => render_attributes(event, matches, options, lists),
+    };
+    PortionMatches { results: Box::new(keys.into_iter().zip(texts)), shared }
+}
+
+/// Renders matching attributes in the requested format.
+fn render_attributes<'e>(
+    event: &'e ServedEvent,
+    matches: Vec<ElementMatch<'e>>,
+    options: &'e SearchOutputOptions,
+    lists: &'e WarningLists,
+) -> RenderedMatches<'e> {
+    let fields = event.fields();
+    match options.format {
+        ReturnFormat::Stix => render_stix(convert_attributes(event, matches.iter().map(|(_, attribute)| *attribute))),
         ReturnFormat::Json => render_each(matches, move |(object, attribute)| {
             Some(options.detail.render_attribute(fields, object, attribute, lists).to_string())
         }),
@@ -52,9 +66,7 @@ pub(super) fn find_and_render<'e>(
             render_value_line(attribute.get("type")?.as_str()?, attribute.get("value")?.as_str()?)
         }),
         ReturnFormat::Suricata => render_each(matches, move |(_, attribute)| suricata_rules(fields, attribute)),
-    };
-
-    PortionMatches { results: Box::new(keys.into_iter().zip(texts)), shared }
+    }
 }
 
 /// Whether the results are whole objects. Formats that cannot express objects list their attributes instead.

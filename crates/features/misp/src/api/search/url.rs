@@ -38,7 +38,13 @@ pub(super) fn collect_parameters(params: MispParams, positions: &str) -> Result<
         }
     }
 
-    // Older versions of MISP have other names for some parameters.
+    rename_old_parameters(&mut fields);
+    apply_widening_flags(&mut fields);
+    Ok(fields)
+}
+
+/// Renames the parameters for which older versions of MISP have other names.
+fn rename_old_parameters(fields: &mut Fields) {
     for (alias, name) in
         [("eventId", "eventid"), ("id", "eventid"), ("withAttachment", "withAttachments"), ("continue", "headerless")]
     {
@@ -46,8 +52,10 @@ pub(super) fn collect_parameters(params: MispParams, positions: &str) -> Result<
             fields.insert(name.to_owned(), value);
         }
     }
+}
 
-    // Each of these flags lifts filters, by making them accept both 0 and 1.
+/// Applies the flags that lift filters, by making those accept both 0 and 1.
+fn apply_widening_flags(fields: &mut Fields) {
     let widening: [(&str, &[&str]); 3] =
         [("ignore", &["to_ids", "published"]), ("allowNonIDS", &["to_ids"]), ("allowNotPublished", &["published"])];
     for (flag, filters) in widening {
@@ -57,6 +65,4 @@ pub(super) fn collect_parameters(params: MispParams, positions: &str) -> Result<
             }
         }
     }
-
-    Ok(fields)
 }
