@@ -88,6 +88,17 @@ fn build_indicator_fields(content: &SiemIndicator) -> Value {
 
     // Detection rules look for the value in the field for its type.
     let hash_field = content.file_hash_algorithm().map(|algorithm| format!("file.hash.{algorithm}"));
+    push_value_fields(content, &text, hash_field.as_deref(), &mut fields);
+    build_nested_object(fields)
+}
+
+/// Adds an indicator's value, as `text`, under the ECS fields for its type. `hash_field` is that of a file hash.
+fn push_value_fields<'f>(
+    content: &SiemIndicator,
+    text: &str,
+    hash_field: Option<&'f str>,
+    fields: &mut Vec<(&'f str, Value)>,
+) {
     match &content.value {
         Observable::Address(_) => fields.push(("ip", json!(text))),
         Observable::Service(host, port) => {
@@ -101,8 +112,8 @@ fn build_indicator_fields(content: &SiemIndicator) -> Value {
             fields.push(("file.pe.imphash", json!(text)))
         }
         Observable::Digest(_) | Observable::FuzzyHash(_) => {
-            if let Some(field) = &hash_field {
-                fields.push((field.as_str(), json!(text)));
+            if let Some(field) = hash_field {
+                fields.push((field, json!(text)));
             }
         }
         Observable::Mailbox(_) => fields.push(("email.address", json!(text))),
@@ -110,8 +121,6 @@ fn build_indicator_fields(content: &SiemIndicator) -> Value {
         Observable::AutonomousSystem(number) => fields.push(("as.number", json!(number))),
         _ => {}
     }
-
-    build_nested_object(fields)
 }
 
 /// ECS uses the type names of STIX observables.

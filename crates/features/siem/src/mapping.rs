@@ -27,26 +27,25 @@ pub(crate) fn describe_mismatches(mappings: &Value) -> Option<String> {
     // Without a template, a new string field becomes `text`.
     let adds_keywords = is_dynamic && mappings.get("dynamic_templates").is_some();
 
-    let mut problems = Vec::new();
-    for (path, usable_types) in FIELDS {
-        let field = path.split('.').try_fold(mappings, |parent, name| parent.get("properties")?.get(name));
-        let found = match field.and_then(|field| field.get("type")?.as_str()) {
-            Some(found) if usable_types.contains(&found) => continue,
-            None if adds_keywords && usable_types == EXACT => continue,
-            // The name comes from the server, so it is quoted only if it is harmless.
-            Some(found) if is_plain_type_name(found) => found,
-            Some(_) => "another type",
-            None => "unmapped",
-        };
-
-        if problems.len() < NAMED_MAX
-            && let Some(expected) = usable_types.first()
-        {
-            problems.push(format!("`{path}` is {found}, not {expected}"));
-        }
-    }
-
+    let mismatches = FIELDS.iter().filter_map(|(path, types)| describe_field(mappings, path, types, adds_keywords));
+    let problems: Vec<String> = mismatches.take(NAMED_MAX).collect();
     if problems.is_empty() { None } else { Some(problems.join("; ")) }
+}
+
+/// Describes the field at `path` if it has none of the usable types, and will not get one automatically.
+fn describe_field(mappings: &Value, path: &str, usable_types: &[&str], adds_keywords: bool) -> Option<String> {
+    let field = path.split('.').try_fold(mappings, |parent, name| parent.get("properties")?.get(name));
+    let found = match field.and_then(|field| field.get("type")?.as_str()) {
+        Some(found) if usable_types.contains(&found) => return None,
+        None if adds_keywords && usable_types == EXACT => return None,
+        // The name comes from the server, so it is quoted only if it is harmless.
+        Some(found) if is_plain_type_name(found) => found,
+        Some(_) => "another type",
+        None => "unmapped",
+    };
+
+    let expected = usable_types.first()?;
+    Some(format!("`{path}` is {found}, not {expected}"))
 }
 
 fn is_plain_type_name(name: &str) -> bool {

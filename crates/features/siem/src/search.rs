@@ -40,6 +40,8 @@ const DOCUMENT_ERRORS: [&str; 4] = [
     "illegal_argument_exception",
 ];
 const ERROR_TYPE_CHARS_MAX: usize = 80;
+/// What a bulk request does, for error messages.
+const BULK_ACTION: &str = "index documents";
 
 pub(crate) struct SearchEngine {
     remote: OutboundClient,
@@ -149,18 +151,7 @@ impl SearchEngine {
         let mut records = records.iter().peekable();
 
         while records.peek().is_some() {
-            // Fill one bulk request.
-            let mut items = Vec::new();
-            let mut bytes = 0;
-            while bytes < BULK_BYTES
-                && let Some(record) = records.next()
-            {
-                let lines = format_bulk_item(record, stamp);
-                bytes += lines.len();
-                items.push((record, lines));
-            }
-
-            let refused = self.send_bulk_request(items).await?;
+            let refused = self.send_bulk_request(take_bulk_items(&mut records, stamp)).await?;
             if !refused.is_empty() {
                 let withdrawals: Vec<SiemRecord> = refused.iter().map(|record| record.to_withdrawal()).collect();
                 let withdrawal_items =
@@ -193,43 +184,33 @@ impl SearchEngine {
         &self,
         mut items: Vec<(&'r SiemRecord, String)>,
     ) -> Result<Vec<&'r SiemRecord>, SiemError> {
-        const ACTION: &str = "index documents";
         let mut rejected = Vec::new();
         let mut retries = 0;
-
         loop {
-            let body: String = items.iter().map(|(_, lines)| lines.as_str()).collect();
-            let query = "filter_path=error.type,items.*.status,items.*.error.type";
-            let request = self.build_request(Method::POST, &format!("{}/_bulk", self.index), Some(query));
-            let request = request.header(CONTENT_TYPE, "application/x-ndjson").body(body);
-            let response: BulkResponse = parse_response(ACTION, &self.remote.send(request, RESPONSE_BYTES_MAX).await?)?;
-
-            // The response has one result for each item, in the same order.
-            if response.items.len() != items.len() {
-                return Err(SiemError::Response);
-            }
-
-            let mut throttled = Vec::new();
-            for ((record, lines), BulkItem { index: outcome }) in items.into_iter().zip(response.items) {
-                let status = StatusCode::from_u16(outcome.status).map_err(|_| SiemError::Response)?;
-                let kind = error_type(&outcome.error);
-                let is_document_error = kind.as_deref().is_some_and(|kind| DOCUMENT_ERRORS.contains(&kind));
-                match status {
-                    _ if status.is_success() => {}
-                    StatusCode::BAD_REQUEST if is_document_error && record.content.is_some() => rejected.push(record),
-                    StatusCode::TOO_MANY_REQUESTS if retries < BUSY_RETRIES_MAX => throttled.push((record, lines)),
-                    // This includes version conflicts, because ignoring one could lose a withdrawal.
-                    _ => return Err(SiemError::Refused { action: ACTION, status, kind, retry_after: None }),
-                }
-            }
-
-            if throttled.is_empty() {
+            let results = self.post_bulk(&items).await?;
+            items = select_throttled(items, results, retries < BUSY_RETRIES_MAX, &mut rejected)?;
+            if items.is_empty() {
                 return Ok(rejected);
             }
-            items = throttled;
+
             retries += 1;
             tokio::time::sleep(BUSY_PAUSE).await;
         }
+    }
+
+    /// Posts items to the bulk API. Returns one result for each, in the same order.
+    async fn post_bulk(&self, items: &[(&SiemRecord, String)]) -> Result<Vec<BulkItem>, SiemError> {
+        let body: String = items.iter().map(|(_, lines)| lines.as_str()).collect();
+        let query = "filter_path=error.type,items.*.status,items.*.error.type";
+        let request = self.build_request(Method::POST, &format!("{}/_bulk", self.index), Some(query));
+        let request = request.header(CONTENT_TYPE, "application/x-ndjson").body(body);
+
+        let response: BulkResponse =
+            parse_response(BULK_ACTION, &self.remote.send(request, RESPONSE_BYTES_MAX).await?)?;
+        if response.items.len() != items.len() {
+            return Err(SiemError::Response);
+        }
+        Ok(response.items)
     }
 
     async fn send_expecting_success(&self, action: &'static str, request: RequestBuilder) -> Result<(), SiemError> {
@@ -243,6 +224,46 @@ impl SearchEngine {
             None => request,
         }
     }
+}
+
+/// Takes and formats as many records as fill one bulk request.
+fn take_bulk_items<'r>(
+    records: &mut impl Iterator<Item = &'r SiemRecord>,
+    stamp: DeliveryStamp,
+) -> Vec<(&'r SiemRecord, String)> {
+    let mut items = Vec::new();
+    let mut bytes = 0;
+    while bytes < BULK_BYTES
+        && let Some(record) = records.next()
+    {
+        let lines = format_bulk_item(record, stamp);
+        bytes += lines.len();
+        items.push((record, lines));
+    }
+    items
+}
+
+/// Returns the items to send again, and adds those that the mapping rejects to `rejected`. Other errors are fatal.
+fn select_throttled<'r>(
+    items: Vec<(&'r SiemRecord, String)>,
+    results: Vec<BulkItem>,
+    may_retry: bool,
+    rejected: &mut Vec<&'r SiemRecord>,
+) -> Result<Vec<(&'r SiemRecord, String)>, SiemError> {
+    let mut throttled = Vec::new();
+    for ((record, lines), BulkItem { index: outcome }) in items.into_iter().zip(results) {
+        let status = StatusCode::from_u16(outcome.status).map_err(|_| SiemError::Response)?;
+        let kind = error_type(&outcome.error);
+        let is_document_error = kind.as_deref().is_some_and(|kind| DOCUMENT_ERRORS.contains(&kind));
+        match status {
+            _ if status.is_success() => {}
+            StatusCode::BAD_REQUEST if is_document_error && record.content.is_some() => rejected.push(record),
+            StatusCode::TOO_MANY_REQUESTS if may_retry => throttled.push((record, lines)),
+            // This includes version conflicts, because ignoring one could lose a withdrawal.
+            _ => return Err(SiemError::Refused { action: BULK_ACTION, status, kind, retry_after: None }),
+        }
+    }
+    Ok(throttled)
 }
 
 fn format_bulk_item(record: &SiemRecord, stamp: DeliveryStamp) -> String {

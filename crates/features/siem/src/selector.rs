@@ -89,8 +89,19 @@ impl IndicatorSelector<'_> {
         }
 
         let Some(authorised) = self.reader.open(&handle)? else { return withdraw_all() };
-        let decisions = self.detector.assess_view(&authorised)?;
-        let mut plan = self.plan_records(&authorised, &decisions, before, now)?;
+        self.plan_opened_object(&authorised, before, inputs, now)
+    }
+
+    /// Assesses an object's indicators and plans its SIEM records. `inputs` is a digest of all that determines them.
+    fn plan_opened_object(
+        &self,
+        authorised: &AuthorisedView,
+        before: &ObjectDeliveryState,
+        inputs: Option<u64>,
+        now: u64,
+    ) -> Result<ObjectSyncPlan, StoreError> {
+        let decisions = self.detector.assess_view(authorised)?;
+        let mut plan = self.plan_records(authorised, &decisions, before, now)?;
 
         // Scores also depend on other objects with the same values, so they are recomputed from time to time.
         let is_scored = self.config.min_score > 0 && decisions.iter().any(|(indicator, _)| self.may_send(indicator));
@@ -102,7 +113,7 @@ impl IndicatorSelector<'_> {
         // In turn, a change of this object may change the scores of those others.
         if self.config.min_score > 0 && before.inputs != inputs {
             plan.related = self.detector.objects_sharing_values(decisions.iter().map(|(indicator, _)| indicator))?;
-            plan.related.remove(&object);
+            plan.related.remove(&authorised.handle().object.uuid);
         }
         Ok(plan)
     }
@@ -122,53 +133,60 @@ impl IndicatorSelector<'_> {
         let values = self.list_values(authorised, decisions.iter().map(|(indicator, _)| indicator));
         let view = self.digest_view(authorised, &values);
 
-        let delivered = self.find_delivered_slots(authorised, &values, &selected, before)?;
-        let delivered_slots: BTreeSet<u64> = delivered.values().copied().collect();
-        let is_refresh = before.refresh.is_some_and(|time| time <= now);
-
         // A value that the target already has is sent again only for a refresh.
-        let mut placed = SlotsByPosition::new();
-        let mut records = Vec::new();
-        let mut free_slots = (0..).filter(|slot| !delivered_slots.contains(slot));
-        for (position, value) in values.into_iter().enumerate() {
-            if !selected.contains(&value.indicator) {
-                continue;
-            }
-            let Some(slot) = delivered.get(&position).copied().or_else(|| free_slots.next()) else { break };
-            placed.insert(position, slot);
-            if is_refresh || !delivered_slots.contains(&slot) {
-                records.push(SiemRecord { object, slot, content: Some(value.content) });
-            }
-        }
+        let delivered = self.find_delivered_slots(authorised, &values, &selected, before)?;
+        let is_refresh = before.refresh.is_some_and(|time| time <= now);
+        let (placed, mut records) = assign_slots(object, values, &selected, &delivered, is_refresh);
 
         // Withdraw the records whose slots are no longer used.
         let occupied = before.occupied_slots();
-        let filled = placed.values().copied().collect::<BTreeSet<u64>>();
+        let filled: BTreeSet<u64> = placed.values().copied().collect();
         records.extend(occupied.difference(&filled).map(|&slot| SiemRecord { object, slot, content: None }));
 
-        let eligible = decisions.iter().filter(|(indicator, _)| self.may_send(indicator));
-        let mut after = ObjectDeliveryState {
-            slots: filled.last().map_or(0, |last| last + 1),
-            indicators: filled.len() as u64,
-            expires: eligible.filter_map(|(_, decision)| decision.changes_at).min(),
-            ..ObjectDeliveryState::default()
-        };
+        // Describe what the target will hold afterwards.
+        let mut after = self.summarise_delivery(&filled, decisions);
         if !placed.is_empty() {
             after.placement = Some(SlotPlacement::new(version, view, &placed));
-            if !self.config.is_syslog() {
-                let sends_all = is_refresh || delivered.is_empty();
-                let scheduled = before.refresh.unwrap_or(now + UPGRADE_REFRESH_S);
-                after.refresh = Some(if sends_all { compute_next_refresh(&object, now) } else { scheduled });
-            }
+            after.refresh = self.schedule_refresh(&object, before, is_refresh || delivered.is_empty(), now);
         }
 
         Ok(ObjectSyncPlan {
             after: Some(after),
             retained: Some(SlotPlacement::new(version, view, &delivered)),
             records,
-            may_remove_values: !occupied.is_subset(&delivered_slots),
+            may_remove_values: !occupied.is_subset(&delivered.values().copied().collect()),
             related: BTreeSet::new(),
         })
+    }
+
+    /// Counts the filled slots, and finds when the first decision changes.
+    fn summarise_delivery(
+        &self,
+        filled: &BTreeSet<u64>,
+        decisions: &[(Indicator, DetectionDecision)],
+    ) -> ObjectDeliveryState {
+        let eligible = decisions.iter().filter(|(indicator, _)| self.may_send(indicator));
+        ObjectDeliveryState {
+            slots: filled.last().map_or(0, |last| last + 1),
+            indicators: filled.len() as u64,
+            expires: eligible.filter_map(|(_, decision)| decision.changes_at).min(),
+            ..ObjectDeliveryState::default()
+        }
+    }
+
+    /// Returns when all records of an object are to be sent again. Syslog gets no refreshes.
+    fn schedule_refresh(
+        &self,
+        object: &ObjectUuid,
+        before: &ObjectDeliveryState,
+        sends_all: bool,
+        now: u64,
+    ) -> Option<u64> {
+        if self.config.is_syslog() {
+            return None;
+        }
+        let scheduled = before.refresh.unwrap_or(now + UPGRADE_REFRESH_S);
+        Some(if sends_all { compute_next_refresh(object, now) } else { scheduled })
     }
 
     /// Returns the positions of the indicators that belong at the target now.
@@ -199,9 +217,7 @@ impl IndicatorSelector<'_> {
 
         // Release 0.2 stored only a digest of its selection, and numbered the slots in order.
         let Some(placement) = &before.placement else {
-            let version = self.format_version_key(authorised.handle(), authorised.grant().digest());
-            let positions: Vec<u8> = selected.iter().flat_map(|position| (*position as u64).to_be_bytes()).collect();
-            if before.selection != Some(digest(&[version.as_bytes(), &positions])) {
+            if before.selection != Some(self.digest_legacy_selection(authorised, selected)) {
                 return Ok(SlotsByPosition::new());
             }
             return Ok(wanted.map(|(position, _)| position).zip(0..).collect());
@@ -213,22 +229,16 @@ impl IndicatorSelector<'_> {
             return Ok(wanted.filter_map(|(position, _)| Some((position, *slots.get(&position)?))).collect());
         }
 
-        // Otherwise, recognise the delivered values by their content. Equal values reuse their slots in order.
+        // Otherwise, recognise the delivered values by their content.
         let earlier = self.load_delivered_values(&authorised.handle().object.uuid, placement)?;
-        let mut slots_by_content = BTreeMap::<RecordIdentity<'_>, Vec<u64>>::new();
-        for (position, slot) in slots.into_iter().rev() {
-            if let Some(value) = earlier.get(position) {
-                slots_by_content.entry(value.content.identity()).or_default().push(slot);
-            }
-        }
+        Ok(match_slots_by_content(&earlier, slots, wanted))
+    }
 
-        let mut delivered = SlotsByPosition::new();
-        for (position, value) in wanted {
-            if let Some(slot) = slots_by_content.get_mut(&value.content.identity()).and_then(Vec::pop) {
-                delivered.insert(position, slot);
-            }
-        }
-        Ok(delivered)
+    /// Computes the digest under which release 0.2 stored its selection of indicators.
+    fn digest_legacy_selection(&self, authorised: &AuthorisedView, selected: &BTreeSet<usize>) -> u64 {
+        let version = self.format_version_key(authorised.handle(), authorised.grant().digest());
+        let positions: Vec<u8> = selected.iter().flat_map(|position| (*position as u64).to_be_bytes()).collect();
+        digest(&[version.as_bytes(), &positions])
     }
 
     /// Rereads the values of the version that was last delivered. Empty if it was erased, or if policy now shows other parts of it.
@@ -281,6 +291,51 @@ impl IndicatorSelector<'_> {
         let object = &handle.object;
         format!("{} {} {} {} {grant}\n", self.target, object.version.0, object.log, object.index.0)
     }
+}
+
+/// Gives each selected value its delivered slot or the lowest free one. Also returns the records to send.
+fn assign_slots(
+    object: ObjectUuid,
+    values: Vec<ViewValue>,
+    selected: &BTreeSet<usize>,
+    delivered: &SlotsByPosition,
+    is_refresh: bool,
+) -> (SlotsByPosition, Vec<SiemRecord>) {
+    let delivered_slots: BTreeSet<u64> = delivered.values().copied().collect();
+    let mut free_slots = (0..).filter(|slot| !delivered_slots.contains(slot));
+
+    let mut placed = SlotsByPosition::new();
+    let mut records = Vec::new();
+    for (position, value) in values.into_iter().enumerate().filter(|(_, value)| selected.contains(&value.indicator)) {
+        let Some(slot) = delivered.get(&position).copied().or_else(|| free_slots.next()) else { break };
+        placed.insert(position, slot);
+        if is_refresh || !delivered_slots.contains(&slot) {
+            records.push(SiemRecord { object, slot, content: Some(value.content) });
+        }
+    }
+    (placed, records)
+}
+
+/// Gives each wanted value the slot of an earlier value with the same content. Equal values reuse slots in order.
+fn match_slots_by_content<'v>(
+    earlier: &'v [ViewValue],
+    slots: SlotsByPosition,
+    wanted: impl Iterator<Item = (usize, &'v ViewValue)>,
+) -> SlotsByPosition {
+    let mut slots_by_content = BTreeMap::<RecordIdentity<'_>, Vec<u64>>::new();
+    for (position, slot) in slots.into_iter().rev() {
+        if let Some(value) = earlier.get(position) {
+            slots_by_content.entry(value.content.identity()).or_default().push(slot);
+        }
+    }
+
+    let mut delivered = SlotsByPosition::new();
+    for (position, value) in wanted {
+        if let Some(slot) = slots_by_content.get_mut(&value.content.identity()).and_then(Vec::pop) {
+            delivered.insert(position, slot);
+        }
+    }
+    delivered
 }
 
 /// When to resend an object's records. The day depends on its UUID, so that not all objects are resent at once.

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cresset_gateway::GatewayContext;
 use cresset_gateway::connector::{self, AccountPin, Connector, ConnectorFailure, StepTrigger};
+use cresset_gateway::{GatewayContext, HubInfo};
 use cresset_hub::access::{CarriedMarkings, OutputTarget, Principal, ReadLane};
 use cresset_hub::detection::IndicatorAssessor;
 use cresset_policy::ExportSurface;
@@ -48,13 +48,22 @@ struct ConnectedSink {
     checked_at: u64,
 }
 
+/// The state of a stream after one page of changes.
+struct PageOutcome {
+    has_account: bool,
+    has_more: bool,
+}
+
+/// The delivery state of each object before and after a batch.
+type DeliveryChanges = BTreeMap<ObjectUuid, (ObjectDeliveryState, Option<ObjectDeliveryState>)>;
+
 #[derive(Default)]
 struct SiemBatch {
     records: Vec<SiemRecord>,
     /// The delivery states to store while the records are in flight.
     in_flight_states: Vec<(ObjectUuid, Option<ObjectDeliveryState>)>,
     /// Each object's delivery state before and after this batch.
-    entries: BTreeMap<ObjectUuid, (ObjectDeliveryState, Option<ObjectDeliveryState>)>,
+    entries: DeliveryChanges,
     /// Whether delivery may remove a value from the target.
     may_remove_values: bool,
 }
@@ -117,45 +126,11 @@ impl SiemStream {
     async fn deliver_changes(&mut self) -> Result<bool, SiemError> {
         block_in_place(|| self.update_status())?;
         let target = self.connect().await?;
-        let saved_progress = block_in_place(|| self.ledger.load_progress())?;
-        let mut progress = saved_progress.clone();
-
-        // Objects come from the change feed, from the running pass over all objects, and from single requests.
-        let changes = block_in_place(|| self.context.access.resume_feed(&progress.cursor, FEED_PAGE)?.next_page())?;
-        let cursor = block_in_place(|| self.context.access.encode_cursor(changes.next))?;
-        let changed = changes.objects();
-        self.sweep.observe_allowlist(self.context.publisher.benign().current_guard().generation());
-        let swept = block_in_place(|| self.sweep.load_next_page(&self.context.access, &self.ledger))?;
-        let mut objects: BTreeSet<ObjectUuid> = changed.iter().chain(&swept).copied().collect();
-        objects.extend(self.sweep.take_due_objects(self.context.hub.now().0));
-
-        // The account is resolved for each batch. Without one, the batch withdraws its objects' records.
-        let has_account = loop {
-            let principal = self.resolve_principal(&mut progress);
-            let has_account = principal.is_some();
-            let permit = self.context.access.acquire_permit(ReadLane::Bulk).await;
-            let batch = block_in_place(|| self.plan_next_batch(principal, &target.id, &mut objects))?;
-            drop(permit);
-            self.send_batch(&target.sink, batch, &mut progress).await?;
-            if objects.is_empty() {
-                break has_account;
-            }
-        };
-
-        // Move on only after everything is delivered, so that a failed attempt is repeated.
-        progress.cursor = cursor;
-        if progress != saved_progress {
-            block_in_place(|| self.ledger.write(&progress, []))?;
-        }
-        self.sweep.finish_page(&swept);
-        self.backlog = self.backlog.saturating_sub(changed.len() as u64);
-        if !changes.more {
-            self.counted_until = None;
-        }
+        let mut progress = block_in_place(|| self.ledger.load_progress())?;
+        let PageOutcome { has_account, has_more } = self.deliver_page(&target, &mut progress).await?;
 
         // Purging replaced records is costly for the server, so it waits until the stream is idle.
         let now = self.context.hub.now().0;
-        let has_more = changes.more || self.sweep.has_more();
         if !has_more && progress.purge.is_due(now) {
             target.sink.purge().await?;
             progress.purge.record_purge(now);
@@ -168,6 +143,61 @@ impl SiemStream {
             return Err(SiemError::Account(self.config.account.clone()));
         }
         Ok(has_more)
+    }
+
+    /// Sends the SIEM one page of changed objects, and then advances `progress` past it.
+    async fn deliver_page(
+        &mut self,
+        target: &ConnectedSink,
+        progress: &mut StreamProgress,
+    ) -> Result<PageOutcome, SiemError> {
+        let saved_progress = progress.clone();
+
+        // Objects come from the change feed, from the running pass over all objects, and from single requests.
+        let changes = block_in_place(|| self.context.access.resume_feed(&progress.cursor, FEED_PAGE)?.next_page())?;
+        let cursor = block_in_place(|| self.context.access.encode_cursor(changes.next))?;
+        let changed = changes.objects();
+        self.sweep.observe_allowlist(self.context.publisher.benign().current_guard().generation());
+        let swept = block_in_place(|| self.sweep.load_next_page(&self.context.access, &self.ledger))?;
+        let mut objects: BTreeSet<ObjectUuid> = changed.iter().chain(&swept).copied().collect();
+        objects.extend(self.sweep.take_due_objects(self.context.hub.now().0));
+
+        let has_account = self.deliver_objects(target, objects, progress).await?;
+
+        // Move on only after everything is delivered, so that a failed attempt is repeated.
+        progress.cursor = cursor;
+        if *progress != saved_progress {
+            block_in_place(|| self.ledger.write(progress, []))?;
+        }
+        self.sweep.finish_page(&swept);
+        self.backlog = self.backlog.saturating_sub(changed.len() as u64);
+        if !changes.more {
+            self.counted_until = None;
+        }
+
+        Ok(PageOutcome { has_account, has_more: changes.more || self.sweep.has_more() })
+    }
+
+    /// Sends the records of `objects` in batches. Returns whether the last batch had an account.
+    async fn deliver_objects(
+        &mut self,
+        target: &ConnectedSink,
+        mut objects: BTreeSet<ObjectUuid>,
+        progress: &mut StreamProgress,
+    ) -> Result<bool, SiemError> {
+        loop {
+            // The account is resolved for each batch. Without one, the batch withdraws its objects' records.
+            let principal = self.resolve_principal(progress);
+            let has_account = principal.is_some();
+            let permit = self.context.access.acquire_permit(ReadLane::Bulk).await;
+            let batch = block_in_place(|| self.plan_next_batch(principal, &target.id, &mut objects))?;
+            drop(permit);
+
+            self.send_batch(&target.sink, batch, progress).await?;
+            if objects.is_empty() {
+                return Ok(has_account);
+            }
+        }
     }
 
     /// Returns the cached target if it was checked recently, and otherwise reconnects. Any failure discards the cache.
@@ -207,49 +237,20 @@ impl SiemStream {
         let reader = principal.map(|principal| access.reader(principal, output, Arc::downgrade(&request)));
 
         let change = self.sweep.detect_changes(reader.as_ref())?;
-        let mut batch = SiemBatch::default();
         if change == ChangeExtent::Nothing && objects.is_empty() {
-            return Ok(batch);
+            return Ok(SiemBatch::default());
         }
 
         // Without an account there is no reader and no selector, and every record is withdrawn.
-        let detector;
-        let mut selector = None;
-        if let Some(reader) = &reader {
-            detector = IndicatorAssessor::new(reader, sightings)?.with_min_score(self.config.min_score);
-            if change != ChangeExtent::Nothing {
-                self.sweep.observe_disputes(detector.disputed_objects()?, change);
-            }
-            selector = Some(IndicatorSelector {
-                reader,
-                detector: &detector,
-                hub,
-                formats: access.formats(),
-                config: &self.config,
-                target,
-            });
+        let Some(reader) = &reader else { return fill_batch(None, &self.ledger, &mut self.sweep, hub, objects) };
+
+        let detector = &IndicatorAssessor::new(reader, sightings)?.with_min_score(self.config.min_score);
+        if change != ChangeExtent::Nothing {
+            self.sweep.observe_disputes(detector.disputed_objects()?, change);
         }
-
-        let never_delivered = ObjectDeliveryState::default();
-        while batch.records.len() < BATCH_RECORDS
-            && let Some(object) = objects.pop_first()
-        {
-            let entry = self.ledger.load_delivery_state(&object)?;
-            let before = entry.as_ref().unwrap_or(&never_delivered);
-            let mut plan = match &selector {
-                Some(selector) => selector.plan_object_update(object, before, self.sweep.is_stale(&object))?,
-                None => ObjectSyncPlan::for_withdrawal(object, before),
-            };
-
-            // The change feed reports neither an expiry nor an effect on other objects' scores, so schedule both.
-            if let Some(time) = plan.after.as_ref().and_then(|after| after.expires) {
-                self.sweep.schedule_object_at(object, time, hub.now().0);
-            }
-            self.sweep.schedule_rescoring(std::mem::take(&mut plan.related));
-            batch.add(object, entry, plan);
-        }
-
-        Ok(batch)
+        let selector =
+            IndicatorSelector { reader, detector, hub, formats: access.formats(), config: &self.config, target };
+        fill_batch(Some(&selector), &self.ledger, &mut self.sweep, hub, objects)
     }
 
     /// Records the in-flight state, sends the batch, and then records the result.
@@ -259,28 +260,26 @@ impl SiemStream {
         batch: SiemBatch,
         progress: &mut StreamProgress,
     ) -> Result<(), SiemError> {
-        let SiemBatch { records, in_flight_states: in_doubt, mut entries, may_remove_values: removes } = batch;
+        let SiemBatch { records, in_flight_states, mut entries, may_remove_values } = batch;
 
         if !records.is_empty() {
             let time = self.context.hub.now().0;
             let stamp = DeliveryStamp { time, revision: progress.next_revision(time) };
 
             // Store which records may reach the target, so that they can be withdrawn even after a crash.
-            block_in_place(|| self.ledger.write(progress, in_doubt))?;
+            block_in_place(|| self.ledger.write(progress, in_flight_states))?;
 
-            let rejected_records = sink.send(&records, stamp).await?;
-            for record in rejected_records {
-                if let Some((_, Some(after))) = entries.get_mut(&record.object) {
-                    after.indicators = after.indicators.saturating_sub(1);
-                    after.rejected += 1;
-                }
-            }
-
-            if removes {
+            let rejected = sink.send(&records, stamp).await?;
+            count_rejections(&rejected, &mut entries);
+            if may_remove_values {
                 progress.purge.record_replacement(self.context.hub.now().0);
             }
         }
+        self.record_delivery(entries, progress)
+    }
 
+    /// Stores the new delivery states together with the updated totals.
+    fn record_delivery(&self, entries: DeliveryChanges, progress: &mut StreamProgress) -> Result<(), SiemError> {
         if !entries.is_empty() {
             for (before, after) in entries.values() {
                 progress.update_totals(before, after.as_ref().unwrap_or(&ObjectDeliveryState::default()));
@@ -309,5 +308,46 @@ impl SiemStream {
             status.comparing = self.sweep.is_pending();
         });
         Ok(())
+    }
+}
+
+/// Takes objects and plans their SIEM records until a batch is full. Without a `selector`, plans only withdrawals.
+fn fill_batch(
+    selector: Option<&IndicatorSelector<'_>>,
+    ledger: &StreamLedger,
+    sweep: &mut SweepScheduler,
+    hub: &HubInfo,
+    objects: &mut BTreeSet<ObjectUuid>,
+) -> Result<SiemBatch, StoreError> {
+    let mut batch = SiemBatch::default();
+    let never_delivered = ObjectDeliveryState::default();
+    while batch.records.len() < BATCH_RECORDS
+        && let Some(object) = objects.pop_first()
+    {
+        // Compare what the SIEM should have with what it was sent before.
+        let entry = ledger.load_delivery_state(&object)?;
+        let before = entry.as_ref().unwrap_or(&never_delivered);
+        let mut plan = match selector {
+            Some(selector) => selector.plan_object_update(object, before, sweep.is_stale(&object))?,
+            None => ObjectSyncPlan::for_withdrawal(object, before),
+        };
+
+        // The change feed reports neither an expiry nor an effect on other objects' scores, so schedule both.
+        if let Some(time) = plan.after.as_ref().and_then(|after| after.expires) {
+            sweep.schedule_object_at(object, time, hub.now().0);
+        }
+        sweep.schedule_rescoring(std::mem::take(&mut plan.related));
+        batch.add(object, entry, plan);
+    }
+    Ok(batch)
+}
+
+/// Counts records as rejected instead of delivered.
+fn count_rejections(rejected: &[&SiemRecord], entries: &mut DeliveryChanges) {
+    for record in rejected {
+        if let Some((_, Some(after))) = entries.get_mut(&record.object) {
+            after.indicators = after.indicators.saturating_sub(1);
+            after.rejected += 1;
+        }
     }
 }
