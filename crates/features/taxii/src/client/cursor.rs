@@ -109,19 +109,23 @@ impl PollCursor {
             self.next_is_position = self.next.is_some() && self.next != next;
             self.next = next;
         } else if last > self.after {
-            // The server pages by time. The next page may have more objects with the last timestamp, so overlap by 1 µs
-            // unless that would repeat this page.
-            let overlap = last.and_then(|last| last.checked_sub(SignedDuration::from_micros(1)).ok());
-            let progresses = first.is_some() && first < last && overlap > self.after;
-            self.after = if progresses { overlap } else { last };
-            self.next = None;
-
-            // If the whole page has one timestamp, further objects with that time cannot be requested.
-            self.gap = if first == last && objects > 1 { last } else { None };
+            self.advance_by_time(first, last, objects);
         } else {
             return Err("the server has more objects, but sends neither `next` nor a later time");
         }
 
         Ok(more)
+    }
+
+    /// Moves past a page of a server that pages by time. `first` and `last` are the times of its objects.
+    fn advance_by_time(&mut self, first: Option<Timestamp>, last: Option<Timestamp>, objects: usize) {
+        // The next page may have more objects with the last timestamp, so overlap by 1 µs unless that repeats this page.
+        let overlap = last.and_then(|last| last.checked_sub(SignedDuration::from_micros(1)).ok());
+        let progresses = first.is_some() && first < last && overlap > self.after;
+        self.after = if progresses { overlap } else { last };
+        self.next = None;
+
+        // If the whole page has one timestamp, further objects with that time cannot be requested.
+        self.gap = if first == last && objects > 1 { last } else { None };
     }
 }

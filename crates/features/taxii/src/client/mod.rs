@@ -226,18 +226,29 @@ impl Poller {
             state.failing_since = None;
             return self.store_batch(state, &mut cursor).await;
         };
+        self.prepare_resumption(state, cursor, error.cause, pages_received).await?;
+        Err(error)
+    }
 
+    /// After a failed poll, decides what becomes of the pages received so far, and where the next poll continues.
+    async fn prepare_resumption(
+        &self,
+        state: &mut PollState,
+        mut cursor: PollCursor,
+        cause: PollErrorKind,
+        pages_received: usize,
+    ) -> Result<(), PollError> {
         let now = self.hub.now().0;
         let failing_since = *state.failing_since.get_or_insert(now);
-        let is_overdue =
-            error.cause != PollErrorKind::Throttled && now >= failing_since.saturating_add(INCOMPLETE_WAIT_S);
+        let is_overdue = cause != PollErrorKind::Throttled && now >= failing_since.saturating_add(INCOMPLETE_WAIT_S);
+
         // A STIX report on a missing page may give the received objects a stricter TLP, so publish them only after a long wait.
         if is_overdue && pages_received > 0 {
             self.store_batch(state, &mut cursor).await?;
         }
 
         // Keep the cursor, with its unpublished pages, only if it is safe to repeat the failed request.
-        let can_resume = match error.cause {
+        let can_resume = match cause {
             PollErrorKind::Throttled => true,
             // After a long outage, a token may point to another place in a collection that has changed.
             PollErrorKind::Unavailable | PollErrorKind::Rejected => {
@@ -250,7 +261,7 @@ impl Poller {
         } else {
             state.resume = None;
         }
-        Err(error)
+        Ok(())
     }
 
     /// Fetches pages until the server has no more. Stores each full batch, and leaves the last one to the caller.
@@ -273,17 +284,19 @@ impl Poller {
                 return Ok(());
             }
             cursor.received = self.hub.now().0;
-
-            if let Some(time) = cursor.gap.take() {
-                let warning = format!(
-                    "objects added at {time:.6} may be missing: they fill a page, and the server sends no `next`"
-                );
-                self.handle.set_problem(Some(Problem::new(&warning)));
-                state.record_rejections([warning].into_iter());
-            }
+            self.report_gap(state, cursor);
         }
 
         Err(PollErrorKind::Unavailable.error(format!("the poll stopped after {PAGES_MAX} pages")))
+    }
+
+    /// Warns the operator if paging by time may have skipped objects.
+    fn report_gap(&self, state: &mut PollState, cursor: &mut PollCursor) {
+        let Some(time) = cursor.gap.take() else { return };
+        let warning =
+            format!("objects added at {time:.6} may be missing: they fill a page, and the server sends no `next`");
+        self.handle.set_problem(Some(Problem::new(&warning)));
+        state.record_rejections([warning].into_iter());
     }
 
     /// Stores the batch's objects as one document, then saves the polling position.

@@ -168,15 +168,7 @@ fn load_authorization(config: &SourceConfig) -> Result<Option<HeaderValue>, Stri
 
 /// Turns a server's error response into a poll error, with a hint for the operator.
 fn response_error(response: &OutboundResponse) -> PollError {
-    // Quote the TAXII error message, if there is one within the first 64 KiB.
-    let body = response.body.get(..1 << 16).unwrap_or(&response.body);
-    let error = serde_json::from_slice::<Value>(body).unwrap_or_default();
-    let description = ["description", "title"].iter().find_map(|key| error.get(key)?.as_str());
-    let text = match description {
-        Some(description) => format!(": {}", sanitise_remote_text(description)),
-        None => String::new(),
-    };
-
+    let text = quote_error_message(&response.body);
     let hint = match response.status {
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
             Some("check `user` and `key_file`, or `certificate` and `key`")
@@ -189,6 +181,7 @@ fn response_error(response: &OutboundResponse) -> PollError {
         _ => None,
     };
 
+    // The kind of error decides whether the next poll can resume at this page.
     let pause = parse_retry_after(&response.headers);
     let cause = match response.status.as_u16() {
         429 => PollErrorKind::Throttled,
@@ -200,6 +193,15 @@ fn response_error(response: &OutboundResponse) -> PollError {
     let message = format!("the server returned {}{text}", response.status);
     let problem = Problem { message, hint: hint.map(str::to_owned) };
     PollError { cause, failure: ConnectorFailure { problem, retry_after: pause } }
+}
+
+/// Quotes the TAXII error message after a colon, if there is one within the first 64 KiB.
+fn quote_error_message(body: &[u8]) -> String {
+    let error = serde_json::from_slice::<Value>(body.get(..1 << 16).unwrap_or(body)).unwrap_or_default();
+    match ["description", "title"].iter().find_map(|key| error.get(key)?.as_str()) {
+        Some(description) => format!(": {}", sanitise_remote_text(description)),
+        None => String::new(),
+    }
 }
 
 /// A server's text, short and on one line.

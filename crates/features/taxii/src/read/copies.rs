@@ -16,6 +16,7 @@ use super::collection::Collection;
 use super::document::{ServedStixObject, StixDocumentView, parse_stix_uuid, to_search_term};
 use super::filter::VersionFilter;
 use super::timeline::TimelineSlot;
+use crate::time::UnixMicros;
 
 /// An id that occurs in more documents than this, such as a producer's identity, is not deduplicated across documents in a list, to
 /// bound the cost. It is served once per page instead.
@@ -167,46 +168,79 @@ impl<'a> StixReadSession<'a> {
         let version = object.time.unwrap_or_else(|| added.to_timestamp());
         let Some(rivals) = self.find_competing_documents(holder, object, others)? else { return Ok(false) };
 
-        // To bound the cost, compare only with the newest rivals, and with the oldest if the first version is requested.
-        let mut compared = vec![holder];
-        compared.extend(rivals.iter().take(COMPARED_MAX).map(Rc::as_ref));
-        if versions.first && rivals.len() > COMPARED_MAX {
-            compared.extend(rivals.last().map(Rc::as_ref));
-        }
-
-        let mut has_older = false;
-        let mut has_newer = false;
-        for other in compared {
-            let is_holder = std::ptr::eq(other, holder);
-            let opened = if is_holder { Some(document.clone()) } else { self.open_document(other)? };
+        // Compare the object with its own document, and then with the other documents that have its id.
+        let mut comparison = CopyComparison { holder, object, added, collection, has_older: false, has_newer: false };
+        for other in select_documents_to_compare(holder, &rivals, versions) {
+            let opened = if std::ptr::eq(other, holder) { Some(document.clone()) } else { self.open_document(other)? };
             if let Some(opened) = &opened {
-                let is_relevant =
-                    |(_, copy): &(usize, &ServedStixObject)| is_holder || collection.includes(&copy.marking);
-
-                // Of several copies of the same version, only one is served.
-                let same_version = opened.find_copies(&object.id, object.time).next_back().filter(is_relevant);
-                if let Some((copy_position, copy)) = same_version {
-                    // A copy inside a stricter report inherits that report's marking, so it does not supersede this copy.
-                    let is_stricter = !is_holder && copy.marking.tlp > object.marking.tlp;
-                    let is_later = other.slot.date_added(copy_position) > added && !is_stricter;
-                    let is_wider =
-                        copy.marking.tlp < object.marking.tlp && content_hash(&copy.json) == content_hash(&object.json);
-                    if is_later || is_wider {
-                        return Ok(false);
-                    }
+                if comparison.is_superseded_in(other, opened) {
+                    return Ok(false);
                 }
-
-                let oldest = opened.find_versions(&object.id).next().filter(is_relevant);
-                let newest = opened.find_versions(&object.id).next_back().filter(is_relevant);
-                has_older |= oldest.is_some_and(|(_, oldest)| oldest.time < object.time);
-                has_newer |= newest.is_some_and(|(_, newest)| newest.time > object.time);
+                comparison.record_other_versions(other, opened);
             }
 
-            if !versions.matches(version, has_older, has_newer) {
+            if !versions.matches(version, comparison.has_older, comparison.has_newer) {
                 return Ok(false);
             }
         }
 
         Ok(true)
+    }
+}
+
+/// Bounds the cost of a comparison: takes the newest rivals, and the oldest if the first version is requested.
+fn select_documents_to_compare<'d>(
+    holder: &'d VisibleDocument,
+    rivals: &'d [Rc<VisibleDocument>],
+    versions: &VersionFilter,
+) -> Vec<&'d VisibleDocument> {
+    let mut compared = vec![holder];
+    compared.extend(rivals.iter().take(COMPARED_MAX).map(Rc::as_ref));
+    if versions.first && rivals.len() > COMPARED_MAX {
+        compared.extend(rivals.last().map(Rc::as_ref));
+    }
+    compared
+}
+
+/// Compares one object of `holder` with the other copies and versions of its id.
+struct CopyComparison<'c> {
+    holder: &'c VisibleDocument,
+    object: &'c ServedStixObject,
+    added: UnixMicros,
+    collection: &'c Collection,
+    has_older: bool,
+    has_newer: bool,
+}
+
+impl CopyComparison<'_> {
+    /// Returns whether `other` has a copy of the same version that is served instead: a later or less restricted one.
+    fn is_superseded_in(&self, other: &VisibleDocument, opened: &StixDocumentView) -> bool {
+        let object = self.object;
+        let Some((position, copy)) = opened.find_copies(&object.id, object.time).next_back() else { return false };
+        if !self.is_relevant(other, copy) {
+            return false;
+        }
+
+        // A copy inside a stricter report inherits that report's marking, so it does not supersede this copy.
+        let is_stricter = !std::ptr::eq(other, self.holder) && copy.marking.tlp > object.marking.tlp;
+        let is_later = other.slot.date_added(position) > self.added && !is_stricter;
+        let is_wider = copy.marking.tlp < object.marking.tlp && content_hash(&copy.json) == content_hash(&object.json);
+        is_later || is_wider
+    }
+
+    /// Records whether `other` has an older or a newer version.
+    fn record_other_versions(&mut self, other: &VisibleDocument, opened: &StixDocumentView) {
+        let object = self.object;
+        if let Some((_, oldest)) = opened.find_versions(&object.id).next() {
+            self.has_older |= self.is_relevant(other, oldest) && oldest.time < object.time;
+        }
+        if let Some((_, newest)) = opened.find_versions(&object.id).next_back() {
+            self.has_newer |= self.is_relevant(other, newest) && newest.time > object.time;
+        }
+    }
+
+    /// Returns whether a copy counts. In another document, it must belong to the collection.
+    fn is_relevant(&self, other: &VisibleDocument, copy: &ServedStixObject) -> bool {
+        std::ptr::eq(other, self.holder) || self.collection.includes(&copy.marking)
     }
 }

@@ -68,41 +68,57 @@ pub(crate) struct TaxiiFilter {
 impl TaxiiFilter {
     /// Reads a query string. `versions` applies unless it has `match[version]`.
     pub(crate) fn parse(query: Option<&str>, versions: VersionFilter) -> Result<Self, HttpError> {
-        let mut after = UnixMicros::default();
-        let mut limit = LIMIT_DEFAULT;
-        let mut ids = BTreeSet::new();
-        let mut types = BTreeSet::new();
-        let mut spec_versions = BTreeSet::new();
+        let mut filter = Self::with_versions(versions);
         let mut version_names = BTreeSet::new();
-        let mut properties = PropertyFilters::default();
-
         for (name, value) in url::form_urlencoded::parse(query.unwrap_or_default().as_bytes()) {
-            let values = value.split(',').map(str::trim).filter(|value| !value.is_empty()).map(str::to_owned);
-            match &*name {
-                // Clients send empty parameters for what they do not use.
-                _ if value.is_empty() => {}
-                "added_after" => after = after.max(parse_timestamp("added_after", &value)?.into()),
-                "next" => after = after.max(parse_next(&value)?),
-                "limit" => limit = parse_limit(&value)?,
-                "match[id]" => ids.extend(values),
-                "match[type]" => types.extend(values),
-                "match[spec_version]" => spec_versions.extend(values),
-                "match[version]" => version_names.extend(values),
-                other => {
-                    if let Some(field) = other.strip_prefix("match[").and_then(|rest| rest.strip_suffix(']')) {
-                        properties.add(field, &value)?;
-                    }
-                }
-            }
+            filter.apply_parameter(&name, &value, &mut version_names)?;
         }
 
+        let Self { ids, types, spec_versions, properties, .. } = &filter;
         let value_count = ids.len() + types.len() + spec_versions.len() + version_names.len() + properties.values;
         if value_count > VALUES_MAX {
             return Err(HttpError::bad_request(format!("The filters have more than {VALUES_MAX} values.")));
         }
 
-        let versions = if version_names.is_empty() { versions } else { VersionFilter::parse(&version_names)? };
-        Ok(Self { after, limit: limit.min(LIMIT_MAX), ids, types, spec_versions, versions, properties })
+        if !version_names.is_empty() {
+            filter.versions = VersionFilter::parse(&version_names)?;
+        }
+        Ok(filter)
+    }
+
+    /// Returns the filter of a request without parameters.
+    fn with_versions(versions: VersionFilter) -> Self {
+        Self {
+            after: UnixMicros::default(),
+            limit: LIMIT_DEFAULT,
+            ids: BTreeSet::new(),
+            types: BTreeSet::new(),
+            spec_versions: BTreeSet::new(),
+            versions,
+            properties: PropertyFilters::default(),
+        }
+    }
+
+    /// Applies one query parameter. The values of `match[version]` are only collected in `versions`.
+    fn apply_parameter(&mut self, name: &str, value: &str, versions: &mut BTreeSet<String>) -> Result<(), HttpError> {
+        let values = value.split(',').map(str::trim).filter(|value| !value.is_empty()).map(str::to_owned);
+        match name {
+            // Clients send empty parameters for what they do not use.
+            _ if value.is_empty() => {}
+            "added_after" => self.after = self.after.max(parse_timestamp("added_after", value)?.into()),
+            "next" => self.after = self.after.max(parse_next(value)?),
+            "limit" => self.limit = parse_limit(value)?.min(LIMIT_MAX),
+            "match[id]" => self.ids.extend(values),
+            "match[type]" => self.types.extend(values),
+            "match[spec_version]" => self.spec_versions.extend(values),
+            "match[version]" => versions.extend(values),
+            other => {
+                if let Some(field) = other.strip_prefix("match[").and_then(|rest| rest.strip_suffix(']')) {
+                    self.properties.add(field, value)?;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Checks the conditions that do not depend on other versions of the object.

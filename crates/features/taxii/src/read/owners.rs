@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use cresset_hub::catalog::ownership::{Owner, content_hash, is_owned};
+use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
 use super::copies::{COMPARED_MAX, StixReadSession, VisibleDocument, VisibleDocuments};
@@ -65,24 +66,31 @@ impl StixReadSession<'_> {
             return Ok(*known);
         }
 
+        let owner = self.find_senior_publisher(id, &element, holders)?;
+        self.owners.insert(id.to_owned(), owner);
+        Ok(owner)
+    }
+
+    /// Returns the most senior publisher among `holders`. If they compete, the reader must see the id in its document.
+    fn find_senior_publisher(
+        &mut self,
+        id: &str,
+        element: &ObjectUuid,
+        holders: &[Rc<VisibleDocument>],
+    ) -> Result<Option<Owner>, StoreError> {
         let documents: Vec<_> = holders.iter().rev().map(|holder| holder.slot.document).collect();
-        let ranked = self.seniority.rank_by_seniority(&element, &documents)?;
+        let ranked = self.seniority.rank_by_seniority(element, &documents)?;
         let is_contested =
             ranked.iter().any(|(_, publisher)| ranked.first().is_some_and(|(_, first)| first != publisher));
 
-        let mut owner = None;
         for (document, publisher) in ranked.into_iter().take(COMPARED_MAX) {
+            let Some(holder) = holders.iter().find(|holder| holder.slot.document == document) else { continue };
             // The index also finds documents in which the id is hidden from the reader.
-            if let Some(holder) = holders.iter().find(|holder| holder.slot.document == document)
-                && (!is_contested || self.has_id(holder, id)?)
-            {
-                owner = Some(publisher);
-                break;
+            if !is_contested || self.has_id(holder, id)? {
+                return Ok(Some(publisher));
             }
         }
-
-        self.owners.insert(id.to_owned(), owner);
-        Ok(owner)
+        Ok(None)
     }
 
     fn partition_by_owner(

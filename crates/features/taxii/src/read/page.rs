@@ -202,7 +202,7 @@ impl StixReadSession<'_> {
 
     /// Adds a document's matching objects to the page, until the page is full.
     fn add_document(&mut self, holder: &VisibleDocument, builder: &mut PageBuilder<'_>) -> Result<(), StoreError> {
-        let PageBuilder { collection, filter, by_id, page, began } = builder;
+        let PageBuilder { collection, filter, began, .. } = *builder;
         let Some(document) = self.open_document(holder)? else { return Ok(()) };
 
         let slot = holder.slot;
@@ -211,47 +211,63 @@ impl StixReadSession<'_> {
         let mut matching = objects.filter(|(_, object)| filter.accepts(object) && collection.includes(&object.marking));
 
         let mut has_red_object = false;
-        while page.next.is_none() {
+        while builder.page.next.is_none() {
             // One more than fits, to learn whether there is a next page.
-            let room = filter.limit.saturating_sub(page.objects.len()) + 1;
+            let room = filter.limit.saturating_sub(builder.page.objects.len()) + 1;
             let batch: Vec<(usize, &ServedStixObject)> = matching.by_ref().take(room.max(LOOKUPS_MIN)).collect();
             if batch.is_empty() {
                 break;
             }
-
-            // If the filter names ids, the other documents that have them are in `by_id` already.
-            let batch_documents =
-                if by_id.is_empty() { self.find_documents_to_compare(&batch, slot)? } else { Vec::new() };
-
-            for (index, (position, object)) in batch.into_iter().enumerate() {
-                if page.next.is_some() {
-                    break;
-                }
-
-                let documents = batch_documents.get(index).or_else(|| by_id.get(&*object.id));
-                let others = documents.map(Vec::as_slice).unwrap_or_default();
-                let is_added = self.is_selected(holder, &document, position, others, &filter.versions, collection)?
-                    && page.push(&document, position, slot.date_added(position), filter.limit);
-                if !is_added {
-                    continue;
-                }
-
-                has_red_object |= object.marking.tlp == Tlp::Red;
-                if object.is_derived || !slot.is_stix {
-                    self.remember_ids(object, &document, slot.document);
-                }
-            }
+            has_red_object |= self.add_objects(holder, &document, &batch, builder)?;
         }
 
+        // Reading TLP:RED goes into the access log.
         if has_red_object {
             self.reader.record_access(AccessAction::Read, &slot.document)?;
         }
 
         // If the search has taken too long, end the page here and let the client ask for the rest.
-        if page.next.is_none() && start < document.objects.len() && began.elapsed() > PAGE_TIME_MAX {
-            page.next = Some(slot.date_added(document.objects.len() - 1));
+        if builder.page.next.is_none() && start < document.objects.len() && began.elapsed() > PAGE_TIME_MAX {
+            builder.page.next = Some(slot.date_added(document.objects.len() - 1));
         }
         Ok(())
+    }
+
+    /// Adds the STIX objects of `batch` that no other copy supersedes, until the page is full.
+    ///
+    /// Returns whether any added object is TLP:RED.
+    fn add_objects(
+        &mut self,
+        holder: &VisibleDocument,
+        document: &Arc<StixDocumentView>,
+        batch: &[(usize, &ServedStixObject)],
+        builder: &mut PageBuilder<'_>,
+    ) -> Result<bool, StoreError> {
+        let PageBuilder { collection, filter, by_id, page, .. } = builder;
+        let slot = holder.slot;
+
+        // If the filter names ids, the other documents that have them are in `by_id` already.
+        let batch_documents = if by_id.is_empty() { self.find_documents_to_compare(batch, slot)? } else { Vec::new() };
+
+        let mut has_red_object = false;
+        for (index, &(position, object)) in batch.iter().enumerate() {
+            if page.next.is_some() {
+                break;
+            }
+
+            let documents = batch_documents.get(index).or_else(|| by_id.get(&*object.id));
+            let others = documents.map(Vec::as_slice).unwrap_or_default();
+            let is_selected = self.is_selected(holder, document, position, others, &filter.versions, collection)?;
+            if !is_selected || !page.push(document, position, slot.date_added(position), filter.limit) {
+                continue;
+            }
+
+            has_red_object |= object.marking.tlp == Tlp::Red;
+            if object.is_derived || !slot.is_stix {
+                self.remember_ids(object, document, slot.document);
+            }
+        }
+        Ok(has_red_object)
     }
 
     /// For each object of a batch from the document in `slot`, finds the documents that may have other copies of it.

@@ -166,21 +166,7 @@ impl Timeline {
     ) -> Result<(), StoreError> {
         let old_slot = self.load_slot(document)?;
         let live = self.access.live_version(document)?;
-        let slot_entry = old_slot.map(|slot| (slot.version, slot.leaf));
-        let live_entry = live.as_ref().map(|live| (live.handle.object.version, live.handle.object.index));
-        if !is_released && slot_entry == live_entry {
-            return Ok(());
-        }
-
-        // A revocation only removes values from an earlier document, so its objects keep their dates.
-        if !is_released
-            && let Some(slot) = old_slot
-            && let Some(live) = &live
-            && slot.version < live.handle.object.version
-            && self.access.first_version_with_content(&live.handle)? <= slot.version
-        {
-            let object = live.handle.object;
-            write_slot(document, &TimelineSlot { version: object.version, leaf: object.index, ..slot }, writes);
+        if !is_released && self.try_keep_slot(document, old_slot, live.as_ref(), writes)? {
             return Ok(());
         }
 
@@ -193,6 +179,7 @@ impl Timeline {
             return Ok(());
         };
 
+        // Move the document to the end of the timeline, where polling clients find it.
         let new_slot = self.allocate_slot(*end, &live);
         *end = new_slot.last;
         write_slot(document, &new_slot, writes);
@@ -202,6 +189,29 @@ impl Timeline {
             writes.push((format!("{EMBARGOES}{:016x}/{}", ends.0, document.hyphenated()), Some(document.0.to_vec())));
         }
         Ok(())
+    }
+
+    /// Keeps a document's place on the timeline if it has no new content. Returns whether it did.
+    fn try_keep_slot(
+        &self,
+        document: &ObjectUuid,
+        slot: Option<TimelineSlot>,
+        live: Option<&LiveVersion>,
+        writes: &mut TimelineWrites,
+    ) -> Result<bool, StoreError> {
+        let (Some(slot), Some(live)) = (slot, live) else { return Ok(slot.is_none() && live.is_none()) };
+        let object = live.handle.object;
+        if slot.version == object.version && slot.leaf == object.index {
+            return Ok(true);
+        }
+
+        // A revocation only removes values from an earlier document, so its objects keep their dates.
+        let is_revocation =
+            slot.version < object.version && self.access.first_version_with_content(&live.handle)? <= slot.version;
+        if is_revocation {
+            write_slot(document, &TimelineSlot { version: object.version, leaf: object.index, ..slot }, writes);
+        }
+        Ok(is_revocation)
     }
 
     fn allocate_slot(&self, end: UnixMicros, live: &LiveVersion) -> TimelineSlot {

@@ -15,7 +15,7 @@ use serde_json::Value;
 use super::context::select_new_with_context;
 use super::envelope::{Envelope, EnvelopeValidation, ObjectStatusDetail, PostedObject};
 use super::{BundleReleaseMode, DocumentOwnerRecord, DraftBundle, IntakeSteps, Result, TaxiiWriter};
-use crate::read::{OUTPUT, StixReadSession, to_search_term};
+use crate::read::{OUTPUT, StixDocumentView, StixReadSession, to_search_term};
 use crate::time::UnixMicros;
 
 /// Maximum documents searched, newest first, for an identical copy of an object.
@@ -131,20 +131,7 @@ impl TaxiiWriter {
         let objects = admission.objects.as_slice();
         let label = admission.label;
         let statuses = self.compare_with_stored(reader, objects, label.is_some())?;
-
-        let mut added = Vec::new();
-        let mut known = Vec::new();
-        let mut changed = BTreeSet::new();
-        for (object, status) in objects.iter().zip(&statuses) {
-            match status {
-                PostedStatus::Known => known.push(object.detail.clone()),
-                PostedStatus::New => added.push(object.detail.clone()),
-                PostedStatus::Changed => {
-                    added.push(object.detail.clone());
-                    changed.insert(object.detail.id.as_str());
-                }
-            }
-        }
+        let SortedObjects { added, known, changed } = sort_by_status(objects, &statuses);
         if added.is_empty() {
             return Ok(AddObjectsResult { known, ..AddObjectsResult::default() });
         }
@@ -224,18 +211,12 @@ impl TaxiiWriter {
             let mut status = PostedStatus::New;
             for holder in holders.iter().take(COMPARED_MAX) {
                 let Some(document) = session.open_document(holder)? else { continue };
-                let ObjectStatusDetail { id, version, .. } = &object.detail;
-                // An observable has no version, whatever it states.
-                let copies = document.find_copies(id, version.parse().ok()).chain(document.find_copies(id, None));
-                let mut copies = copies.take(COPIES_MAX).map(|(_, copy)| copy);
-                if copies
-                    .any(|copy| is_same_object(object.json, &copy.json, is_labelled || copy.marking.tlp_is_default))
-                {
+                if has_identical_copy(&document, object, is_labelled) {
                     status = PostedStatus::Known;
                     break;
                 }
 
-                if document.find_versions(id).next().is_some() {
+                if document.find_versions(&object.detail.id).next().is_some() {
                     status = PostedStatus::Changed;
                 }
             }
@@ -244,6 +225,41 @@ impl TaxiiWriter {
         }
         Ok(statuses)
     }
+}
+
+/// Posted objects, by how they relate to the stored ones.
+#[derive(Default)]
+struct SortedObjects<'o> {
+    added: Vec<ObjectStatusDetail>,
+    known: Vec<ObjectStatusDetail>,
+    /// The ids among `added` that have a stored version.
+    changed: BTreeSet<&'o str>,
+}
+
+/// Sorts posted objects by their statuses, which are in the same order.
+fn sort_by_status<'o>(objects: &'o [PostedObject<'_>], statuses: &[PostedStatus]) -> SortedObjects<'o> {
+    let mut sorted = SortedObjects::default();
+    for (object, status) in objects.iter().zip(statuses) {
+        match status {
+            PostedStatus::Known => sorted.known.push(object.detail.clone()),
+            PostedStatus::New => sorted.added.push(object.detail.clone()),
+            PostedStatus::Changed => {
+                sorted.added.push(object.detail.clone());
+                sorted.changed.insert(object.detail.id.as_str());
+            }
+        }
+    }
+    sorted
+}
+
+/// Returns whether a stored document already has exactly this object.
+fn has_identical_copy(document: &StixDocumentView, object: &PostedObject<'_>, is_labelled: bool) -> bool {
+    let ObjectStatusDetail { id, version, .. } = &object.detail;
+    // An observable has no version, whatever it states.
+    let copies = document.find_copies(id, version.parse().ok()).chain(document.find_copies(id, None));
+    copies
+        .take(COPIES_MAX)
+        .any(|(_, copy)| is_same_object(object.json, &copy.json, is_labelled || copy.marking.tlp_is_default))
 }
 
 pub(super) fn is_definition(id: &str) -> bool {

@@ -24,7 +24,17 @@ pub(super) fn select_new_with_context<'e>(objects: &[PostedObject<'e>], is_new: 
         }
     }
 
-    // Add the known objects that restrict a selected one, directly or through others.
+    select_restrictors(objects, restrictors, &mut selected);
+    select_referenced(objects, known, &mut selected);
+    selected.into_iter().filter_map(|position| Some(objects.get(position)?.json)).collect()
+}
+
+/// Adds the known objects that restrict a selected one, directly or through others.
+fn select_restrictors(
+    objects: &[PostedObject<'_>],
+    mut restrictors: HashMap<String, Vec<usize>>,
+    selected: &mut BTreeSet<usize>,
+) {
     let mut to_visit: Vec<usize> = selected.iter().copied().collect();
     while let Some(position) = to_visit.pop()
         && let Some(object) = objects.get(position)
@@ -35,9 +45,15 @@ pub(super) fn select_new_with_context<'e>(objects: &[PostedObject<'e>], is_new: 
             }
         }
     }
+}
 
-    // Add the known objects whose id occurs as a string in a selected one.
-    to_visit.extend(&selected);
+/// Adds the known objects whose id occurs as a string in a selected one.
+fn select_referenced(
+    objects: &[PostedObject<'_>],
+    mut known: HashMap<&str, Vec<usize>>,
+    selected: &mut BTreeSet<usize>,
+) {
+    let mut to_visit: Vec<usize> = selected.iter().copied().collect();
     while !known.is_empty()
         && let Some(position) = to_visit.pop()
         && let Some(object) = objects.get(position)
@@ -49,8 +65,6 @@ pub(super) fn select_new_with_context<'e>(objects: &[PostedObject<'e>], is_new: 
             }
         }
     }
-
-    selected.into_iter().filter_map(|position| Some(objects.get(position)?.json)).collect()
 }
 
 /// Writes the JSON anew, because an escape sequence could hide an id from a search of the text.

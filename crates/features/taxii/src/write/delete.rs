@@ -116,7 +116,16 @@ impl TaxiiWriter {
         earlier.retain(|document| document.uuid != new.uuid);
         let successors =
             Successors { document: &marked, ids: added, unaffected: self.find_unaffected_copies(new, &earlier)? };
+        self.remove_superseded(account, &earlier, &successors)
+    }
 
+    /// Removes from the `earlier` documents the objects that `successors` restrict or correct.
+    fn remove_superseded(
+        &self,
+        account: &Account,
+        earlier: &[OwnedStixDocument],
+        successors: &Successors<'_>,
+    ) -> Result<()> {
         // A stricter TLP is the graver reason, so it decides the class of all withdrawals.
         let has_stricter_tlp = earlier.iter().any(|document| successors.restricts_any(document));
         let (class, reason) = if has_stricter_tlp {
@@ -128,7 +137,7 @@ impl TaxiiWriter {
         let is_superseded = |document: &OwnedStixDocument, old: &ServedStixObject| {
             successors.restricts(document, old) || successors.corrects(old)
         };
-        self.remove_objects(account, &earlier, is_superseded, class, reason)?;
+        self.remove_objects(account, earlier, is_superseded, class, reason)?;
         Ok(())
     }
 
@@ -171,23 +180,28 @@ impl TaxiiWriter {
         let mut documents = Vec::new();
         for (queue, draft) in self.find_pending_documents(account, pending_ids)? {
             let owner = DocumentOwnerRecord { organisation: account.organisation.uuid, account: account.id };
-            let shown = Arc::new(self.preview_markings(&draft, &[])?);
-            documents.push(OwnedStixDocument {
-                uuid: draft.uuid,
-                owner,
-                visible: shown,
-                pending: Some((queue, draft)),
-            });
+            let visible = Arc::new(self.preview_markings(&draft, &[])?);
+            documents.push(OwnedStixDocument { uuid: draft.uuid, owner, visible, pending: Some((queue, draft)) });
         }
 
-        if published_ids.is_empty() {
-            return Ok(documents);
+        if !published_ids.is_empty() {
+            documents.extend(self.find_published_documents(account, reader, published_ids)?);
         }
+        Ok(documents)
+    }
 
-        // Search this hub's STIX documents, and keep those that the account's organisation has added.
-        let terms = vec![published_ids.iter().copied().filter_map(parse_stix_uuid).map(SearchTerm::Element).collect()];
+    /// Searches this hub's STIX documents for `ids`, and keeps those that the account's organisation has added.
+    fn find_published_documents(
+        &self,
+        account: &Account,
+        reader: &Reader<'_>,
+        ids: &BTreeSet<&str>,
+    ) -> Result<Vec<OwnedStixDocument>> {
+        let mut documents = Vec::new();
+        let terms = vec![ids.iter().copied().filter_map(parse_stix_uuid).map(SearchTerm::Element).collect()];
         let format = Some(STIX_MEDIA_TYPE.to_owned());
         let origins = vec![self.publisher.me()];
+
         for handle in reader.scan(&Query { format, origins, terms, ..Query::default() }) {
             let handle = handle?;
             let formats = &self.library.formats;
@@ -233,28 +247,40 @@ impl TaxiiWriter {
             planned.push((document, self.build_remainder(document, &versions, &withdrawn)?));
         }
 
-        // Store each remainder before its original goes, so that a failure loses no object.
         for (document, remainder) in &planned {
-            if let Some(remainder) = remainder {
-                // If an operator chose the original recipients, the remainder needs review again.
-                let release = match document.pending {
-                    None if account.publishes && !self.publisher.was_addressed(&document.uuid)? => {
-                        BundleReleaseMode::AtOnce
-                    }
-                    Some((PendingLocation::Hold(_), _)) if account.publishes => BundleReleaseMode::AfterHold,
-                    _ => BundleReleaseMode::AfterReview,
-                };
-                self.publish_or_submit(account, document.owner, remainder, release)?;
-            }
-
-            if let Some((queue, _)) = document.pending {
-                self.cancel_pending(queue)?;
-            } else {
-                self.withdrawals.withdraw(&account.build_withdrawal_request(document.uuid, class, reason))?;
-            }
+            self.replace_document(account, document, remainder.as_ref(), class, reason)?;
         }
 
         Ok(!planned.is_empty())
+    }
+
+    /// Withdraws a document, or cancels it if it is pending, and stores the objects that remain of it as a new one.
+    fn replace_document(
+        &self,
+        account: &Account,
+        document: &OwnedStixDocument,
+        remainder: Option<&DraftBundle>,
+        class: Class,
+        reason: &str,
+    ) -> Result<()> {
+        // Store the remainder before the original goes, so that a failure loses no object.
+        if let Some(remainder) = remainder {
+            // If an operator chose the original recipients, the remainder needs review again.
+            let release = match document.pending {
+                None if account.publishes && !self.publisher.was_addressed(&document.uuid)? => {
+                    BundleReleaseMode::AtOnce
+                }
+                Some((PendingLocation::Hold(_), _)) if account.publishes => BundleReleaseMode::AfterHold,
+                _ => BundleReleaseMode::AfterReview,
+            };
+            self.publish_or_submit(account, document.owner, remainder, release)?;
+        }
+
+        if let Some((queue, _)) = document.pending {
+            return self.cancel_pending(queue);
+        }
+        self.withdrawals.withdraw(&account.build_withdrawal_request(document.uuid, class, reason))?;
+        Ok(())
     }
 
     /// The document without the `removed` versions; `None` if nothing is left. `withdrawn` lists all affected documents.

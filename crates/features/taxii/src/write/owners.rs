@@ -6,11 +6,12 @@ use cresset_gateway::accounts::Account;
 use cresset_hub::access::Reader;
 use cresset_hub::catalog::ownership::Owner;
 use cresset_hub::error::ErrorKind;
+use cresset_protocol::ids::ObjectUuid;
 
 use super::add::{is_definition, is_invalid};
 use super::envelope::{EnvelopeValidation, PostedObject};
 use super::{Result, TaxiiWriter};
-use crate::read::{StixDocumentView, StixReadSession};
+use crate::read::{ServedStixObject, StixDocumentView, StixReadSession};
 
 const FOREIGN: &str = "this id belongs to somebody else, and only its owner may change it; send an object with a new id, or a note or an opinion";
 const DEPENDENT: &str = "it takes its marking from an object that was refused; send it again with that marking";
@@ -37,11 +38,7 @@ impl TaxiiWriter {
         let mut foreign_ids = BTreeSet::new();
         let mut replaces_hidden = false;
         for conflict in replaced {
-            // The document is the organisation's own, but a restore has lost that record.
-            if conflict.owner == Owner::Operator
-                && self.publisher.was_minted_for(&conflict.object, &account.organisation.uuid)
-            {
-                self.publisher.assign_to_organisation(&conflict.object, &account.organisation.uuid)?;
+            if self.restore_ownership(account, &conflict.object, conflict.owner)? {
                 continue;
             }
 
@@ -57,6 +54,15 @@ impl TaxiiWriter {
             |object: &PostedObject<'e>| foreign_ids.contains(&object.detail.id.to_ascii_lowercase()).then_some(FOREIGN);
         self.refuse_with_dependents(validation, cause)?;
         Ok(replaces_hidden)
+    }
+
+    /// Gives a document back to the account's organisation if a restore has lost that record. Returns whether it did.
+    fn restore_ownership(&self, account: &Account, document: &ObjectUuid, owner: Owner) -> Result<bool> {
+        let is_own = owner == Owner::Operator && self.publisher.was_minted_for(document, &account.organisation.uuid);
+        if is_own {
+            self.publisher.assign_to_organisation(document, &account.organisation.uuid)?;
+        }
+        Ok(is_own)
     }
 
     /// Rejects the objects that have a `cause`, and any objects that would be shared more widely without them.
@@ -90,12 +96,7 @@ impl TaxiiWriter {
             }
 
             let after = self.compute_markings(admission)?;
-            let weaker = after.objects.iter().filter(|object| {
-                let mut earlier =
-                    before.find_versions(&object.id).filter(|(_, earlier)| earlier.version == object.version);
-                !is_definition(&object.id)
-                    && earlier.any(|(_, copy)| !object.marking.at_least_as_strict_as(&copy.marking))
-            });
+            let weaker = after.objects.iter().filter(|object| has_weaker_marking(object, before));
             let weaker: BTreeSet<&str> = weaker.map(|object| &*object.id).collect();
 
             let count = admission.objects.len();
@@ -113,4 +114,10 @@ impl TaxiiWriter {
         let texts: Vec<&str> = admission.objects.iter().map(|object| object.json).collect();
         self.preview_markings(&self.build_trial_draft(&texts, admission.label)?, &[])
     }
+}
+
+/// Returns whether an object is marked less strictly than the same version in `before`.
+fn has_weaker_marking(object: &ServedStixObject, before: &StixDocumentView) -> bool {
+    let mut earlier = before.find_versions(&object.id).filter(|(_, earlier)| earlier.version == object.version);
+    !is_definition(&object.id) && earlier.any(|(_, copy)| !object.marking.at_least_as_strict_as(&copy.marking))
 }

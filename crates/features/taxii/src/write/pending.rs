@@ -6,6 +6,7 @@ use std::sync::Arc;
 use cresset_gateway::accounts::Account;
 use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::hold;
+use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::queues::QueueNumber;
 
 use super::{DraftBundle, Result, TaxiiWriter};
@@ -23,16 +24,8 @@ impl TaxiiWriter {
         account: &Account,
         ids: &BTreeSet<&str>,
     ) -> Result<Vec<(PendingLocation, DraftBundle)>> {
-        let held = hold::list(&self.publisher)?.into_iter();
-        let held = held.filter_map(|(number, held)| Some((PendingLocation::Hold(number), held.objects.first()?.0)));
-        let reviewed = self
-            .submissions
-            .list_pending()?
-            .into_iter()
-            .map(|(number, submission)| (PendingLocation::Review(number), submission.object));
-
         let mut found = Vec::new();
-        for (queue, uuid) in held.chain(reviewed) {
+        for (queue, uuid) in self.list_pending_objects()? {
             if self.load_owner(&uuid)?.is_none_or(|owner| owner.account != account.id) {
                 continue;
             }
@@ -42,11 +35,23 @@ impl TaxiiWriter {
                 PendingLocation::Review(number) => self.submissions.document(number)?,
             };
             if String::from_utf8_lossy(&native).split('"').any(|text| ids.contains(text)) {
-                let order = PublishParameters::default();
-                found.push((queue, DraftBundle { uuid, native: Arc::new(native), parameters: order, objects: 0 }));
+                let parameters = PublishParameters::default();
+                found.push((queue, DraftBundle { uuid, native: Arc::new(native), parameters, objects: 0 }));
             }
         }
         Ok(found)
+    }
+
+    /// Lists the objects that are on hold, and then those that await review.
+    fn list_pending_objects(&self) -> Result<Vec<(PendingLocation, ObjectUuid)>> {
+        let mut pending = Vec::new();
+        for (number, held) in hold::list(&self.publisher)? {
+            pending.extend(held.objects.first().map(|object| (PendingLocation::Hold(number), object.0)));
+        }
+        for (number, submission) in self.submissions.list_pending()? {
+            pending.push((PendingLocation::Review(number), submission.object));
+        }
+        Ok(pending)
     }
 
     pub(super) fn cancel_pending(&self, queue: PendingLocation) -> Result<()> {
