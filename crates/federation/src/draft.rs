@@ -205,29 +205,36 @@ impl TransferDraft {
             suspensions: none_if_empty(self.suspensions),
         };
         let manifest_bytes = codec::encode(&manifest);
-        let digest = manifest_digest(&manifest_bytes);
-
-        // Every record commits to the whole manifest, and to the Merkle root of its own items.
-        let mut records = Vec::new();
-        for (part, audit) in (0..).zip(&manifest.records) {
-            let share = TransferShare {
-                kind: KindTag,
-                suite: Suite::Hybrid2026,
-                receiver: header.to.receiver,
-                link: header.link,
-                number: header.number,
-                time: header.time,
-                part,
-                parts: manifest.records.len() as u32,
-                manifest: digest,
-                root: audit.root()?,
-            };
-            records.push(EncodedTransferRecord { share: share.to_bytes(), audit: audit.to_bytes() });
-        }
+        let records = encode_records(header, &manifest.records, manifest_digest(&manifest_bytes))?;
 
         let Self { rosters, objects, origin_logs, .. } = self;
         Ok(ClosedTransfer { to: header.to.clone(), manifest: manifest_bytes, records, rosters, objects, origin_logs })
     }
+}
+
+/// Encodes a file's log records. Each commits to the whole manifest, and to the Merkle root of its own items.
+fn encode_records(
+    header: &TransferHeader<'_>,
+    audits: &[TransferAudit],
+    manifest: [u8; 32],
+) -> Result<Vec<EncodedTransferRecord>, DraftError> {
+    let mut records = Vec::new();
+    for (part, audit) in (0..).zip(audits) {
+        let share = TransferShare {
+            kind: KindTag,
+            suite: Suite::Hybrid2026,
+            receiver: header.to.receiver,
+            link: header.link,
+            number: header.number,
+            time: header.time,
+            part,
+            parts: audits.len() as u32,
+            manifest,
+            root: audit.root()?,
+        };
+        records.push(EncodedTransferRecord { share: share.to_bytes(), audit: audit.to_bytes() });
+    }
+    Ok(records)
 }
 
 /// Checks that `encoded` is a valid share of the object version that `item` names.
@@ -347,6 +354,7 @@ impl ClosedTransfer {
         records: &[LoggedLeaf],
         logs: &[LogState<'_>],
     ) -> Result<(Vec<u8>, Vec<Vec<u8>>), DraftError> {
+        // The caller must have logged exactly this file's records.
         let logged_shares = records.iter().map(|logged| &logged.opening.share);
         let expected_shares = self.records.iter().map(|record| &record.share);
         if !logged_shares.eq(expected_shares) {
@@ -362,6 +370,7 @@ impl ClosedTransfer {
             }
         }
 
+        // Prove each log consistent, and each record included in its log.
         let mut proofs = FileProofs { logs: Vec::new(), records: Vec::new() };
         for (state, size) in trees.values() {
             proofs.logs.push(build_log_proof(state, *size)?);
@@ -370,17 +379,21 @@ impl ClosedTransfer {
             proofs.records.push(prove_leaf(record, &trees)?);
         }
 
-        // A forwarded object also carries the proof that its origin logged it.
+        Ok((codec::encode(&proofs), self.encode_preambles(&trees)?))
+    }
+
+    /// Encodes each object's metadata. A forwarded object also carries the proof that its origin logged it.
+    fn encode_preambles(&self, trees: &BTreeMap<LogId, (&LogState<'_>, TreeSize)>) -> Result<Vec<Vec<u8>>, DraftError> {
         let mut preambles = Vec::with_capacity(self.objects.len());
         for object in &self.objects {
             let origin = match &object.origin {
-                Some(leaf) => Some(prove_leaf(leaf, &trees)?),
+                Some(leaf) => Some(prove_leaf(leaf, trees)?),
                 None => None,
             };
             preambles.push(codec::encode(&ObjectPreamble { share: object.share.clone(), origin }));
         }
 
-        Ok((codec::encode(&proofs), preambles))
+        Ok(preambles)
     }
 }
 

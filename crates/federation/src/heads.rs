@@ -67,15 +67,7 @@ impl PartnerLogHeads {
         let tree = &signed.checkpoint.checkpoint;
         let log = signed.log.id;
         let new = PartnerLogHead { log, size: tree.size, root: tree.root, time: signed.checkpoint.timestamp };
-
-        // Collect the roots that this checkpoint commits to: its own, and one for each proven earlier size.
-        let mut roots = vec![(new.size, new.root)];
-        for proof in earlier {
-            match explicit_consistency_roots(proof.size, new.size, &proof.hashes) {
-                Ok((earlier_root, root)) if root == new.root => roots.push((proof.size, earlier_root)),
-                _ => return Err(DamagedFileError::Consistency(log).into()),
-            }
-        }
+        let roots = collect_proven_roots(&new, earlier)?;
 
         // The first checkpoint of a log has nothing to be compared with.
         let Some(known) = self.0.iter_mut().find(|head| head.log == log) else {
@@ -103,4 +95,19 @@ impl PartnerLogHeads {
         }
         Ok(())
     }
+}
+
+/// Collects the roots that a checkpoint commits to: its own, and one for each proven earlier size.
+fn collect_proven_roots(
+    head: &PartnerLogHead,
+    earlier: &[EarlierSizeProof],
+) -> Result<Vec<(TreeSize, NodeHash)>, DamagedFileError> {
+    let mut roots = vec![(head.size, head.root)];
+    for proof in earlier {
+        match explicit_consistency_roots(proof.size, head.size, &proof.hashes) {
+            Ok((earlier_root, root)) if root == head.root => roots.push((proof.size, earlier_root)),
+            _ => return Err(DamagedFileError::Consistency(head.log)),
+        }
+    }
+    Ok(roots)
 }

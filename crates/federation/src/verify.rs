@@ -164,27 +164,17 @@ pub fn verify_plaintext(
     check_sender_and_receiver(sender, &share, receiver, &chain, context.partner)?;
 
     // Detect forks: each checkpoint must agree with the one from earlier files.
-    let mut heads = context.heads.clone();
-    for proof in &proofs.logs {
-        let (checkpoint, _) = checkpoints.get(&proof.log)?;
-        heads.advance(checkpoint, &proof.earlier)?;
-    }
+    let heads = advance_heads(context.heads, &proofs, &checkpoints)?;
 
     // The objects follow in the order in which the records list them.
     let has_expired = roster.validity(context.now) == RosterValidity::Expired;
     let mut withdrawals = manifest.repeated;
     let mut objects = Vec::new();
     for ((audit, tree), record) in manifest.records.into_iter().zip(trees).zip(&proofs.records) {
-        for proven in tree.prove(audit.items) {
-            match &proven.item {
-                TransferItem::Withdrawal(withdrawal) => withdrawals.push(*withdrawal),
-                TransferItem::Object(item) => {
-                    let mut object = read_object(&mut parts, item, record, &proven, &checkpoints)?;
-                    object.barred = import_denial_reason(&object, has_expired, context);
-                    objects.push(object);
-                }
-            }
-        }
+        objects.extend(read_items(&mut parts, tree.prove(audit.items), record, &checkpoints, &mut withdrawals)?);
+    }
+    for object in &mut objects {
+        object.barred = import_denial_reason(object, has_expired, context);
     }
     parts.read_padding()?;
 
@@ -203,6 +193,38 @@ pub fn verify_plaintext(
         suspensions: manifest.suspensions.unwrap_or_default(),
         objects,
     })
+}
+
+/// Returns the `known` heads of the partner's logs, advanced to the file's checkpoints.
+fn advance_heads(
+    known: &PartnerLogHeads,
+    proofs: &FileProofs,
+    checkpoints: &FileCheckpoints<'_>,
+) -> Result<PartnerLogHeads, FileError> {
+    let mut heads = known.clone();
+    for proof in &proofs.logs {
+        let (checkpoint, _) = checkpoints.get(&proof.log)?;
+        heads.advance(checkpoint, &proof.earlier)?;
+    }
+    Ok(heads)
+}
+
+/// Reads the objects that one record lists, and adds its withdrawals to `withdrawals`.
+fn read_items(
+    parts: &mut PartReader<impl Read>,
+    items: impl IntoIterator<Item = ProvenItem>,
+    record: &LeafWithProof,
+    checkpoints: &FileCheckpoints<'_>,
+    withdrawals: &mut Vec<Withdrawal>,
+) -> Result<Vec<TransferredObject>, FileError> {
+    let mut objects = Vec::new();
+    for proven in items {
+        match &proven.item {
+            TransferItem::Withdrawal(withdrawal) => withdrawals.push(*withdrawal),
+            TransferItem::Object(item) => objects.push(read_object(parts, item, record, &proven, checkpoints)?),
+        }
+    }
+    Ok(objects)
 }
 
 fn read_manifest(parts: &mut PartReader<impl Read>, partner: &Partner) -> Result<(Manifest, [u8; 32]), FileError> {
@@ -257,21 +279,7 @@ fn accept_roster(
     signed: &SignedRoster,
     context: &ImportContext<'_>,
 ) -> Result<bool, FileError> {
-    let result = match chain {
-        Some(chain) => {
-            let acceptance = chain.accept(signed, context.now, context.verifier);
-            acceptance.map(|acceptance| !matches!(acceptance, RosterAcceptance::Known))
-        }
-        None => match RosterChain::found(&context.partner.consortium, signed, context.verifier) {
-            Ok(new_chain) => {
-                *chain = Some(new_chain);
-                Ok(true)
-            }
-            Err(error) => Err(error),
-        },
-    };
-
-    match result {
+    match extend_or_found_chain(chain, signed, context) {
         Ok(changed) => Ok(changed),
 
         // The predecessors were in a lost file. Skip this version, as the rest of this file may not need it.
@@ -285,6 +293,19 @@ fn accept_roster(
         }
         Err(error) => Err(DamagedFileError::Roster(error).into()),
     }
+}
+
+/// Offers a roster version to the chain, or founds the chain with it. Returns whether the version was new.
+fn extend_or_found_chain(
+    chain: &mut Option<RosterChain>,
+    signed: &SignedRoster,
+    context: &ImportContext<'_>,
+) -> Result<bool, RosterError> {
+    let Some(existing) = chain else {
+        *chain = Some(RosterChain::found(&context.partner.consortium, signed, context.verifier)?);
+        return Ok(true);
+    };
+    Ok(!matches!(existing.accept(signed, context.now, context.verifier)?, RosterAcceptance::Known))
 }
 
 struct FileCheckpoints<'r>(BTreeMap<LogId, (PartnerCheckpoint<'r>, Arc<str>)>);
@@ -386,15 +407,7 @@ fn read_object(
 ) -> Result<TransferredObject, FileError> {
     let preamble: ObjectPreamble = parts.read_item("an object's metadata", OBJECT_FRONT_BYTES_MAX)?;
     let view = parts.read_bytes("an object's content", OBJECT_BYTES_MAX as usize)?;
-
-    // Content, metadata and origin must all be those of the logged item.
-    let share = PublishShare::from_bytes(&preamble.share).map_err(|_| DamagedFileError::Object(item.uuid))?;
-    let origin_leaf = preamble.origin.as_ref().map(|origin| origin.logged.to_parent_ref());
-    let is_logged = view_digest(&preamble.share, &view) == item.view && origin_leaf == item.origin;
-    let claims_ancestry = share.parents.is_some() || share.origin_proof.is_some();
-    if !is_logged || !item.describes(&share) || claims_ancestry {
-        return Err(DamagedFileError::Object(item.uuid).into());
-    }
+    let share = verify_logged_object(&preamble, &view, item)?;
 
     // A forwarded object brings its origin's leaf. For the sender's own, the Transfer record is the evidence.
     let (included, origin_item) = match preamble.origin {
@@ -404,6 +417,7 @@ fn read_object(
     let origin_len = included.logged.opening.share.len() as u64;
     FileError::check_limit("bytes of an origin's publication record", origin_len, ORIGIN_SHARE_BYTES_MAX as u64)?;
 
+    // Establish the origin from its log's checkpoint.
     let (checkpoint, note) = checkpoints.get(&included.logged.log)?;
     let origin = verify_origin(&share, checkpoint, &included, origin_item.as_ref())
         .map_err(|error| DamagedFileError::Origin(item.uuid, error))?;
@@ -418,6 +432,22 @@ fn read_object(
         note: Arc::clone(note),
         item: origin_item,
     })
+}
+
+/// Checks that content, metadata and origin are all those of the logged `item`. Returns the parsed metadata.
+fn verify_logged_object(
+    preamble: &ObjectPreamble,
+    view: &[u8],
+    item: &ObjectItem,
+) -> Result<PublishShare, DamagedFileError> {
+    let share = PublishShare::from_bytes(&preamble.share).map_err(|_| DamagedFileError::Object(item.uuid))?;
+    let origin_leaf = preamble.origin.as_ref().map(|origin| origin.logged.to_parent_ref());
+    let is_logged = view_digest(&preamble.share, view) == item.view && origin_leaf == item.origin;
+    let claims_ancestry = share.parents.is_some() || share.origin_proof.is_some();
+    if !is_logged || !item.describes(&share) || claims_ancestry {
+        return Err(DamagedFileError::Object(item.uuid));
+    }
+    Ok(share)
 }
 
 fn import_denial_reason(
