@@ -128,9 +128,7 @@ impl Dialling {
         };
 
         let is_connected = self.peers.get(&hub).is_some();
-        let carriers = self.carriers.iter().filter(|carrier| **carrier != hub);
-        let circuits: Vec<Multiaddr> =
-            carriers.map(|&carrier| Tunnel::Carrier { carrier, to: hub }.to_multiaddr()).collect();
+        let circuits = self.list_circuits_to(hub);
 
         let cause = match &dial.direct_failure {
             // This attempt was already the retry through carriers.
@@ -142,15 +140,26 @@ impl Dialling {
             }
         };
         self.schedule.record_failure(&hub, Instant::now());
+        if !is_connected {
+            self.log_new_cause(&dial, &cause);
+        }
+        self.record_attempt(&dial, Some(cause));
+    }
 
-        // Dials repeat every few seconds, so each distinct cause is logged only once.
+    /// Lists the addresses that reach `hub` through each of the other carriers.
+    fn list_circuits_to(&self, hub: HubId) -> Vec<Multiaddr> {
+        let carriers = self.carriers.iter().filter(|carrier| **carrier != hub);
+        carriers.map(|&carrier| Tunnel::Carrier { carrier, to: hub }.to_multiaddr()).collect()
+    }
+
+    /// Logs why a dial failed. Dials repeat every few seconds, so each distinct cause is logged only once.
+    fn log_new_cause(&mut self, dial: &PendingDial, cause: &str) {
+        let hub = dial.hub;
         let logged = self.logged_causes.entry(hub).or_default();
-        if !is_connected && logged.len() < LOGGED_CAUSES_MAX && logged.insert(cause.clone()) {
+        if logged.len() < LOGGED_CAUSES_MAX && logged.insert(cause.to_owned()) {
             let country = self.format_country(&hub);
             tracing::warn!(%hub, %country, address = %dial.format_endpoints(), %cause, "cannot connect to a hub");
         }
-
-        self.record_attempt(&dial, Some(cause));
     }
 
     /// A session with `hub` began, whichever side dialled.

@@ -9,6 +9,7 @@ use std::task::{Context, Poll};
 use libp2p::PeerId;
 use libp2p::core::transport::PortUse;
 use libp2p::core::{Endpoint, Multiaddr};
+use libp2p::swarm::behaviour::{ConnectionClosed, ConnectionEstablished};
 use libp2p::swarm::derive_prelude::Either;
 use libp2p::swarm::{
     ConnectionDenied, ConnectionId, FromSwarm, NetworkBehaviour, NotifyHandler, THandler, THandlerInEvent,
@@ -78,6 +79,32 @@ impl<B> FullSessionsOnly<B> {
     }
 }
 
+impl<B: NetworkBehaviour> FullSessionsOnly<B> {
+    /// Tells the inner behaviour of a new full connection, counting only the peer's other full ones.
+    fn forward_established(&mut self, mut established: ConnectionEstablished<'_>) {
+        if self.is_limited(established.peer_id, established.connection_id) {
+            return;
+        }
+
+        let hidden = self.count_other_limited_connections(established.peer_id, established.connection_id);
+        established.other_established = established.other_established.saturating_sub(hidden);
+        self.inner.on_swarm_event(FromSwarm::ConnectionEstablished(established));
+    }
+
+    /// Forgets a closed connection, and tells the inner behaviour if it was a full one.
+    fn forward_closed(&mut self, mut closed: ConnectionClosed<'_>) {
+        let was_limited = self.is_limited(closed.peer_id, closed.connection_id);
+        self.remove_connection(closed.connection_id);
+        if was_limited {
+            return;
+        }
+
+        let hidden = self.count_other_limited_connections(closed.peer_id, closed.connection_id);
+        closed.remaining_established = closed.remaining_established.saturating_sub(hidden);
+        self.inner.on_swarm_event(FromSwarm::ConnectionClosed(closed));
+    }
+}
+
 impl<B: NetworkBehaviour> NetworkBehaviour for FullSessionsOnly<B> {
     type ConnectionHandler = Either<THandler<B>, dummy::ConnectionHandler>;
     type ToSwarm = B::ToSwarm;
@@ -137,26 +164,8 @@ impl<B: NetworkBehaviour> NetworkBehaviour for FullSessionsOnly<B> {
     /// are dropped, and they are subtracted from the connection counts.
     fn on_swarm_event(&mut self, event: FromSwarm) {
         match event {
-            FromSwarm::ConnectionEstablished(mut established) => {
-                if self.is_limited(established.peer_id, established.connection_id) {
-                    return;
-                }
-
-                let hidden = self.count_other_limited_connections(established.peer_id, established.connection_id);
-                established.other_established = established.other_established.saturating_sub(hidden);
-                self.inner.on_swarm_event(FromSwarm::ConnectionEstablished(established));
-            }
-            FromSwarm::ConnectionClosed(mut closed) => {
-                let was_limited = self.is_limited(closed.peer_id, closed.connection_id);
-                self.remove_connection(closed.connection_id);
-                if was_limited {
-                    return;
-                }
-
-                let hidden = self.count_other_limited_connections(closed.peer_id, closed.connection_id);
-                closed.remaining_established = closed.remaining_established.saturating_sub(hidden);
-                self.inner.on_swarm_event(FromSwarm::ConnectionClosed(closed));
-            }
+            FromSwarm::ConnectionEstablished(established) => self.forward_established(established),
+            FromSwarm::ConnectionClosed(closed) => self.forward_closed(closed),
             FromSwarm::AddressChange(change) if self.is_limited(change.peer_id, change.connection_id) => {}
 
             // Another behaviour may deny a connection after we admitted it, so failures need cleaning up too.

@@ -250,16 +250,7 @@ impl NetworkHandle {
 
         let mut responses = Vec::with_capacity(request.ranges.len());
         for range in &request.ranges {
-            let head: RangeHead = frame::read_message(&mut stream).await?;
-            match (head.total, head.refusal) {
-                // The peer chooses the length, so never read more than we asked for.
-                (Some(total), None) if head.length <= range.length => {
-                    let bytes = frame::read_bytes(&mut stream, head.length).await?;
-                    responses.push(Ok(EnvelopeBytes { total, bytes }));
-                }
-                (None, Some(rejection)) if head.length == 0 => responses.push(Err(rejection)),
-                _ => return Err(RequestError::UnexpectedAnswer),
-            }
+            responses.push(read_range_response(&mut stream, range).await?);
         }
 
         Ok(responses)
@@ -279,12 +270,8 @@ impl NetworkHandle {
         let mut offset = 0;
         loop {
             let range = EnvelopeRange { header, offset, length: ENVELOPE_RANGE_BYTES_MAX };
-            let mut responses = self.fetch_envelopes(hub, vec![range]).await?;
-            let part = match responses.pop() {
-                Some(Ok(part)) => part,
-                Some(Err(rejection)) => return Err(RequestError::Refused(rejection)),
-                None => return Err(RequestError::UnexpectedAnswer),
-            };
+            let response = self.fetch_envelopes(hub, vec![range]).await?.pop().ok_or(RequestError::UnexpectedAnswer)?;
+            let part = response.map_err(RequestError::Refused)?;
             if part.total > bytes_max {
                 return Err(RequestError::TooLarge);
             }
@@ -356,6 +343,23 @@ impl NetworkHandle {
         let (reply, answer) = oneshot::channel();
         self.send_command(command(reply)).await?;
         answer.await.map_err(|_| RequestError::Stopped)
+    }
+}
+
+/// Reads the peer's answer for one range: its bytes, or a rejection.
+async fn read_range_response(
+    stream: &mut Stream,
+    range: &EnvelopeRange,
+) -> Result<Result<EnvelopeBytes, RequestRejection>, RequestError> {
+    let head: RangeHead = frame::read_message(stream).await?;
+    match (head.total, head.refusal) {
+        // The peer chooses the length, so never read more than we asked for.
+        (Some(total), None) if head.length <= range.length => {
+            let bytes = frame::read_bytes(stream, head.length).await?;
+            Ok(Ok(EnvelopeBytes { total, bytes }))
+        }
+        (None, Some(rejection)) if head.length == 0 => Ok(Err(rejection)),
+        _ => Err(RequestError::UnexpectedAnswer),
     }
 }
 

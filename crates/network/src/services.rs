@@ -22,9 +22,21 @@ pub(crate) fn start_services(
     server: &RequestServer,
     carried: mpsc::Sender<(Tunnel, Stream)>,
 ) -> JoinSet<()> {
-    let me = parts.identity.hub;
-    let mut control = network.control.clone();
     let mut services = JoinSet::new();
+    start_stream_servers(parts, network, server, &mut services);
+    start_circuit_services(parts, routing, network, carried, &mut services);
+    services.spawn_boxed(clocks::track_clock_offsets(network.clone(), parts.clock.clone()));
+    services
+}
+
+/// Starts a server for each kind of stream.
+fn start_stream_servers(
+    parts: &NetworkParts,
+    network: &NetworkHandle,
+    server: &RequestServer,
+    services: &mut JoinSet<()>,
+) {
+    let mut control = network.control.clone();
 
     // `accept` fails only if the protocol already has a server.
     for kind in StreamKind::ALL {
@@ -39,6 +51,18 @@ pub(crate) fn start_services(
             services.spawn_boxed(server.run(incoming));
         }
     }
+}
+
+/// Starts the tasks for circuits: connections that one hub forwards between two others.
+fn start_circuit_services(
+    parts: &NetworkParts,
+    routing: &Routing,
+    network: &NetworkHandle,
+    carried: mpsc::Sender<(Tunnel, Stream)>,
+    services: &mut JoinSet<()>,
+) {
+    let me = parts.identity.hub;
+    let mut control = network.control.clone();
 
     // Forward traffic between other hubs. This always runs, because a new roster may grant the role at any time.
     if let Ok(incoming) = control.accept(CARRY_PROTOCOL) {
@@ -50,15 +74,7 @@ pub(crate) fn start_services(
     if routing.use_carriers
         && let Ok(incoming) = control.accept(CARRIED_PROTOCOL)
     {
-        services.spawn_boxed(carrier::accept_circuits(
-            me,
-            network.clone(),
-            parts.membership.clone(),
-            incoming,
-            carried,
-        ));
+        let membership = parts.membership.clone();
+        services.spawn_boxed(carrier::accept_circuits(me, network.clone(), membership, incoming, carried));
     }
-
-    services.spawn_boxed(clocks::track_clock_offsets(network.clone(), parts.clock.clone()));
-    services
 }

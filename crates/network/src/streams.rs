@@ -103,23 +103,33 @@ impl StreamServer {
         running.spawn_boxed(async move {
             // Freed however the task ends, also by a panic.
             let _slot = slot;
-
-            let serving = async {
-                match kind {
-                    StreamKind::Entries => serve_entries(&server, peer, &mut stream).await,
-                    StreamKind::Envelopes => serve_envelopes(&server, peer, &mut stream).await,
-                    StreamKind::Deliver => serve_delivery(&server, peer, &mut stream).await,
-                    StreamKind::Receipts => serve_receipts(&server, peer, &mut stream).await,
-                    StreamKind::Time => respond(&mut stream, Ok(clock())).await,
-                }
-            };
-
-            match tokio::time::timeout(STREAM_LIFETIME_MAX, serving).await {
-                Ok(Ok(())) => {}
-                Ok(Err(error)) => tracing::debug!(hub = %peer.hub, ?kind, %error, "stream ended early"),
-                Err(_) => tracing::debug!(hub = %peer.hub, ?kind, "stream closed: it exceeded the maximum lifetime"),
-            }
+            serve_within_lifetime(kind, &server, &clock, peer, &mut stream).await;
         });
+    }
+}
+
+/// Answers the request on a stream of the given kind, and gives up after [`STREAM_LIFETIME_MAX`].
+async fn serve_within_lifetime(
+    kind: StreamKind,
+    server: &RequestServer,
+    clock: &Clock,
+    peer: Peer,
+    stream: &mut Stream,
+) {
+    let serving = async {
+        match kind {
+            StreamKind::Entries => serve_entries(server, peer, stream).await,
+            StreamKind::Envelopes => serve_envelopes(server, peer, stream).await,
+            StreamKind::Deliver => serve_delivery(server, peer, stream).await,
+            StreamKind::Receipts => serve_receipts(server, peer, stream).await,
+            StreamKind::Time => respond(stream, Ok(clock())).await,
+        }
+    };
+
+    match tokio::time::timeout(STREAM_LIFETIME_MAX, serving).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => tracing::debug!(hub = %peer.hub, ?kind, %error, "stream ended early"),
+        Err(_) => tracing::debug!(hub = %peer.hub, ?kind, "stream closed: it exceeded the maximum lifetime"),
     }
 }
 
@@ -167,26 +177,33 @@ async fn serve_envelopes(server: &RequestServer, peer: Peer, stream: &mut Stream
     // Read in batches, and give the pool's slot back in between.
     let mut buffered = BufWriter::with_capacity(frame::CHUNK_BYTES, stream);
     while !ranges.is_empty() {
-        let Ok((responses, remaining_ranges)) =
-            server.run_blocking(move |serve| read_range_batch(serve, &peer, ranges)).await
-        else {
+        let batch = server.run_blocking(move |serve| read_range_batch(serve, &peer, ranges)).await;
+        let Ok((responses, remaining_ranges)) = batch else {
             return close_with_frame(&mut buffered, &Frame::Refused(RequestRejection::Failed)).await;
         };
         ranges = remaining_ranges;
 
         for response in responses {
-            let (head, bytes) = match response {
-                Ok(EnvelopeBytes { total, bytes }) => {
-                    (RangeHead { total: Some(total), length: bytes.len() as u64, refusal: None }, bytes)
-                }
-                Err(refusal) => (RangeHead { total: None, length: 0, refusal: Some(refusal) }, Vec::new()),
-            };
-            frame::write_message_unflushed(&mut buffered, &head).await?;
-            frame::write_bytes_unflushed(&mut buffered, &bytes).await?;
+            write_range_response(&mut buffered, response).await?;
         }
     }
 
     close_with_frame(&mut buffered, &Frame::End).await
+}
+
+/// Writes the head of one range, followed by its bytes unless it is refused.
+async fn write_range_response(
+    out: &mut BufWriter<&mut Stream>,
+    response: Result<EnvelopeBytes, RequestRejection>,
+) -> Result<(), FrameError> {
+    let (head, bytes) = match response {
+        Ok(EnvelopeBytes { total, bytes }) => {
+            (RangeHead { total: Some(total), length: bytes.len() as u64, refusal: None }, bytes)
+        }
+        Err(refusal) => (RangeHead { total: None, length: 0, refusal: Some(refusal) }, Vec::new()),
+    };
+    frame::write_message_unflushed(out, &head).await?;
+    frame::write_bytes_unflushed(out, &bytes).await
 }
 
 /// Serves ranges until the per-request size limit has been read, and returns the remaining ranges. Many small ranges thus share one

@@ -305,17 +305,10 @@ impl SwarmTask {
     /// Tracks a new connection, or closes it if the roster no longer allows its peer or the hub that carries it.
     fn on_connection_established(&mut self, peer: PeerId, connection: ConnectionId, endpoint: &ConnectedPoint) {
         let carrier = Tunnel::parse_carrier(endpoint.get_remote_address());
-        let membership = self.membership.borrow().clone();
-
-        // Check again: a roster change since admission would have missed this connection, which was not yet tracked.
-        let is_path_allowed = carrier.is_none_or(|hub| membership.may_carry(&hub));
-        let session = match self.swarm.behaviour().full.session(peer, connection) {
-            Some(session) if is_path_allowed && session.stands(&membership) => session.clone(),
-            _ => {
-                self.swarm.close_connection(connection);
-                self.dialling.handle_dial_failure(&mut self.swarm, connection, &DialError::Aborted);
-                return;
-            }
+        let Some(session) = self.find_valid_session(peer, connection, carrier) else {
+            self.swarm.close_connection(connection);
+            self.dialling.handle_dial_failure(&mut self.swarm, connection, &DialError::Aborted);
+            return;
         };
 
         let hub = session.hub;
@@ -328,6 +321,21 @@ impl SwarmTask {
         self.connections.insert(connection, live);
         self.dialling.handle_session_established(hub, connection);
         self.update_peer_table(hub);
+    }
+
+    /// Returns a new connection's session if the current roster allows its peer and its carrier.
+    fn find_valid_session(
+        &self,
+        peer: PeerId,
+        connection: ConnectionId,
+        carrier: Option<HubId>,
+    ) -> Option<AuthenticatedPeer> {
+        // Check again: a roster change since admission would have missed this connection, which was not yet tracked.
+        let membership = self.membership.borrow().clone();
+        if carrier.is_some_and(|hub| !membership.may_carry(&hub)) {
+            return None;
+        }
+        self.swarm.behaviour().full.session(peer, connection).filter(|session| session.stands(&membership)).cloned()
     }
 
     /// Puts the hub's best session in the peer table. Prefers a full one, since a stolen, replaced key can still get a limited one.
@@ -401,17 +409,7 @@ impl SwarmTask {
     /// Answers a peer's roster request in the background, or passes a response to the caller that waits for it.
     fn on_roster_event(&mut self, event: Event<RosterRequest, RosterResponse>) {
         let Some((peer, request, channel)) = dispatch_event(&mut self.roster_requests, event) else { return };
-
-        let too_many = match &request {
-            RosterRequest::After(_) | RosterRequest::Policy(_) => false,
-            RosterRequest::Push(rosters) => rosters.len() > ROSTERS_PER_MESSAGE_MAX,
-            RosterRequest::Suspensions(all) => all.len() > SUSPENSIONS_PER_MESSAGE_MAX,
-        };
-        let admission = match self.check_request_limits(&peer, select_rate_limit(&request)) {
-            Ok(_) if too_many => Err(RequestRejection::Invalid),
-            admission => admission,
-        };
-        let peer = match admission {
+        let peer = match self.admit_roster_request(&peer, &request) {
             Ok(peer) => peer,
             Err(refusal) => {
                 return self.send_response(OutgoingResponse::Roster(channel, RosterResponse::Refused(refusal)));
@@ -423,6 +421,17 @@ impl SwarmTask {
             let answer = server.run_blocking(move |serve| serve.roster(&peer, request)).await;
             OutgoingResponse::Roster(channel, answer.unwrap_or_else(RosterResponse::Refused))
         });
+    }
+
+    /// Checks a roster request against the peer's limits, and then against the limit on its items.
+    fn admit_roster_request(&self, peer: &PeerId, request: &RosterRequest) -> Result<Peer, RequestRejection> {
+        let peer = self.check_request_limits(peer, select_rate_limit(request))?;
+        let has_too_many = match request {
+            RosterRequest::After(_) | RosterRequest::Policy(_) => false,
+            RosterRequest::Push(rosters) => rosters.len() > ROSTERS_PER_MESSAGE_MAX,
+            RosterRequest::Suspensions(all) => all.len() > SUSPENSIONS_PER_MESSAGE_MAX,
+        };
+        if has_too_many { Err(RequestRejection::Invalid) } else { Ok(peer) }
     }
 
     /// The requesting peer, if it is within the concurrency and rate limits.

@@ -277,11 +277,15 @@ impl AuthenticatedPeer {
             return is_active && (has_same_roster || self.roster_version < membership.version);
         }
 
-        // End a limited session if a new hello could give a full one: the peer is active again, or our rosters now match. If we
-        // have overtaken the peer's roster, the peer may have advanced too, which only a new hello reveals.
+        // End a limited session if a new hello could give a full one.
+        !(is_active && self.may_share_roster(membership, has_same_roster))
+    }
+
+    /// Returns whether a new hello could find equal rosters, and so turn a limited session into a full one.
+    fn may_share_roster(&self, membership: &Membership, has_same_roster: bool) -> bool {
+        // If we have overtaken the peer's roster, the peer may have advanced too, which only a new hello reveals.
         let is_overtaken = self.roster == RosterRelation::PeerAhead && membership.version > self.roster_version;
-        let could_be_full = is_active && (self.roster == RosterRelation::Same || has_same_roster || is_overtaken);
-        !could_be_full
+        self.roster == RosterRelation::Same || has_same_roster || is_overtaken
     }
 }
 

@@ -123,14 +123,8 @@ async fn upgrade_connection<S: handshake::Socket + 'static>(
 
     let handshake = authenticate(&handshaker, &slots, stream, &endpoint);
     let outcome = tokio::time::timeout(Duration::from_secs(HANDSHAKE_SECONDS_MAX), handshake).await;
-    let (session, tls) = match outcome.unwrap_or(Err(HandshakeError::TimedOut)) {
-        Ok(authenticated) => authenticated,
-        Err(error) => {
-            let cause = std::error::Error::source(&error).map(ToString::to_string);
-            tracing::debug!(?role, %error, cause, "connection refused");
-            return Err(error);
-        }
-    };
+    let (session, tls) =
+        outcome.unwrap_or(Err(HandshakeError::TimedOut)).inspect_err(|error| log_refusal(role, error))?;
 
     // Yamux is fixed by the TLS handshake (ALPN), so there is no protocol name to negotiate.
     let tls = coalesce::CoalescingStream::new(tls, BUFFER_BYTES);
@@ -145,6 +139,12 @@ async fn upgrade_connection<S: handshake::Socket + 'static>(
     let peer = peer_id(&session.key);
     sessions.insert(ConnectionRoute::from(&endpoint), session);
     Ok((peer, StreamMuxerBox::new(muxer)))
+}
+
+/// Logs a failed handshake with its cause.
+fn log_refusal(role: Role, error: &HandshakeError) {
+    let cause = std::error::Error::source(error).map(ToString::to_string);
+    tracing::debug!(?role, %error, cause, "connection refused");
 }
 
 /// Waiting for a slot counts towards the timeout, so that a flood of half-open connections drains in time.

@@ -57,7 +57,12 @@ impl<'a> CertificateProfile<'a> {
         if !(self.is_valid_name)(&names) {
             return Err(ProfileError::Name);
         }
+        self.check_leaf_usage(&certificate)
+    }
 
+    /// Checks that a leaf has exactly the profile's purposes, may only sign, and is not a CA.
+    fn check_leaf_usage(&self, certificate: &Certificate) -> Result<(), ProfileError> {
+        let tbs = certificate.tbs_certificate();
         let Ok(Some((is_critical, ExtendedKeyUsage(mut purposes)))) = tbs.get_extension::<ExtendedKeyUsage>() else {
             return Err(ProfileError::ExtendedKeyUsage);
         };

@@ -98,21 +98,14 @@ impl RevocationList {
         let issuer = Certificate::from_der(issuer).map_err(|_| ListError::Issuer)?;
         check_signature(&list, &issuer, algorithms)?;
 
+        // A critical extension would mark the list as partial, and only a complete one is of use.
         let tbs = list.tbs_cert_list;
         let extensions = tbs.crl_extensions.unwrap_or_default();
         if extensions.iter().any(|extension| extension.critical) {
             return Err(ListError::Partial);
         }
         let number = find_extension::<CrlNumber>(&extensions).ok_or(ListError::Number)?;
-
-        // CAs can share a name, so the list must also identify the issuer's key.
-        let authority = find_extension::<AuthorityKeyIdentifier>(&extensions).ok_or(ListError::Issuer)?;
-        let Ok(Some((_, issuer_key_id))) = issuer.tbs_certificate().get_extension::<SubjectKeyIdentifier>() else {
-            return Err(ListError::Issuer);
-        };
-        if authority.key_identifier != Some(issuer_key_id.0) {
-            return Err(ListError::Issuer);
-        }
+        check_authority_key(&extensions, &issuer)?;
 
         if tbs.this_update.to_unix_duration().as_secs() > now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX) {
             return Err(ListError::FromTheFuture);
@@ -132,6 +125,15 @@ impl RevocationList {
     pub fn follows(&self, other: &Self) -> bool {
         (self.number.0.len(), &self.number) > (other.number.0.len(), &other.number)
     }
+}
+
+/// Checks that a list identifies the issuer's key, because CAs can share a name.
+fn check_authority_key(extensions: &[Extension], issuer: &Certificate) -> Result<(), ListError> {
+    let authority = find_extension::<AuthorityKeyIdentifier>(extensions).ok_or(ListError::Issuer)?;
+    let Ok(Some((_, issuer_key_id))) = issuer.tbs_certificate().get_extension::<SubjectKeyIdentifier>() else {
+        return Err(ListError::Issuer);
+    };
+    if authority.key_identifier == Some(issuer_key_id.0) { Ok(()) } else { Err(ListError::Issuer) }
 }
 
 /// Checks that `issuer` may sign revocation lists, and has signed `list` with one of `algorithms`.

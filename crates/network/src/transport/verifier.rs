@@ -15,7 +15,7 @@ use rustls::{
 use webpki::{EndEntityCert, KeyUsage};
 use x509_cert::ext::pkix::SubjectAltName;
 
-use super::membership::{MembershipReader, sha256};
+use super::membership::{Member, Membership, MembershipReader, sha256};
 use super::profile::{CertificateProfile, ProfileError, is_domain};
 use super::revocation::Serial;
 
@@ -72,6 +72,7 @@ impl PeerVerifier {
             return Err(certificate_error(CertificateRefused::NotAdmitted));
         }
 
+        // The leaf must name this hub's domain, and chain to the consortium's root.
         let names_member = |names: &SubjectAltName| is_domain(names, &member.domain);
         let profile = CertificateProfile::new_for_hub(ALL, &names_member);
         let profile_error = |rule| certificate_error(CertificateRefused::Profile(rule));
@@ -82,17 +83,21 @@ impl PeerVerifier {
         profile.check_path(&certificate, &intermediates, &roots, now, usage).map_err(profile_error)?;
 
         // Checked after the path, so that a forged certificate cannot trigger this alarm. The hello then limits the session.
-        let serial = Serial::new(certificate.serial());
-        let revocations = membership.revocations();
-        if revocations.refuses(&serial, membership.version) && revocations.note(member.hub, serial) {
-            tracing::error!(
-                hub = %member.hub,
-                domain = member.domain,
-                "the issuing CA has revoked this hub's certificate: it receives only rosters until it presents a new \
-                 certificate or a newer roster lists its key"
-            );
-        }
+        report_if_revoked(&membership, member, Serial::new(certificate.serial()));
         Ok(())
+    }
+}
+
+/// Raises an alarm the first time that a hub presents a revoked certificate.
+fn report_if_revoked(membership: &Membership, member: &Member, serial: Serial) {
+    let revocations = membership.revocations();
+    if revocations.refuses(&serial, membership.version) && revocations.note(member.hub, serial) {
+        tracing::error!(
+            hub = %member.hub,
+            domain = member.domain,
+            "the issuing CA has revoked this hub's certificate: it receives only rosters until it presents a new \
+             certificate or a newer roster lists its key"
+        );
     }
 }
 
