@@ -62,7 +62,7 @@ pub struct BenignEntryArguments {
     #[arg(long, value_name = "TEXT")]
     reason: String,
     /// Expire after this time, such as `12h` or `90d` [default: never].
-    #[arg(long, value_name = "DURATION", value_parser = duration::seconds)]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_seconds)]
     expires: Option<u64>,
 }
 
@@ -95,14 +95,8 @@ fn import_lists(
 
     let mut answer = BenignResponse::default();
     let mut exit_code = ExitCode::Ok;
-    let query = QueryStringBuilder::from_parameter("reason", Some(&options.reason))
-        .with_parameter("expires_in_s", options.expires);
-    let import_one = |path: &Path| -> Result<BenignResponse, CommandError> {
-        Ok(client.upload("/v1/benign/lists", query.clone(), files::read(path, LIST_BYTES_MAX)?)?)
-    };
-
     for path in &lists {
-        match import_one(path) {
+        match import_list(client, path, options) {
             Ok(imported) => {
                 answer.entries.extend(imported.entries);
                 answer.warnings.extend(imported.warnings);
@@ -119,6 +113,17 @@ fn import_lists(
         format!("Imported:\n{}{}", render_entry_table(&answer.entries), format_warning_lines(&answer.warnings))
     });
     Ok(exit_code)
+}
+
+/// Uploads one list of benign values.
+fn import_list(
+    client: &ControlClient,
+    path: &Path,
+    options: &BenignEntryArguments,
+) -> Result<BenignResponse, CommandError> {
+    let query = QueryStringBuilder::from_parameter("reason", Some(&options.reason))
+        .with_parameter("expires_in_s", options.expires);
+    Ok(client.upload("/v1/benign/lists", query, files::read(path, LIST_BYTES_MAX)?)?)
 }
 
 /// Replaces each directory with the warning lists in it. A directory without any is an error.

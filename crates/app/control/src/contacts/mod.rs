@@ -55,20 +55,7 @@ async fn handle_change(State(control): RouteState, body: Body) -> ApiResult<Cont
     let request: ContactsRequest =
         serde_json::from_slice(&body).map_err(|_| ServiceError::usage("invalid contacts request"))?;
 
-    let contacts = match request {
-        ContactsRequest::State { contacts } if contacts.is_empty() => {
-            return Err(ServiceError::usage("the contact list is empty")
-                .hint("to remove all contacts, run `cresset contacts erase`")
-                .into());
-        }
-        ContactsRequest::State { contacts } => contacts.into_iter().map(Contact::from).collect(),
-        ContactsRequest::Renew => match control.load_own_card()? {
-            Some(card) if !card.contacts.is_empty() => card.contacts,
-            _ => return Err(ServiceError::not_found_text("this hub has not set any contacts").hint(STATE).into()),
-        },
-        ContactsRequest::Erase => Vec::new(),
-    };
-
+    let contacts = control.resolve_new_contacts(request)?;
     let card = ContactCard { confirmed: control.log.now(), contacts };
     card.check().map_err(ServiceError::usage)?;
     contacts::set_own_card(&control.sync, &card.to_bytes())?;
@@ -90,11 +77,9 @@ async fn handle_encrypted_copy(
         return Err(ServiceError::usage(format!("`{to}` is listed as {role}, which may not read contacts")).into());
     }
 
-    let stored = control.store.contacts()?;
-    let cards =
-        stored.iter().map(|stored| Ok((stored.hub, parse_card(stored)?))).collect::<Result<_, ServiceError>>()?;
-    let directory = ContactDirectory { cards };
+    let directory = control.load_directory()?;
 
+    // The encryption is bound to the consortium, the sender and the recipient.
     let consortium = control.log.consortium;
     let from = control.log.me;
     let info = SealedContactDirectory::info(Suite::Hybrid2026, &consortium, &from, &to);
@@ -110,6 +95,31 @@ async fn handle_encrypted_copy(
 const CONFIRM_SECONDS: u64 = 180 * SECONDS_PER_DAY;
 
 impl ContactService {
+    /// Returns the contacts that this hub is to have after a request.
+    fn resolve_new_contacts(&self, request: ContactsRequest) -> Result<Vec<Contact>, ServiceError> {
+        let contacts = match request {
+            ContactsRequest::State { contacts } if contacts.is_empty() => {
+                return Err(ServiceError::usage("the contact list is empty")
+                    .hint("to remove all contacts, run `cresset contacts erase`"));
+            }
+            ContactsRequest::State { contacts } => contacts.into_iter().map(Contact::from).collect(),
+            ContactsRequest::Renew => match self.load_own_card()? {
+                Some(card) if !card.contacts.is_empty() => card.contacts,
+                _ => return Err(ServiceError::not_found_text("this hub has not set any contacts").hint(STATE)),
+            },
+            ContactsRequest::Erase => Vec::new(),
+        };
+        Ok(contacts)
+    }
+
+    /// Loads the contact cards of all hubs.
+    fn load_directory(&self) -> Result<ContactDirectory, ServiceError> {
+        let stored = self.store.contacts()?;
+        let cards =
+            stored.iter().map(|stored| Ok((stored.hub, parse_card(stored)?))).collect::<Result<_, ServiceError>>()?;
+        Ok(ContactDirectory { cards })
+    }
+
     /// The contacts of all hubs, sorted by country.
     pub fn list_contacts(&self) -> Result<ContactsResponse, ServiceError> {
         let roster = self.log.membership.snapshot().roster.clone();

@@ -23,8 +23,23 @@ pub fn render_list(answer: &ContributionList) -> String {
 
 /// Renders a contribution's content and the possible next steps.
 pub fn render_contribution(answer: &ContributionResponse) -> String {
-    let ContributionSummary { id, event, version, title, account, organisation, since, taken, media_type } =
-        &answer.summary;
+    let ContributionSummary { id, media_type, .. } = &answer.summary;
+
+    // Only MISP events have no media type, and only their authors can read why they were refused.
+    let refusal = if media_type.is_some() { "deletes it" } else { "rejects it and tells its author why" };
+    format!(
+        "{}\n{}\nWhat you can do\n\
+             * `cresset contribution publish {id} --dry-run` says who would get what\n\
+             * `cresset contribution publish {id}` publishes it\n\
+             * `cresset contribution refuse {id} --reason ...` {refusal}\n",
+        render_facts(answer),
+        render_units(answer)
+    )
+}
+
+/// Renders who contributed what, and which stored objects it would replace.
+fn render_facts(answer: &ContributionResponse) -> String {
+    let ContributionSummary { event, version, title, account, organisation, since, taken, .. } = &answer.summary;
 
     let mut facts = Table::new(0);
     facts.add_row(["event", &format!("{event} version {version}")]);
@@ -41,7 +56,11 @@ pub fn render_contribution(answer: &ContributionResponse) -> String {
     if *taken {
         facts.add_row(["UUID", "already used by another owner's object: reject this contribution. Do not mention that object to the author, who may not be allowed to see it"]);
     }
+    facts.render()
+}
 
+/// Renders a row for each unit of a contribution.
+fn render_units(answer: &ContributionResponse) -> String {
     let mut units = Table::with_heading(0, &["unit", "tlp", "what", "value"]);
     for contributed in &answer.units {
         units.add_row([
@@ -51,17 +70,7 @@ pub fn render_contribution(answer: &ContributionResponse) -> String {
             &contributed.value,
         ]);
     }
-
-    // Only MISP events have no media type, and only their authors can read why they were refused.
-    let refusal = if media_type.is_some() { "deletes it" } else { "rejects it and tells its author why" };
-    format!(
-        "{}\n{}\nWhat you can do\n\
-         * `cresset contribution publish {id} --dry-run` says who would get what\n\
-         * `cresset contribution publish {id}` publishes it\n\
-         * `cresset contribution refuse {id} --reason ...` {refusal}\n",
-        facts.render(),
-        units.render()
-    )
+    units.render()
 }
 
 pub(crate) fn render_refusal(line: &ContributionSummary) -> String {

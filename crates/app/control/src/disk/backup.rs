@@ -44,6 +44,7 @@ pub fn back_up(
     directory: &Path,
     now: UnixSeconds,
 ) -> Result<BackupResponse, StoreError> {
+    // A backup holds the store, the folders beside it, and the keys that are kept on disk.
     let name = format_backup_name(now);
     let paths = FOLDERS.map(|folder| (folder, store.path().with_file_name(folder)));
     let mut folders: Vec<(&str, &Path)> = paths.iter().map(|(folder, path)| (*folder, path.as_path())).collect();
@@ -63,24 +64,8 @@ pub fn back_up(
     {
         warnings.push(format!("the backup is complete, but its time cannot be recorded for monitoring: {error}"));
     }
-
-    // Erasures and operator actions must also survive the restore of an earlier backup in this directory.
-    if let Err(error) = copy_to_backups(store, directory) {
-        warnings.push(format!("restoring an earlier backup could bring back data that was erased since: {error}"));
-    }
-    if let Err(error) = journal::back_up(data_dir.fence_dir(), directory) {
-        warnings.push(format!("restoring an earlier backup may undo later operator actions: {error}"));
-    }
-
-    if let Some(loss) = unreadable::format_summary(store.unreadable()) {
-        warnings.push(format!("{loss}, in this backup too; keep the earlier backups"));
-    }
-    for path in other_key_copies(directory, &name)? {
-        warnings.push(format!(
-            "{} holds data keys of earlier backups that this hub no longer has. Erasures do not apply to it: delete it with those backups",
-            path.display()
-        ));
-    }
+    warnings.extend(back_up_decisions(store, data_dir, directory));
+    warnings.extend(list_content_warnings(store, directory, &name)?);
 
     // Report an attachment error only now, so that the list of erased values is backed up even if attachments do not fit.
     let attachment_copy = attachment_copy?;
@@ -91,6 +76,34 @@ pub fn back_up(
         bytes: response.bytes + attachment_copy.bytes,
         ..response
     })
+}
+
+/// Copies erasures and operator actions, so that they also survive the restore of an earlier backup in this
+/// directory. Returns a warning for each failure.
+fn back_up_decisions(store: &Store, data_dir: &DataDir, directory: &Path) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if let Err(error) = copy_to_backups(store, directory) {
+        warnings.push(format!("restoring an earlier backup could bring back data that was erased since: {error}"));
+    }
+    if let Err(error) = journal::back_up(data_dir.fence_dir(), directory) {
+        warnings.push(format!("restoring an earlier backup may undo later operator actions: {error}"));
+    }
+    warnings
+}
+
+/// Warns of unreadable objects in a backup, and of old data keys beside it.
+fn list_content_warnings(store: &Store, directory: &Path, name: &str) -> Result<Vec<String>, StoreError> {
+    let mut warnings = Vec::new();
+    if let Some(loss) = unreadable::format_summary(store.unreadable()) {
+        warnings.push(format!("{loss}, in this backup too; keep the earlier backups"));
+    }
+    for path in other_key_copies(directory, name)? {
+        warnings.push(format!(
+            "{} holds data keys of earlier backups that this hub no longer has. Erasures do not apply to it: delete it with those backups",
+            path.display()
+        ));
+    }
+    Ok(warnings)
 }
 
 /// If the journal of operator actions is lost, lists what to repeat. Call it before the hub starts and creates a new journal.
@@ -109,6 +122,12 @@ pub fn journal_warning(fence_dir: &Path) -> Option<String> {
 
 /// Warnings about data that a restore did not recover, and about later decisions that it undid.
 pub fn restore_warnings(restored: &RestoreOutcome, data_dir: &Path) -> Vec<String> {
+    [describe_missing_data(restored, data_dir), describe_undone_decisions(restored), describe_special_files(restored)]
+        .concat()
+}
+
+/// Warns of what is neither in the backup nor left on this disk.
+fn describe_missing_data(restored: &RestoreOutcome, data_dir: &Path) -> Vec<String> {
     let mut warnings = Vec::new();
     if !restored.manifest.has_data_keys() && !data_dir.join("erase/kek").exists() {
         warnings.push(
@@ -126,12 +145,16 @@ pub fn restore_warnings(restored: &RestoreOutcome, data_dir: &Path) -> Vec<Strin
                 .to_owned(),
         );
     }
+    warnings
+}
 
-    warnings.push(
+/// Lists the commands that an operator must repeat, because the restore undid them.
+fn describe_undone_decisions(restored: &RestoreOutcome) -> Vec<String> {
+    let mut warnings = vec![
         "items that were pending at the time of the backup are pending again: repeat any later `review drop`, `review \
          answer`, `contribution refuse` and `withdrawals confirm`"
             .to_owned(),
-    );
+    ];
     if restored.data_keys {
         warnings.push(
             "the data keys are those of the backup: repeat any later `contacts state`, `contacts erase` and `match refresh`. \
@@ -139,7 +162,12 @@ pub fn restore_warnings(restored: &RestoreOutcome, data_dir: &Path) -> Vec<Strin
                 .to_owned(),
         );
     }
+    warnings
+}
 
+/// Lists the files that the restore left alone, moved aside or found damaged.
+fn describe_special_files(restored: &RestoreOutcome) -> Vec<String> {
+    let mut warnings = Vec::new();
     if !restored.kept.is_empty() {
         warnings.push(format!("kept as found on this disk, not taken from the backup: {}", restored.kept.join(", ")));
     }

@@ -24,13 +24,17 @@ pub fn render_fsck(answer: &FsckResponse) -> String {
         text.push_str("No damage found.\n");
         return text;
     }
+    text + &render_findings(answer) + suggest_next_step(answer)
+}
 
+/// Renders the damage as a table, with advice on lost data keys.
+fn render_findings(answer: &FsckResponse) -> String {
     let mut table = Table::with_heading(0, &["log", "part", "leaves", "is", "remedy"]);
     for finding in &answer.findings {
         let log = finding.log.as_deref().unwrap_or("all");
         table.add_row([log, &finding.part, &format_leaf_range(finding), &finding.fault, &finding.remedy]);
     }
-    text.push_str(&table.render());
+    let mut text = table.render();
 
     if answer.findings.iter().any(FsckFinding::is_lost_key) {
         text.push_str(&format!(
@@ -40,16 +44,18 @@ pub fn render_fsck(answer: &FsckResponse) -> String {
             answer.unreadable_objects
         ));
     }
+    text
+}
 
-    // End with the next step. A repair cannot recover attachments, so it is not suggested for them alone.
-    text.push_str(match &answer.repair {
+/// Says what to do about the damage. A repair cannot recover attachments, so it is not suggested for them alone.
+fn suggest_next_step(answer: &FsckResponse) -> &'static str {
+    match &answer.repair {
         None if answer.findings.iter().all(|finding| finding.part == ATTACHMENT_PART) => "",
         Some(_) => {
             "Start the node: it fetches the missing data from its peers, and does not serve that data until then.\n"
         }
         None => "Stop the node and run `cresset log fsck --repair`.\n",
-    });
-    text
+    }
 }
 
 fn render_repair(repair: &RepairResponse) -> String {

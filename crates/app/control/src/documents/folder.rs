@@ -46,11 +46,7 @@ fn find_files_by_ending(root: &Path, endings: &[&str], with_subfolders: bool) ->
         let read_error = |source| CommandError::file_error(&folder, source);
         for entry in fs::read_dir(&folder).map_err(read_error)? {
             let entry = entry.map_err(read_error)?;
-            let name = entry.file_name().to_string_lossy().to_lowercase();
-            let name = name.strip_suffix(".gz").unwrap_or(&name);
-            if name.starts_with('.') || name == MANIFEST {
-                continue;
-            }
+            let Some(name) = normalise_file_name(&entry) else { continue };
 
             // Links to folders are not followed: they can form a loop.
             if with_subfolders && entry.file_type().map_err(read_error)?.is_dir() {
@@ -68,4 +64,14 @@ fn find_files_by_ending(root: &Path, endings: &[&str], with_subfolders: bool) ->
 
     files.sort();
     Ok(files)
+}
+
+/// Returns a name in lower case and without `.gz`, or `None` for a hidden file or a feed's manifest.
+fn normalise_file_name(entry: &fs::DirEntry) -> Option<String> {
+    let name = entry.file_name().to_string_lossy().to_lowercase();
+    let name = name.strip_suffix(".gz").unwrap_or(&name);
+    if name.starts_with('.') || name == MANIFEST {
+        return None;
+    }
+    Some(name.to_owned())
 }

@@ -34,7 +34,7 @@ pub struct FileOptions {
     #[arg(long, value_name = "TEXT")]
     pub(crate) title: Option<String>,
     /// Code page of a list that is not Unicode, such as windows-1250 or iso-8859-2 [default: detected].
-    #[arg(long, value_name = "NAME", value_parser = validated::<CodePage>)]
+    #[arg(long, value_name = "NAME", value_parser = validate_option::<CodePage>)]
     pub(crate) encoding: Option<String>,
     /// With --format file: publish a file that the hub cannot inspect for TLP labels, such as an archive, a scan or an encrypted
     /// document. Check it yourself first.
@@ -43,10 +43,10 @@ pub struct FileOptions {
     /// Set the meaning of a list column, by header or number: indicator, type, comment, label, victim, detection, benign,
     /// reference, category, date, first-seen, last-seen, valid-until, range-end, ignore, or a type such as domain. Repeatable.
     /// Never overrides a restriction found in the column.
-    #[arg(long = "column", value_name = "NAME=MEANING", value_parser = validated::<ColumnChoice>)]
+    #[arg(long = "column", value_name = "NAME=MEANING", value_parser = validate_option::<ColumnChoice>)]
     pub(crate) columns: Vec<String>,
     /// When the values of a list were seen, for those without a date (2026-03-04, 2026-03-04T12:00:00Z) [default: now].
-    #[arg(long, value_name = "DATE", value_parser = validated::<ListDate>)]
+    #[arg(long, value_name = "DATE", value_parser = validate_option::<ListDate>)]
     pub(crate) seen: Option<String>,
     /// Treat the list as the next edition of this feed. Each edition replaces the last, so values that it drops are unblocked.
     #[arg(long, value_name = "NAME", conflicts_with = "seen")]
@@ -122,16 +122,9 @@ impl ValidatedFiles {
             }
 
             match imported.and_then(|imported| validate_document(&path, imported)) {
-                Ok(mut document) => {
-                    document.inputs = inputs::read_sidecar(&path)?;
+                Ok(document) => {
                     total_bytes += document.bytes;
-
-                    // To bound memory, later files are read again before they are sent. A pipe cannot be read twice.
-                    let exceeds_cache = !result.files.is_empty() && total_bytes > BATCH_BYTES;
-                    if exceeds_cache && path.is_file() && path != Path::new("-") {
-                        document.text = None;
-                    }
-                    result.files.push(document);
+                    result.add_file(document, total_bytes)?;
                 }
                 Err(error) => result.failed.push(file_intake_error(&path, &error)),
             }
@@ -149,6 +142,20 @@ impl ValidatedFiles {
 
         result.files.sort_by_key(|document| document.media_type);
         Ok(result)
+    }
+
+    /// Adds a valid file. `total_bytes` is the size of all valid files so far, including this one.
+    fn add_file(&mut self, mut document: ValidatedFile, total_bytes: usize) -> Result<(), CommandError> {
+        let path = &document.path;
+        document.inputs = inputs::read_sidecar(path)?;
+
+        // To bound memory, later files are read again before they are sent. A pipe cannot be read twice.
+        let exceeds_cache = !self.files.is_empty() && total_bytes > BATCH_BYTES;
+        if exceeds_cache && path.is_file() && path != Path::new("-") {
+            document.text = None;
+        }
+        self.files.push(document);
+        Ok(())
     }
 
     fn import(&self, file: Vec<u8>, path: &Path) -> Result<DocumentWithLayout<'_>, IntakeError> {
@@ -223,21 +230,7 @@ impl ValidatedFiles {
                 return Err(CommandError::input_error(path, cause, "plan fewer files at a time"));
             }
 
-            let text = match &document.text {
-                Some(text) => Cow::Borrowed(text),
-                None => {
-                    // The file was not kept in memory after it was validated.
-                    let imported = self.import(files::read(path, DOCUMENT_BYTES_MAX)?, path);
-                    let (imported, layout) = imported.map_err(|error| file_intake_error(path, &error))?;
-                    // The user's decision applies only to the content that was first read.
-                    if layout != document.layout {
-                        let cause = "it changed while it was being published";
-                        return Err(CommandError::input_error(path, cause, "publish it again"));
-                    }
-                    Cow::Owned(imported.document)
-                }
-            };
-
+            let text = self.load_text(document)?;
             if document.is_held {
                 body.extend(hold_list(&text).map_err(|error| file_intake_error(path, &error))?);
             } else {
@@ -245,6 +238,23 @@ impl ValidatedFiles {
             }
         }
         Ok(body)
+    }
+
+    /// Returns a validated file's document, and reads it again if it was not kept in memory.
+    fn load_text<'d>(&self, document: &'d ValidatedFile) -> Result<Cow<'d, [u8]>, CommandError> {
+        if let Some(text) = &document.text {
+            return Ok(Cow::Borrowed(text));
+        }
+
+        let path = &document.path;
+        let imported = self.import(files::read(path, DOCUMENT_BYTES_MAX)?, path);
+        let (imported, layout) = imported.map_err(|error| file_intake_error(path, &error))?;
+        // The user's decision applies only to the content that was first read.
+        if layout != document.layout {
+            let cause = "it changed while it was being published";
+            return Err(CommandError::input_error(path, cause, "publish it again"));
+        }
+        Ok(Cow::Owned(imported.document))
     }
 
     pub fn path(&self, file: usize) -> &Path {

@@ -54,29 +54,7 @@ impl PolicyExplainer {
     ) -> Result<ExplainResponse, ServiceError> {
         let subject = self.resolve_target(&query, file)?;
         let recipient = self.resolve_recipient(&query.hub)?;
-
-        run_blocking(move || {
-            let (planned, received) = match subject {
-                ExplainTarget::Published(uuid) => {
-                    let published = PublishedVersion::find(&recipient.explainer.publisher, &uuid)?;
-                    let (parsed, parameters) = published.to_object_and_parameters()?;
-                    let decided = recipient.find_releases_with_decision(&published);
-                    let received = decided.iter().flat_map(|(release, at)| release.released_units(*at));
-                    (
-                        publish::plan_as_marked(&recipient.explainer.publisher, parsed, &parameters)?,
-                        Some(received.collect()),
-                    )
-                }
-                ExplainTarget::Document(file, parameters) => (recipient.explainer.plan_file(file, &parameters)?, None),
-            };
-
-            let mut budget = SuggestionBudget::default();
-            let objects =
-                planned.iter().map(|planned| recipient.explain_withheld_units(planned, received.as_ref(), &mut budget));
-            let answer = recipient.build_response(objects.collect::<Result<_, _>>()?);
-            Ok(ExplainResponse { cut_short: budget.are_used_up(), ..answer })
-        })
-        .await
+        run_blocking(move || recipient.suggest_changes_for(subject)).await
     }
 
     fn resolve_target(&self, query: &ExplainQuery, document: Option<Vec<u8>>) -> Result<ExplainTarget, ServiceError> {
@@ -125,6 +103,34 @@ struct ExplainedRecipient {
 }
 
 impl ExplainedRecipient {
+    /// Plans the release of `subject`, and suggests changes for the units that this hub would not get.
+    fn suggest_changes_for(&self, subject: ExplainTarget) -> Result<ExplainResponse, ServiceError> {
+        let (planned, received) = match subject {
+            ExplainTarget::Published(uuid) => {
+                let (planned, received) = self.plan_published_object(&uuid)?;
+                (planned, Some(received))
+            }
+            ExplainTarget::Document(file, parameters) => (self.explainer.plan_file(file, &parameters)?, None),
+        };
+
+        let mut budget = SuggestionBudget::default();
+        let objects =
+            planned.iter().map(|planned| self.explain_withheld_units(planned, received.as_ref(), &mut budget));
+        let answer = self.build_response(objects.collect::<Result<_, _>>()?);
+        Ok(ExplainResponse { cut_short: budget.are_used_up(), ..answer })
+    }
+
+    /// Plans a published object again. Also returns the units that this hub has already received.
+    fn plan_published_object(&self, uuid: &ObjectUuid) -> Result<(Vec<PlannedPublish>, BTreeSet<u32>), ServiceError> {
+        let published = PublishedVersion::find(&self.explainer.publisher, uuid)?;
+        let (parsed, parameters) = published.to_object_and_parameters()?;
+        let planned = publish::plan_as_marked(&self.explainer.publisher, parsed, &parameters)?;
+
+        let decided = self.find_releases_with_decision(&published);
+        let received = decided.iter().flat_map(|(release, at)| release.released_units(*at));
+        Ok((planned, received.collect()))
+    }
+
     fn build_response(&self, objects: Vec<ExplainedObject>) -> ExplainResponse {
         let country = self.hub.country.to_string();
         ExplainResponse { country, domain: self.hub.domain.clone(), objects, cut_short: false }

@@ -88,11 +88,7 @@ fn render_reasons(decision: &ExplainedUnits) -> String {
     // The deciding rule comes first.
     let mut reasons = decision.reasons.iter();
     if let Some(rule) = reasons.next() {
-        let clause = rule.clause.as_ref().map(|clause| format!(", clause {clause}")).unwrap_or_default();
-        table.add_row(["rule", &format!("{} ({}{clause}): {}", rule.id, rule.layer, rule.words)]);
-        if !rule.inputs.is_empty() {
-            table.add_row(["because", &format_inputs(&rule.inputs)]);
-        }
+        add_deciding_rule(&mut table, rule);
     }
     if let Some(at) = decision.decided_at {
         table.add_row(["decided", &format_utc_time(at)]);
@@ -107,6 +103,15 @@ fn render_reasons(decision: &ExplainedUnits) -> String {
     }
 
     table.render()
+}
+
+/// Adds a rule's source and text, and the facts that made it apply.
+fn add_deciding_rule(table: &mut Table, rule: &ExplainedRule) {
+    let clause = rule.clause.as_ref().map(|clause| format!(", clause {clause}")).unwrap_or_default();
+    table.add_row(["rule", &format!("{} ({}{clause}): {}", rule.id, rule.layer, rule.words)]);
+    if !rule.inputs.is_empty() {
+        table.add_row(["because", &format_inputs(&rule.inputs)]);
+    }
 }
 
 /// Formats inputs in the syntax of `cresset policy test` cases.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use cresset_api::client::{ClientError, ControlClient};
-use cresset_api::{CommandResult, Output, files};
+use cresset_api::{CommandError, CommandResult, Output, files};
 use cresset_cli::period;
 use cresset_hub::duration;
 use cresset_hub::text::format_time_span;
@@ -26,16 +26,16 @@ pub struct ExportArguments {
     #[arg(long, value_name = "NUMBER")]
     pub(crate) generation: Option<u32>,
     /// Leave out private records before this time: a duration (24h, 7d), a year, month or day (2026-12-01), or a time, in UTC.
-    #[arg(long, value_name = "TIME", value_parser = period::start)]
+    #[arg(long, value_name = "TIME", value_parser = period::parse_start)]
     pub(crate) since: Option<UnixSeconds>,
     /// Leave out private records after this time. A year, month or day counts in full.
-    #[arg(long, value_name = "TIME", value_parser = period::end)]
+    #[arg(long, value_name = "TIME", value_parser = period::parse_end)]
     pub(crate) until: Option<UnixSeconds>,
     /// Export only the private records that concern this hub: releases to it and receipts of its objects. Repeatable.
     #[arg(long, value_name = "HUB", visible_alias = "concerning")]
     pub(crate) hub: Vec<String>,
     /// First wait up to this long, at most 5m, for connected hubs to confirm the newest leaves [default: 2m; 0 with --json].
-    #[arg(long, value_name = "DURATION", value_parser = duration::seconds)]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_seconds)]
     pub(crate) wait: Option<u64>,
     /// Add the titles of the released objects, except TLP:RED ones. The auditor cannot verify them.
     #[arg(long)]
@@ -47,7 +47,6 @@ pub struct ExportArguments {
 
 /// Asks the hub to write an audit bundle, and prints what was exported.
 pub fn run(client: &ControlClient, arguments: &ExportArguments, output: Output) -> CommandResult {
-    let directory = &arguments.directory;
     // With `--json` the default is not to wait: a script can check `confirmation` instead.
     let wait_s = match arguments.wait {
         Some(0) => None,
@@ -55,18 +54,7 @@ pub fn run(client: &ControlClient, arguments: &ExportArguments, output: Output) 
         None if output.json => None,
         None => Some(WAIT_S),
     };
-
-    let titles = if arguments.red_titles { TitleSelection::WithRed } else { TitleSelection::WithoutRed };
-    let request = ExportRequest {
-        directory: files::to_absolute_path(directory)?.to_string_lossy().into_owned(),
-        generation: arguments.generation,
-        archive: directory.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("tar")),
-        since: arguments.since.map(|time| time.0),
-        until: arguments.until.map(|time| time.0),
-        hubs: arguments.hub.clone(),
-        wait_s,
-        titles: arguments.titles.then_some(titles),
-    };
+    let request = build_request(arguments, wait_s)?;
 
     if !output.json
         && let Some(wait) = wait_s.map(format_time_span)
@@ -75,4 +63,20 @@ pub fn run(client: &ControlClient, arguments: &ExportArguments, output: Output) 
     }
     output
         .print_success(&client.post("/v1/export", &request).map_err(ClientError::with_write_hint)?, text::render_export)
+}
+
+/// Translates the command's arguments into a request. A path that ends in `.tar` asks for an archive.
+fn build_request(arguments: &ExportArguments, wait_s: Option<u64>) -> Result<ExportRequest, CommandError> {
+    let directory = &arguments.directory;
+    let titles = if arguments.red_titles { TitleSelection::WithRed } else { TitleSelection::WithoutRed };
+    Ok(ExportRequest {
+        directory: files::to_absolute_path(directory)?.to_string_lossy().into_owned(),
+        generation: arguments.generation,
+        archive: directory.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("tar")),
+        since: arguments.since.map(|time| time.0),
+        until: arguments.until.map(|time| time.0),
+        hubs: arguments.hub.clone(),
+        wait_s,
+        titles: arguments.titles.then_some(titles),
+    })
 }

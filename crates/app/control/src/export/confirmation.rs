@@ -36,32 +36,13 @@ impl LogConfirmation {
 
     /// Sentences that explain the confirmation rule, the current state and what to do. Options are in backticks.
     pub fn explanation(&self) -> Vec<String> {
-        let other_states = self.of;
-        let rule = match self.majority {
-            Some(majority) => format!(
-                "A leaf is confirmed once a majority of the other Member States, {majority} of {other_states}, have recorded it in \
-                 their own logs."
-            ),
-            None if other_states == 0 => {
-                let alone = "No other Member State has an active hub, so nobody can confirm the log, and an audit gives \
-                             SIGNED-ONLY.";
-                return vec![alone.to_owned()];
-            }
-            None => format!(
-                "A leaf is confirmed once another Member State has recorded it in its own log. A majority needs at \
-                 least two others, and this consortium has {other_states}, so an audit gives SIGNED-ONLY unless it is run \
-                 with `--confirmed-by any`."
-            ),
-        };
+        let rule = self.describe_rule();
+        if self.majority.is_none() && self.of == 0 {
+            return vec![rule];
+        }
 
         let until = self.confirmed_until.map(format_utc_time);
-        let extent = match (self.confirmed_size.checked_sub(1), &until) {
-            (Some(last), Some(until)) => {
-                format!("The log is confirmed up to leaf {last}, and for everything logged until {until}.")
-            }
-            _ => "No leaf is confirmed yet.".to_owned(),
-        };
-
+        let extent = self.describe_extent(until.as_deref());
         let Some(first) = self.first_unconfirmed else {
             return vec![rule, format!("{extent} That covers every record that an audit asks about.")];
         };
@@ -72,6 +53,37 @@ impl LogConfirmation {
             self.missing.join(", ")
         );
         vec![rule, extent, remedy]
+    }
+
+    /// Says when a leaf counts as confirmed in a consortium of this size.
+    fn describe_rule(&self) -> String {
+        let other_states = self.of;
+        match self.majority {
+            Some(majority) => format!(
+                "A leaf is confirmed once a majority of the other Member States, {majority} of {other_states}, have recorded it in \
+                     their own logs."
+            ),
+            None if other_states == 0 => {
+                let alone = "No other Member State has an active hub, so nobody can confirm the log, and an audit gives \
+                                 SIGNED-ONLY.";
+                alone.to_owned()
+            }
+            None => format!(
+                "A leaf is confirmed once another Member State has recorded it in its own log. A majority needs at \
+                     least two others, and this consortium has {other_states}, so an audit gives SIGNED-ONLY unless it is run \
+                     with `--confirmed-by any`."
+            ),
+        }
+    }
+
+    /// Says up to which leaf and time the log is confirmed.
+    fn describe_extent(&self, until: Option<&str>) -> String {
+        match (self.confirmed_size.checked_sub(1), until) {
+            (Some(last), Some(until)) => {
+                format!("The log is confirmed up to leaf {last}, and for everything logged until {until}.")
+            }
+            _ => "No leaf is confirmed yet.".to_owned(),
+        }
     }
 }
 
@@ -109,36 +121,34 @@ impl<'l> ConfirmationSnapshot<'l> {
             .filter(|(index, leaf)| *index >= confirmed_size && leaf.kind != LeafKind::Heads)
             .collect();
 
-        let is_in_period = |time: UnixSeconds| until.is_none_or(|until| time <= until);
-        let mut first_unconfirmed = None;
-        for (index, leaf) in &unconfirmed {
-            if is_in_period(leaf.time) && !self.may_be_slot(*index, leaf)? {
-                first_unconfirmed = Some(*index);
-                break;
-            }
-        }
-
         // Leaves beyond those that were examined are assumed to need confirmation.
-        if first_unconfirmed.is_none() && end < size && last_time.is_some_and(is_in_period) {
+        let mut first_unconfirmed = self.find_first_audited_leaf(&unconfirmed, until)?;
+        if first_unconfirmed.is_none() && end < size && last_time.is_some_and(|time| is_in_period(time, until)) {
             first_unconfirmed = Some(end);
         }
-
-        let confirmed_until = if confirmed_size == 0 {
-            None
-        } else if let Some(earliest) = unconfirmed.iter().map(|(_, leaf)| leaf.time.0).min() {
-            Some(earliest.saturating_sub(1))
-        } else {
-            last_time.map(|time| time.0)
-        };
 
         Ok(LogConfirmation {
             of: self.confirmations.others,
             majority,
             confirmed_size,
-            confirmed_until,
+            confirmed_until: if confirmed_size == 0 { None } else { find_confirmed_time(&unconfirmed, last_time) },
             first_unconfirmed,
             missing: first_unconfirmed.map(|index| self.list_unconfirming_states(LeafIndex(index))).unwrap_or_default(),
         })
+    }
+
+    /// Returns the index of the first of these leaves that an audit up to `until` needs confirmed.
+    fn find_first_audited_leaf(
+        &self,
+        leaves: &[(u64, &Leaf)],
+        until: Option<UnixSeconds>,
+    ) -> Result<Option<u64>, StoreError> {
+        for (index, leaf) in leaves {
+            if is_in_period(leaf.time, until) && !self.may_be_slot(*index, leaf)? {
+                return Ok(Some(*index));
+            }
+        }
+        Ok(None)
     }
 
     /// Whether a leaf may be one that the hub logs at fixed intervals, which needs no confirmation. The content of another hub's
@@ -160,6 +170,19 @@ impl<'l> ConfirmationSnapshot<'l> {
             states.remove(&country);
         }
         states.iter().map(ToString::to_string).collect()
+    }
+}
+
+/// Whether `time` is not after the period's end, if it has one.
+fn is_in_period(time: UnixSeconds, until: Option<UnixSeconds>) -> bool {
+    until.is_none_or(|until| time <= until)
+}
+
+/// Returns the second before the earliest unconfirmed leaf, or else the time of the last leaf.
+fn find_confirmed_time(unconfirmed: &[(u64, &Leaf)], last_time: Option<UnixSeconds>) -> Option<u64> {
+    match unconfirmed.iter().map(|(_, leaf)| leaf.time.0).min() {
+        Some(earliest) => Some(earliest.saturating_sub(1)),
+        None => last_time.map(|time| time.0),
     }
 }
 

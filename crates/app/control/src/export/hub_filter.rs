@@ -52,42 +52,57 @@ impl<'s> HubRecordFilter<'s> {
         let audit = self.store.logs.audit_part(&self.log, index)?.map(|part| part.audit).unwrap_or_default();
 
         let is_included = match RecordKind::of_share(&opening.share) {
-            Some(RecordKind::Release) => {
-                let is_to_hubs =
-                    ReleaseAudit::from_bytes(&audit).is_ok_and(|table| self.releases_units_to_hubs(&table));
-                if is_to_hubs {
-                    self.releases.insert(leaf.commitment);
-                }
-                is_to_hubs
-            }
-            // Also include what the same release sent to other hubs, because the auditor's replay counts its Publish records.
-            Some(RecordKind::Publish) => {
-                let Ok(view) = PublishAudit::decode(&audit) else { return Ok(false) };
-                let is_release_included = self.releases.contains(&view.release);
-                if is_release_included {
-                    self.views.insert(index);
-                }
-                is_release_included
-            }
-            Some(RecordKind::Withdraw) => {
-                let Ok(share) = WithdrawShare::decode(&opening.share) else { return Ok(false) };
-                share.target_log.is_none() && self.views.contains(&share.target)
-            }
-            Some(RecordKind::Slot) => {
-                let Ok(slot) = SlotAudit::decode(&audit) else { return Ok(false) };
-                slot.statements.iter().any(|statement| self.hub_logs.contains(&statement.target().log))
-            }
-            Some(RecordKind::Fetch) => {
-                FetchShare::decode(&opening.share).is_ok_and(|fetch| self.hubs.contains(&fetch.hub))
-            }
-            Some(RecordKind::Transfer) => {
-                let Ok(share) = TransferShare::decode(&opening.share) else { return Ok(false) };
-                TransferAudit::decode_and_verify(&audit, &share)
-                    .is_ok_and(|record| self.transfer_concerns_hubs(&record.items))
-            }
+            Some(RecordKind::Release) => self.select_release(leaf, &audit),
+            Some(RecordKind::Publish) => self.select_publish(index, &audit),
+            Some(RecordKind::Withdraw) => self.withdraws_selected_view(opening),
+            Some(RecordKind::Slot) => self.mentions_hub_logs(&audit),
+            Some(RecordKind::Fetch) => self.is_fetch_by_hubs(opening),
+            Some(RecordKind::Transfer) => self.select_transfer(opening, &audit),
             _ => false,
         };
         Ok(is_included)
+    }
+
+    /// Selects and remembers a release that gave anything to the hubs.
+    fn select_release(&mut self, leaf: &Leaf, audit: &[u8]) -> bool {
+        let is_to_hubs = ReleaseAudit::from_bytes(audit).is_ok_and(|table| self.releases_units_to_hubs(&table));
+        if is_to_hubs {
+            self.releases.insert(leaf.commitment);
+        }
+        is_to_hubs
+    }
+
+    /// Selects and remembers whatever a selected release sent, to any hub, because the auditor's replay counts it.
+    fn select_publish(&mut self, index: LeafIndex, audit: &[u8]) -> bool {
+        let Ok(view) = PublishAudit::decode(audit) else { return false };
+        let is_release_included = self.releases.contains(&view.release);
+        if is_release_included {
+            self.views.insert(index);
+        }
+        is_release_included
+    }
+
+    /// Whether a withdrawal refers to a Publish record that was selected.
+    fn withdraws_selected_view(&self, opening: &Opening) -> bool {
+        let Ok(share) = WithdrawShare::decode(&opening.share) else { return false };
+        share.target_log.is_none() && self.views.contains(&share.target)
+    }
+
+    /// Whether a slot has a statement, such as a receipt, about a leaf of the hubs' logs.
+    fn mentions_hub_logs(&self, audit: &[u8]) -> bool {
+        let Ok(slot) = SlotAudit::decode(audit) else { return false };
+        slot.statements.iter().any(|statement| self.hub_logs.contains(&statement.target().log))
+    }
+
+    /// Whether one of the hubs made this fetch.
+    fn is_fetch_by_hubs(&self, opening: &Opening) -> bool {
+        FetchShare::decode(&opening.share).is_ok_and(|fetch| self.hubs.contains(&fetch.hub))
+    }
+
+    /// Selects a transfer that has an item which concerns the hubs.
+    fn select_transfer(&mut self, opening: &Opening, audit: &[u8]) -> bool {
+        let Ok(share) = TransferShare::decode(&opening.share) else { return false };
+        TransferAudit::decode_and_verify(audit, &share).is_ok_and(|record| self.transfer_concerns_hubs(&record.items))
     }
 
     /// Whether a Transfer record lists an object of the given hubs, or withdraws one that an earlier record listed.

@@ -122,14 +122,7 @@ impl AuditExportService {
     fn write_bundle(&self, request: ExportRequest, export: ValidatedExport) -> Result<ExportResponse, ServiceError> {
         let log = &self.lifecycle.log;
         let destination = resolve_destination(&export.path, request.archive)?;
-
-        let mut warnings = Vec::new();
-        if !request.archive && has_compressed_extension(&export.path) {
-            warnings.push("this is a directory; for an archive, choose a name that ends in .tar".to_owned());
-        }
-        if let Err(error) = audit_bundle::log_waiting_statements(&self.lifecycle) {
-            warnings.push(format!("the latest receipts are not in the bundle: {error}"));
-        }
+        let mut warnings = self.prepare_export(&request, &export);
 
         let scope = self.build_scope(export.own_log, export.is_unfiltered())?;
         // Read before the bundle's log sizes are fixed, so that the bundle contains every confirmation counted here.
@@ -142,27 +135,12 @@ impl AuditExportService {
             None => None,
         };
 
-        let mut title_count = None;
-        if let Some(selection) = request.titles {
-            let file = self.read_titles(&released, selection)?;
-            bundle.add_unlisted(titles::PATH, file.text.as_bytes())?;
-            if file.is_full {
-                warnings.push("the bundle has no room for all titles; export a shorter period".to_owned());
-            }
-            title_count = Some(file.count);
-        }
-
-        // cresset-audit 0.1.0 rejects a directory with an unlisted file, so full directory bundles keep the old layout.
-        let mut signed = false;
-        let partner_files = partners::collect_roster_files(&self.lifecycle, &self.catalog)?;
-        if request.archive || !export.is_unfiltered() {
-            for (path, chain) in &partner_files {
-                bundle.add_unlisted(path, chain)?;
-            }
-            signed = self.try_sign_bundle(&mut bundle, &export, scope.created, &mut warnings)?;
-        } else if !partner_files.is_empty() {
-            warnings.push(partners::LEFT_OUT.to_owned());
-        }
+        // Add the files that the manifest does not list: titles, signature and README.
+        let title_count = match request.titles {
+            Some(selection) => Some(self.add_titles(&mut bundle, &released, selection, &mut warnings)?),
+            None => None,
+        };
+        let signed = self.add_partners_and_signature(&mut bundle, &request, &export, scope.created, &mut warnings)?;
 
         if request.archive {
             let readme = BundleReadme {
@@ -183,6 +161,59 @@ impl AuditExportService {
         let leaves = manifest.logs.iter().map(|log| log.size.0).sum();
         let directory = request.directory;
         Ok(ExportResponse { directory, files, leaves, signed, warnings, confirmation, titles: title_count })
+    }
+
+    /// Logs the receipts that are waiting, so that the bundle has them, and returns the export's first warnings.
+    fn prepare_export(&self, request: &ExportRequest, export: &ValidatedExport) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if !request.archive && has_compressed_extension(&export.path) {
+            warnings.push("this is a directory; for an archive, choose a name that ends in .tar".to_owned());
+        }
+        if let Err(error) = audit_bundle::log_waiting_statements(&self.lifecycle) {
+            warnings.push(format!("the latest receipts are not in the bundle: {error}"));
+        }
+        warnings
+    }
+
+    /// Adds the titles of the released objects to the bundle, and returns their number.
+    fn add_titles(
+        &self,
+        bundle: &mut UnfinishedBundle,
+        released: &BTreeSet<ObjectUuid>,
+        selection: TitleSelection,
+        warnings: &mut Vec<String>,
+    ) -> Result<u64, ServiceError> {
+        let file = self.read_titles(released, selection)?;
+        bundle.add_unlisted(titles::PATH, file.text.as_bytes())?;
+        if file.is_full {
+            warnings.push("the bundle has no room for all titles; export a shorter period".to_owned());
+        }
+        Ok(file.count)
+    }
+
+    /// Adds partners' rosters and this hub's signature, if the bundle's layout allows. Returns whether it is signed.
+    fn add_partners_and_signature(
+        &self,
+        bundle: &mut UnfinishedBundle,
+        request: &ExportRequest,
+        export: &ValidatedExport,
+        created: UnixSeconds,
+        warnings: &mut Vec<String>,
+    ) -> Result<bool, ServiceError> {
+        let partner_files = partners::collect_roster_files(&self.lifecycle, &self.catalog)?;
+
+        // cresset-audit 0.1.0 rejects a directory with an unlisted file, so full directory bundles keep the old layout.
+        if !request.archive && export.is_unfiltered() {
+            if !partner_files.is_empty() {
+                warnings.push(partners::LEFT_OUT.to_owned());
+            }
+            return Ok(false);
+        }
+
+        for (path, chain) in &partner_files {
+            bundle.add_unlisted(path, chain)?;
+        }
+        self.try_sign_bundle(bundle, export, created, warnings)
     }
 
     /// Begins a bundle with the logs and the selected private records. If the request asks for titles, also returns the

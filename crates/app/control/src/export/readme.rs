@@ -34,15 +34,7 @@ impl BundleReadme<'_> {
         let flags: String = filters.iter().map(|(flag, value)| format!(" --{flag} {value}")).collect();
         let arguments = format!("'{}' --consortium ID{flags}", file_name.replace('\'', r"'\''"));
 
-        let content = match self.titles {
-            None => "It holds no event content.",
-            Some(TitleSelection::WithoutRed) => {
-                "It holds the titles of released objects, except TLP:RED ones, and no other content."
-            }
-            Some(TitleSelection::WithRed) => {
-                "It holds the titles of released objects, TLP:RED ONES TOO, and no other content."
-            }
-        };
+        let content = self.describe_content();
         let confirmation = self.confirmation.map(LogConfirmation::explanation).unwrap_or_default().join("\n");
 
         format!(
@@ -71,6 +63,19 @@ questions. This README is not signed; rely on what cresset-audit prints.
             created = format_utc_time(self.created.0),
             signed = if self.is_signed { "signed" } else { "NOT signed" },
         )
+    }
+
+    /// Says whether the bundle holds any titles.
+    fn describe_content(&self) -> &'static str {
+        match self.titles {
+            None => "It holds no event content.",
+            Some(TitleSelection::WithoutRed) => {
+                "It holds the titles of released objects, except TLP:RED ones, and no other content."
+            }
+            Some(TitleSelection::WithRed) => {
+                "It holds the titles of released objects, TLP:RED ONES TOO, and no other content."
+            }
+        }
     }
 
     /// The filters of the export, as names and values of `cresset-audit` options.

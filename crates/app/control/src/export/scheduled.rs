@@ -17,7 +17,7 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::audit_bundle;
 use cresset_protocol::ids::LogId;
 use cresset_protocol::log::bundle_signature::{ExportStatement, Period, SIGNATURE_PATH};
-use cresset_provenance::export::BundleDestination;
+use cresset_provenance::export::{BundleDestination, BundleScope, UnfinishedBundle};
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
@@ -67,6 +67,19 @@ struct ExportPosition {
     sizes: BTreeMap<String, u64>,
 }
 
+impl ExportPosition {
+    /// Returns how many leaves of each log are exported. Skips invalid log ids.
+    fn parse_sizes(&self) -> BTreeMap<LogId, u64> {
+        let mut sizes = BTreeMap::new();
+        for (log, size) in &self.sizes {
+            if let Ok(log) = LogId::from_hex(log) {
+                sizes.insert(log, *size);
+            }
+        }
+        sizes
+    }
+}
+
 /// The connector that writes the bundles.
 #[derive(Clone)]
 pub struct ScheduledExport {
@@ -92,21 +105,11 @@ impl ScheduledExport {
         let lifecycle = &self.service.lifecycle;
         let directory = &self.config.directory;
         let prefix = format!("{}_", lifecycle.log.origin.domain());
+        self.make_room(&prefix)?;
 
-        let used_bytes = self.delete_expired(&prefix).map_err(|error| write_error(directory, &error))?;
-        let used_mib = used_bytes >> 20;
-        if used_mib >= self.config.max_mib.map_or(DEFAULT_MAX_MIB, NonZeroU64::get) {
-            let error = ServiceError::usage(format!("the bundles in `{}` take {used_mib} MiB", directory.display()));
-            return Err(error.hint("delete those that the auditor has, or raise `max_mib`; the export then continues"));
-        }
-
+        // Continue where the last bundle ended.
         let previous = self.load_position().unwrap_or_default();
-        let mut sizes = BTreeMap::new();
-        for (log, size) in &previous.sizes {
-            if let Ok(log) = LogId::from_hex(log) {
-                sizes.insert(log, *size);
-            }
-        }
+        let mut sizes = previous.parse_sizes();
 
         // The auditor has the older rosters from earlier bundles.
         let mut scope = self.service.build_scope(lifecycle.log.id, false)?;
@@ -118,20 +121,39 @@ impl ScheduledExport {
         let path = directory.join(format!("{prefix}{}_{:06}.tar", scope.created.0, previous.bundles));
         let mut bundle =
             self.service.store.write_increment(BundleDestination::Archive(&path), &scope, &mut sizes, leaves_max)?;
+        self.sign_bundle(&mut bundle, &scope)?;
+        let is_complete = bundle.finish()?.logs.iter().all(|listed| sizes.get(&listed.log) == Some(&listed.size.0));
 
+        // Save the position last, so that a failed export is repeated.
+        let sizes = sizes.iter().map(|(log, size)| (log.to_string(), *size)).collect();
+        let position =
+            ExportPosition { directory: directory.clone(), bundles: previous.bundles.saturating_add(1), roster, sizes };
+        self.save_position(&position).map_err(|error| write_error(&self.position_file, &error))?;
+        Ok(if is_complete { StepProgress::Idle } else { StepProgress::More })
+    }
+
+    /// Deletes expired bundles, and fails if the others still fill the configured space.
+    fn make_room(&self, prefix: &str) -> Result<(), ServiceError> {
+        let directory = &self.config.directory;
+        let used_bytes = self.delete_expired(prefix).map_err(|error| write_error(directory, &error))?;
+        let used_mib = used_bytes >> 20;
+        if used_mib >= self.config.max_mib.map_or(DEFAULT_MAX_MIB, NonZeroU64::get) {
+            let error = ServiceError::usage(format!("the bundles in `{}` take {used_mib} MiB", directory.display()));
+            return Err(error.hint("delete those that the auditor has, or raise `max_mib`; the export then continues"));
+        }
+        Ok(())
+    }
+
+    /// Adds this hub's signature over the bundle's manifest.
+    fn sign_bundle(&self, bundle: &mut UnfinishedBundle, scope: &BundleScope) -> Result<(), ServiceError> {
+        let lifecycle = &self.service.lifecycle;
         let statement =
             ExportStatement { manifest: bundle.digest(), log: scope.own, period: Period::default(), hubs: Vec::new() };
         let signature = audit_bundle::sign_export(lifecycle, &statement, scope.created).map_err(|error| {
             ServiceError::usage(format!("cannot sign the bundle: {error}")).hint("run `cresset doctor`")
         })?;
         bundle.add_unlisted(SIGNATURE_PATH, &signature.to_bytes())?;
-        let is_complete = bundle.finish()?.logs.iter().all(|listed| sizes.get(&listed.log) == Some(&listed.size.0));
-
-        let sizes = sizes.iter().map(|(log, size)| (log.to_string(), *size)).collect();
-        let position =
-            ExportPosition { directory: directory.clone(), bundles: previous.bundles.saturating_add(1), roster, sizes };
-        self.save_position(&position).map_err(|error| write_error(&self.position_file, &error))?;
-        Ok(if is_complete { StepProgress::Idle } else { StepProgress::More })
+        Ok(())
     }
 
     /// Reads what has been exported. `None` if the file is unreadable, or describes another directory.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_api::reading::internal_principal;
-use cresset_hub::access::{AccessService, CarriedMarkings, OutputTarget};
+use cresset_hub::access::{AccessService, CarriedMarkings, OutputTarget, Reader};
 use cresset_hub::text::mark_exercise;
 use cresset_policy::{Client, ClientKind, ExportSurface};
 use cresset_protocol::ids::ObjectUuid;
@@ -41,14 +41,7 @@ impl TitlesFile {
 
         let mut file = Self::default();
         for object in objects {
-            let Some(handle) = reader.current_handle(object)? else { continue };
-            let Some(grant) = reader.visibility(&handle)?.grant() else { continue };
-            let Some(title) = reader.describe(&handle, &grant)?.title.filter(|title| !title.is_empty()) else {
-                continue;
-            };
-
-            let title = mark_exercise(title, grant.shows_exercise());
-            let line = format!("{}\n", json!({ "object": object.hyphenated(), "title": title }));
+            let Some(line) = format_title_line(&reader, object)? else { continue };
             if file.text.len() + line.len() > BYTES_MAX {
                 file.is_full = true;
                 break;
@@ -58,4 +51,17 @@ impl TitlesFile {
         }
         Ok(file)
     }
+}
+
+/// Formats an object's title as a line of JSON; `None` if the reader sees no title.
+fn format_title_line(reader: &Reader<'_>, object: &ObjectUuid) -> Result<Option<String>, StoreError> {
+    let Some(handle) = reader.current_handle(object)? else { return Ok(None) };
+    let Some(grant) = reader.visibility(&handle)?.grant() else { return Ok(None) };
+    let Some(title) = reader.describe(&handle, &grant)?.title.filter(|title| !title.is_empty()) else {
+        return Ok(None);
+    };
+
+    let title = mark_exercise(title, grant.shows_exercise());
+    let line = format!("{}\n", json!({ "object": object.hyphenated(), "title": title }));
+    Ok(Some(line))
 }

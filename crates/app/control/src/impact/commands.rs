@@ -17,7 +17,7 @@ pub struct ImpactArguments {
     /// Country, domain or hub id.
     pub(crate) hub: String,
     /// Only releases since then: a duration (24h, 7d), a year, month or day (2026-12-01), or a time, in UTC.
-    #[arg(long, value_name = "DATE", value_parser = period::start)]
+    #[arg(long, value_name = "DATE", value_parser = period::parse_start)]
     pub(crate) since: Option<UnixSeconds>,
 }
 
@@ -40,35 +40,42 @@ fn render_impact(answer: &ImpactResponse) -> String {
     let text = if answer.releases.is_empty() {
         format!("No release to {name} since {since} is on record here.\n")
     } else {
-        let mut classes = Table::with_heading(0, &["marking", "personal data of", "units", "releases"]);
-        for class in &answer.classes {
-            classes.add_row([&class.tlp, &class.personal, &class.units.to_string(), &class.releases.to_string()]);
-        }
-
-        let mut releases =
-            Table::with_heading(0, &["when", "object", "version", "units", "strictest", "personal data of"]);
-        for release in answer.releases.iter().rev().take(RELEASES_SHOWN) {
-            let version = release.version.to_string();
-            let units = release.units.to_string();
-            releases.add_row([
-                &format_utc_time(release.at),
-                &release.uuid,
-                &version,
-                &units,
-                &release.tlp,
-                &release.personal,
-            ]);
-        }
-
         format!(
             "This hub released to {name} since {since}:\n{}\nThe newest of {} releases:\n{}",
-            classes.render(),
+            render_totals(answer),
             answer.releases.len(),
-            releases.render()
+            render_newest_releases(answer)
         )
     };
 
     format!("{text}{}Ask the other hubs what they released to it.\n", render_caveats(answer))
+}
+
+/// Renders how much was released under each marking.
+fn render_totals(answer: &ImpactResponse) -> String {
+    let mut classes = Table::with_heading(0, &["marking", "personal data of", "units", "releases"]);
+    for class in &answer.classes {
+        classes.add_row([&class.tlp, &class.personal, &class.units.to_string(), &class.releases.to_string()]);
+    }
+    classes.render()
+}
+
+/// Renders a row for each of the newest releases.
+fn render_newest_releases(answer: &ImpactResponse) -> String {
+    let mut releases = Table::with_heading(0, &["when", "object", "version", "units", "strictest", "personal data of"]);
+    for release in answer.releases.iter().rev().take(RELEASES_SHOWN) {
+        let version = release.version.to_string();
+        let units = release.units.to_string();
+        releases.add_row([
+            &format_utc_time(release.at),
+            &release.uuid,
+            &version,
+            &units,
+            &release.tlp,
+            &release.personal,
+        ]);
+    }
+    releases.render()
 }
 
 pub(crate) fn render_caveats(answer: &ImpactResponse) -> String {

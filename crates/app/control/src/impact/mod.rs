@@ -39,6 +39,7 @@ async fn handle_impact(
     let since = UnixSeconds(query.since);
     let hub_id = hub.id;
 
+    // Add up the releases in each of this hub's logs, and count the deliveries that are still queued.
     let (impact, waiting) = run_blocking(move || {
         let mut impact = ImpactTotals::default();
         for log in &own_logs {
@@ -49,18 +50,11 @@ async fn handle_impact(
     })
     .await?;
 
-    // Reversed, so that the strictest class comes first.
-    let classes = impact.classes.into_iter().rev().map(|((tlp, role), (units, releases))| ImpactClass {
-        tlp: tlp.to_string(),
-        personal: personal_data_label(role).to_owned(),
-        units,
-        releases,
-    });
     Ok(Json(ImpactResponse {
         country: hub.country.to_string(),
         domain: hub.domain,
         since: since.0,
-        classes: classes.collect(),
+        classes: impact.list_classes(),
         releases: impact.releases,
         unreadable: impact.unreadable,
         waiting,
@@ -81,6 +75,17 @@ struct ImpactTotals {
 }
 
 impl ImpactTotals {
+    /// Lists the totals for each marking, the strictest first.
+    fn list_classes(&self) -> Vec<ImpactClass> {
+        let classes = self.classes.iter().rev().map(|(&(tlp, role), &(units, releases))| ImpactClass {
+            tlp: tlp.to_string(),
+            personal: personal_data_label(role).to_owned(),
+            units,
+            releases,
+        });
+        classes.collect()
+    }
+
     /// Reads the RELEASE records of one log generation. Missing records are counted, because they could have released anything.
     fn add_releases_from_log(
         &mut self,
@@ -97,30 +102,42 @@ impl ImpactTotals {
             size => size?.0,
         };
 
+        // Read in batches to bound memory. Only a private leaf can be a release.
         for from in (0..size).step_by(ENTRIES_PER_READ) {
             let to = from.saturating_add(ENTRIES_PER_READ as u64).min(size);
             for (index, entry) in (from..).map(LeafIndex).zip(store.logs.entries(&log.id, from..to)?) {
-                if entry.leaf.kind != LeafKind::Private || entry.leaf.time < since {
-                    continue;
-                }
-
-                let opening = store.logs.opening(&log.id, index)?;
-                if let Some(opening) = &opening
-                    && RecordKind::of_share(&opening.share) != Some(RecordKind::Release)
-                {
-                    continue;
-                }
-
-                // A release is readable only with both its opening and its audit part.
-                let table = match store.logs.audit_part(&log.id, index)? {
-                    Some(part) if opening.is_some() => ReleaseAudit::from_bytes(&part.audit).ok(),
-                    _ => None,
-                };
-                match table {
-                    Some(table) => self.add_release(&table, hub, entry.leaf.time, &log.origin, index),
-                    None => self.unreadable += 1,
+                if entry.leaf.kind == LeafKind::Private && entry.leaf.time >= since {
+                    self.add_private_leaf(store, log, index, entry.leaf.time, hub)?;
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// Adds a private leaf to the totals if it is a release, or counts it as unreadable if it may be one.
+    fn add_private_leaf(
+        &mut self,
+        store: &Store,
+        log: &LogEntry,
+        index: LeafIndex,
+        time: UnixSeconds,
+        hub: &HubId,
+    ) -> Result<(), StoreError> {
+        let opening = store.logs.opening(&log.id, index)?;
+        if let Some(opening) = &opening
+            && RecordKind::of_share(&opening.share) != Some(RecordKind::Release)
+        {
+            return Ok(());
+        }
+
+        // A release is readable only with both its opening and its audit part.
+        let table = match store.logs.audit_part(&log.id, index)? {
+            Some(part) if opening.is_some() => ReleaseAudit::from_bytes(&part.audit).ok(),
+            _ => None,
+        };
+        match table {
+            Some(table) => self.add_release(&table, hub, time, &log.origin, index),
+            None => self.unreadable += 1,
         }
         Ok(())
     }
@@ -128,23 +145,12 @@ impl ImpactTotals {
     /// Adds the units that one release gave to `hub` to the totals. A release that gave it nothing is not listed.
     fn add_release(&mut self, table: &ReleaseAudit, hub: &HubId, time: UnixSeconds, origin: &str, index: LeafIndex) {
         let Some(recipient) = table.recipients.iter().position(|recipient| recipient.hub == *hub) else { return };
-        let released = table.released_classes(recipient);
-
-        let mut units_by_class: BTreeMap<MarkingClassKey, u64> = BTreeMap::new();
-        for class in table.unit_classes().filter(|class| released.contains(class)) {
-            if let Some(marking) = usize::try_from(class).ok().and_then(|class| table.classes.get(class)) {
-                *units_by_class.entry((marking.tlp, marking.identifier_role)).or_default() += 1;
-            }
-        }
+        let units_by_class = count_released_units(table, recipient);
 
         // The maximum is the strictest.
         let Some(tlp) = units_by_class.keys().map(|(tlp, _)| *tlp).max() else { return };
         let Some(role) = units_by_class.keys().map(|(_, role)| *role).max() else { return };
 
-        let mut markings: BTreeMap<String, u64> = BTreeMap::new();
-        for ((class_tlp, _), units) in &units_by_class {
-            *markings.entry(class_tlp.to_string()).or_default() += units;
-        }
         self.releases.push(ImpactRelease {
             uuid: table.object.hyphenated(),
             version: table.version.0,
@@ -152,7 +158,7 @@ impl ImpactTotals {
             origin: origin.to_owned(),
             index: index.0,
             units: units_by_class.values().sum(),
-            markings,
+            markings: sum_units_by_tlp(&units_by_class),
             tlp: tlp.to_string(),
             personal: personal_data_label(role).to_owned(),
         });
@@ -163,6 +169,28 @@ impl ImpactTotals {
             *releases += 1;
         }
     }
+}
+
+/// Counts the units that one recipient got, by their marking.
+fn count_released_units(table: &ReleaseAudit, recipient: usize) -> BTreeMap<MarkingClassKey, u64> {
+    let released = table.released_classes(recipient);
+
+    let mut units_by_class: BTreeMap<MarkingClassKey, u64> = BTreeMap::new();
+    for class in table.unit_classes().filter(|class| released.contains(class)) {
+        if let Some(marking) = usize::try_from(class).ok().and_then(|class| table.classes.get(class)) {
+            *units_by_class.entry((marking.tlp, marking.identifier_role)).or_default() += 1;
+        }
+    }
+    units_by_class
+}
+
+/// Adds up the counts that have the same TLP.
+fn sum_units_by_tlp(units_by_class: &BTreeMap<MarkingClassKey, u64>) -> BTreeMap<String, u64> {
+    let mut markings: BTreeMap<String, u64> = BTreeMap::new();
+    for ((class_tlp, _), units) in units_by_class {
+        *markings.entry(class_tlp.to_string()).or_default() += units;
+    }
+    markings
 }
 
 fn personal_data_label(role: IdentifierRole) -> &'static str {

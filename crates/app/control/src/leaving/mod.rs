@@ -62,6 +62,7 @@ async fn handle_leave(
         return Ok(Json(control.report_progress().await?));
     }
 
+    // Leaving cannot be undone, so the operator must confirm it with the hub's domain.
     let domain = control.log.origin.domain();
     if request.confirm != domain {
         return Err(ServiceError::usage(format!("--confirm must be `{domain}`, not `{}`", request.confirm)).into());
@@ -71,16 +72,23 @@ async fn handle_leave(
     let holds = control.validate_legal_holds(request.holds)?;
 
     let order = OperatorDecision { uid, at: control.log.now(), reason };
-    control
-        .action_log
-        .record(OperatorActionRecord { order: "leave the consortium".to_owned(), by: to_operator_attribution(&order) });
-    let leaving = LeaveDecision { order, holds };
-    control.log.data_dir.set_leave_decision(&leaving).map_err(ServiceError::internal)?;
-    control.log.leaving.begin(leaving);
+    control.begin_leaving(order, holds)?;
     Ok(Json(control.report_progress().await?))
 }
 
 impl DepartureService {
+    /// Records and stores the decision to leave, and then starts to carry it out.
+    fn begin_leaving(&self, order: OperatorDecision, holds: Vec<LegalHold>) -> Result<(), ServiceError> {
+        self.action_log.record(OperatorActionRecord {
+            order: "leave the consortium".to_owned(),
+            by: to_operator_attribution(&order),
+        });
+        let leaving = LeaveDecision { order, holds };
+        self.log.data_dir.set_leave_decision(&leaving).map_err(ServiceError::internal)?;
+        self.log.leaving.begin(leaving);
+        Ok(())
+    }
+
     /// Leaving must be announced to the other hubs, so this hub must be able to sign and must not be suspended.
     fn check_can_leave(&self) -> Result<(), ServiceError> {
         let writes = self.log.state.status() == LogStatus::Writer && self.log.writer.status().gate_open;
@@ -128,14 +136,10 @@ impl DepartureService {
 
         // Legal holds and a closing leaf exist only once an operator has decided to leave.
         let leaving = self.log.leaving.leave_decision();
-        let mut holds = Vec::new();
-        let mut closing_leaf = None;
-        if let Some(decision) = &leaving {
-            for hold in &decision.holds {
-                holds.push(RetainedObject { object: hold.object.hyphenated(), ground: hold.ground.clone() });
-            }
-            closing_leaf = find_signed_close_leaf(&self.lifecycle)?;
-        }
+        let (holds, closing_leaf) = match &leaving {
+            Some(decision) => (list_retained_objects(decision), find_signed_close_leaf(&self.lifecycle)?),
+            None => (Vec::new(), None),
+        };
 
         Ok(LeavingResponse {
             domain: self.log.origin.domain().to_owned(),
@@ -162,4 +166,13 @@ impl DepartureService {
             departure: HEXLOWER.encode(&codec::encode(&departure)),
         })
     }
+}
+
+/// Lists the objects that the hub keeps on legal grounds when it leaves.
+fn list_retained_objects(decision: &LeaveDecision) -> Vec<RetainedObject> {
+    decision
+        .holds
+        .iter()
+        .map(|hold| RetainedObject { object: hold.object.hyphenated(), ground: hold.ground.clone() })
+        .collect()
 }

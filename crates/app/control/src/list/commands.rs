@@ -18,13 +18,13 @@ const ROUTE: &str = "/v1/objects";
 #[derive(Debug, Args)]
 pub struct ListArguments {
     /// Only objects stored since then: a duration (24h, 7d), a year, month or day (2026-12-01), or a time, in UTC.
-    #[arg(long, value_name = "WHEN", value_parser = since)]
+    #[arg(long, value_name = "WHEN", value_parser = parse_since)]
     since: Option<u64>,
     /// Only objects from this hub: a country code, a hub's domain, `self`, or `others`.
     #[arg(long, value_name = "HUB")]
     from: Option<String>,
     /// Only objects whose strictest label is one of these, such as `amber,red`.
-    #[arg(long, value_name = "TLP", value_parser = tlps)]
+    #[arg(long, value_name = "TLP", value_parser = validate_tlps)]
     tlp: Option<String>,
     /// Only objects with this tag, on the object or on anything in it. Case is ignored.
     #[arg(long)]
@@ -54,36 +54,17 @@ pub fn run(client: &ControlClient, arguments: &ListArguments, output: Output) ->
 
 /// Prints the newest objects, and then each change as it happens, until the output is closed.
 fn follow_changes(client: &ControlClient, arguments: &ListArguments, output: Output) -> CommandResult {
-    let (mut objects, mut after) = match &arguments.cursor {
-        Some(cursor) => (Vec::new(), cursor.clone()),
-        None => {
-            let page: ListResponse = client.get_with_query(ROUTE, arguments.to_query())?;
-            if page.next.is_some() {
-                eprintln!("Older objects are left out; `cresset list` pages through them.");
-            }
-
-            // The page has the newest object first, but the output runs from old to new.
-            (page.objects.into_iter().rev().collect(), page.latest)
-        }
-    };
-
+    let (mut objects, mut after) = find_starting_point(client, arguments)?;
     let mut lines = if output.json { String::new() } else { render_heading() };
     // The first request does not wait, so that an invalid cursor fails before anything is printed.
     let mut wait_s = 0;
     loop {
-        let page: ListResponse = client.get_with_query(
-            ROUTE,
-            arguments.to_query().with_parameter("after", Some(&after)).with_parameter("wait_s", Some(wait_s)),
-        )?;
+        let query = arguments.to_query().with_parameter("after", Some(&after)).with_parameter("wait_s", Some(wait_s));
+        let page: ListResponse = client.get_with_query(ROUTE, query)?;
         objects.extend(page.objects);
 
         for object in objects.drain(..) {
-            if output.json {
-                lines += &serde_json::to_string(&object).map_err(CommandError::Json)?;
-                lines += "\n";
-            } else {
-                lines += &render_row(&object);
-            }
+            lines += &format_line(&object, output)?;
         }
 
         let mut stdout = io::stdout().lock();
@@ -95,6 +76,33 @@ fn follow_changes(client: &ControlClient, arguments: &ListArguments, output: Out
         lines.clear();
         after = page.next.unwrap_or(page.latest);
         wait_s = FOLLOW_WAIT_S;
+    }
+}
+
+/// Returns the objects to print first, and the cursor from which to follow changes.
+fn find_starting_point(
+    client: &ControlClient,
+    arguments: &ListArguments,
+) -> Result<(Vec<ListedObject>, String), CommandError> {
+    if let Some(cursor) = &arguments.cursor {
+        return Ok((Vec::new(), cursor.clone()));
+    }
+
+    let page: ListResponse = client.get_with_query(ROUTE, arguments.to_query())?;
+    if page.next.is_some() {
+        eprintln!("Older objects are left out; `cresset list` pages through them.");
+    }
+
+    // The page has the newest object first, but the output runs from old to new.
+    Ok((page.objects.into_iter().rev().collect(), page.latest))
+}
+
+/// Formats an object as one line of JSON or text.
+fn format_line(object: &ListedObject, output: Output) -> Result<String, CommandError> {
+    if output.json {
+        Ok(serde_json::to_string(object).map_err(CommandError::Json)? + "\n")
+    } else {
+        Ok(render_row(object))
     }
 }
 

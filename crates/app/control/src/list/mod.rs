@@ -85,23 +85,29 @@ impl ObjectListService {
     /// `wait_s`.
     async fn load_page(&self, query: ListQuery) -> Result<ListResponse, ServiceError> {
         let filter = self.parse_filter(&query)?;
-        let mut after = match (&query.cursor, &query.after, query.wait_s) {
-            (None, Some(after), _) => self.parse_cursor(after)?,
+        match (&query.cursor, &query.after, query.wait_s) {
+            (None, Some(after), wait_s) => {
+                self.wait_for_newer(&filter, self.parse_cursor(after)?, wait_s.unwrap_or(0)).await
+            }
             (cursor, None, None) => {
                 let cursor = cursor.as_deref().map(|text| self.parse_cursor(text)).transpose()?;
-                return cresset_tasks::block_in_place(|| self.list_older(&filter, cursor));
+                cresset_tasks::block_in_place(|| self.list_older(&filter, cursor))
             }
-            _ => {
-                return Err(ServiceError::usage(
-                    "use `cursor` for older objects, or `after` and `wait_s` for newer ones",
-                ));
-            }
-        };
+            _ => Err(ServiceError::usage("use `cursor` for older objects, or `after` and `wait_s` for newer ones")),
+        }
+    }
 
-        let deadline = tokio::time::Instant::now() + Duration::from_secs(query.wait_s.unwrap_or(0).min(WAIT_S_MAX));
+    /// Lists the changes after a cursor, and waits up to `wait_s` seconds if there are none yet.
+    async fn wait_for_newer(
+        &self,
+        filter: &ObjectListFilter,
+        mut after: Cursor,
+        wait_s: u64,
+    ) -> Result<ListResponse, ServiceError> {
+        let deadline = tokio::time::Instant::now() + Duration::from_secs(wait_s.min(WAIT_S_MAX));
         let mut changes = self.catalog.subscribe();
         loop {
-            let page = cresset_tasks::block_in_place(|| self.list_newer(&filter, &mut after))?;
+            let page = cresset_tasks::block_in_place(|| self.list_newer(filter, &mut after))?;
             if !page.objects.is_empty() || tokio::time::Instant::now() >= deadline {
                 return Ok(page);
             }
@@ -124,35 +130,49 @@ impl ObjectListService {
         let mut objects = Vec::new();
         let mut position = from.unwrap_or(head);
         let mut next = None;
-        'pages: while !candidates.as_ref().is_some_and(BTreeSet::is_empty) {
+        while !candidates.as_ref().is_some_and(BTreeSet::is_empty) {
             let page = self.catalog.feed(position, FEED_PAGE).newest_first().next_page()?;
-            for change in page.items.iter().filter(|change| change.kind == ChangeKind::Stored) {
-                let uuid = &change.record.object.uuid;
-                if candidates.as_ref().is_some_and(|candidates| !candidates.contains(uuid)) {
-                    continue;
-                }
-                let Some(object) = self.describe_change(filter, change)? else { continue };
+            next = self.fill_page(filter, &page.items, &mut candidates, &mut objects)?;
 
-                // The first object that does not fit is where the next response begins.
-                if objects.len() == filter.limit {
-                    next = Some(object.cursor);
-                    break 'pages;
-                }
-
-                if let Some(candidates) = &mut candidates {
-                    candidates.remove(uuid);
-                }
-                objects.push(object);
-            }
-
+            // Stop when the response is full, or the period has no older changes.
             let has_older = page.more && page.next > oldest;
-            if !has_older {
+            if next.is_some() || !has_older {
                 break;
             }
             position = page.next;
         }
 
         Ok(ListResponse { objects, next, latest: self.catalog.encode_cursor(head)? })
+    }
+
+    /// Appends the stored objects among `changes` that pass the filter, and strikes them off the `candidates`.
+    ///
+    /// Once `objects` is full, returns the cursor at which to continue.
+    fn fill_page(
+        &self,
+        filter: &ObjectListFilter,
+        changes: &[Change],
+        candidates: &mut Option<BTreeSet<ObjectUuid>>,
+        objects: &mut Vec<ListedObject>,
+    ) -> Result<Option<String>, ServiceError> {
+        for change in changes.iter().filter(|change| change.kind == ChangeKind::Stored) {
+            let uuid = &change.record.object.uuid;
+            if candidates.as_ref().is_some_and(|candidates| !candidates.contains(uuid)) {
+                continue;
+            }
+            let Some(object) = self.describe_change(filter, change)? else { continue };
+
+            // The first object that does not fit is where the next response begins.
+            if objects.len() == filter.limit {
+                return Ok(Some(object.cursor));
+            }
+
+            if let Some(candidates) = candidates {
+                candidates.remove(uuid);
+            }
+            objects.push(object);
+        }
+        Ok(None)
     }
 
     /// Lists the changes after a cursor, and advances the cursor.
@@ -190,19 +210,8 @@ impl ObjectListService {
             return Ok(None);
         }
 
-        // List the change only if it still describes the object's current state.
-        let (change_kind, summary) = match (self.catalog.current(&record.object.uuid)?, change.kind) {
-            (CurrentVersion::Live(live), ChangeKind::Stored) if live.object == record.object => {
-                (ObjectChange::Stored, self.catalog.summary(record)?)
-            }
-            (CurrentVersion::Withdrawn(withdrawn), ChangeKind::Withdrawn) if withdrawn.object == record.object => {
-                (ObjectChange::Withdrawn, None)
-            }
-            (CurrentVersion::Withdrawn(withdrawn), ChangeKind::Erased) if withdrawn.object == record.object => {
-                (ObjectChange::Erased, None)
-            }
-            _ => return Ok(None),
-        };
+        let Some(change_kind) = self.classify_if_current(change)? else { return Ok(None) };
+        let summary = if is_stored { self.catalog.summary(record)? } else { None };
 
         if is_stored && let Some(tag) = &filter.tag {
             let Some(summary) = &summary else { return Ok(None) };
@@ -212,6 +221,18 @@ impl ObjectListService {
         }
 
         Ok(Some(self.build_entry(change, change_kind, tlp, summary)?))
+    }
+
+    /// Returns the kind of a change, if it still describes the object's current state.
+    fn classify_if_current(&self, change: &Change) -> Result<Option<ObjectChange>, ServiceError> {
+        let object = &change.record.object;
+        let (current, kind) = match (self.catalog.current(&object.uuid)?, change.kind) {
+            (CurrentVersion::Live(live), ChangeKind::Stored) => (live.object, ObjectChange::Stored),
+            (CurrentVersion::Withdrawn(last), ChangeKind::Withdrawn) => (last.object, ObjectChange::Withdrawn),
+            (CurrentVersion::Withdrawn(last), ChangeKind::Erased) => (last.object, ObjectChange::Erased),
+            _ => return Ok(None),
+        };
+        Ok((current == *object).then_some(kind))
     }
 
     /// Whether an object, or anything in it, has a tag that is given in lower case.
@@ -234,6 +255,7 @@ impl ObjectListService {
         let snapshot = self.membership.snapshot();
         let origin = snapshot.roster.hub(&record.origin);
 
+        // The stored record describes even an object that is removed.
         let mut entry = ListedObject {
             change: change_kind,
             cursor: self.catalog.encode_cursor(change.cursor)?,
@@ -254,6 +276,7 @@ impl ObjectListService {
             title: None,
         };
 
+        // The remaining fields come from the object's content.
         if let Some(summary) = summary {
             entry.tags = summary.tags.iter().filter(|tag| tag.on_container).map(|tag| tag.name.clone()).collect();
             entry.exercise = summary.classes.iter().any(|class| class.exercise);

@@ -89,8 +89,12 @@ pub fn render_markings(answer: &MarkingResponse) -> String {
 fn render_document(document: &DocumentView) -> String {
     let unmarked = "no marking of its own, each member is marked separately";
     let own = document.marking.as_ref().map_or(unmarked, |own| own.words.as_str());
-    let mut out = format!("{} {}: {}\n", document.format, escape_untrusted(&document.name), escape_untrusted(own));
+    let heading = format!("{} {}: {}\n", document.format, escape_untrusted(&document.name), escape_untrusted(own));
+    heading + &render_elements(document) + &render_warnings(document)
+}
 
+/// Renders a row for each marking, with the number and the first names of the elements that have it.
+fn render_elements(document: &DocumentView) -> String {
     let mut names_by_marking: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for element in &document.elements {
         names_by_marking.entry(&element.marking.words).or_default().push(&element.name);
@@ -102,8 +106,11 @@ fn render_document(document: &DocumentView) -> String {
         let description = if is_own { "the same" } else { *description };
         table.add_row([&names.len().to_string(), &format!("{description}: {}", join_abridged(names, NAMES_MAX))]);
     }
-    out.push_str(&table.render());
+    table.render()
+}
 
+/// Renders a document's first warnings, and counts the others.
+fn render_warnings(document: &DocumentView) -> String {
     let mut warnings = Table::new(2);
     for warning in document.warnings.iter().take(LINES_MAX) {
         warnings.add_row(["!", warning]);
@@ -111,7 +118,7 @@ fn render_document(document: &DocumentView) -> String {
     if document.warnings.len() > LINES_MAX {
         warnings.add_row(["!", &format!("{} more, see --json", document.warnings.len() - LINES_MAX)]);
     }
-    out + &warnings.render()
+    warnings.render()
 }
 
 /// Maximum number of warnings to print.
@@ -121,28 +128,9 @@ const NAMES_MAX: usize = 4;
 
 /// Describes a marking in one line, omitting default values.
 fn describe_marking(marking: &Marking) -> String {
-    let tlp = match marking.held {
-        Some(reason) => format!("{}, held for review: {}", marking.tlp, describe_held_reason(reason)),
-        None if marking.tlp_is_default => format!("{} by default, nobody stated a label", marking.tlp),
-        None => marking.tlp.to_string(),
-    };
-    let mut parts = vec![tlp, marking.pap.to_string()];
-
-    match &marking.groups {
-        Some(groups) if groups.is_empty() => parts.push("own organisation only".to_owned()),
-        Some(groups) => {
-            let uuids: Vec<_> = groups.iter().map(|group| ObjectUuid(group.0).hyphenated()).collect();
-            parts.push(format!("sharing group {} only", uuids.join(" or ")));
-        }
-        None => {}
-    }
-
-    match marking.identifier_role {
-        None | Some(IdentifierRole::Attacker) => {}
-        Some(IdentifierRole::Unknown) => parts.push("may identify a person".to_owned()),
-        Some(IdentifierRole::Bystander) => parts.push("identifies a bystander".to_owned()),
-        Some(IdentifierRole::Victim) => parts.push("identifies a victim".to_owned()),
-    }
+    let mut parts = vec![describe_tlp(marking), marking.pap.to_string()];
+    parts.extend(describe_groups(marking));
+    parts.extend(marking.identifier_role.and_then(describe_identifier_role).map(str::to_owned));
 
     if marking.strip_attribution {
         parts.push("source not to be named".to_owned());
@@ -159,6 +147,35 @@ fn describe_marking(marking: &Marking) -> String {
     parts.extend(marking.licences.iter().map(|licence| format!("terms: {licence}")));
 
     parts.join(", ")
+}
+
+/// Describes a marking's TLP, and whether it is a default or held for review.
+fn describe_tlp(marking: &Marking) -> String {
+    match marking.held {
+        Some(reason) => format!("{}, held for review: {}", marking.tlp, describe_held_reason(reason)),
+        None if marking.tlp_is_default => format!("{} by default, nobody stated a label", marking.tlp),
+        None => marking.tlp.to_string(),
+    }
+}
+
+/// Describes the sharing groups to which a marking restricts its content, if it does.
+fn describe_groups(marking: &Marking) -> Option<String> {
+    let groups = marking.groups.as_ref()?;
+    if groups.is_empty() {
+        return Some("own organisation only".to_owned());
+    }
+    let uuids: Vec<_> = groups.iter().map(|group| ObjectUuid(group.0).hyphenated()).collect();
+    Some(format!("sharing group {} only", uuids.join(" or ")))
+}
+
+/// Says whom a value identifies, unless that is the attacker.
+fn describe_identifier_role(role: IdentifierRole) -> Option<&'static str> {
+    match role {
+        IdentifierRole::Attacker => None,
+        IdentifierRole::Unknown => Some("may identify a person"),
+        IdentifierRole::Bystander => Some("identifies a bystander"),
+        IdentifierRole::Victim => Some("identifies a victim"),
+    }
 }
 
 fn reason_code(reason: HeldReason) -> &'static str {

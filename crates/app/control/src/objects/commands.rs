@@ -38,9 +38,7 @@ pub fn show_object(client: &ControlClient, arguments: &ShowArguments, output: Ou
         client.get_with_query(&path, QueryStringBuilder::from_parameter("wait_s", arguments.wait))?;
 
     if let Some(file) = &arguments.proof {
-        let leaf = &answer.summary.leaf;
-        let index = leaf.index.ok_or(CommandError::Unsigned)?;
-        files::write(file, static_log::fetch_proof(client, Some(&leaf.origin), index)?.as_bytes())?;
+        write_proof(client, &answer, file)?;
     }
 
     // A leaf that is not signed yet has no inclusion proof, which is no sign of damage.
@@ -54,19 +52,31 @@ pub fn show_object(client: &ControlClient, arguments: &ShowArguments, output: Ou
     }
 
     if let Some(path) = &arguments.out {
-        let content = match answer.extract_wrapped_file() {
-            Some(file) => file,
-            None => serde_json::to_vec_pretty(&answer.native).map_err(CommandError::Json)?,
-        };
-        if content.is_empty() {
-            let hint = "its publisher has not released the content to this hub";
-            return Err(CommandError::input_error(path, "nothing to write: the content is withheld", hint));
-        }
-        files::write_private(path, &content)?;
+        write_content(&answer, path)?;
     }
 
     output.print(&answer, text::render_object);
     Ok(exit_code)
+}
+
+/// Fetches the proof that an object is in its publisher's log, and writes it to a file.
+fn write_proof(client: &ControlClient, answer: &ObjectResponse, file: &Path) -> Result<(), CommandError> {
+    let leaf = &answer.summary.leaf;
+    let index = leaf.index.ok_or(CommandError::Unsigned)?;
+    files::write(file, static_log::fetch_proof(client, Some(&leaf.origin), index)?.as_bytes())
+}
+
+/// Writes the file that an object wraps, or else its JSON document.
+fn write_content(answer: &ObjectResponse, path: &Path) -> Result<(), CommandError> {
+    let content = match answer.extract_wrapped_file() {
+        Some(file) => file,
+        None => serde_json::to_vec_pretty(&answer.native).map_err(CommandError::Json)?,
+    };
+    if content.is_empty() {
+        let hint = "its publisher has not released the content to this hub";
+        return Err(CommandError::input_error(path, "nothing to write: the content is withheld", hint));
+    }
+    files::write_private(path, &content)
 }
 
 /// Writes a converted object to `file` or to standard output, and reports what the conversion lost.

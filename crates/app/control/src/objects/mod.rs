@@ -57,22 +57,36 @@ impl ObjectQueryService {
         let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(|_| ServiceError::usage("invalid UUID"))?;
         let version = ObjectVersion(query.version.unwrap_or(0));
         let max_wait = Duration::from_secs(query.wait_s.unwrap_or(0).min(WAIT_S_MAX));
+        let record = self.wait_for_record(&uuid, version, max_wait).await?;
+        self.describe_object(&record)
+    }
 
+    /// Finds an object's newest record, and waits up to `max_wait` if there is none yet.
+    async fn wait_for_record(
+        &self,
+        uuid: &ObjectUuid,
+        version: ObjectVersion,
+        max_wait: Duration,
+    ) -> Result<ObjectRecord, ServiceError> {
         // Subscribe before the first look-up, so that an object that arrives in between is not missed.
         let mut changes = self.catalog.subscribe();
         let arrival = tokio::time::timeout(max_wait, async {
             loop {
-                match self.find_newest_record(&uuid, version) {
+                match self.find_newest_record(uuid, version) {
                     Err(error) if error.kind == ErrorKind::NotFound && changes.changed().await.is_ok() => {}
                     outcome => return outcome,
                 }
             }
         });
-        let record = match arrival.await {
-            Ok(outcome) => outcome?,
-            Err(_timeout) => self.find_newest_record(&uuid, version)?,
-        };
+        match arrival.await {
+            Ok(outcome) => outcome,
+            Err(_timeout) => self.find_newest_record(uuid, version),
+        }
+    }
 
+    /// Opens a stored object, and returns its content with the evidence of where it came from.
+    fn describe_object(&self, record: &ObjectRecord) -> Result<ObjectResponse, ServiceError> {
+        // An object is stored as separately labelled units. Rebuild the document in its own format from them.
         let view =
             stored_view::open(&self.catalog, &record.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
         let document = self.catalog.formats.rebuild(&view).map_err(ServiceError::internal)?;
@@ -84,13 +98,13 @@ impl ObjectQueryService {
         let snapshot = self.log.membership.snapshot();
 
         Ok(ObjectResponse {
-            summary: self.summarise_record(&record),
+            summary: self.summarise_record(record),
             units,
             native,
             anchoring: self.logs.load_anchoring(&record.object.log, record.object.index)?,
             included: self.logs.is_included(&record.object.log, record.object.index)?,
             queued: if record.origin == self.log.me {
-                self.publisher.find_unacknowledged_recipients(&uuid)?
+                self.publisher.find_unacknowledged_recipients(&record.object.uuid)?
             } else {
                 Vec::new()
             },

@@ -52,6 +52,14 @@ fn render_metadata(answer: &ObjectResponse, file: Option<&[u8]>) -> String {
         facts.add_row(["delivery", &format!("NOT DELIVERED: {text}")]);
     }
 
+    add_log_rows(&mut facts, answer);
+    add_input_rows(&mut facts, answer);
+    facts.render()
+}
+
+/// Adds the object's place in the log, who has confirmed it, and whether its inclusion proof holds.
+fn add_log_rows(facts: &mut Table, answer: &ObjectResponse) {
+    let summary = &answer.summary;
     facts.add_row([
         "leaf",
         &format!("{}, {}", format_leaf_position(&summary.leaf), describe_anchoring(&answer.anchoring)),
@@ -61,7 +69,10 @@ fn render_metadata(answer: &ObjectResponse, file: Option<&[u8]>) -> String {
     }
     let included = if answer.included { "verified just now" } else { "NOT VERIFIED" };
     facts.add_row(["inclusion", included]);
+}
 
+/// Adds the first objects that this one was derived from, and counts the others.
+fn add_input_rows(facts: &mut Table, answer: &ObjectResponse) {
     for (position, input) in answer.derived_from.iter().take(INPUTS_SHOWN_MAX).enumerate() {
         let label = if position == 0 { "derived from" } else { "" };
         facts.add_row([label, &format!("{} version {}", input.uuid, input.version)]);
@@ -69,6 +80,4 @@ fn render_metadata(answer: &ObjectResponse, file: Option<&[u8]>) -> String {
     if answer.derived_from.len() > INPUTS_SHOWN_MAX {
         facts.add_row(["", &format!("and {} more; --json lists all", answer.derived_from.len() - INPUTS_SHOWN_MAX)]);
     }
-
-    facts.render()
 }

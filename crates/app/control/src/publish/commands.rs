@@ -59,7 +59,7 @@ pub struct PublishArguments {
     #[arg(long, value_enum, default_value = "normal")]
     pub(crate) lane: LaneArgument,
     /// Wait this long before sending (90s, 5m, 24h; 0 for no wait). `cresset publish undo` cancels it.
-    #[arg(long, value_name = "DURATION", value_parser = duration::seconds)]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_seconds)]
     pub(crate) hold: Option<u64>,
     /// Have all hubs, including this one, destroy the objects at this time (2027-06-30, 2027-06-30T12:00:00Z).
     #[arg(long, value_name = "TIME", conflicts_with = "plan")]
@@ -171,6 +171,12 @@ fn publish_files(
     }
 
     let sender = BatchSender { client, arguments, documents: &documents, plan, policies, inputs, is_all_or_nothing };
+    send_and_report(&sender, batches, output)
+}
+
+/// Sends the batches of files to the hub, prints what was published, and saves the plan of a dry run if asked to.
+fn send_and_report(sender: &BatchSender<'_>, batches: Vec<Range<usize>>, output: Output) -> CommandResult {
+    let BatchSender { documents, arguments, .. } = sender;
     let mut report = PublishCommandReport {
         answer: PublishResponse { objects: Vec::new(), plan: None, hold: None },
         further_holds: Vec::new(),
@@ -186,23 +192,33 @@ fn publish_files(
         report.files.clear();
     }
     if let Some(path) = &arguments.plan_out {
-        let plan = report.answer.plan.as_ref().ok_or(CommandError::BadAnswer)?;
-        files::write(path, &BASE64.decode(plan.file.as_bytes()).map_err(|_| CommandError::BadAnswer)?)?;
+        report.write_plan(path)?;
     }
+
     output.print(&report, PublishCommandReport::render);
     outcome?;
-
-    if report.files.iter().any(|file| file.error.is_some()) {
-        return Ok(ExitCode::Failure);
-    }
-    match exit_code(&report.answer) {
-        // With `--matchable`, storing the objects without releasing them is a success.
-        ExitCode::NothingReleased if arguments.matchable => Ok(progress_exit_code(&report.answer)),
-        code => Ok(code),
-    }
+    Ok(report.choose_exit_code(arguments))
 }
 
 impl PublishCommandReport {
+    /// Writes the plan that a dry run has returned to a file.
+    fn write_plan(&self, path: &Path) -> Result<(), CommandError> {
+        let plan = self.answer.plan.as_ref().ok_or(CommandError::BadAnswer)?;
+        files::write(path, &BASE64.decode(plan.file.as_bytes()).map_err(|_| CommandError::BadAnswer)?)
+    }
+
+    /// Returns a failure if any file was rejected, and otherwise the code for what was released.
+    fn choose_exit_code(&self, arguments: &PublishArguments) -> ExitCode {
+        if self.files.iter().any(|file| file.error.is_some()) {
+            return ExitCode::Failure;
+        }
+        match exit_code(&self.answer) {
+            // With `--matchable`, storing the objects without releasing them is a success.
+            ExitCode::NothingReleased if arguments.matchable => progress_exit_code(&self.answer),
+            code => code,
+        }
+    }
+
     fn render(&self) -> String {
         let mut text = output::publish::format_response_with_files(&self.answer, &self.files);
         text.extend(self.further_holds.iter().map(output::publish::format_hold_notice));
@@ -256,30 +272,17 @@ impl BatchSender<'_> {
         mut batches: Vec<Range<usize>>,
         report: &mut PublishCommandReport,
     ) -> Result<(), CommandError> {
-        let dry_run = self.arguments.dry_run;
-
-        // The hub validates only one request atomically, so validate all batches with a dry run first.
-        if self.is_all_or_nothing && batches.len() > 1 && !dry_run {
-            for batch in &batches {
-                self.send_or_name_rejected_file(batch.clone(), true)?;
-            }
+        if self.is_all_or_nothing {
+            return self.send_all_or_nothing(batches, report);
         }
-
         let is_only_file = self.documents.files.len() == 1 && self.documents.failed.is_empty();
-        let can_skip_files = !self.is_all_or_nothing && !is_only_file;
 
         // From here on `batches` is a stack, with the next batch on top.
         batches.reverse();
         while let Some(batch) = batches.pop() {
-            let result = if self.is_all_or_nothing {
-                self.send_or_name_rejected_file(batch.clone(), dry_run)
-            } else {
-                self.send(batch.clone(), dry_run)
-            };
-
-            match result {
+            match self.send(batch.clone(), self.arguments.dry_run) {
                 Ok(answer) => report.add_batch(answer, self, batch),
-                Err(error) if !can_skip_files || !self.is_fault_of_a_file(&error) => return Err(error),
+                Err(error) if is_only_file || !self.is_fault_of_a_file(&error) => return Err(error),
                 Err(error) if batch.len() == 1 => {
                     report.files.push(FileOutcome::from_error(&self.attribute_error_to_file(batch.start, error)))
                 }
@@ -289,6 +292,28 @@ impl BatchSender<'_> {
                     batches.extend([middle..batch.end, batch.start..middle]);
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// Sends batches that must be published together, and stops at the first error.
+    fn send_all_or_nothing(
+        &self,
+        batches: Vec<Range<usize>>,
+        report: &mut PublishCommandReport,
+    ) -> Result<(), CommandError> {
+        let dry_run = self.arguments.dry_run;
+
+        // The hub validates only one request atomically, so validate all batches with a dry run first.
+        if batches.len() > 1 && !dry_run {
+            for batch in &batches {
+                self.send_or_name_rejected_file(batch.clone(), /* dry_run */ true)?;
+            }
+        }
+
+        for batch in batches {
+            let answer = self.send_or_name_rejected_file(batch.clone(), dry_run)?;
+            report.add_batch(answer, self, batch);
         }
         Ok(())
     }
@@ -402,24 +427,7 @@ fn format_publish_options(suggested: &str, arguments: &PublishArguments) -> Vec<
     if let Some(mode) = arguments.unread_text {
         options.push(format!("--unread-text {mode:?}").to_lowercase());
     }
-
-    // Where the hub suggests one of these, its value replaces the user's.
-    let replaceable = [
-        ("--label", &arguments.label),
-        ("--distribution", &arguments.distribution),
-        ("--group", &arguments.group),
-        ("--to", &arguments.to),
-        ("--destroy-by", &arguments.destroy_by),
-        ("--retention", &arguments.retention),
-    ];
-    for (option, value) in replaceable {
-        if let Some(value) = value
-            && !suggested.contains(option)
-        {
-            options.push(format!("{option} {}", quote_for_shell(value)));
-        }
-    }
-
+    options.extend(format_replaceable_options(suggested, arguments));
     for input in &arguments.derived_from {
         options.push(format!("--derived-from {}", quote_for_shell(input)));
     }
@@ -431,6 +439,28 @@ fn format_publish_options(suggested: &str, arguments: &PublishArguments) -> Vec<
     }
     if arguments.options.not_inspected {
         options.push("--not-inspected".to_owned());
+    }
+    options
+}
+
+/// Formats the user's options with a value, except those for which the hub suggests its own.
+fn format_replaceable_options(suggested: &str, arguments: &PublishArguments) -> Vec<String> {
+    let replaceable = [
+        ("--label", &arguments.label),
+        ("--distribution", &arguments.distribution),
+        ("--group", &arguments.group),
+        ("--to", &arguments.to),
+        ("--destroy-by", &arguments.destroy_by),
+        ("--retention", &arguments.retention),
+    ];
+
+    let mut options = Vec::new();
+    for (option, value) in replaceable {
+        if let Some(value) = value
+            && !suggested.contains(option)
+        {
+            options.push(format!("{option} {}", quote_for_shell(value)));
+        }
     }
     options
 }

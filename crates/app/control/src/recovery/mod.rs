@@ -14,6 +14,7 @@ use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json};
 use cresset_api::orders::{GateResponse, OperatorAttribution, validate_operator_reason};
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::{LifecycleService, succession};
+use cresset_hub::log::LocalLog;
 use cresset_hub::log::status::{self, LogStatus};
 use cresset_hub::log::two_person::{OperatorApproval, TwoPersonOutcome};
 use cresset_protocol::log::manifest::{EndReason, LogManifest};
@@ -35,28 +36,11 @@ async fn handle_open_gate(State(logs): State<LogQueryService>, caller: Caller, b
     let LogQueryService { log, store } = logs;
     let request: GateRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let uid = caller.require_uid()?;
-
-    let can_open = matches!(log.state.status(), LogStatus::Writer | LogStatus::Unaccounted { .. });
-    if !can_open || log.writer.status().halted {
-        return Err(ServiceError::usage(format!(
-            "signing now would fork this log; it is {}",
-            status::current_signing_status(&log)
-        ))
-        .into());
-    }
-    if log.writer.status().gate_open {
-        return Err(ServiceError::usage("the hub is already signing, so no override is needed").into());
-    }
+    check_gate_can_open(&log)?;
 
     let reason = validate_operator_reason(request.reason)?;
     let approval = OperatorApproval { uid, about: String::new(), reason, at: log.now() };
-    let current = to_attribution(&approval);
-    let answer = match log.state.gate_approvals.record_approval(approval) {
-        TwoPersonOutcome::First { until } => GateResponse { open: false, words: vec![current], until: Some(until.0) },
-        TwoPersonOutcome::Both { first } => {
-            GateResponse { open: true, words: vec![to_attribution(&first), current], until: None }
-        }
-    };
+    let answer = record_gate_approval(&log, approval);
 
     // Store the approvals first, so that the gate never opens without a record.
     let record = serde_json::to_vec(&answer).map_err(ServiceError::internal)?;
@@ -66,6 +50,32 @@ async fn handle_open_gate(State(logs): State<LogQueryService>, caller: Caller, b
         log.writer.override_gate();
     }
     Ok(Json(answer))
+}
+
+/// Refuses an override that would fork the log, or that is not needed.
+fn check_gate_can_open(log: &LocalLog) -> Result<(), ServiceError> {
+    let can_open = matches!(log.state.status(), LogStatus::Writer | LogStatus::Unaccounted { .. });
+    if !can_open || log.writer.status().halted {
+        return Err(ServiceError::usage(format!(
+            "signing now would fork this log; it is {}",
+            status::current_signing_status(log)
+        )));
+    }
+    if log.writer.status().gate_open {
+        return Err(ServiceError::usage("the hub is already signing, so no override is needed"));
+    }
+    Ok(())
+}
+
+/// Counts an approval, and says whether it is the second one, which opens the gate.
+fn record_gate_approval(log: &LocalLog, approval: OperatorApproval) -> GateResponse {
+    let current = to_attribution(&approval);
+    match log.state.gate_approvals.record_approval(approval) {
+        TwoPersonOutcome::First { until } => GateResponse { open: false, words: vec![current], until: Some(until.0) },
+        TwoPersonOutcome::Both { first } => {
+            GateResponse { open: true, words: vec![to_attribution(&first), current], until: None }
+        }
+    }
 }
 
 fn to_attribution(approval: &OperatorApproval) -> OperatorAttribution {

@@ -83,7 +83,15 @@ fn render_renewal(answer: &KeyRenewalResponse, request: &KeyRenewalRequest, argu
     let file = arguments.out.as_ref().map(|path| path.display().to_string());
     table.add_row(["request", file.as_deref().unwrap_or("waits at the hubs for 14 days; see `cresset proposals`")]);
     table.add_row(["digest", &answer.digest]);
+    add_key_rows(&mut table, answer, request);
+    add_recovery_row(&mut table, answer, arguments);
 
+    let [first, second, third] = list_next_steps(answer, arguments);
+    format!("{}\nNext:\n  1. {first}\n  2. {second}\n  3. {third}\n", table.render())
+}
+
+/// Adds a row for each kind of key, which says whether it changes and when.
+fn add_key_rows(table: &mut Table, answer: &KeyRenewalResponse, request: &KeyRenewalRequest) {
     table.add_row([
         "log keys",
         if answer.log_keys { "new; in use from the time that the officers set" } else { "stay" },
@@ -99,24 +107,33 @@ fn render_renewal(answer: &KeyRenewalResponse, request: &KeyRenewalRequest, argu
     table.add_row(["TLS key", if answer.tls_key { "new; used once its certificate is installed" } else { "stays" }]);
     let authentication = if answer.authentication_key { "new; in use as soon as it is listed" } else { "stays" };
     table.add_row(["authentication key", authentication]);
+}
 
-    // The supplement is the encrypted copy of the new keys.
-    if answer.supplement.is_some()
-        && let Some(path) = &arguments.recovery_out
-    {
-        table.add_row(["for recovery", &format!("{}: keep it with the recovery file", path.display())]);
+/// Says where the encrypted copy of the new keys (the supplement) was written, or warns that it was not.
+fn add_recovery_row(table: &mut Table, answer: &KeyRenewalResponse, arguments: &RenewArguments) {
+    if answer.supplement.is_none() {
+        return;
     }
-    let has_new_keys = answer.log_keys || answer.tls_key || answer.authentication_key;
-    if has_new_keys && answer.supplement.is_some() && arguments.recovery_out.is_none() {
+    if let Some(path) = &arguments.recovery_out {
+        table.add_row(["for recovery", &format!("{}: keep it with the recovery file", path.display())]);
+    } else if has_new_signing_keys(answer) {
         table.add_row([
             "warning",
             "new ML-DSA keys are on this disk only: run `cresset backup` now, or repeat this with --recovery-out",
         ]);
     }
+}
 
+/// Whether the renewal has new log, TLS or authentication keys.
+fn has_new_signing_keys(answer: &KeyRenewalResponse) -> bool {
+    answer.log_keys || answer.tls_key || answer.authentication_key
+}
+
+/// Lists the steps that complete a renewal. They depend on whether its request was written to a file.
+fn list_next_steps(answer: &KeyRenewalResponse, arguments: &RenewArguments) -> [&'static str; 3] {
     let finish = "Run `cresset enrol finish` with what they send back; the running hub loads it.";
-    let changes_roster = has_new_keys || !answer.encryption_periods.is_empty();
-    let [first, second, third] = match file {
+    let changes_roster = has_new_signing_keys(answer) || !answer.encryption_periods.is_empty();
+    match arguments.out {
         None => [
             "Tell the officers the digest over a second channel.",
             "They run `cresset-pki continue`. If they have not connected to a hub, repeat this command with --out FILE.",
@@ -128,6 +145,5 @@ fn render_renewal(answer: &KeyRenewalResponse, request: &KeyRenewalRequest, argu
             finish,
         ],
         Some(_) => ["Send the request to the issuing CA.", "They run `cresset-pki continue FILE`.", finish],
-    };
-    format!("{}\nNext:\n  1. {first}\n  2. {second}\n  3. {third}\n", table.render())
+    }
 }

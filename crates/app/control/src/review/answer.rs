@@ -31,6 +31,7 @@ impl ReviewService {
         let (number, case) = self.find_case(request.id)?;
         let own = require_answerable_case(&case, options, request.id)?;
 
+        // Correct the held document as the reviewer says.
         let native = self.load_document(number)?;
         let format = self.publisher.find_format(own.order.media_type.as_deref());
         let (applied, markings) = self.apply_answer(format, own, native, answer.as_ref())?;
@@ -64,6 +65,7 @@ impl ReviewService {
             store_unreleased: false,
         };
 
+        // Save the answers before the release, which reads them.
         remember_answers()?;
         markings.save(&self.publisher)?;
         let published = match self.publisher.release(release).await {
@@ -79,13 +81,21 @@ impl ReviewService {
         };
         self.record_review_action(uid, reason, &describe_answer(&request), &case);
 
-        // Other objects may be waiting for an answer about the same markings.
+        self.release_waiting_objects(markings, own).await?;
+        Ok(AnsweredCase { at_the_source, document: None, published: Some(published) })
+    }
+
+    /// Releases other objects that were waiting for an answer about the same markings as this case.
+    async fn release_waiting_objects(
+        &self,
+        markings: MarkingAnswers,
+        case: &LocalReviewCase,
+    ) -> Result<(), ServiceError> {
         let publisher = self.publisher.clone();
-        let answered = own.uuid;
+        let answered = case.uuid;
         let released = cresset_tasks::spawn_blocking(move || markings.release_waiting(&publisher, &answered)).await;
         released.map_err(|_| ServiceError::internal("the publishing task ended unexpectedly"))??;
-
-        Ok(AnsweredCase { at_the_source, document: None, published: Some(published) })
+        Ok(())
     }
 
     /// Corrects the document `native` as the reviewer's answer says. Without an answer it stays as it is.
@@ -150,11 +160,7 @@ fn add_overrides(
     request: &ReviewAnswerRequest,
     user: u32,
 ) -> Result<PublishParameters, ServiceError> {
-    let events = format.summarise(native).map_err(PublishError::from)?;
-    let version = match events.first().and_then(|event| event.timestamp) {
-        Some(timestamp) => ObjectVersion(timestamp).max(min_version),
-        None => min_version,
-    };
+    let version = choose_version(format, native, min_version)?;
 
     // Where both override the same thing, this answer wins.
     let amended = parameters.amendments.entry((case.uuid, version)).or_default();
@@ -176,6 +182,19 @@ fn add_overrides(
 
     amended.overrides = Some(Overrides { label, distribution, stated_version, user });
     Ok(parameters)
+}
+
+/// Returns the version that a document states, raised to at least `min_version`.
+fn choose_version(
+    format: &dyn Format,
+    native: &[u8],
+    min_version: ObjectVersion,
+) -> Result<ObjectVersion, ServiceError> {
+    let events = format.summarise(native).map_err(PublishError::from)?;
+    Ok(match events.first().and_then(|event| event.timestamp) {
+        Some(timestamp) => ObjectVersion(timestamp).max(min_version),
+        None => min_version,
+    })
 }
 
 /// Validates the reviewer's answer: a label, a role or a false alarm. Returns `None` if only the distribution changes.

@@ -66,13 +66,10 @@ impl ReviewService {
     pub fn decide_case(&self, caller: Caller, request: ReviewDecisionRequest) -> Result<CaseSummary, ServiceError> {
         let uid = caller.require_uid()?;
         let (id, reason, decision) = match request {
-            ReviewDecisionRequest::Release { id, reason } => {
-                (id, validate_operator_reason(reason)?, HeldObjectDecision::Admit)
-            }
-            ReviewDecisionRequest::Drop { id, reason } => {
-                (id, validate_operator_reason(reason)?, HeldObjectDecision::Drop)
-            }
+            ReviewDecisionRequest::Release { id, reason } => (id, reason, HeldObjectDecision::Admit),
+            ReviewDecisionRequest::Drop { id, reason } => (id, reason, HeldObjectDecision::Drop),
         };
+        let reason = validate_operator_reason(reason)?;
 
         // The lock prevents a concurrent decision, and the arrival of another version of the object.
         let _intake_guard = self.ingest.ingest_lock.lock();
@@ -152,6 +149,17 @@ impl ReviewService {
         }
 
         // The receipt tells the object's owner of the outcome, and is stored together with the decision.
+        let statement = self.encode_receipt(case, decision)?;
+        self.store.queues.rule_on(number, &case.object, decision, &statement)?;
+
+        if decision == HeldObjectDecision::Admit {
+            self.ingest.received.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Encodes the log statement that this hub has admitted or refused a received object.
+    fn encode_receipt(&self, case: &ReceivedCase, decision: HeldObjectDecision) -> Result<Vec<u8>, ServiceError> {
         let log = case.object.log;
         let index = case.object.index;
         let target = LeafRef { log, index, leaf: self.store.logs.entry(&log, index)?.leaf.hash() };
@@ -159,13 +167,7 @@ impl ReviewService {
             HeldObjectDecision::Admit => (ReceiptOutcome::Admitted, None),
             HeldObjectDecision::Drop => (ReceiptOutcome::RefusedByPolicy, Some(case.reason.code().to_owned())),
         };
-        let statement = codec::encode(&SlotStatement::Receive { target, outcome, at: self.log.now(), reason });
-        self.store.queues.rule_on(number, &case.object, decision, &statement)?;
-
-        if decision == HeldObjectDecision::Admit {
-            self.ingest.received.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-        }
-        Ok(())
+        Ok(codec::encode(&SlotStatement::Receive { target, outcome, at: self.log.now(), reason }))
     }
 
     /// Records an object's sightings, which take effect when the object is admitted.
@@ -237,39 +239,45 @@ impl ReviewService {
         };
 
         match case {
-            ReviewQueueCase::Received(received) => {
-                summary.kind = "received".to_owned();
-                summary.reason = received.reason.code().to_owned();
-                summary.words.clone_from(&received.words);
-
-                // A dropped or unreadable object is listed without its title, size and label.
-                if let Ok(Some(record)) = self.store.objects.object(&received.object)
-                    && record.standing != ObjectStatus::Dropped
-                {
-                    if let Ok(marking) = codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX) {
-                        summary.words += &format!(" ({})", marking.tlp);
-                    }
-                    summary.units = record.units;
-                    summary.title = record.title;
-                }
-
-                if let Some(owner) = self.log.membership.snapshot().roster.hub_by_log(&received.object.log) {
-                    summary.source = owner.country.to_string();
-                }
-            }
-            ReviewQueueCase::Own(own) => {
-                let rules: Vec<&str> = own.questions.iter().map(|question| question.rule.as_str()).collect();
-                let descriptions: Vec<&str> = own.questions.iter().map(|question| question.words.as_str()).collect();
-
-                summary.kind = "own".to_owned();
-                summary.title.clone_from(&own.title);
-                summary.source.clone_from(&own.source);
-                summary.reason = rules.join(", ");
-                summary.words = descriptions.join("; ");
-                summary.units = own.units().len() as u64;
-            }
+            ReviewQueueCase::Received(received) => self.add_received_details(&mut summary, received),
+            ReviewQueueCase::Own(own) => Self::add_own_details(&mut summary, own),
         }
         summary
+    }
+
+    /// Adds the sender of another hub's object, and why it is held.
+    fn add_received_details(&self, summary: &mut CaseSummary, received: &ReceivedCase) {
+        summary.kind = "received".to_owned();
+        summary.reason = received.reason.code().to_owned();
+        summary.words.clone_from(&received.words);
+
+        // A dropped or unreadable object is listed without its title, size and label.
+        if let Ok(Some(record)) = self.store.objects.object(&received.object)
+            && record.standing != ObjectStatus::Dropped
+        {
+            if let Ok(marking) = codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX) {
+                summary.words += &format!(" ({})", marking.tlp);
+            }
+            summary.units = record.units;
+            summary.title = record.title;
+        }
+
+        if let Some(owner) = self.log.membership.snapshot().roster.hub_by_log(&received.object.log) {
+            summary.source = owner.country.to_string();
+        }
+    }
+
+    /// Adds the source of one of this hub's objects, and its open questions.
+    fn add_own_details(summary: &mut CaseSummary, own: &LocalReviewCase) {
+        let rules: Vec<&str> = own.questions.iter().map(|question| question.rule.as_str()).collect();
+        let descriptions: Vec<&str> = own.questions.iter().map(|question| question.words.as_str()).collect();
+
+        summary.kind = "own".to_owned();
+        summary.title.clone_from(&own.title);
+        summary.source.clone_from(&own.source);
+        summary.reason = rules.join(", ");
+        summary.words = descriptions.join("; ");
+        summary.units = own.units().len() as u64;
     }
 
     pub(crate) fn record_review_action(&self, uid: u32, reason: String, verb: &str, case: &ReviewQueueCase) {
@@ -298,19 +306,39 @@ fn suggest_actions_for_own_case(
     parsed: &ParsedObject,
     native: &[u8],
 ) -> Vec<String> {
+    let mut advice = if own.has_distribution_question() {
+        vec![suggest_distribution_answer(format, id, native)]
+    } else {
+        suggest_label_answers(id, own, parsed)
+    };
+
+    if !own.units_of_unknown_role(&parsed.object).is_empty() {
+        advice.push(format!(
+            "`cresset review answer {id} --role attacker --reason ...` says whose identifiers they are; --units 5,7 for some of them"
+        ));
+    }
+
+    advice.push(format!("`cresset review drop {id} --reason ...` leaves them unreleased"));
+    advice.push("`cresset held` writes a request to the organisation that made it".to_owned());
+    advice
+}
+
+/// Suggests the command that allows sharing a document, and labels it if it has no TLP tag.
+fn suggest_distribution_answer(format: &dyn Format, id: u64, native: &[u8]) -> String {
+    let events = format.summarise(native).unwrap_or_default();
+    let has_label = events.iter().all(|event| matches!(event.label, StatedLabel::Tag(_)));
+    let label = if has_label { "" } else { " --label green" };
+    format!("`cresset review answer {id}{label} --distribution connected --reason ...` allows sharing it")
+}
+
+/// Suggests the commands that resolve an unclear or missing label.
+fn suggest_label_answers(id: u64, own: &LocalReviewCase, parsed: &ParsedObject) -> Vec<String> {
     let object = &parsed.object;
     let held_units = own.units();
     let lacks_clear_label = |unit: &Unit| unit.marking.tlp_is_default || unit.marking.held.is_some();
 
     let mut advice = Vec::new();
-    if own.has_distribution_question() {
-        let events = format.summarise(native).unwrap_or_default();
-        let has_label = events.iter().all(|event| matches!(event.label, StatedLabel::Tag(_)));
-        let label = if has_label { "" } else { " --label green" };
-        advice.push(format!(
-            "`cresset review answer {id}{label} --distribution connected --reason ...` allows sharing it"
-        ));
-    } else if !review::unresolved_signs(parsed).is_empty() {
+    if !review::unresolved_signs(parsed).is_empty() {
         // A sign is text in the document that looks like a restriction.
         let signs = parsed.warnings.iter().filter(|warning| matches!(warning, Warning::Sign { is_held: true, .. }));
         advice.extend(signs.map(ToString::to_string));
@@ -319,15 +347,6 @@ fn suggest_actions_for_own_case(
     } else if object.units.numbered(&held_units).any(|(_, unit)| lacks_clear_label(&unit)) {
         advice.push(format!("`cresset review answer {id} --label green --reason ...` sets its label"));
     }
-
-    if !own.units_of_unknown_role(object).is_empty() {
-        advice.push(format!(
-            "`cresset review answer {id} --role attacker --reason ...` says whose identifiers they are; --units 5,7 for some of them"
-        ));
-    }
-
-    advice.push(format!("`cresset review drop {id} --reason ...` leaves them unreleased"));
-    advice.push("`cresset held` writes a request to the organisation that made it".to_owned());
     advice
 }
 

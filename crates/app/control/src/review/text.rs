@@ -85,6 +85,16 @@ pub fn render_held_content(answer: &HeldContentResponse) -> String {
         return "Nothing is held only because it is unlabelled or unclear.\n".to_owned();
     }
 
+    let requests = answer.sources.iter().map(|source| {
+        let lines: Vec<String> = source.request.lines().map(escape_untrusted).collect();
+        let name = if source.source.is_empty() { "its source" } else { &source.source };
+        format!("\n---- to send to {name} ----\n{}\n", lines.join("\n"))
+    });
+    format!("{}{}", render_held_table(answer), requests.collect::<String>())
+}
+
+/// Renders a row for each source and each rule that holds content of it.
+fn render_held_table(answer: &HeldContentResponse) -> String {
     let now = jiff::Timestamp::now().as_second().unsigned_abs();
     let mut table = Table::with_heading(0, &["source", "objects", "units", "oldest", "rule", "why"]);
     for source in &answer.sources {
@@ -97,13 +107,7 @@ pub fn render_held_content(answer: &HeldContentResponse) -> String {
             age.clear();
         }
     }
-
-    let requests = answer.sources.iter().map(|source| {
-        let lines: Vec<String> = source.request.lines().map(escape_untrusted).collect();
-        let name = if source.source.is_empty() { "its source" } else { &source.source };
-        format!("\n---- to send to {name} ----\n{}\n", lines.join("\n"))
-    });
-    format!("{}{}", table.render(), requests.collect::<String>())
+    table.render()
 }
 
 #[cfg(test)]

@@ -44,6 +44,7 @@ async fn handle_consent(
     let uid = caller.require_uid()?;
     let (version, successor) = validate_proposed_roster(log, &query.digest, &body)?;
 
+    // Count this operator's approval, and keep a record of who gave it.
     let answer = record_approval(log, uid, version, successor);
     let by = OperatorAttribution { uid, reason: format!("digest {successor}"), at: log.now().0 };
     let action = format!("agree to roster version {version} without the old quorum");
@@ -58,17 +59,26 @@ async fn handle_consent(
     let local = log.clone();
     let index = run_blocking(move || append_consent_leaf(&local, successor)).await?;
 
-    // Verify the proof before it is handed to the officers.
+    let logged = prove_consent(&logs, index, &successor)?;
+    Ok(Json(ConsentResponse { logged: Some(logged), ..answer }))
+}
+
+/// Builds the proof that the consent is logged at `index`, and verifies it before it is handed to the officers.
+fn prove_consent(
+    logs: &LogQueryService,
+    index: LeafIndex,
+    successor: &RosterDigest,
+) -> Result<LoggedConsent, ServiceError> {
+    let log = &logs.log;
     let (opening, proof) = logs.load_opening_with_proof(index)?;
     let consent = Consent { log: log.id, opening, proof };
     let current_roster = log.membership.snapshot().roster.clone();
-    consent.agrees_to(&current_roster, &successor, &Verifier).map_err(|error| {
-            ServiceError::integrity(error.to_string())
-                .hint("the consent is logged, but its proof does not verify yet: if the log keys are about to change, repeat this afterwards")
-        })?;
+    consent.agrees_to(&current_roster, successor, &Verifier).map_err(|error| {
+                ServiceError::integrity(error.to_string())
+                    .hint("the consent is logged, but its proof does not verify yet: if the log keys are about to change, repeat this afterwards")
+            })?;
 
-    let logged = LoggedConsent { index: index.0, consent: HEXLOWER.encode(&codec::encode(&consent)) };
-    Ok(Json(ConsentResponse { logged: Some(logged), ..answer }))
+    Ok(LoggedConsent { index: index.0, consent: HEXLOWER.encode(&codec::encode(&consent)) })
 }
 
 fn validate_proposed_roster(

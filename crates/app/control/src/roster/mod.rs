@@ -66,32 +66,41 @@ impl RosterImportService {
 
     /// Imports new roster versions, a suspension, or a consortium policy bundle, depending on the file's content.
     pub async fn adopt_roster(&self, bytes: Vec<u8>) -> Result<RosterImportResponse, ServiceError> {
-        let membership = &self.log.membership;
-        let now = self.log.now();
+        let policy = match self.accept_file(&bytes)? {
+            Some(bundle) => Some(self.policies.import_policy(bundle).await?),
+            None => None,
+        };
 
-        let mut policy = None;
-        if let Ok(suspension) = SignedSuspension::from_bytes(&bytes) {
-            let accepted = membership.accept_suspensions(&[suspension], now);
-            accepted.map_err(ServiceError::integrity)?;
-        } else if let Ok(bundle) = PolicyBundle::from_bytes(&bytes) {
-            policy = Some(self.policies.import_policy(bundle).await?);
-        } else if Packet::has_header(&bytes) {
-            // A packet holds rosters, and may hold the policy bundle that they name.
-            if let Some(bundle) = self.accept_packet(&bytes)? {
-                policy = Some(self.policies.import_policy(bundle).await?);
-            }
-        } else {
-            let file = RosterFile::from_bytes(&bytes).map_err(ServiceError::integrity)?;
-            membership.accept(&file.rosters, now).map_err(ServiceError::integrity)?;
-        }
-
-        let snapshot = membership.snapshot();
+        let snapshot = self.log.membership.snapshot();
         Ok(RosterImportResponse {
             version: snapshot.roster.version().0,
             hubs: snapshot.active_hubs().len(),
             suspended: list_suspended_hubs(&snapshot),
             policy,
         })
+    }
+
+    /// Accepts the rosters or the suspension in a file, and returns its policy bundle, if it has one.
+    fn accept_file(&self, bytes: &[u8]) -> Result<Option<PolicyBundle>, ServiceError> {
+        let membership = &self.log.membership;
+        let now = self.log.now();
+
+        if let Ok(suspension) = SignedSuspension::from_bytes(bytes) {
+            let accepted = membership.accept_suspensions(&[suspension], now);
+            accepted.map_err(ServiceError::integrity)?;
+            return Ok(None);
+        }
+        if let Ok(bundle) = PolicyBundle::from_bytes(bytes) {
+            return Ok(Some(bundle));
+        }
+        if Packet::has_header(bytes) {
+            // A packet holds rosters, and may hold the policy bundle that they name.
+            return self.accept_packet(bytes);
+        }
+
+        let file = RosterFile::from_bytes(bytes).map_err(ServiceError::integrity)?;
+        membership.accept(&file.rosters, now).map_err(ServiceError::integrity)?;
+        Ok(None)
     }
 }
 

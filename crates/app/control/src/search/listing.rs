@@ -20,10 +20,11 @@ use cresset_interop::indicator::{Indicator, indicators};
 use cresset_interop::observable::{Observable, SearchValue};
 use cresset_policy::{Client, ClientKind, ExportSurface};
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::object::marking::Pap;
+use cresset_protocol::object::marking::{Pap, Tlp};
 
 use super::types::{
     BlockListExplainRequest, BlockListExplainResponse, BlockListExplanation, ReportVerdict, ValueSearchRequest,
+    ValueSearchResult,
 };
 use super::{ORDER_BYTES_MAX, ValueSearchService};
 
@@ -85,10 +86,9 @@ impl BlockListExplainer {
         let assessor =
             IndicatorAssessor::new(&reader, &self.context.sightings)?.with_scores().with_min_score(request.min_score);
 
-        // Group the values by the objects that hold them, so that each object is opened only once.
+        // Start with what is known about each value itself: whether it is protected as benign.
         let mut explanations = Vec::new();
-        let mut by_object: BTreeMap<(&str, &str), Vec<usize>> = BTreeMap::new();
-        for (index, sought) in found.iter().enumerate() {
+        for sought in &found {
             let benign_reason = parse_value(&sought.value).ok().and_then(|value| guard.check(&value));
             explanations.push(BlockListExplanation {
                 value: sought.value.clone(),
@@ -96,34 +96,54 @@ impl BlockListExplainer {
                 guard: benign_reason.map(|reason| reason.to_string()),
                 reports: Vec::new(),
             });
-            for summary in sought.objects.iter().map(|object| &object.summary) {
-                by_object.entry((summary.country.as_str(), summary.uuid.as_str())).or_default().push(index);
-            }
         }
 
-        for ((country, uuid), indices) in by_object {
-            let Some(object) = self.examine_object(&reader, uuid)? else { continue };
+        self.explain_reports(&reader, &assessor, &found, &mut explanations)?;
+        Ok(BlockListExplainResponse { explanations })
+    }
+
+    /// Adds a verdict on each report of each value. `found` and `explanations` list the values in the same order.
+    fn explain_reports(
+        &self,
+        reader: &Reader<'_>,
+        assessor: &IndicatorAssessor<'_>,
+        found: &[ValueSearchResult],
+        explanations: &mut [BlockListExplanation],
+    ) -> Result<(), ServiceError> {
+        for ((country, uuid), indices) in group_values_by_object(found) {
+            let Some(object) = self.examine_object(reader, uuid)? else { continue };
             for index in indices {
                 let Some(explanation) = explanations.get_mut(index) else { continue };
-                let sought = SearchValue::read(&explanation.value);
-                let exact_value = parse_value(&explanation.value).ok();
-
-                let matching =
-                    object.indicators.iter().flat_map(|indicator| split_by_matching_value(indicator, &sought));
-                for (value, indicator) in matching.take(REPORTS_PER_OBJECT_MAX) {
-                    let ListingVerdict { listed, score, reason } =
-                        self.decide_listing(&assessor, &object, &value, indicator)?;
-                    // A listed part of the value, such as one address of a network, does not list all of it.
-                    explanation.listed |= listed && exact_value.as_ref().is_some_and(|exact| covers(&value, exact));
-
-                    let object = uuid.to_owned();
-                    let country = country.to_owned();
-                    let value = value.to_string();
-                    explanation.reports.push(ReportVerdict { object, country, value, listed, score, reason });
-                }
+                self.add_verdicts(explanation, assessor, &object, country, uuid)?;
             }
         }
-        Ok(BlockListExplainResponse { explanations })
+        Ok(())
+    }
+
+    /// Adds a verdict on each of one object's indicators that match the explained value.
+    fn add_verdicts(
+        &self,
+        explanation: &mut BlockListExplanation,
+        assessor: &IndicatorAssessor<'_>,
+        object: &ExaminedObject,
+        country: &str,
+        uuid: &str,
+    ) -> Result<(), ServiceError> {
+        let sought = SearchValue::read(&explanation.value);
+        let exact_value = parse_value(&explanation.value).ok();
+
+        let matching = object.indicators.iter().flat_map(|indicator| split_by_matching_value(indicator, &sought));
+        for (value, indicator) in matching.take(REPORTS_PER_OBJECT_MAX) {
+            let ListingVerdict { listed, score, reason } = self.decide_listing(assessor, object, &value, indicator)?;
+            // A listed part of the value, such as one address of a network, does not list all of it.
+            explanation.listed |= listed && exact_value.as_ref().is_some_and(|exact| covers(&value, exact));
+
+            let object = uuid.to_owned();
+            let country = country.to_owned();
+            let value = value.to_string();
+            explanation.reports.push(ReportVerdict { object, country, value, listed, score, reason });
+        }
+        Ok(())
     }
 
     fn examine_object(&self, reader: &Reader<'_>, uuid: &str) -> Result<Option<ExaminedObject>, ServiceError> {
@@ -165,22 +185,39 @@ impl BlockListExplainer {
 
         // The indicator is fit for blocking, but policy or its PAP (permissible actions) may withhold it.
         if !is_served {
-            let reason = if !object.served_without_pap.contains(&uuid) {
-                format!("policy withholds it ({tlp}) from this account's lists")
-            } else if pap == Pap::Amber {
-                "its PAP is AMBER, as stated or by default; [national.default_pap] sets another default".to_owned()
-            } else {
-                format!("{pap} does not allow blocking")
-            };
+            let reason = explain_withholding(object, &uuid, tlp, pap);
             return Ok(ListingVerdict { listed: false, score, reason });
         }
 
+        // When a source grows suddenly, its new values need an operator's approval.
         let obstacle = match self.block_lists.listing_status(&object.handle.object.uuid, &value.to_string())? {
             ListingStatus::Listed => return Ok(ListingVerdict { listed: true, score, reason: decision.to_string() }),
             ListingStatus::Waiting(_) => "it waits for an operator, because its source grew suddenly",
             ListingStatus::Rejected => "an operator rejected it as part of a sudden growth of its source",
         };
         Ok(ListingVerdict { listed: false, score, reason: format!("{obstacle}; see `cresset blocklist status`") })
+    }
+}
+
+/// Groups the values' indices by the country and UUID of the objects that hold them, so that each is opened once.
+fn group_values_by_object(found: &[ValueSearchResult]) -> BTreeMap<(&str, &str), Vec<usize>> {
+    let mut by_object: BTreeMap<(&str, &str), Vec<usize>> = BTreeMap::new();
+    for (index, sought) in found.iter().enumerate() {
+        for summary in sought.objects.iter().map(|object| &object.summary) {
+            by_object.entry((summary.country.as_str(), summary.uuid.as_str())).or_default().push(index);
+        }
+    }
+    by_object
+}
+
+/// Says whether policy or PAP keeps the indicator `uuid` out of an account's lists.
+fn explain_withholding(object: &ExaminedObject, uuid: &ObjectUuid, tlp: Tlp, pap: Pap) -> String {
+    if !object.served_without_pap.contains(uuid) {
+        format!("policy withholds it ({tlp}) from this account's lists")
+    } else if pap == Pap::Amber {
+        "its PAP is AMBER, as stated or by default; [national.default_pap] sets another default".to_owned()
+    } else {
+        format!("{pap} does not allow blocking")
     }
 }
 

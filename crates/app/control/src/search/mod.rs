@@ -20,7 +20,8 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::membership::MembershipSnapshot;
 use cresset_hub::policy::PolicyService;
 use cresset_interop::alert::MESSAGE_MEDIA_TYPE;
-use cresset_interop::observable::{SearchValue, mentioned_in, of_typed_value, values_in};
+use cresset_interop::observable::{Observable, SearchValue, mentioned_in, of_typed_value, values_in};
+use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::schema::Schema;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
@@ -80,6 +81,9 @@ struct ContentMatch {
     units: Vec<FoundUnit>,
 }
 
+/// A stored object, and where it contains a searched value.
+type ObjectMatch = (ObjectRecord, ContentMatch);
+
 impl ValueSearchService {
     /// Finds the objects whose newest version contains the values.
     pub fn search(&self, request: ValueSearchRequest) -> Result<ValueSearchResults, ServiceError> {
@@ -99,29 +103,15 @@ impl ValueSearchService {
         let terms: Vec<Vec<SearchTerm>> = sought.iter().map(|sought| vec![SearchTerm::Value(sought.clone())]).collect();
         let any_of = terms.concat();
 
+        // The index only yields candidates, so each is opened and compared.
         let found = self.catalog.find(&terms, limit, CandidateOrder::NewestFirst, |records, matcher| {
-            let mut results = Vec::new();
-            for record in records {
-                for (value_index, content) in self.match_content(&record, &any_of, matcher)? {
-                    results.push((value_index, (record.clone(), content)));
-                }
-            }
-            Ok(Some(results))
+            self.match_records(records, &any_of, matcher).map(Some)
         })?;
 
         let mut values = Vec::with_capacity(found.len());
         let snapshot = self.objects.log.membership.snapshot();
         for ((value, sought), ValueMatches { results, more }) in request.values.into_iter().zip(sought).zip(found) {
-            let mut objects = Vec::with_capacity(results.len());
-            let mut non_exercise_records = Vec::new();
-            for (record, content) in results {
-                let object = self.describe_match(&snapshot, &record, content)?;
-                if !object.exercise {
-                    non_exercise_records.push(record);
-                }
-                objects.push(object);
-            }
-
+            let (objects, non_exercise_records) = self.describe_matches(&snapshot, results)?;
             let kind = sought.kind().to_owned();
             let reported_by = reporting_hubs(&objects);
             // Telling copies apart opens whole objects, which a search for many values must avoid.
@@ -131,6 +121,40 @@ impl ValueSearchService {
         }
 
         Ok(ValueSearchResults { values, indexing: self.catalog.is_indexing() })
+    }
+
+    /// Returns the matches in all of these objects, each with the index of the searched value.
+    fn match_records(
+        &self,
+        records: Vec<ObjectRecord>,
+        any_of: &[SearchTerm],
+        matcher: &TermMatcher<'_>,
+    ) -> Result<Vec<(usize, ObjectMatch)>, StoreError> {
+        let mut results = Vec::new();
+        for record in records {
+            for (value_index, content) in self.match_content(&record, any_of, matcher)? {
+                results.push((value_index, (record.clone(), content)));
+            }
+        }
+        Ok(results)
+    }
+
+    /// Describes the objects that contain one value. Also returns the records of those that are no exercise.
+    fn describe_matches(
+        &self,
+        snapshot: &MembershipSnapshot,
+        results: Vec<ObjectMatch>,
+    ) -> Result<(Vec<FoundObject>, Vec<ObjectRecord>), ServiceError> {
+        let mut objects = Vec::with_capacity(results.len());
+        let mut non_exercise_records = Vec::new();
+        for (record, content) in results {
+            let object = self.describe_match(snapshot, &record, content)?;
+            if !object.exercise {
+                non_exercise_records.push(record);
+            }
+            objects.push(object);
+        }
+        Ok((objects, non_exercise_records))
     }
 
     /// Opens an object, and returns a match for each searched value that it contains, with that value's index.
@@ -147,20 +171,24 @@ impl ValueSearchService {
         let is_message = record.format == MESSAGE_MEDIA_TYPE;
         let title = if is_message { MESSAGE_TITLE.to_owned() } else { title(schema, part.view.units()) };
         let units_by_value = find_matching_units(schema, &part, matcher);
-
-        let exercise = if part.positions.is_some() {
-            // Only some units were opened, so the summary must answer for the whole object.
-            let summary = self.catalog.summary(record)?;
-            summary.is_some_and(|summary| summary.classes.iter().any(|class| class.exercise))
-        } else {
-            part.view.units().markings().any(|marking| marking.exercise)
-        };
+        let exercise = self.is_exercise(record, &part)?;
 
         let mut matches = Vec::new();
         for (value_index, units) in units_by_value {
             matches.push((value_index, ContentMatch { title: title.clone(), exercise, units }));
         }
         Ok(matches)
+    }
+
+    /// Whether any unit of the object is marked as an exercise.
+    fn is_exercise(&self, record: &ObjectRecord, part: &PartialView) -> Result<bool, StoreError> {
+        Ok(if part.positions.is_some() {
+            // Only some units were opened, so the summary must answer for the whole object.
+            let summary = self.catalog.summary(record)?;
+            summary.is_some_and(|summary| summary.classes.iter().any(|class| class.exercise))
+        } else {
+            part.view.units().markings().any(|marking| marking.exercise)
+        })
     }
 
     /// Adds an object's origin, dates and place in the log to a match.
@@ -216,14 +244,7 @@ fn find_matching_units(
 ) -> BTreeMap<usize, Vec<FoundUnit>> {
     let mut found = BTreeMap::<usize, Vec<FoundUnit>>::new();
     for (index, unit) in part.view.units().iter().enumerate() {
-        let stated = values_in(schema, &unit).map(|value| (of_typed_value(schema.value_type(&unit), &value), value));
-        let mut values: Vec<_> = stated.collect();
-
-        let mut mentioned = BTreeSet::from_iter(mentioned_in(schema, &unit));
-        mentioned.retain(|mention| !values.iter().any(|(stated, _)| stated.contains(mention)));
-        values.extend(mentioned.into_iter().map(|mention| (BTreeSet::from([mention.clone()]), mention.to_string())));
-
-        for (observables, value) in values {
+        for (observables, value) in list_unit_values(schema, &unit) {
             for number in matcher.match_observables(observables) {
                 let units = found.entry(number).or_default();
                 if units.len() < UNITS_MAX {
@@ -233,4 +254,15 @@ fn find_matching_units(
         }
     }
     found
+}
+
+/// Lists the values that a unit states, and then those that its text only mentions, each parsed and as text.
+fn list_unit_values(schema: &dyn Schema, unit: &Unit) -> Vec<(BTreeSet<Observable>, String)> {
+    let stated = values_in(schema, unit).map(|value| (of_typed_value(schema.value_type(unit), &value), value));
+    let mut values: Vec<_> = stated.collect();
+
+    let mut mentioned = BTreeSet::from_iter(mentioned_in(schema, unit));
+    mentioned.retain(|mention| !values.iter().any(|(stated, _)| stated.contains(mention)));
+    values.extend(mentioned.into_iter().map(|mention| (BTreeSet::from([mention.clone()]), mention.to_string())));
+    values
 }

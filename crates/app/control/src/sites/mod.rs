@@ -62,16 +62,10 @@ impl DeclaredSites {
         let SitesRequest { order: action, hub, sites, reason } = request;
         let (uid, options) = build_entry_options(caller, reason, None)?;
         let hub = self.find_hub(&hub.unwrap_or_else(|| self.log.me.to_string()))?;
+        self.check_action_applies(&action, &hub)?;
 
-        let is_own_hub = hub.id == self.log.me;
+        // Declarations are sent to the other hubs. Refusing or accepting their sites is local.
         let (verb, recipients) = match action {
-            SitesAction::Declare | SitesAction::Retract if !is_own_hub => {
-                return Err(ServiceError::usage("a hub declares and retracts only its own sites"));
-            }
-            SitesAction::Refuse | SitesAction::Accept if is_own_hub => {
-                return Err(ServiceError::usage("only the sites of another hub can be refused or accepted")
-                    .hint("`cresset sites retract` removes a site of this hub"));
-            }
             SitesAction::Declare => ("declare", Some(self.sites.declare(&sites)?)),
             SitesAction::Retract => ("retract", Some(self.sites.retract(&sites)?)),
             SitesAction::Refuse => {
@@ -87,6 +81,21 @@ impl DeclaredSites {
         let site_list = if sites.is_empty() { "all".to_owned() } else { join_abridged(&sites, RECORDED_VALUES_MAX) };
         self.action_log.record_action(uid, format!("{verb} sites of {}: {site_list}", hub.domain), options.reason);
         Ok(SitesResponse { hubs: self.list(Some(&hub)), recipients })
+    }
+
+    /// Refuses an action on this hub's sites that is meant for another hub's, and the reverse.
+    fn check_action_applies(&self, action: &SitesAction, hub: &HubEntry) -> Result<(), ServiceError> {
+        let is_own_hub = hub.id == self.log.me;
+        match action {
+            SitesAction::Declare | SitesAction::Retract if !is_own_hub => {
+                Err(ServiceError::usage("a hub declares and retracts only its own sites"))
+            }
+            SitesAction::Refuse | SitesAction::Accept if is_own_hub => {
+                Err(ServiceError::usage("only the sites of another hub can be refused or accepted")
+                    .hint("`cresset sites retract` removes a site of this hub"))
+            }
+            _ => Ok(()),
+        }
     }
 
     fn find_hub(&self, hub: &str) -> Result<HubEntry, ServiceError> {

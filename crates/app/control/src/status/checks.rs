@@ -12,6 +12,7 @@ use super::types::{PeerConnectionState, PeerResponse, PeerStatus, QueuedObjects}
 
 /// Clocks that differ by no more than this agree. It is well below the skew at which hubs reject each other's statements.
 const CLOCK_TOLERANCE_S: u64 = 60;
+const CLOCK_CHECK: &str = "clock";
 /// The remedy for a wrong local clock.
 pub const SET_CLOCK: &str = "set the clock of this machine, and synchronise it with NTP";
 const CALL: &str = "if it lasts, call that hub (`cresset contacts`)";
@@ -81,8 +82,6 @@ fn describe_failed_dial(peer: &PeerResponse) -> Option<String> {
 
 /// Compares the clocks. One is called wrong only if a majority of the hubs agree on another time.
 pub fn check_clocks(peers: &[PeerResponse], now: UnixSeconds) -> Finding {
-    const CHECK: &str = "clock";
-
     let connected = Vec::from_iter(peers.iter().filter(|peer| peer.connection == PeerConnectionState::Connected));
     let mut offsets = Vec::new();
     let mut deviations = Vec::new();
@@ -95,11 +94,11 @@ pub fn check_clocks(peers: &[PeerResponse], now: UnixSeconds) -> Finding {
     }
 
     if offsets.is_empty() {
-        return Finding::ok(CHECK, format!("{}; no other hub to compare with", format_utc_time(now.0)));
+        return Finding::ok(CLOCK_CHECK, format!("{}; no other hub to compare with", format_utc_time(now.0)));
     }
     if deviations.is_empty() {
         return Finding::ok(
-            CHECK,
+            CLOCK_CHECK,
             format!("{}, agrees with {}", format_utc_time(now.0), pluralise_count(offsets.len(), "other hub")),
         );
     }
@@ -107,22 +106,30 @@ pub fn check_clocks(peers: &[PeerResponse], now: UnixSeconds) -> Finding {
     // This hub votes too. Offsets are measured from its clock, so its own is 0.
     offsets.push(0);
     let voters = connected.len() + 1;
-    let deviations = deviations.join(", ");
-    if has_majority(0, &offsets, voters) {
-        return Finding::warn(CHECK, format!("{deviations}; this hub agrees with the majority"), CALL);
+    find_wrong_clock(&offsets, voters, &deviations.join(", "))
+}
+
+/// Decides by majority whose clock is wrong. `offsets` are in seconds from this hub's clock.
+fn find_wrong_clock(offsets: &[i64], voters: usize, deviations: &str) -> Finding {
+    if has_majority(0, offsets, voters) {
+        return Finding::warn(CLOCK_CHECK, format!("{deviations}; this hub agrees with the majority"), CALL);
     }
 
-    let Some(common) = offsets.iter().find(|&&candidate| has_majority(candidate, &offsets, voters)) else {
+    let Some(common) = offsets.iter().find(|&&candidate| has_majority(candidate, offsets, voters)) else {
         let remedy = "check this machine with `timedatectl`, then call the other hub";
-        return Finding::warn(CHECK, format!("{deviations}; without a majority, either clock may be wrong"), remedy);
+        return Finding::warn(
+            CLOCK_CHECK,
+            format!("{deviations}; without a majority, either clock may be wrong"),
+            remedy,
+        );
     };
 
     let own_offset = format_clock_offset(common.saturating_neg());
     let text = format!("this hub's clock is {own_offset}; most other hubs agree with each other");
     if common.unsigned_abs() > CLOCK_SKEW_SECONDS_MAX {
-        Finding::fail(CHECK, text, SET_CLOCK)
+        Finding::fail(CLOCK_CHECK, text, SET_CLOCK)
     } else {
-        Finding::warn(CHECK, text, SET_CLOCK)
+        Finding::warn(CLOCK_CHECK, text, SET_CLOCK)
     }
 }
 

@@ -29,7 +29,7 @@ pub struct HubConditions {
 }
 
 impl ConditionSource for HubConditions {
-    fn current(&self, topic: NotificationTopic) -> Result<Vec<HubCondition>, ServiceError> {
+    fn list_conditions(&self, topic: NotificationTopic) -> Result<Vec<HubCondition>, ServiceError> {
         Ok(match topic {
             NotificationTopic::Reviews => Vec::from_iter(self.overdue_review_condition()?),
             NotificationTopic::Expiry => self.collect_expiry_conditions(),

@@ -135,19 +135,7 @@ impl StatusService {
         hub: &HubEntry,
         connection: PeerConnectionState,
     ) -> PeerResponse {
-        let mut mirrored = 0;
-        let mut lag = 0;
-        let mut head_time = None;
-        let mut log_status = None;
-        if let Some(log) = hub.current_log() {
-            mirrored = self.store.logs.log_size(&log.id).map_or(0, |size| size.0);
-            if let Ok(Some(checkpoint)) = self.store.logs.head(&log.id) {
-                lag = checkpoint.head.size.0.saturating_sub(mirrored);
-                head_time = Some(checkpoint.timestamp);
-            }
-            log_status = Some(evidence::mirrored_log_status(&self.log, &log.id, head_time));
-        }
-
+        let MirrorProgress { mirrored, lag, head_time, log_status } = self.measure_mirror(hub);
         let dial = self.sync.network.last_dial(&hub.id);
         // A session that is not direct is carried by a third hub.
         let carrier = self.sync.network.carrier(&hub.id).and_then(|carrier| snapshot.roster.hub(&carrier));
@@ -168,6 +156,18 @@ impl StatusService {
             carrier: carrier.map(|carrier| carrier.country.to_string()),
             clock_offset_s: self.sync.network.clock_offset(&hub.id),
         }
+    }
+
+    /// Compares the local copy of a hub's log with the newest checkpoint of that log.
+    fn measure_mirror(&self, hub: &HubEntry) -> MirrorProgress {
+        let Some(log) = hub.current_log() else { return MirrorProgress::default() };
+        let mirrored = self.store.logs.log_size(&log.id).map_or(0, |size| size.0);
+        let (lag, head_time) = match self.store.logs.head(&log.id) {
+            Ok(Some(checkpoint)) => (checkpoint.head.size.0.saturating_sub(mirrored), Some(checkpoint.timestamp)),
+            _ => (0, None),
+        };
+        let log_status = Some(evidence::mirrored_log_status(&self.log, &log.id, head_time));
+        MirrorProgress { mirrored, lag, head_time, log_status }
     }
 
     /// The dates by which somebody must act, earliest first. Every warning about an expiry comes from this list.
@@ -275,13 +275,7 @@ impl StatusService {
         operator_warnings.extend(peers.clock_warning);
         operator_warnings.extend(findings.iter().filter_map(checks::format_warning));
         operator_warnings.extend(self.targets.list_statuses().iter().filter_map(targets::failure_warning));
-        match missed {
-            Ok(missed) => operator_warnings.extend(missed.iter().map(ToString::to_string)),
-            Err(error) => {
-                operator_warnings.push(format!("cannot list the updates that hubs have missed: {}", error.message))
-            }
-        }
-
+        operator_warnings.extend(describe_missed_updates(missed));
         operator_warnings.extend(self.holds.hold_warning());
         operator_warnings.extend(self.withdrawals.warnings());
         operator_warnings.extend(self.block_lists.warnings());
@@ -303,26 +297,14 @@ impl StatusService {
 
         let mut warnings = self.collect_storage_warnings();
         warnings.extend(orders::list_restriction_warnings(&snapshot, &self.log.me));
-        for hub in snapshot.roster.hubs() {
-            let Some(log) = hub.current_log() else { continue };
-            if let MirroredLogStatus::Frozen(_) = evidence::mirrored_log_status(&self.log, &log.id, None) {
-                let origin = &log.origin;
-                warnings.push(format!("{origin} signed two histories and is frozen; `cresset evidence` has the proof"));
-            }
-        }
+        warnings.extend(snapshot.roster.hubs().iter().filter_map(|hub| self.describe_frozen_log(hub)));
 
         if let Some(trouble) = self.lifecycle.keys.trouble()
             && operator_warnings.is_some()
         {
             warnings.push(format!("{trouble}; publishes are kept and wait for their signature, new connections fail"));
         }
-        if snapshot.roster.signed().rescue.is_some() {
-            warnings.push(format!(
-                "roster version {} was approved by the hubs and the root key without the old quorum; ask the officers for the next version at once",
-                snapshot.roster.version()
-            ));
-        }
-
+        warnings.extend(describe_rescue_roster(&snapshot));
         warnings.extend(self.policy.fault().map(|fault| fault.problem().one_line()));
         warnings.extend(self.upgrade_warnings());
         warnings.extend(self.patch_warnings());
@@ -331,32 +313,44 @@ impl StatusService {
             warnings.push(refusal.message);
         }
 
-        let foreign = self.lifecycle.renewal.roster_mismatches();
-        if !foreign.is_empty() {
-            warnings.push(format!(
-                "the roster's entry for this hub has values that are not this hub's: {}; if nobody here asked for them, call the officers",
-                foreign.join(", ")
-            ));
-        }
+        warnings.extend(self.describe_roster_mismatches());
         warnings.extend(certificate::revocation_warnings(&self.lifecycle));
         warnings.extend(self.contacts.contacts_warning(now));
+        warnings.extend(self.describe_pending_republication());
+        warnings.extend(list_roster_warnings(&snapshot, now));
+        warnings
+    }
 
+    /// Warns if a hub's log is frozen because it has forked.
+    fn describe_frozen_log(&self, hub: &HubEntry) -> Option<String> {
+        let log = hub.current_log()?;
+        let MirroredLogStatus::Frozen(_) = evidence::mirrored_log_status(&self.log, &log.id, None) else { return None };
+        let origin = &log.origin;
+        Some(format!("{origin} signed two histories and is frozen; `cresset evidence` has the proof"))
+    }
+
+    /// Warns if the roster lists values for this hub that are not its own.
+    fn describe_roster_mismatches(&self) -> Option<String> {
+        let foreign = self.lifecycle.renewal.roster_mismatches();
+        if foreign.is_empty() {
+            return None;
+        }
+        Some(format!(
+            "the roster's entry for this hub has values that are not this hub's: {}; if nobody here asked for them, call the officers",
+            foreign.join(", ")
+        ))
+    }
+
+    /// Warns if objects of the previous log generation are not published again yet.
+    fn describe_pending_republication(&self) -> Option<String> {
         match self.store.closed_publishes() {
-            Ok(pending) if pending.is_empty() => {}
-            Ok(pending) => warnings.push(format!(
+            Ok(pending) if pending.is_empty() => None,
+            Ok(pending) => Some(format!(
                 "{} objects from the previous log generation still have to be published again; the service log says why",
                 pending.len()
             )),
-            Err(error) => warnings.push(error.to_string()),
+            Err(error) => Some(error.to_string()),
         }
-
-        for warning in &snapshot.roster.warnings(now) {
-            // These two are reported as deadlines.
-            if !matches!(warning, RosterWarning::LastEncryptionKey(..) | RosterWarning::VettingDue(_)) {
-                warnings.push(warning.to_string());
-            }
-        }
-        warnings
     }
 
     /// Warnings about data that is lost, and about erased data that is still on disk.
@@ -370,6 +364,44 @@ impl StatusService {
         }
         warnings
     }
+}
+
+/// Warns if the roster in force was approved without the officers' quorum.
+fn describe_rescue_roster(snapshot: &MembershipSnapshot) -> Option<String> {
+    snapshot.roster.signed().rescue.as_ref()?;
+    Some(format!(
+        "roster version {} was approved by the hubs and the root key without the old quorum; ask the officers for the next version at once",
+        snapshot.roster.version()
+    ))
+}
+
+/// Lists the roster's own warnings.
+fn list_roster_warnings(snapshot: &MembershipSnapshot, now: UnixSeconds) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for warning in &snapshot.roster.warnings(now) {
+        // These two are reported as deadlines.
+        if !matches!(warning, RosterWarning::LastEncryptionKey(..) | RosterWarning::VettingDue(_)) {
+            warnings.push(warning.to_string());
+        }
+    }
+    warnings
+}
+
+/// Describes the updates that other hubs have missed, or why they cannot be listed.
+fn describe_missed_updates(missed: Result<&[MissedUpdates], &ServiceError>) -> Vec<String> {
+    match missed {
+        Ok(missed) => missed.iter().map(ToString::to_string).collect(),
+        Err(error) => vec![format!("cannot list the updates that hubs have missed: {}", error.message)],
+    }
+}
+
+/// How far this hub has copied another hub's log.
+#[derive(Default)]
+struct MirrorProgress {
+    mirrored: u64,
+    lag: u64,
+    head_time: Option<UnixSeconds>,
+    log_status: Option<MirroredLogStatus>,
 }
 
 fn describe_lease(lease: &Lease) -> String {

@@ -14,22 +14,7 @@ const PERIOD: Duration = Duration::from_secs(30);
 pub async fn log_warnings_periodically(status: StatusService) {
     let mut logged = BTreeSet::new();
     loop {
-        let now = status.log.now();
-        let findings = cresset_tasks::block_in_place(|| {
-            let mut findings = vec![checks::check_clocks(&status.list_peers().peers, now)];
-            findings.extend(status.collect_deadlines().iter().map(|deadline| checks::check_deadline(deadline, now)));
-            findings
-        });
-
-        // The day is part of each entry, so that a lasting warning counts as new once a day.
-        let day = now.0 / SECONDS_PER_DAY;
-        let mut current = BTreeSet::new();
-        for finding in &findings {
-            if let Some(text) = checks::format_warning(finding) {
-                current.insert((day, finding.verdict == Verdict::Fail, text));
-            }
-        }
-
+        let current = collect_log_entries(&status);
         for (_, has_failed, text) in current.difference(&logged) {
             if *has_failed {
                 tracing::error!("{text}");
@@ -41,4 +26,24 @@ pub async fn log_warnings_periodically(status: StatusService) {
         logged = current;
         tokio::time::sleep(PERIOD).await;
     }
+}
+
+/// Checks clocks and deadlines, and returns each warning as its day, whether it is a failure, and its text.
+fn collect_log_entries(status: &StatusService) -> BTreeSet<(u64, bool, String)> {
+    let now = status.log.now();
+    let findings = cresset_tasks::block_in_place(|| {
+        let mut findings = vec![checks::check_clocks(&status.list_peers().peers, now)];
+        findings.extend(status.collect_deadlines().iter().map(|deadline| checks::check_deadline(deadline, now)));
+        findings
+    });
+
+    // The day is part of each entry, so that a lasting warning counts as new once a day.
+    let day = now.0 / SECONDS_PER_DAY;
+    let mut current = BTreeSet::new();
+    for finding in &findings {
+        if let Some(text) = checks::format_warning(finding) {
+            current.insert((day, finding.verdict == Verdict::Fail, text));
+        }
+    }
+    current
 }

@@ -132,14 +132,7 @@ fn find_value(
         let request = SubjectFindRequest { value: value.to_owned(), rest: rest.clone(), from: results.next.take() };
         let step: SubjectSearchResults = client.post("/v1/subject/find", &request)?;
 
-        results.objects.extend(step.objects);
-        results = SubjectSearchResults {
-            objects: results.objects,
-            searched: results.searched + step.searched,
-            unreadable: results.unreadable + step.unreadable,
-            total: results.total.or(step.total),
-            ..step
-        };
+        results = merge_results(results, step);
 
         bar.set_length(results.total.unwrap_or_default());
         bar.set_position(results.searched);
@@ -147,6 +140,18 @@ fn find_value(
             bar.finish_and_clear();
             return Ok(results);
         }
+    }
+}
+
+/// Adds the results of one more request to those so far.
+fn merge_results(mut results: SubjectSearchResults, step: SubjectSearchResults) -> SubjectSearchResults {
+    results.objects.extend(step.objects);
+    SubjectSearchResults {
+        objects: results.objects,
+        searched: results.searched + step.searched,
+        unreadable: results.unreadable + step.unreadable,
+        total: results.total.or(step.total),
+        ..step
     }
 }
 
@@ -161,13 +166,39 @@ fn erase_or_rectify(
     let found = find_value(client, &value, rest)?;
 
     // Print the plan first: after the erasure, the recipients of the value can no longer be determined.
-    let plan = format!("{}{}", text::render_findings(&found), text::render_plan(&found, rest));
-    if output.json {
-        eprint!("{plan}")
-    } else {
-        print!("{plan}")
+    print_plan(&found, rest, output);
+
+    let (objects, items) = select_targets(&found, rest);
+    let has_work = !objects.is_empty() || !items.is_empty();
+    if has_work && !change.yes && !ask_for_confirmation() {
+        output.print(&SubjectChangeReport { found, done: None }, |_| "\nNothing was changed.".to_owned());
+        return Ok(ExitCode::Failure);
     }
 
+    let reason = change.reason.clone();
+    let template =
+        SubjectEraseRequest { value, rest: rest.clone(), reason, objects: Vec::new(), items: Default::default() };
+    let report = send_erase_requests(client, &template, items, &objects)?;
+
+    // An obstacle to publishing again does not stop an erasure, but it leaves a value uncorrected.
+    let has_failed = matches!(rest, RemainderAction::Replace(_)) && has_obstacle(&found, &report);
+
+    let summary = if has_work { text::render_erasure(&report) } else { "Nothing was changed.".to_owned() };
+    output.print(&SubjectChangeReport { found, done: Some(report) }, |_| summary);
+    Ok(if has_failed { ExitCode::Failure } else { ExitCode::Ok })
+}
+
+/// Prints what was found and what will be done with it; to standard error if the output is JSON.
+fn print_plan(found: &SubjectSearchResults, rest: &RemainderAction, output: Output) {
+    let plan = format!("{}{}", text::render_findings(found), text::render_plan(found, rest));
+    if output.json { eprint!("{plan}") } else { print!("{plan}") }
+}
+
+/// Returns the UUIDs of the objects to change, and the other items to change.
+fn select_targets<'f>(
+    found: &'f SubjectSearchResults,
+    rest: &RemainderAction,
+) -> (Vec<&'f String>, &'f [SubjectDataItem]) {
     // A correction changes only this hub's own objects, and only those that can be published again.
     let is_correction = matches!(rest, RemainderAction::Replace(_));
     let objects: Vec<&String> = found
@@ -177,29 +208,19 @@ fn erase_or_rectify(
         .map(|object| &object.uuid)
         .collect();
     let items = if is_correction { &[] } else { found.items.as_slice() };
+    (objects, items)
+}
 
-    let has_work = !objects.is_empty() || !items.is_empty();
-    if has_work && !change.yes {
-        eprint!("This cannot be undone. Type `yes` to continue: ");
-        if !read_line().trim().eq_ignore_ascii_case("yes") {
-            output.print(&SubjectChangeReport { found, done: None }, |_| "\nNothing was changed.".to_owned());
-            return Ok(ExitCode::Failure);
-        }
-    }
+/// Asks the user whether to go on, and returns whether they agree.
+fn ask_for_confirmation() -> bool {
+    eprint!("This cannot be undone. Type `yes` to continue: ");
+    read_line().trim().eq_ignore_ascii_case("yes")
+}
 
-    let reason = change.reason.clone();
-    let template =
-        SubjectEraseRequest { value, rest: rest.clone(), reason, objects: Vec::new(), items: Default::default() };
-    let report = send_erase_requests(client, &template, items, &objects)?;
-
-    // An obstacle to publishing again does not stop an erasure, but it leaves a value uncorrected.
-    let has_obstacle = found.objects.iter().any(|object| object.obstacle.is_some())
-        || report.objects.iter().any(|object| object.obstacle.is_some());
-    let has_failed = is_correction && has_obstacle;
-
-    let summary = if has_work { text::render_erasure(&report) } else { "Nothing was changed.".to_owned() };
-    output.print(&SubjectChangeReport { found, done: Some(report) }, |_| summary);
-    Ok(if has_failed { ExitCode::Failure } else { ExitCode::Ok })
+/// Whether any of the objects cannot be published again.
+fn has_obstacle(found: &SubjectSearchResults, report: &ErasureReport) -> bool {
+    found.objects.iter().any(|object| object.obstacle.is_some())
+        || report.objects.iter().any(|object| object.obstacle.is_some())
 }
 
 /// Sends one request for all `items` and then one for each object, and joins their reports.
@@ -212,16 +233,8 @@ fn send_erase_requests(
     let bar = new_progress_bar("erasing");
     bar.set_length(objects.len() as u64);
 
-    let mut requests = Vec::new();
-    if !items.is_empty() {
-        requests.push(SubjectEraseRequest { items: items.iter().cloned().collect(), ..template.clone() });
-    }
-    for &uuid in objects {
-        requests.push(SubjectEraseRequest { objects: vec![uuid.clone()], ..template.clone() });
-    }
-
     let mut report = ErasureReport::default();
-    for request in requests {
+    for request in build_erase_requests(template, items, objects) {
         // What was erased before an error cannot be found again, so print it now.
         let step: ErasureReport = client.post("/v1/subject/erase", &request).inspect_err(|_| {
             eprintln!(
@@ -238,4 +251,20 @@ fn send_erase_requests(
 
     bar.finish_and_clear();
     Ok(report)
+}
+
+/// Builds one request for all `items`, and one for each object.
+fn build_erase_requests(
+    template: &SubjectEraseRequest,
+    items: &[SubjectDataItem],
+    objects: &[&String],
+) -> Vec<SubjectEraseRequest> {
+    let mut requests = Vec::new();
+    if !items.is_empty() {
+        requests.push(SubjectEraseRequest { items: items.iter().cloned().collect(), ..template.clone() });
+    }
+    for &uuid in objects {
+        requests.push(SubjectEraseRequest { objects: vec![uuid.clone()], ..template.clone() });
+    }
+    requests
 }

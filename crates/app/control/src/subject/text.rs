@@ -61,30 +61,38 @@ pub fn render_plan(found: &SubjectSearchResults, rest: &RemainderAction) -> Stri
     let mut has_derived = false;
     for object in &found.objects {
         table.add_row([&object.uuid, &describe_planned_action(object, rest)]);
-
-        // An object that cannot be corrected is not withdrawn, so its derived objects stay.
-        if matches!(rest, RemainderAction::Replace(_)) && object.obstacle.is_some() {
-            continue;
-        }
-
-        for derived in &object.derived {
+        for derived in list_withdrawn_derivatives(object, rest) {
             table.add_row([derived, &format!("withdraw and destroy: it is derived from {}", object.uuid)]);
             has_derived = true;
         }
     }
 
     for item in &found.items {
-        let action = match rest {
-            RemainderAction::Replace(_) => "no change: edit it, or erase it",
-            _ if item.keeps_rest && item.object.is_none() => "take the value out, and keep the rest",
-            _ if item.keeps_rest => "take the value out; the rest stays queued",
-            _ => "delete it as a whole",
-        };
+        let action = describe_item_action(item, rest);
         table.add_row([&format!("{} {}", item.kind, escape_untrusted(&item.id)), action]);
     }
 
     let warning = if has_derived { DERIVED_WARNING } else { "" };
     format!("\nPlan:\n{}{warning}\n", table.render())
+}
+
+/// Lists the derived objects that are withdrawn together with this one.
+fn list_withdrawn_derivatives<'o>(object: &'o SubjectObjectMatch, rest: &RemainderAction) -> &'o [String] {
+    // An object that cannot be corrected is not withdrawn, so its derived objects stay.
+    if matches!(rest, RemainderAction::Replace(_)) && object.obstacle.is_some() {
+        return &[];
+    }
+    &object.derived
+}
+
+/// Says what will be done with an item that is not a stored object.
+fn describe_item_action(item: &SubjectDataItem, rest: &RemainderAction) -> &'static str {
+    match rest {
+        RemainderAction::Replace(_) => "no change: edit it, or erase it",
+        _ if item.keeps_rest && item.object.is_none() => "take the value out, and keep the rest",
+        _ if item.keeps_rest => "take the value out; the rest stays queued",
+        _ => "delete it as a whole",
+    }
 }
 
 fn describe_planned_action(object: &SubjectObjectMatch, rest: &RemainderAction) -> String {
@@ -115,14 +123,7 @@ pub fn render_erasure(report: &ErasureReport) -> String {
     let mut text = format!("Done:\n{}", table.render());
 
     for entry in &report.items {
-        let name = describe_item(entry);
-        if !entry.keeps_rest {
-            text += &format!("  deleted {name}\n");
-        } else if entry.object.is_none() {
-            text += &format!("  took the value out of {name}\n");
-        } else {
-            text += &format!("  took the value out of {name}; the rest waits under a new number\n");
-        }
+        text += &describe_erased_item(entry);
     }
     for entry in &report.held_items {
         text += &format!("  a legal hold keeps {}\n", describe_item(entry));
@@ -132,6 +133,18 @@ pub fn render_erasure(report: &ErasureReport) -> String {
         text.push_str("`cresset withdrawals UUID` shows which hubs have destroyed their copy.\n");
     }
     text
+}
+
+/// Says in one line whether an item was deleted, or only lost the value.
+fn describe_erased_item(entry: &SubjectDataItem) -> String {
+    let name = describe_item(entry);
+    if !entry.keeps_rest {
+        format!("  deleted {name}\n")
+    } else if entry.object.is_none() {
+        format!("  took the value out of {name}\n")
+    } else {
+        format!("  took the value out of {name}; the rest waits under a new number\n")
+    }
 }
 
 /// Lists, in one line, what an erasure did to an object.

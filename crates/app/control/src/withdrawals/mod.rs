@@ -168,16 +168,7 @@ impl WithdrawalService {
 
     /// Lists withdrawals, after fetching current receipts from the other hubs.
     pub async fn list(&self, object: Option<ObjectUuid>, limit: usize) -> Result<WithdrawalsResponse, ServiceError> {
-        let (mut records, cases) = block_in_place(|| match &object {
-            Some(uuid) => Ok((Vec::from_iter(self.withdrawals.find_record(uuid)?), self.withdrawals.cases_of(uuid)?)),
-            None => Ok::<_, ServiceError>((self.withdrawals.list_records()?, self.withdrawals.cases()?)),
-        })?;
-        if let Some(uuid) = object
-            && records.is_empty()
-            && cases.is_empty()
-        {
-            return Err(not_withdrawn_error(&uuid));
-        }
+        let (mut records, cases) = block_in_place(|| self.load_withdrawals(object))?;
 
         // Overdue ones come first, then the newest.
         records.sort_by_cached_key(|record| std::cmp::Reverse((self.is_overdue(record), record.at)));
@@ -187,15 +178,36 @@ impl WithdrawalService {
         withdrawals::refresh_receipts(&self.sync, &records).await;
         block_in_place(|| {
             // Read the records again, now with the receipts that were just fetched.
-            let mut own = Vec::new();
-            for record in &records {
-                if let Some(current) = self.withdrawals.find_record(&record.uuid)? {
-                    own.push(self.describe_own_withdrawal(&current)?);
-                }
-            }
+            let own = self.reload_own_withdrawals(&records)?;
             let foreign = cases.into_iter().filter(|case| case.origin != self.log.me);
             Ok(WithdrawalsResponse::new(own, omitted, self.merge_cases_by_object(foreign)?, limit))
         })
+    }
+
+    /// Loads the withdrawals of all objects, or of one, which must then be withdrawn.
+    fn load_withdrawals(
+        &self,
+        object: Option<ObjectUuid>,
+    ) -> Result<(Vec<WithdrawalRecord>, Vec<WithdrawalCase>), ServiceError> {
+        let Some(uuid) = object else { return Ok((self.withdrawals.list_records()?, self.withdrawals.cases()?)) };
+
+        let records = Vec::from_iter(self.withdrawals.find_record(&uuid)?);
+        let cases = self.withdrawals.cases_of(&uuid)?;
+        if records.is_empty() && cases.is_empty() {
+            return Err(not_withdrawn_error(&uuid));
+        }
+        Ok((records, cases))
+    }
+
+    /// Describes these withdrawals as they are stored now.
+    fn reload_own_withdrawals(&self, records: &[WithdrawalRecord]) -> Result<Vec<OwnWithdrawal>, ServiceError> {
+        let mut own = Vec::new();
+        for record in records {
+            if let Some(current) = self.withdrawals.find_record(&record.uuid)? {
+                own.push(self.describe_own_withdrawal(&current)?);
+            }
+        }
+        Ok(own)
     }
 
     /// Confirms the destruction of this hub's copy of one withdrawn object, or of all that one hub withdrew, and
@@ -211,7 +223,25 @@ impl WithdrawalService {
             None => String::new(),
         };
 
-        let (selection, name) = match (&request.object, &request.from) {
+        let (selection, name) = self.parse_destruction_scope(request.object.as_deref(), request.from.as_deref())?;
+        let cases = self.withdrawals.confirm_destruction(selection)?;
+        if cases.is_empty()
+            && let DestructionScope::Object(uuid) = selection
+        {
+            return Err(not_withdrawn_error(&uuid));
+        }
+
+        self.action_log.record_action(uid, format!("confirm the destruction of {name}"), reason);
+        Ok(WithdrawalsResponse::new(Vec::new(), 0, self.merge_cases_by_object(cases.into_iter())?, LISTED_MAX))
+    }
+
+    /// Resolves either an object or a hub into what to destroy, with a description for the action log.
+    fn parse_destruction_scope(
+        &self,
+        object: Option<&str>,
+        hub: Option<&str>,
+    ) -> Result<(DestructionScope, String), ServiceError> {
+        Ok(match (object, hub) {
             (Some(object), None) => {
                 let uuid = parse_uuid(object)?;
                 (DestructionScope::Object(uuid), uuid.hyphenated())
@@ -222,17 +252,7 @@ impl WithdrawalService {
                 (DestructionScope::From(hub.id), format!("all that {} withdrew", hub.domain))
             }
             _ => return Err(ServiceError::usage("name either one object or one hub")),
-        };
-
-        let cases = self.withdrawals.confirm_destruction(selection)?;
-        if cases.is_empty()
-            && let DestructionScope::Object(uuid) = selection
-        {
-            return Err(not_withdrawn_error(&uuid));
-        }
-
-        self.action_log.record_action(uid, format!("confirm the destruction of {name}"), reason);
-        Ok(WithdrawalsResponse::new(Vec::new(), 0, self.merge_cases_by_object(cases.into_iter())?, LISTED_MAX))
+        })
     }
 
     pub(super) fn count_backlog(&self) -> Result<WithdrawalBacklog, ServiceError> {
@@ -268,6 +288,22 @@ impl WithdrawalService {
     /// Describes one of this hub's withdrawals, with the receipt of each other hub that received the object or may
     /// relay it.
     pub fn describe_own_withdrawal(&self, withdrawal: &WithdrawalRecord) -> Result<OwnWithdrawal, ServiceError> {
+        let hubs = self.list_hub_receipts(withdrawal);
+        Ok(OwnWithdrawal {
+            object: withdrawal.uuid.hyphenated(),
+            class: class_name(withdrawal.class.0).to_owned(),
+            reason: withdrawal.reason.clone(),
+            by: withdrawal.by.clone(),
+            at: withdrawal.at.0,
+            versions: withdrawal.version_count(),
+            here: self.own_copy_status(&withdrawal.uuid)?,
+            hubs,
+            recipients_incomplete: withdrawal.may_lack_hubs(),
+        })
+    }
+
+    /// Lists each other hub that may hold a copy of a withdrawn object, with what it has reported about that copy.
+    fn list_hub_receipts(&self, withdrawal: &WithdrawalRecord) -> Vec<HubReceipt> {
         let snapshot = self.log.membership.snapshot();
         let peers = self.sync.network.peers();
 
@@ -289,20 +325,10 @@ impl WithdrawalService {
                 reported: withdrawal.reports.get(&hub.id).map(|report| report.at.0),
             });
         }
+
         // Recipients come before hubs that only relayed ciphertext.
         hubs.sort_by_key(|hub| (!hub.recipient, hub.country.clone()));
-
-        Ok(OwnWithdrawal {
-            object: withdrawal.uuid.hyphenated(),
-            class: class_name(withdrawal.class.0).to_owned(),
-            reason: withdrawal.reason.clone(),
-            by: withdrawal.by.clone(),
-            at: withdrawal.at.0,
-            versions: withdrawal.version_count(),
-            here: self.own_copy_status(&withdrawal.uuid)?,
-            hubs,
-            recipients_incomplete: withdrawal.may_lack_hubs(),
-        })
+        hubs
     }
 
     /// The state of this hub's own copy; `None` if only other hubs' copies were withdrawn.
@@ -328,20 +354,21 @@ impl WithdrawalService {
             }
         }
 
-        let mut entries = Vec::new();
-        for ((uuid, origin), (state, case)) in objects {
-            let (country, domain) = self.country_and_domain(&origin);
-            entries.push(ReceivedWithdrawal {
-                object: uuid.hyphenated(),
-                country,
-                domain,
-                class: class_name(case.class.0).to_owned(),
-                at: case.since.0,
-                mass: case.is_mass,
-                here: CopyStatus::from_compliance(ComplianceStatus::Reported(state)),
-            });
+        Ok(objects.into_iter().map(|((uuid, _), (state, case))| self.describe_case(&uuid, &case, state)).collect())
+    }
+
+    /// Describes a withdrawal that this hub has received, and the state of its own copy.
+    fn describe_case(&self, uuid: &ObjectUuid, case: &WithdrawalCase, state: Receipt) -> ReceivedWithdrawal {
+        let (country, domain) = self.country_and_domain(&case.origin);
+        ReceivedWithdrawal {
+            object: uuid.hyphenated(),
+            country,
+            domain,
+            class: class_name(case.class.0).to_owned(),
+            at: case.since.0,
+            mass: case.is_mass,
+            here: CopyStatus::from_compliance(ComplianceStatus::Reported(state)),
         }
-        Ok(entries)
     }
 
     /// Country and domain.

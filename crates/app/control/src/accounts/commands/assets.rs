@@ -43,7 +43,20 @@ pub struct AssetsArguments {
 
 /// Shows a constituent's assets, after changing them if the arguments ask for that.
 pub(super) fn run(client: &ControlClient, arguments: &AssetsArguments, output: Output) -> CommandResult {
-    let AssetsArguments { account, network, domain, product, from, remove, replace, clear } = arguments;
+    let account = &arguments.account;
+    let assets = collect_assets(arguments)?;
+    let registered = if arguments.remove { Vec::new() } else { assets.products.clone() };
+
+    let answer: OrganisationAssets = match choose_change(arguments, &assets) {
+        Some(change) => client.post(ROUTE, &AssetRequest { order: change, account: account.clone(), assets })?,
+        None => client.get_with_query(ROUTE, QueryStringBuilder::from_parameter("account", Some(account)))?,
+    };
+    print_registration(client, output, &answer, render_assets(&answer), &registered)
+}
+
+/// Joins the assets on the command line with those in the file that it names.
+fn collect_assets(arguments: &AssetsArguments) -> Result<AssetLists, CommandError> {
+    let AssetsArguments { network, domain, product, from, .. } = arguments;
     let mut assets = AssetLists { networks: network.clone(), domains: domain.clone(), products: product.clone() };
     if let Some(path) = from {
         let listed = read_file(files::read(path, ASSET_FILE_BYTES_MAX)?)
@@ -53,25 +66,22 @@ pub(super) fn run(client: &ControlClient, arguments: &AssetsArguments, output: O
         assets.domains.extend(listed.domains);
         assets.products.extend(listed.products);
     }
+    Ok(assets)
+}
 
-    let change = if *clear {
+/// Returns the change that the arguments ask for, or `None` if they only ask to see the assets.
+fn choose_change(arguments: &AssetsArguments, assets: &AssetLists) -> Option<AssetChange> {
+    if arguments.clear {
         Some(AssetChange::Clear)
-    } else if *remove {
+    } else if arguments.remove {
         Some(AssetChange::Remove)
-    } else if *replace {
+    } else if arguments.replace {
         Some(AssetChange::Replace)
-    } else if from.is_some() || assets != AssetLists::default() {
+    } else if arguments.from.is_some() || *assets != AssetLists::default() {
         Some(AssetChange::Add)
     } else {
         None
-    };
-
-    let registered = if *remove { Vec::new() } else { assets.products.clone() };
-    let answer: OrganisationAssets = match change {
-        Some(change) => client.post(ROUTE, &AssetRequest { order: change, account: account.clone(), assets })?,
-        None => client.get_with_query(ROUTE, QueryStringBuilder::from_parameter("account", Some(account)))?,
-    };
-    print_registration(client, output, &answer, render_assets(&answer), &registered)
+    }
 }
 
 fn render_assets(answer: &OrganisationAssets) -> String {

@@ -254,11 +254,16 @@ fn list_accounts(client: &ControlClient, arguments: &AccountListArguments, outpu
     let answer: AccountList = client.get_with_query("/v1/accounts", query)?;
 
     let is_filtered = search.is_some() || kind.is_some() || expiring.is_some();
-    output.print_success(&answer, |answer| match (answer.accounts.len(), answer.total, offset.unwrap_or(0)) {
-        (0, None | Some(0), _) if is_filtered => "No account matches.\n".to_owned(),
-        (0, None | Some(0), _) => "There are no accounts yet. Add one with `cresset account add`.\n".to_owned(),
-        (0, Some(total), _) => format!("This page is empty: the list ends with account {total}.\n"),
-        (count, Some(total), skipped) if skipped + count < total => {
+    output.print_success(&answer, |answer| render_account_page(answer, offset.unwrap_or(0), is_filtered))
+}
+
+/// Renders one page of accounts with a hint to the next, or says why the page is empty.
+fn render_account_page(answer: &AccountList, skipped: usize, is_filtered: bool) -> String {
+    match (answer.accounts.len(), answer.total) {
+        (0, None | Some(0)) if is_filtered => "No account matches.\n".to_owned(),
+        (0, None | Some(0)) => "There are no accounts yet. Add one with `cresset account add`.\n".to_owned(),
+        (0, Some(total)) => format!("This page is empty: the list ends with account {total}.\n"),
+        (count, Some(total)) if skipped + count < total => {
             let first = skipped + 1;
             let last = skipped + count;
             format!(
@@ -267,7 +272,7 @@ fn list_accounts(client: &ControlClient, arguments: &AccountListArguments, outpu
             )
         }
         _ => render_accounts(answer),
-    })
+    }
 }
 
 fn kind_name(kind: AccountKind) -> String {
@@ -297,7 +302,11 @@ fn format_rights(account: &AccountSummary) -> String {
         AccountKind::Officer => return "proposals".to_owned(),
         AccountKind::Auditor => return "access log".to_owned(),
     };
+    format!("{tlp}{}", format_permissions(account))
+}
 
+/// Lists an account's groups, permissions and assets, each after a semicolon.
+fn format_permissions(account: &AccountSummary) -> String {
     let groups = &account.groups;
     let groups = if groups.is_empty() {
         String::new()
@@ -315,5 +324,5 @@ fn format_rights(account: &AccountSummary) -> String {
     let assistant = if account.assistant { "; assistant" } else { "" };
     let assets = account.assets.map(|count| format!("; {}", pluralise_count(count, "asset"))).unwrap_or_default();
 
-    format!("{tlp}{groups}{writes}{alerts}{administers}{assistant}{assets}")
+    format!("{groups}{writes}{alerts}{administers}{assistant}{assets}")
 }

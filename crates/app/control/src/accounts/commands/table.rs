@@ -6,7 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use cresset_api::client::{ControlClient, QueryStringBuilder};
+use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder};
 use cresset_api::output::pluralise_count;
 use cresset_api::{CommandError, CommandResult, Output, Table, files};
 use cresset_constituents::commands::print_registration;
@@ -56,40 +56,56 @@ pub struct ExportArguments {
 pub(super) fn import_accounts(client: &ControlClient, arguments: &ImportArguments, output: Output) -> CommandResult {
     let table = files::read(&arguments.file, IMPORT_BYTES_MAX)?;
     let keys_path = arguments.keys_out.as_path();
-    let ignored: Vec<String> = arguments.ignore_column.iter().map(|heading| heading.replace(',', " ")).collect();
-    let send = |dry_run: bool| {
-        let query = QueryStringBuilder::from_parameter("dry_run", Some(dry_run))
-            .with_parameter("days", Some(arguments.days))
-            .with_parameter("read_only", Some(arguments.read_only))
-            .with_parameter("new_keys", Some(arguments.new_keys))
-            .with_parameter("ignore_columns", Some(ignored.join(",")));
-        client.upload::<ImportReport>("/v1/accounts/import", query, table.clone())
-    };
 
     // Always begin with a dry run, which tells whether the import will generate keys.
-    let mut report = send(true)?;
+    let mut report = send_import(client, arguments, &table, /* dry_run */ true)?;
     if !arguments.dry_run {
         // The hub returns each key only once, so create the output file before it generates any.
         let key_file = if report.keys > 0 { Some(create_key_file(keys_path)?) } else { None };
-        let outcome = send(false);
-
-        let has_keys = outcome.as_ref().is_ok_and(|report| report.keys > 0);
-        if key_file.is_some() && !has_keys {
-            // If the removal fails, the next import reports the leftover file.
-            let _ = std::fs::remove_file(keys_path);
-        }
-
-        report = outcome?;
-        if has_keys {
-            let key_file = match key_file {
-                Some(file) => file,
-                None => create_key_file(keys_path)?,
-            };
-            save_keys(key_file, keys_path, &mut report)?;
-        }
+        let outcome = send_import(client, arguments, &table, /* dry_run */ false);
+        report = finish_import(outcome, key_file, keys_path)?;
     }
 
     print_registration(client, output, &report, render_import_report(&report, keys_path), &report.products)
+}
+
+/// Uploads the table with the command's options.
+fn send_import(
+    client: &ControlClient,
+    arguments: &ImportArguments,
+    table: &[u8],
+    dry_run: bool,
+) -> Result<ImportReport, ClientError> {
+    let ignored: Vec<String> = arguments.ignore_column.iter().map(|heading| heading.replace(',', " ")).collect();
+    let query = QueryStringBuilder::from_parameter("dry_run", Some(dry_run))
+        .with_parameter("days", Some(arguments.days))
+        .with_parameter("read_only", Some(arguments.read_only))
+        .with_parameter("new_keys", Some(arguments.new_keys))
+        .with_parameter("ignore_columns", Some(ignored.join(",")));
+    client.upload::<ImportReport>("/v1/accounts/import", query, table.to_vec())
+}
+
+/// Saves the keys that an import has generated. If there are none, removes the file that was created for them.
+fn finish_import(
+    outcome: Result<ImportReport, ClientError>,
+    key_file: Option<File>,
+    keys_path: &Path,
+) -> Result<ImportReport, CommandError> {
+    let has_keys = outcome.as_ref().is_ok_and(|report| report.keys > 0);
+    if key_file.is_some() && !has_keys {
+        // If the removal fails, the next import reports the leftover file.
+        let _ = std::fs::remove_file(keys_path);
+    }
+
+    let mut report = outcome?;
+    if has_keys {
+        let key_file = match key_file {
+            Some(file) => file,
+            None => create_key_file(keys_path)?,
+        };
+        save_keys(key_file, keys_path, &mut report)?;
+    }
+    Ok(report)
 }
 
 pub(super) fn export_accounts(client: &ControlClient, arguments: &ExportArguments, output: Output) -> CommandResult {
@@ -127,19 +143,8 @@ fn render_import_report(report: &ImportReport, keys_path: &Path) -> String {
     let ImportReport { created, updated, unchanged, .. } = report;
     let heading = if report.dry_run { "Dry run, nothing is changed" } else { "Imported" };
 
-    let mut table = Table::new(2);
-    for account in report.accounts.iter().take(LISTED_MAX) {
-        let line = format!("line {}", account.line);
-        let change = if account.created { "new" } else { "updated" };
-        table.add_row([line.as_str(), change, account.name.as_str(), account.organisation.as_str()]);
-    }
-
     let mut lines = vec![format!("{heading}: {created} new, {updated} updated, {unchanged} unchanged.")];
-    lines.extend(table.render().lines().map(str::to_owned));
-    let unlisted = report.accounts.len().saturating_sub(LISTED_MAX);
-    if unlisted > 0 {
-        lines.push(format!("  and {unlisted} more"));
-    }
+    lines.extend(list_changed_accounts(report));
 
     if report.keys > 0 && !report.dry_run {
         let count = pluralise_count(report.keys, "API key");
@@ -154,6 +159,23 @@ fn render_import_report(report: &ImportReport, keys_path: &Path) -> String {
     }
 
     lines.join("\n")
+}
+
+/// Returns a line for each of the first changed accounts, and one that counts the others.
+fn list_changed_accounts(report: &ImportReport) -> Vec<String> {
+    let mut table = Table::new(2);
+    for account in report.accounts.iter().take(LISTED_MAX) {
+        let line = format!("line {}", account.line);
+        let change = if account.created { "new" } else { "updated" };
+        table.add_row([line.as_str(), change, account.name.as_str(), account.organisation.as_str()]);
+    }
+
+    let mut lines: Vec<_> = table.render().lines().map(str::to_owned).collect();
+    let unlisted = report.accounts.len().saturating_sub(LISTED_MAX);
+    if unlisted > 0 {
+        lines.push(format!("  and {unlisted} more"));
+    }
+    lines
 }
 
 #[cfg(test)]

@@ -40,22 +40,20 @@ fn parse_cases(text: &str) -> Result<Vec<PolicyTestCase>, CaseSyntaxError> {
         return Err(CaseSyntaxError::Top(key.clone()));
     }
 
-    let mut cases = Vec::new();
-    for (index, table) in tables.into_iter().enumerate() {
-        let mut merged = shared.clone();
-        if let Value::Object(own) = table {
-            merge_tables(&mut merged, own);
-        }
+    tables.into_iter().zip(1..).map(|(table, number)| parse_case(&shared, table, number)).collect()
+}
 
-        match PolicyTestCase::read(&merged) {
-            Ok(case) => cases.push(case),
-            Err(source) => {
-                let what = merged.get("what").and_then(Value::as_str).unwrap_or_default().to_owned();
-                return Err(CaseSyntaxError::Case { number: index + 1, what, source: Box::new(source) });
-            }
-        }
+/// Parses one case on top of the file's shared keys. `number` identifies it in an error.
+fn parse_case(shared: &Map<String, Value>, table: Value, number: usize) -> Result<PolicyTestCase, CaseSyntaxError> {
+    let mut merged = shared.clone();
+    if let Value::Object(own) = table {
+        merge_tables(&mut merged, own);
     }
-    Ok(cases)
+
+    PolicyTestCase::read(&merged).map_err(|source| {
+        let what = merged.get("what").and_then(Value::as_str).unwrap_or_default().to_owned();
+        CaseSyntaxError::Case { number, what, source: Box::new(source) }
+    })
 }
 
 /// Recursively merges a case's keys over the shared keys.
@@ -77,7 +75,7 @@ fn toml_to_json(value: toml::Value) -> Value {
         toml::Value::Boolean(flag) => flag.into(),
         toml::Value::Datetime(time) => cresset_cli::period::parse_start(&time.to_string())
             .map_or_else(|_| time.to_string().into(), |time| time.0.into()),
-        toml::Value::Array(members) => members.into_iter().map(json).collect(),
+        toml::Value::Array(members) => members.into_iter().map(toml_to_json).collect(),
         toml::Value::Table(table) => {
             Value::Object(table.into_iter().map(|(key, value)| (key, toml_to_json(value))).collect())
         }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use cresset_api::output::pluralise_count;
-use cresset_api::{CommandResult, ExitCode, Output, Table};
+use cresset_api::{CommandError, CommandResult, ExitCode, Output, Table};
 use cresset_hub::text::escape_untrusted;
 use cresset_policy::case::{ExpectedDecision, PolicyTestCase};
 use cresset_policy::check::check;
@@ -53,25 +53,33 @@ pub(super) fn run(arguments: &PolicyCheckArguments, output: Output) -> CommandRe
 
     bundles.push(source.bundle("tested", 1, layer));
     let engine = Engine::with_bundles(&bundles)?;
-    let directory = case_directory(&arguments.policies);
+    let rule_ids = checked.rules.iter().map(|rule| rule.id.as_str()).collect();
+    let report = run_cases(&engine, case_directory(&arguments.policies), rule_ids)?;
 
-    // A rule counts as tested once it takes part in the decision of a case.
-    let mut untested_rules: BTreeSet<&str> = checked.rules.iter().map(|rule| rule.id.as_str()).collect();
+    output.print(&report, render_test_report);
+    let is_success = report.passed > 0 && report.failed == 0;
+    Ok(if is_success { ExitCode::Ok } else { ExitCode::Failure })
+}
+
+/// Runs all cases in a directory. A rule counts as tested once it takes part in the decision of a case.
+fn run_cases(
+    engine: &Engine,
+    directory: &Path,
+    mut untested_rules: BTreeSet<&str>,
+) -> Result<PolicyTestReport, CommandError> {
     let mut cases = Vec::new();
     for (file, file_cases) in case_file::read_all(directory)? {
         for case in file_cases {
             let decision = engine.decide(&case.input);
             untested_rules.retain(|id| decision.rules.iter().all(|rule| rule.id != *id));
-            cases.push(build_case_result(&engine, &file, &case, &decision));
+            cases.push(build_case_result(engine, &file, &case, &decision));
         }
     }
 
     let passed = cases.iter().filter(|case| case.passed).count();
     let failed = cases.len() - passed;
-    let is_success = passed > 0 && failed == 0;
     let untested = untested_rules.into_iter().map(str::to_owned).collect();
-    output.print(&PolicyTestReport { cases, passed, failed, untested }, render_test_report);
-    Ok(if is_success { ExitCode::Ok } else { ExitCode::Failure })
+    Ok(PolicyTestReport { cases, passed, failed, untested })
 }
 
 /// The directory that contains a policy's test cases. The parent of a bare file name is empty, and means `.`.
@@ -98,15 +106,7 @@ fn build_case_result(engine: &Engine, file: &Path, case: &PolicyTestCase, decisi
 }
 
 fn render_test_report(tested: &PolicyTestReport) -> String {
-    let mut text = String::new();
-    for case in tested.cases.iter().filter(|case| !case.passed) {
-        text.push_str(&format!("FAILED  {}: {}\n", escape_untrusted(&case.file), escape_untrusted(&case.what)));
-        let mut table = Table::new(8);
-        table.add_row(["expected", &case.expected]);
-        table.add_row(["was", &case.found]);
-        table.add_row(["because", &explain::text::format_inputs(&case.inputs)]);
-        text.push_str(&(table.render() + "\n"));
-    }
+    let mut text: String = tested.cases.iter().filter(|case| !case.passed).map(render_failed_case).collect();
     if tested.cases.is_empty() {
         text.push_str(
             "hint: write cases into *.toml files beside the rules; the guide write-your-policy.md shows how\n",
@@ -121,4 +121,14 @@ fn render_test_report(tested: &PolicyTestReport) -> String {
         tested.passed,
         tested.failed
     )
+}
+
+/// Renders what a case expected, what was decided, and why.
+fn render_failed_case(case: &PolicyCaseResult) -> String {
+    let heading = format!("FAILED  {}: {}\n", escape_untrusted(&case.file), escape_untrusted(&case.what));
+    let mut table = Table::new(8);
+    table.add_row(["expected", &case.expected]);
+    table.add_row(["was", &case.found]);
+    table.add_row(["because", &explain::text::format_inputs(&case.inputs)]);
+    heading + &table.render() + "\n"
 }

@@ -33,7 +33,7 @@ pub struct SearchArguments {
     #[arg(long, value_name = "NAME")]
     pub(super) account: Option<String>,
     /// Explain the block lists as requested with this `min_score`.
-    #[arg(long, value_name = "SCORE", requires = "explain", value_parser = detection::min_score)]
+    #[arg(long, value_name = "SCORE", requires = "explain", value_parser = detection::parse_min_score)]
     pub(super) min_score: Option<u8>,
 }
 

@@ -39,12 +39,7 @@ pub fn run(client: &ControlClient, arguments: &SearchArguments, output: Output) 
         return table::run(client, arguments, output);
     }
 
-    let mut values = arguments.values.clone();
-    if let Some(file) = &arguments.file {
-        let list = files::read_list(file, LIST_BYTES_MAX)?;
-        values.extend(list.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned));
-    }
-
+    let values = collect_values(arguments)?;
     let result = search_values(client, &values, arguments)?;
     if result.response.found.indexing {
         eprintln!("{INDEXING}");
@@ -54,15 +49,27 @@ pub fn run(client: &ControlClient, arguments: &SearchArguments, output: Output) 
     if result.response.found.values.iter().any(|value| !value.objects.is_empty()) {
         return Ok(ExitCode::Ok);
     }
+    Ok(report_no_match(&result, arguments, output))
+}
+
+/// Joins the values on the command line with those in the file that it names.
+fn collect_values(arguments: &SearchArguments) -> Result<Vec<String>, CommandError> {
+    let mut values = arguments.values.clone();
+    if let Some(file) = &arguments.file {
+        let list = files::read_list(file, LIST_BYTES_MAX)?;
+        values.extend(list.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned));
+    }
+    Ok(values)
+}
+
+/// Returns the exit code of a search that found nothing, and suggests a text search if that may help.
+fn report_no_match(result: &SearchOutput, arguments: &SearchArguments, output: Output) -> ExitCode {
     if !output.json && arguments.values.iter().any(|value| is_text(value)) {
         eprintln!("hint: to find a name in titles and texts, use `cresset search --text WORDS`");
     }
 
     // An unreadable object may hold a value, so the hub cannot say that it has none.
-    if result.response.unreadable_objects > 0 {
-        return Ok(ExitCode::Integrity);
-    }
-    Ok(ExitCode::NotFound)
+    if result.response.unreadable_objects > 0 { ExitCode::Integrity } else { ExitCode::NotFound }
 }
 
 /// Searches for the values in as many requests as the hub's limit requires, and joins the results.
@@ -84,18 +91,27 @@ fn search_values(
         unreadable_objects = response.unreadable_objects;
 
         if arguments.explain {
-            let explain_request = BlockListExplainRequest {
-                values: request.values,
-                limit: request.limit,
-                account: arguments.account.clone(),
-                min_score: arguments.min_score.unwrap_or(0),
-            };
-            let listing: BlockListExplainResponse = client.post("/v1/search/explain", &explain_request)?;
-            explanations.extend(listing.explanations);
+            explanations.extend(fetch_explanations(client, request, arguments)?);
         }
     }
 
     Ok(SearchOutput { response: SearchResponse { found, unreadable_objects }, explanations })
+}
+
+/// Asks the hub why each value is in the block lists, or is not.
+fn fetch_explanations(
+    client: &ControlClient,
+    request: ValueSearchRequest,
+    arguments: &SearchArguments,
+) -> Result<Vec<BlockListExplanation>, CommandError> {
+    let explain_request = BlockListExplainRequest {
+        values: request.values,
+        limit: request.limit,
+        account: arguments.account.clone(),
+        min_score: arguments.min_score.unwrap_or(0),
+    };
+    let listing: BlockListExplainResponse = client.post("/v1/search/explain", &explain_request)?;
+    Ok(listing.explanations)
 }
 
 fn render_output(result: &SearchOutput) -> String {

@@ -15,8 +15,25 @@ use crate::list::commands::{align_columns, format_to_minute, mark_imported_cells
 
 /// Searches objects by words and filters, and prints one page of hits as text, JSON or CSV.
 pub(super) fn run(client: &ControlClient, arguments: &SearchArguments, output: Output) -> CommandResult {
+    let request = build_request(arguments);
+    let page: SearchPage =
+        client.post(OBJECTS_ROUTE, &AccountScopedRequest { account: arguments.account.clone(), request })?;
+
+    if page.indexing {
+        eprintln!("{INDEXING}");
+    }
+    for note in &page.ambiguous {
+        eprintln!("note: {}", escape_untrusted(note));
+    }
+
+    print_page(&page, arguments, output);
+    Ok(report_search_outcome(!page.hits.is_empty(), page.incomplete))
+}
+
+/// Translates the command's arguments into a search request.
+fn build_request(arguments: &SearchArguments) -> SearchRequest {
     let conditions = &arguments.conditions;
-    let request = SearchRequest {
+    SearchRequest {
         text: conditions.text.clone().unwrap_or_default(),
         values: arguments.values.clone(),
         topics: conditions.topic.clone(),
@@ -32,29 +49,22 @@ pub(super) fn run(client: &ControlClient, arguments: &SearchArguments, output: O
         limit: arguments.limit,
         cursor: conditions.cursor.clone(),
         export: arguments.csv.then_some(ResultExportFormat::Csv),
-    };
-    let page: SearchPage =
-        client.post(OBJECTS_ROUTE, &AccountScopedRequest { account: arguments.account.clone(), request })?;
-
-    if page.indexing {
-        eprintln!("{INDEXING}");
     }
-    for note in &page.ambiguous {
-        eprintln!("note: {}", escape_untrusted(note));
-    }
+}
 
+/// Prints the hits as CSV, text or JSON.
+fn print_page(page: &SearchPage, arguments: &SearchArguments, output: Output) {
+    let conditions = &arguments.conditions;
     if arguments.csv {
         // Notes go to standard error, so that standard output is valid CSV.
-        eprint!("{}{}", widened_search_notice(&page), render_paging_hints(&page));
-        Output { json: false }.print(&page, SearchPage::to_csv);
+        eprint!("{}{}", widened_search_notice(page), render_paging_hints(page));
+        Output { json: false }.print(page, SearchPage::to_csv);
     } else {
-        output.print(&page, render_page);
+        output.print(page, render_page);
         if !output.json && conditions.text.is_some() && conditions.sort.is_none() && page.hits.len() > 1 {
             eprintln!("hint: the latest to arrive come first; `--sort relevance` lists the best matches first");
         }
     }
-
-    Ok(report_search_outcome(!page.hits.is_empty(), page.incomplete))
 }
 
 fn render_page(page: &SearchPage) -> String {
