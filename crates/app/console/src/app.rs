@@ -103,16 +103,7 @@ impl Console {
     /// Builds the routes of all pages for people who are signed in: the console's own, and those of each feature.
     fn build_page_routes(&self) -> Router {
         let services = &self.services;
-        let queue = services.operations.as_ref().map(|operations| operations.queue.clone());
-        let sources =
-            inbox::InboxSources { alerts: services.alerts.clone(), matching: services.matching.clone(), queue };
-
-        let mut pages = situation::routes(services.alerts.clone(), services.reports.activity.clone())
-            .merge(inbox::routes(sources))
-            .merge(alerts::routes(services.alerts.clone(), self.closing.clone()))
-            .merge(cases::routes(services.alerts.clone()))
-            .merge(objects::routes(&self.site.context))
-            .merge(accounts::routes());
+        let mut pages = self.build_core_routes();
         for feature in &services.features {
             pages = pages.merge(feature.clone().pages());
         }
@@ -120,19 +111,39 @@ impl Console {
         // The remaining services are optional. A layer reaches only the routes that were added before it, so the
         // extensions come after the features' pages.
         if let Some(operations) = &services.operations {
-            let planner: Arc<dyn ReportPlanner> = Arc::new(operations.clone());
-            pages = pages
-                .merge(objects::withdrawals::routes(operations))
-                .merge(release::routes(operations))
-                .merge(writing::routes(services.alerts.clone(), operations))
-                .merge(operate::routes(operations))
-                .layer(Extension(planner));
+            pages = self.add_operator_routes(pages, operations);
         }
         if let Some(attachments) = &services.attachments {
             pages = pages.layer(Extension(attachments.clone()));
         }
 
         pages
+    }
+
+    /// Builds the routes of the pages that every console has.
+    fn build_core_routes(&self) -> Router {
+        let services = &self.services;
+        let queue = services.operations.as_ref().map(|operations| operations.queue.clone());
+        let sources =
+            inbox::InboxSources { alerts: services.alerts.clone(), matching: services.matching.clone(), queue };
+
+        situation::routes(services.alerts.clone(), services.reports.activity.clone())
+            .merge(inbox::routes(sources))
+            .merge(alerts::routes(services.alerts.clone(), self.closing.clone()))
+            .merge(cases::routes(services.alerts.clone()))
+            .merge(objects::routes(&self.site.context))
+            .merge(accounts::routes())
+    }
+
+    /// Adds the operators' pages, and makes the release planner available to all pages so far.
+    fn add_operator_routes(&self, pages: Router, operations: &OperatorServices) -> Router {
+        let planner: Arc<dyn ReportPlanner> = Arc::new(operations.clone());
+        pages
+            .merge(objects::withdrawals::routes(operations))
+            .merge(release::routes(operations))
+            .merge(writing::routes(self.services.alerts.clone(), operations))
+            .merge(operate::routes(operations))
+            .layer(Extension(planner))
     }
 
     async fn sweep_sessions(&self) {

@@ -99,14 +99,7 @@ impl InboxSources {
         }
 
         for request in self.alerts.list_messages(&reader.with_red(), &open_items_filter(limit))? {
-            // A request that follows private matching can disclose the matched value.
-            let local_matches = present::find_local_matches(context, reader, &request)?;
-            let mut task = InboxTask::from(request);
-            if let Some(local_matches) = local_matches {
-                let objects = cresset_ui::text::counted(local_matches.objects.len(), "object");
-                task.summary += &format!(" · It reveals a value that is in {objects} of yours");
-            }
-            tasks.push(task);
+            tasks.push(InboxTask::from_request(context, reader, request)?);
         }
 
         for (query, due) in self.matching.list_pending_approvals()? {
@@ -119,6 +112,18 @@ impl InboxSources {
 }
 
 impl InboxTask {
+    /// Builds the task of answering another hub's request for information.
+    fn from_request(context: &GatewayContext, reader: &Reader<'_>, request: MessageEntry) -> Result<Self, PageError> {
+        // A request that follows private matching can disclose the matched value.
+        let local_matches = present::find_local_matches(context, reader, &request)?;
+        let mut task = Self::from(request);
+        if let Some(local_matches) = local_matches {
+            let objects = cresset_ui::text::counted(local_matches.objects.len(), "object");
+            task.summary += &format!(" · It reveals a value that is in {objects} of yours");
+        }
+        Ok(task)
+    }
+
     fn from_query(query: &ReceivedQuery, due: u64) -> Self {
         Self {
             kind: "Query",

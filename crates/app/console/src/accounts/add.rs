@@ -1,5 +1,7 @@
 //! The form that adds an account. It cannot grant permission to publish.
 
+use std::collections::BTreeSet;
+
 use askama::Template;
 use cresset_gateway::accounts::{
     AccountAdmin, AccountError, AccountKind, AccountList, AccountOrganisation, AccountRequest, AssetChange, AssetLists,
@@ -44,20 +46,33 @@ pub(super) async fn submit_form(viewer: Viewer, Form { fields: mut form, .. }: F
     let (kind, client_kind) = parse_account_kind(&viewer, &form)?;
     let rights = rights::parse_chosen_rights(&viewer.account, client_kind, &form)?;
 
+    let request = parse_add_request(&viewer, &mut form, kind, &rights);
+    let email = assets::parse_email(&mut form);
+    let assets = assets::parse_assets(&mut form);
+
+    let user = user_number(&viewer.account.id);
+    match try_account_change(&viewer, &mut form, move |admin| add_account(admin, user, request, email, assets)).await? {
+        Some(added) => show_key(&viewer, added, client_kind == ClientKind::Person),
+        None => render_form(&viewer, form),
+    }
+}
+
+/// Reads the new account's details from the form, and adds any field errors to the form.
+fn parse_add_request(
+    viewer: &Viewer,
+    form: &mut FormFields,
+    kind: AccountKind,
+    rights: &BTreeSet<&str>,
+) -> AccountRequest {
     let name = form.require_text("name");
     let organisation = form.require_text("organisation");
+
     // This check also catches a form that is submitted twice.
-    let is_duplicate = viewer
-        .context()
-        .accounts
-        .snapshot()
-        .all()
-        .any(|account| account.name == name && account.organisation.name == organisation);
-    if is_duplicate {
+    if has_account(viewer, &organisation, &name) {
         form.add_error("name", "the organisation has an account of this name already");
     }
 
-    let request = AccountRequest::Add {
+    AccountRequest::Add {
         name,
         kind,
         organisation: AccountOrganisation {
@@ -78,16 +93,14 @@ pub(super) async fn submit_form(viewer: Viewer, Form { fields: mut form, .. }: F
         assistant: form.has("assistant", "yes"),
         subject: form.optional_text("subject"),
         read_only: form.has("read_only", "yes"),
-        days: parse_key_days(&mut form),
-    };
-    let email = assets::parse_email(&mut form);
-    let assets = assets::parse_assets(&mut form);
-
-    let user = user_number(&viewer.account.id);
-    match try_account_change(&viewer, &mut form, move |admin| add_account(admin, user, request, email, assets)).await? {
-        Some(added) => show_key(&viewer, added, client_kind == ClientKind::Person),
-        None => render_form(&viewer, form),
+        days: parse_key_days(form),
     }
+}
+
+/// Whether the organisation already has an account of this name.
+fn has_account(viewer: &Viewer, organisation: &str, name: &str) -> bool {
+    let accounts = viewer.context().accounts.snapshot();
+    accounts.all().any(|account| account.name == name && account.organisation.name == organisation)
 }
 
 /// Adds the account with its email and assets, or rolls back: without assets, a constituent would see data about all victims.

@@ -7,11 +7,12 @@ use axum::extract::Path;
 use axum::response::{IntoResponse, Redirect};
 use cresset_constituents::ProductPreview;
 use cresset_gateway::accounts::{
-    Account, AccountRequest, AccountRole, AssetChange, AssetLists, AssetRequest, KeyScope,
+    Account, AccountList, AccountRequest, AccountRole, AssetChange, AssetLists, AssetRequest, KeyScope,
 };
 use cresset_hub::access::AccountId;
 use cresset_hub::error::ServiceError;
 use cresset_policy::ClientKind;
+use cresset_protocol::ids::GroupId;
 use cresset_ui::text::sector_name;
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render_with_status};
 
@@ -72,39 +73,10 @@ fn find_account(viewer: &Viewer, id: &str) -> Result<Arc<Account>, PageError> {
 /// Responds with the new API key if one was made, with the form if it has errors, and otherwise with a redirect.
 async fn change_account(viewer: &Viewer, id: &str, mut form: FormFields) -> PageResult {
     let target = find_account(viewer, id)?;
-    let user = user_number(&viewer.account.id);
     let action = form.text("action").to_owned();
     authorise_action(&viewer.account, &target, &action)?;
 
-    // Most actions become an `AccountRequest`. Assets and rights have calls of their own, and are changed at once.
-    let account = target.id.to_string();
-    let role = AccountRole::Alerts;
-    let request = match action.as_str() {
-        "grant" => Some(AccountRequest::Grant { account, role }),
-        "revoke" => Some(AccountRequest::Revoke { account, role }),
-        "disable" => Some(AccountRequest::Disable { account }),
-        "enable" => Some(AccountRequest::Enable { account }),
-        "email" => Some(AccountRequest::Email { account, email: assets::parse_email(&mut form) }),
-        "key" => {
-            let at_once = form.has("at_once", "yes");
-            let read_only = form.has("read_only", "yes");
-            Some(AccountRequest::Key { account, days: parse_key_days(&mut form), at_once, read_only })
-        }
-        "assets" => {
-            let request = parse_asset_request(&target, &mut form);
-            try_account_change(viewer, &mut form, move |admin| admin.change_assets(user, &request)).await?;
-            None
-        }
-        "rights" => {
-            set_rights(viewer, &target, &form).await?;
-            None
-        }
-        _ => return Err(PageError::bad_request("The form's action is missing or unknown.")),
-    };
-
-    if let Some(request) = request
-        && let Some(changed) =
-            try_account_change(viewer, &mut form, move |admin| admin.apply_request(user, request)).await?
+    if let Some(changed) = apply_action(viewer, &target, &action, &mut form).await?
         && changed.key.is_some()
     {
         return show_key(viewer, changed, false);
@@ -116,6 +88,52 @@ async fn change_account(viewer: &Viewer, id: &str, mut form: FormFields) -> Page
     // After a change of assets, the page also shows which advisories the products match.
     let preview_query = if action == "assets" { "&products=yes" } else { "" };
     Ok(Redirect::to(&format!("/accounts/{}?saved=yes{preview_query}", target.id)).into_response())
+}
+
+/// Applies an authorised action. Returns the response of the account service, for actions that have one.
+async fn apply_action(
+    viewer: &Viewer,
+    target: &Account,
+    action: &str,
+    form: &mut FormFields,
+) -> Result<Option<AccountList>, PageError> {
+    let user = user_number(&viewer.account.id);
+
+    match action {
+        "assets" => {
+            let request = parse_asset_request(target, form);
+            try_account_change(viewer, form, move |admin| admin.change_assets(user, &request)).await?;
+            Ok(None)
+        }
+        "rights" => {
+            set_rights(viewer, target, form).await?;
+            Ok(None)
+        }
+        _ => {
+            let request = parse_account_request(target, action, form)?;
+            try_account_change(viewer, form, move |admin| admin.apply_request(user, request)).await
+        }
+    }
+}
+
+/// Translates a form's action into a request to the account service.
+fn parse_account_request(target: &Account, action: &str, form: &mut FormFields) -> Result<AccountRequest, PageError> {
+    let account = target.id.to_string();
+    let role = AccountRole::Alerts;
+
+    match action {
+        "grant" => Ok(AccountRequest::Grant { account, role }),
+        "revoke" => Ok(AccountRequest::Revoke { account, role }),
+        "disable" => Ok(AccountRequest::Disable { account }),
+        "enable" => Ok(AccountRequest::Enable { account }),
+        "email" => Ok(AccountRequest::Email { account, email: assets::parse_email(form) }),
+        "key" => {
+            let at_once = form.has("at_once", "yes");
+            let read_only = form.has("read_only", "yes");
+            Ok(AccountRequest::Key { account, days: parse_key_days(form), at_once, read_only })
+        }
+        _ => Err(PageError::bad_request("The form's action is missing or unknown.")),
+    }
 }
 
 fn authorise_action(operator: &Account, account: &Account, action: &str) -> Result<(), PageError> {
@@ -153,12 +171,7 @@ async fn set_rights(viewer: &Viewer, account: &Account, form: &FormFields) -> Re
     let offered = rights::list_grantable_rights(&viewer.account, account.kind);
     let chosen = rights::parse_chosen_rights(&viewer.account, account.kind, form)?;
 
-    // The form offers sharing groups only for constituents.
-    let membership = viewer.context().hub.membership();
-    let mut offered_groups = Vec::new();
-    if account.is_constituent() {
-        offered_groups.extend(membership.groups.values().map(|group| group.id));
-    }
+    let offered_groups = list_offered_groups(viewer, account);
     let mut chosen_groups = offered_groups.clone();
     chosen_groups.retain(|id| form.has("groups", *id));
 
@@ -177,6 +190,14 @@ async fn set_rights(viewer: &Viewer, account: &Account, form: &FormFields) -> Re
     viewer.run_blocking_for_page(move || Ok(accounts.change(&id, change).map_err(ServiceError::from)?)).await?;
     tracing::info!(account = %id, uid = user_number(&viewer.account.id), "the rights of an account were changed");
     Ok(())
+}
+
+/// Lists the sharing groups that the form offers for an account. Only constituents are offered any.
+fn list_offered_groups(viewer: &Viewer, account: &Account) -> Vec<GroupId> {
+    if !account.is_constituent() {
+        return Vec::new();
+    }
+    viewer.context().hub.membership().groups.values().map(|group| group.id).collect()
 }
 
 /// Appends the stored values to the submitted ones. A field shows its first value, so a rejected form keeps the user's input.

@@ -83,19 +83,10 @@ async fn show_dry_run(
     mut form: FormFields,
     files: Vec<Upload>,
 ) -> PageResult {
-    // These are the options of the real import, which are kept with the file. The check sets `dry_run` on a copy.
-    let options = ImportOptions {
-        dry_run: false,
-        days: parse_key_days(&mut form),
-        read_only: form.has("read_only", "yes"),
-        new_keys: form.has("new_keys", "yes"),
-        ignore_columns: form.text("ignore_columns").to_owned(),
-    };
-    let file = files.into_iter().next().map(|file| file.bytes).unwrap_or_default();
-    if file.is_empty() {
-        form.add_error("file", "choose a CSV file that is not empty");
-    }
+    let options = parse_import_options(&mut form);
+    let file = require_file(&mut form, files);
 
+    // Check the file without changing any account. If it is refused, the form shows why.
     let operator = viewer.account.clone();
     let accounts = viewer.context().accounts.clone();
     let check = move |admin: &AccountAdmin| -> Result<_, AccountError> {
@@ -106,6 +97,7 @@ async fn show_dry_run(
         return render_form(pending, viewer, form, None);
     };
 
+    // The ticket lets the operator confirm this very file without uploading it again.
     report.accounts.truncate(LISTED_MAX);
     let previews = assets::preview_products(viewer, std::mem::take(&mut report.products)).await?;
     let ticket = pending.files.put(viewer.account.id, (file, options));
@@ -115,6 +107,26 @@ async fn show_dry_run(
         previews,
         ticket,
     })
+}
+
+/// Reads the options of the real import. The check before it sets `dry_run` on a copy.
+fn parse_import_options(form: &mut FormFields) -> ImportOptions {
+    ImportOptions {
+        dry_run: false,
+        days: parse_key_days(form),
+        read_only: form.has("read_only", "yes"),
+        new_keys: form.has("new_keys", "yes"),
+        ignore_columns: form.text("ignore_columns").to_owned(),
+    }
+}
+
+/// Returns the uploaded file's content, and adds a field error if there is none.
+fn require_file(form: &mut FormFields, files: Vec<Upload>) -> Vec<u8> {
+    let file = files.into_iter().next().map(|file| file.bytes).unwrap_or_default();
+    if file.is_empty() {
+        form.add_error("file", "choose a CSV file that is not empty");
+    }
+    file
 }
 
 /// Imports the file of a confirmed dry run, and keeps the new API keys for one download.

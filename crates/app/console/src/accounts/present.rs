@@ -41,26 +41,13 @@ impl AccountRow {
     pub(super) fn new(account: &Account, now: u64) -> Self {
         // An account can have several keys during a rotation. The one that lasts longest decides.
         let key_expires = account.keys.iter().map(|key| key.expires).max();
-        let seconds_left = key_expires.map(|time| time.0.saturating_sub(now));
-        let (tone, state) = match seconds_left {
-            _ if !account.is_enabled() => (StatusTone::Idle, "Disabled"),
-            Some(0) => (StatusTone::Bad, "Key expired"),
-            Some(1..KEY_WARN_S) => (StatusTone::Warn, "Key expires soon"),
-            _ => (StatusTone::Ok, "Active"),
-        };
+        let (tone, state) = describe_state(account, key_expires, now);
 
         Self {
             id: account.id.to_string(),
             name: account.name.clone(),
             organisation: account.organisation.name.clone(),
-            kind: match account.kind {
-                ClientKind::Person => "Person",
-                ClientKind::Organisation => "System",
-                ClientKind::Constituent => "Constituent",
-                ClientKind::Auditor if account.officer => "Officer",
-                ClientKind::Auditor => "Auditor",
-                ClientKind::Anyone => "Public",
-            },
+            kind: describe_kind(account),
             rights: match account.kind {
                 ClientKind::Auditor if account.officer => "proposals only".to_owned(),
                 ClientKind::Auditor => "logs only".to_owned(),
@@ -71,6 +58,29 @@ impl AccountRow {
             state,
             key_expires,
         }
+    }
+}
+
+/// Returns the colour and text of an account's status badge.
+fn describe_state(account: &Account, key_expires: Option<UnixSeconds>, now: u64) -> (StatusTone, &'static str) {
+    let seconds_left = key_expires.map(|time| time.0.saturating_sub(now));
+    match seconds_left {
+        _ if !account.is_enabled() => (StatusTone::Idle, "Disabled"),
+        Some(0) => (StatusTone::Bad, "Key expired"),
+        Some(1..KEY_WARN_S) => (StatusTone::Warn, "Key expires soon"),
+        _ => (StatusTone::Ok, "Active"),
+    }
+}
+
+/// Returns the display name of an account's kind.
+fn describe_kind(account: &Account) -> &'static str {
+    match account.kind {
+        ClientKind::Person => "Person",
+        ClientKind::Organisation => "System",
+        ClientKind::Constituent => "Constituent",
+        ClientKind::Auditor if account.officer => "Officer",
+        ClientKind::Auditor => "Auditor",
+        ClientKind::Anyone => "Public",
     }
 }
 

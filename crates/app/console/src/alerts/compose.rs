@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use askama::Template;
 use axum::extract::{Path, State};
-use cresset_alerts::{AlertAuthor, AlertEntry, AlertForm, AlertService, UpdateForm};
+use cresset_alerts::{AlertAuthor, AlertEntry, AlertError, AlertForm, AlertService, UpdateForm};
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, parse_object_id, render_with_status};
 
 use super::forms::{self, Alerts, SelectOptions, add_form_error, read_text_area, respond_after_send, split_field};
@@ -41,25 +41,7 @@ pub(super) async fn show_new_alert_form(viewer: Viewer, query: FormFields) -> Pa
 pub(super) async fn send_alert(State(alerts): Alerts, viewer: Viewer, Form { mut fields, .. }: Form) -> PageResult {
     viewer.require_operator()?;
 
-    let text = |name| fields.text(name).to_owned();
-    let alert = AlertForm {
-        id: text("id"),
-        title: text("title"),
-        description: read_text_area(&fields, "description"),
-        severity: text("severity"),
-        kind: text("kind"),
-        label: text("label"),
-        sectors: fields.get_all("sectors"),
-        countries: split_field(&fields, "countries"),
-        aware_at: text("aware_at"),
-        acknowledge_by: text("acknowledge_by"),
-        related: split_field(&fields, "related"),
-        exercise: fields.has("exercise", "yes"),
-        to: fields.get_all("to"),
-        groups: fields.get_all("groups"),
-        sensor: None,
-    };
-
+    let alert = read_alert_form(&fields);
     let author = AlertAuthor::from_console_account(&viewer.account);
     match alerts.send(&author, alert).await {
         Ok(sent) => respond_after_send(&viewer, sent.clone(), format!("/alerts/{}", sent.id)),
@@ -70,12 +52,35 @@ pub(super) async fn send_alert(State(alerts): Alerts, viewer: Viewer, Form { mut
     }
 }
 
+/// Reads the fields of a new alert. The alert service validates them.
+fn read_alert_form(fields: &FormFields) -> AlertForm {
+    let text = |name| fields.text(name).to_owned();
+    AlertForm {
+        id: text("id"),
+        title: text("title"),
+        description: read_text_area(fields, "description"),
+        severity: text("severity"),
+        kind: text("kind"),
+        label: text("label"),
+        sectors: fields.get_all("sectors"),
+        countries: split_field(fields, "countries"),
+        aware_at: text("aware_at"),
+        acknowledge_by: text("acknowledge_by"),
+        related: split_field(fields, "related"),
+        exercise: fields.has("exercise", "yes"),
+        to: fields.get_all("to"),
+        groups: fields.get_all("groups"),
+        sensor: None,
+    }
+}
+
 pub(super) async fn show_update_form(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>) -> PageResult {
     let entry = load_own_alert(&alerts, &viewer, &id).await?;
     let form = prefill_update_form(&entry);
     render_update_form(&viewer, entry, form)
 }
 
+/// Sends an update of one of this hub's alerts. If it is refused, shows the form again with the reasons.
 pub(super) async fn update_alert(
     State(alerts): Alerts,
     viewer: Viewer,
@@ -84,24 +89,30 @@ pub(super) async fn update_alert(
 ) -> PageResult {
     let mut fields = form.fields;
     let entry = load_own_alert(&alerts, &viewer, &id).await?;
-    let update = UpdateForm {
-        note: read_text_area(&fields, "note"),
-        title: fields.text("title").to_owned(),
-        description: read_text_area(&fields, "description"),
-        severity: fields.text("severity").to_owned(),
-        sectors: fields.get_all("sectors"),
-        countries: split_field(&fields, "countries"),
-        related: split_field(&fields, "related"),
-        acknowledge_by: fields.text("acknowledge_by").to_owned(),
-        ..UpdateForm::default()
-    };
+    let author = AlertAuthor::from_console_account(&viewer.account);
 
-    match alerts.update(&AlertAuthor::from_console_account(&viewer.account), parse_object_id(&id)?, update).await {
+    match alerts.update(&author, parse_object_id(&id)?, read_update_form(&fields)).await {
         Ok(sent) => respond_after_send(&viewer, sent, entry.path()),
         Err(error) => add_form_error(&mut fields, error).and_then(|()| render_update_form(&viewer, entry, fields)),
     }
 }
 
+/// Reads the fields of an alert's update. The alert service validates them.
+fn read_update_form(fields: &FormFields) -> UpdateForm {
+    UpdateForm {
+        note: read_text_area(fields, "note"),
+        title: fields.text("title").to_owned(),
+        description: read_text_area(fields, "description"),
+        severity: fields.text("severity").to_owned(),
+        sectors: fields.get_all("sectors"),
+        countries: split_field(fields, "countries"),
+        related: split_field(fields, "related"),
+        acknowledge_by: fields.text("acknowledge_by").to_owned(),
+        ..UpdateForm::default()
+    }
+}
+
+/// Declares one of this hub's alerts to be over. If that is refused, shows the form again with the reasons.
 pub(super) async fn send_all_clear(
     State(alerts): Alerts,
     viewer: Viewer,
@@ -110,26 +121,25 @@ pub(super) async fn send_all_clear(
 ) -> PageResult {
     let fields = form.fields;
     let entry = load_own_alert(&alerts, &viewer, &id).await?;
-    match alerts
-        .send_all_clear(
-            &AlertAuthor::from_console_account(&viewer.account),
-            parse_object_id(&id)?,
-            read_text_area(&fields, "reason"),
-        )
-        .await
-    {
+    let author = AlertAuthor::from_console_account(&viewer.account);
+    let reason = read_text_area(&fields, "reason");
+
+    match alerts.send_all_clear(&author, parse_object_id(&id)?, reason).await {
         Ok(sent) => respond_after_send(&viewer, sent, entry.path()),
         Err(mut error) => {
-            // The service calls the field `note`, and this form calls it `reason`.
-            if let cresset_alerts::AlertError::Invalid(invalid) = &mut error {
-                for fault in invalid.0.iter_mut().filter(|fault| fault.field == "note") {
-                    fault.field = "reason".into();
-                }
-            }
+            rename_note_field(&mut error);
             let mut form = prefill_update_form(&entry).with_value("reason", fields.raw("reason"));
             add_form_error(&mut form, error)?;
             render_update_form(&viewer, entry, form)
         }
+    }
+}
+
+/// Moves errors in the service's field `note` to the all-clear form's field `reason`.
+fn rename_note_field(error: &mut AlertError) {
+    let AlertError::Invalid(invalid) = error else { return };
+    for fault in invalid.0.iter_mut().filter(|fault| fault.field == "note") {
+        fault.field = "reason".into();
     }
 }
 

@@ -7,6 +7,7 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect};
 use cresset_alerts::{AlertAuthor, AlertDetail, AlertEntry, AlertService, SensorReport};
 use cresset_attachments::pages::AttachmentRow;
+use cresset_hub::access::Reader;
 use cresset_ui::{EuropeMap, Form, Page, PageError, PageResult, Viewer, parse_object_id, render, text};
 
 use super::forms::{Alerts, to_page_error};
@@ -73,6 +74,7 @@ pub(super) async fn acknowledge_alert(
     Ok(Redirect::to(&next).into_response())
 }
 
+/// Renders an alert in full, even if it is TLP:RED, with its related objects, attachments and map.
 async fn render_opened_alert(
     alerts: Arc<AlertService>,
     files: AttachmentsExtension,
@@ -84,20 +86,31 @@ async fn render_opened_alert(
 
     let reading = viewer.read(move |reader| {
         let detail = alerts.read_detail(&reader.with_red(), &id)?.ok_or_else(PageError::not_found)?;
-        let ids = detail.entry.alert.iter().flat_map(|alert| &alert.related);
-        let mut related = Vec::new();
-        for related_id in ids {
-            related.extend(present::resolve_reference(reader, related_id)?);
-        }
+        let related = resolve_related_objects(reader, &detail.entry)?;
         let attached = attachments::list_attachments_about(&files, reader, &detail.entry.id, ATTACHED_MAX)?;
         Ok((detail, related, attached))
     });
     let (detail, related, attached) = reading.await?;
 
-    let mut map = EuropeMap::new("Map of Europe with the reported position");
-    let map = present::draw_sensor(&mut map, &detail.entry).then(|| map.zoom_to_last_point());
+    let map = draw_sensor_map(&detail.entry);
     detail.entry.title().clone_into(&mut page.title);
     render(&DetailPage { page, entry: detail.entry.clone(), detail: Some(detail), map, related, attached })
+}
+
+/// Returns a link to each object that the alert refers to and the reader may see.
+fn resolve_related_objects(reader: &Reader<'_>, entry: &AlertEntry) -> Result<Vec<(String, String)>, PageError> {
+    let ids = entry.alert.iter().flat_map(|alert| &alert.related);
+    let mut related = Vec::new();
+    for related_id in ids {
+        related.extend(present::resolve_reference(reader, related_id)?);
+    }
+    Ok(related)
+}
+
+/// Draws a map around the position that the alert reports, if it has one.
+fn draw_sensor_map(entry: &AlertEntry) -> Option<EuropeMap> {
+    let mut map = EuropeMap::new("Map of Europe with the reported position");
+    present::draw_sensor(&mut map, entry).then(|| map.zoom_to_last_point())
 }
 
 impl DetailPage {

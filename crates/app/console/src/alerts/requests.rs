@@ -83,6 +83,7 @@ pub(super) async fn show_thread(State(alerts): Alerts, viewer: Viewer, Path(id):
     render_thread(alerts, &viewer, &id, FormFields::default()).await
 }
 
+/// Sends an answer to a request for information. If it is refused, shows the thread again with the reasons.
 pub(super) async fn send_answer(
     State(alerts): Alerts,
     viewer: Viewer,
@@ -92,13 +93,8 @@ pub(super) async fn send_answer(
     let mut fields = form.fields;
     viewer.require_operator()?;
 
-    let kind = MessageKind::Answer.to_string();
     let about = parse_object_id(&id)?.hyphenated();
-    let text = read_text_area(&fields, "text");
-    let label = fields.text("label").to_owned();
-    let to = fields.get_all("to");
-    let all_holders = fields.has("all_holders", "yes");
-    let message = MessageForm { kind, about: about.clone(), text, label, to, unit: String::new(), all_holders };
+    let message = read_answer_form(&fields, about.clone());
 
     match alerts.send_message(&AlertAuthor::from_console_account(&viewer.account), message).await {
         Ok(sent) => respond_after_send(&viewer, sent, format!("/alerts/requests/{about}")),
@@ -106,6 +102,19 @@ pub(super) async fn send_answer(
             add_form_error(&mut fields, error)?;
             render_thread(alerts, &viewer, &id, fields).await
         }
+    }
+}
+
+/// Reads the fields of an answer to the request `about`.
+fn read_answer_form(fields: &FormFields, about: String) -> MessageForm {
+    MessageForm {
+        kind: MessageKind::Answer.to_string(),
+        about,
+        text: read_text_area(fields, "text"),
+        label: fields.text("label").to_owned(),
+        to: fields.get_all("to"),
+        unit: String::new(),
+        all_holders: fields.has("all_holders", "yes"),
     }
 }
 

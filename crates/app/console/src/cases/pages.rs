@@ -113,11 +113,8 @@ fn render_case(
     }
     let detail = alerts.read_case(&red.select_reader(reader), id)?;
 
-    // TLP:RED can be in the case itself, in its notes, or in the notes on one of its objects.
-    let mut has_red = tlp == Tlp::Red || has_red_notes(reader, id)?;
-    for object in detail.iter().flat_map(list_linked_objects) {
-        has_red = has_red || has_red_notes(reader, &parse_object_id(&object.id)?)?;
-    }
+    // A case that cannot be read still gets a page if the viewer can open it as TLP:RED.
+    let has_red = tlp == Tlp::Red || has_red_notes_in_case(reader, id, detail.as_ref())?;
     let has_closed_red = has_red && red == RedContent::Closed;
     if detail.is_none() && !has_closed_red {
         return Err(PageError::not_found());
@@ -129,6 +126,19 @@ fn render_case(
     };
     let page = viewer.new_page(navigation::CASES, title);
     render(&CasePage { page, about: id.hyphenated(), detail, has_closed_red })
+}
+
+/// Whether a TLP:RED note exists on the case itself, or on one of its objects.
+fn has_red_notes_in_case(reader: &Reader<'_>, id: &ObjectUuid, detail: Option<&CaseDetail>) -> Result<bool, PageError> {
+    if has_red_notes(reader, id)? {
+        return Ok(true);
+    }
+    for object in detail.into_iter().flat_map(list_linked_objects) {
+        if has_red_notes(reader, &parse_object_id(&object.id)?)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn render_notes(

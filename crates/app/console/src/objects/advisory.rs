@@ -127,15 +127,6 @@ impl Advisory {
 impl Vulnerability {
     /// Parses one entry of a CSAF advisory's `vulnerabilities`. `tree` resolves its product ids to names.
     fn new(item: &Value, tree: &ProductTree<'_>) -> Self {
-        let mut statuses = Vec::new();
-        for (name, tone, keys) in STATUSES {
-            let product_ids = keys.iter().flat_map(|key| read_array(item, &format!("/product_status/{key}")));
-            let products = tree.resolve_names(product_ids);
-            if products.total > 0 {
-                statuses.push((name, tone, products));
-            }
-        }
-
         // The vendor's fixes come first, so that they are the last to be cut from a long list.
         let mut remediations: Vec<&Value> = read_array(item, "/remediations").iter().collect();
         remediations.sort_by_key(|entry| read_string(entry, "/category") != "vendor_fix");
@@ -149,10 +140,26 @@ impl Vulnerability {
             summary: shorten_to_line(Self::find_summary(item), PARAGRAPH_CHARS_MAX),
             cvss: Self::find_highest_score(item),
             is_stated_exploited: !read_array(item, "/first_known_exploitation_dates").is_empty(),
-            statuses,
+            statuses: Self::group_products_by_status(item, tree),
             remediations_omitted,
             remediations: remediations.into_iter().map(|entry| Remediation::new(entry, tree)).collect(),
         }
+    }
+
+    /// Lists the products under each status, such as "Fixed", and omits statuses without any.
+    fn group_products_by_status(
+        item: &Value,
+        tree: &ProductTree<'_>,
+    ) -> Vec<(&'static str, StatusTone, ProductNameList)> {
+        let mut statuses = Vec::new();
+        for (name, tone, keys) in STATUSES {
+            let product_ids = keys.iter().flat_map(|key| read_array(item, &format!("/product_status/{key}")));
+            let products = tree.resolve_names(product_ids);
+            if products.total > 0 {
+                statuses.push((name, tone, products));
+            }
+        }
+        statuses
     }
 
     /// Returns the title, or else the name of the weakness. Empty if it would only repeat the CVE ID.

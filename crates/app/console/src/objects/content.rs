@@ -185,37 +185,53 @@ impl PagedObjectContent {
         let kind = if request.as_parts || is_unreadable { ObjectPageKind::Other } else { kind };
 
         let pager = overview.create_pager(kind, all_units.len(), request);
-        let range = pager.range();
-        let positions = overview.outline.listed.get(pager.range()).unwrap_or_default();
-        let mut content = Self {
+        let mut content = Self::new_empty(kind, overview, pager);
+        content.load_rows(context, reader, object, request)?;
+        Ok(content)
+    }
+
+    /// Creates a page that has no rows yet.
+    fn new_empty(kind: ObjectPageKind, overview: Arc<ObjectOverview>, pager: Pager) -> Self {
+        Self {
             kind,
-            overview: overview.clone(),
+            overview,
             pager,
             indicators: Vec::new(),
             vulnerabilities: Vec::new(),
             rules: Vec::new(),
             parts: Vec::new(),
-        };
+        }
+    }
 
-        // Fill only the list that this layout shows.
-        match kind {
-            ObjectPageKind::Report => content.indicators = rows::build_scored_rows(context, reader, object, positions)?,
+    /// Loads the rows of the current page. Each kind of object shows one list at most, and the others stay empty.
+    fn load_rows(
+        &mut self,
+        context: &GatewayContext,
+        reader: &Reader<'_>,
+        object: &AuthorisedView,
+        request: &ObjectRequest,
+    ) -> Result<(), PageError> {
+        let range = self.pager.range();
+        let positions = self.overview.outline.listed.get(self.pager.range()).unwrap_or_default();
+
+        match self.kind {
+            ObjectPageKind::Report => self.indicators = rows::build_scored_rows(context, reader, object, positions)?,
             ObjectPageKind::Events => {
-                content.indicators = rows::build_scored_rows(context, reader, object, positions)?;
-                rows::add_events(context, object, &mut content.indicators);
+                self.indicators = rows::build_scored_rows(context, reader, object, positions)?;
+                rows::add_events(context, object, &mut self.indicators);
             }
             ObjectPageKind::Advisory => {
                 let catalogue = request.exploited.load_catalogue()?;
-                content.vulnerabilities = overview.list_vulnerabilities(&catalogue, context.hub.now(), range);
+                self.vulnerabilities = self.overview.list_vulnerabilities(&catalogue, context.hub.now(), range);
             }
             ObjectPageKind::Rules => {
-                content.rules =
-                    all_units.at(positions.iter().copied()).map(|unit| DetectionRuleView::new(&unit)).collect()
+                let rules = object.view().units().at(positions.iter().copied());
+                self.rules = rules.map(|unit| DetectionRuleView::new(&unit)).collect();
             }
             ObjectPageKind::File => {}
-            ObjectPageKind::Other => content.parts = units::build_rows_in_range(context, object, range),
+            ObjectPageKind::Other => self.parts = units::build_rows_in_range(context, object, range),
         }
-        Ok(content)
+        Ok(())
     }
 
     pub(super) fn is_events(&self) -> bool {

@@ -8,6 +8,7 @@ use cresset_interop::files::{FileKind, file_of};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_interop::{Formats, short_name};
+use cresset_protocol::object::marking::Tlp;
 use cresset_ui::{FormFields, PageError, PageResult, Viewer, file_response, parse_object_id};
 use tokio::time::Instant;
 
@@ -46,10 +47,7 @@ fn export_file(formats: &Formats, object: AuthorisedView, format: &str) -> Resul
     let media_type = object.view().share().media_type.clone();
     let stem = format!("{}_{}", tlp.label().replace([':', '+'], "-"), object.handle().object.uuid.hyphenated());
 
-    // Convert MISP and STIX even to their own format, because conversion adds the labels that the hub assumed by default.
-    let own_format = CONVERSIONS.into_iter().find(|(known, ..)| *known == media_type).map(|(_, name, _)| name);
-    let target_format = if format.is_empty() { own_format } else { Some(format) };
-    if let Some(format) = target_format {
+    if let Some(format) = choose_conversion(&media_type, format) {
         let conversion = convert_view(formats, object.into_view(), stored, format)?;
         return Ok((format!("{stem}.{format}.json"), conversion.native.to_string().into_bytes()));
     }
@@ -63,10 +61,22 @@ fn export_file(formats: &Formats, object: AuthorisedView, format: &str) -> Resul
     let content = file_of(kind, object.view().units()).filter(|content| !content.is_empty());
     let content = content.ok_or_else(PageError::not_found)?;
 
-    // A rule file gets its TLP as a comment in the first line. A byte order mark would then be misplaced, so drop
-    // it.
-    let Some(comment_prefix) = comment_prefix else { return Ok((format!("{stem}.{extension}"), content)) };
+    Ok((format!("{stem}.{extension}"), prepend_tlp_comment(content, comment_prefix, tlp)))
+}
+
+/// Returns the format to convert a download to, if any.
+fn choose_conversion<'a>(media_type: &str, format: &'a str) -> Option<&'a str> {
+    // Convert MISP and STIX even to their own format, because conversion adds the labels that the hub assumed by default.
+    let own_format = CONVERSIONS.into_iter().find(|(known, ..)| *known == media_type).map(|(_, name, _)| name);
+    if format.is_empty() { own_format } else { Some(format) }
+}
+
+/// States the TLP in a file's first line, if its format has comments.
+fn prepend_tlp_comment(content: Vec<u8>, comment_prefix: Option<&str>, tlp: Tlp) -> Vec<u8> {
+    let Some(comment_prefix) = comment_prefix else { return content };
+
+    // A byte order mark would be misplaced after the comment, so drop it.
     let rules = content.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&content);
     let header = format!("{comment_prefix} {}\n\n", tlp.label());
-    Ok((format!("{stem}.{extension}"), [header.as_bytes(), rules].concat()))
+    [header.as_bytes(), rules].concat()
 }

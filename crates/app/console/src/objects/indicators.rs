@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, Reader};
-use cresset_hub::detection::IndicatorAssessor;
+use cresset_hub::detection::{DetectionDecision, IndicatorAssessor};
 use cresset_interop::indicator::{Indicator, indicators};
 use cresset_interop::observable::values_in;
 use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
@@ -46,10 +46,8 @@ pub(super) fn build_scored_rows(
     object: &AuthorisedView,
     positions: &[usize],
 ) -> Result<Vec<IndicatorRow>, StoreError> {
-    let mut rows = Vec::new();
-    for unit in units::build_rows_at(context, object, positions) {
-        rows.push(IndicatorRow { unit, score: None, verdict: String::new(), is_reported: false, event: None });
-    }
+    let mut rows: Vec<_> =
+        units::build_rows_at(context, object, positions).into_iter().map(IndicatorRow::new).collect();
     let mut rows_by_uuid: BTreeMap<_, _> = rows.iter_mut().filter_map(|row| Some((row.unit.uuid?, row))).collect();
 
     // A unit is at most one indicator, so the rest of a large object need not be read.
@@ -59,6 +57,7 @@ pub(super) fn build_scored_rows(
         .filter(|indicator| indicator.to_detect && rows_by_uuid.contains_key(&indicator.uuid))
         .collect();
 
+    // Assess the page's indicators in one batch, then copy each result to its row.
     let false_positives = context.sightings.false_positives()?;
     let assessor = IndicatorAssessor::new(reader, &context.sightings)?.with_scores();
     let decisions = assessor.assess_indicators(Some(object.handle()), &on_page)?;
@@ -66,17 +65,29 @@ pub(super) fn build_scored_rows(
     for (indicator, decision) in on_page.iter().zip(decisions) {
         let Some(row) = rows_by_uuid.get_mut(&indicator.uuid) else { continue };
         row.is_reported = !false_positives.find_excluding_sightings(reader, indicator).is_empty();
-        if !decision.is_fit_for_detection() {
-            row.verdict = format!("Not for detection: {decision}");
-            continue;
-        }
-
-        row.score = Some(decision.score);
-        if decision.assessment.hubs > 1 {
-            row.verdict = format!("Reported by {}", decision.assessment.describe_reporters());
-        }
+        row.set_verdict(&decision);
     }
     Ok(rows)
+}
+
+impl IndicatorRow {
+    /// Creates a row that has no score yet.
+    fn new(unit: UnitRow) -> Self {
+        Self { unit, score: None, verdict: String::new(), is_reported: false, event: None }
+    }
+
+    /// Records the indicator's score, or why it is unfit for detection.
+    fn set_verdict(&mut self, decision: &DetectionDecision) {
+        if !decision.is_fit_for_detection() {
+            self.verdict = format!("Not for detection: {decision}");
+            return;
+        }
+
+        self.score = Some(decision.score);
+        if decision.assessment.hubs > 1 {
+            self.verdict = format!("Reported by {}", decision.assessment.describe_reporters());
+        }
+    }
 }
 
 /// Adds the IntelMQ event details to the rows of a batch.

@@ -143,13 +143,10 @@ fn render_object(
     let Some(grant) = red_reader.visibility(&handle)?.grant() else { return Ok(None) };
     let has_red = grant.strictest_tlp() == Tlp::Red;
 
-    // Alerts and attachments have their own pages, unless the plain list of parts was requested.
-    let as_parts = request.as_parts;
-    if handle.media_type() == Some(ALERT_MEDIA_TYPE) && !as_parts {
-        return Ok(Some(Redirect::to(&format!("/alerts/{}", id.hyphenated())).into_response()));
-    }
-    if handle.media_type() == Some(ATTACHMENT_MEDIA_TYPE) && !as_parts && !has_red {
-        return Ok(Some(Redirect::to(&format!("/attachments/{}", id.hyphenated())).into_response()));
+    if !request.as_parts
+        && let Some(path) = find_page_for_media_type(&handle, id, has_red)
+    {
+        return Ok(Some(Redirect::to(&path).into_response()));
     }
 
     // Reading TLP:RED is logged, so it stays closed until the viewer asks for it.
@@ -157,30 +154,61 @@ fn render_object(
     let has_closed_red = has_red && !request.opens_red;
     let content_reader = if request.opens_red { &red_reader } else { reader };
 
-    let mut notes = None;
-    let mut related = None;
-    let mut details = None;
-    if let Some(object) = content_reader.open(&handle)? {
-        if !as_parts {
-            // Cases, notes and messages have their own pages too, but are recognised only once they are open.
-            if !request.opens_red
-                && let Some(path) = find_dedicated_page(reader, &object)?
-            {
-                return Ok(Some(Redirect::to(&path).into_response()));
-            }
-            notes = Some(NotesCard::new(viewer, reader, &object)?);
-            related = Some(RelatedObjectsCard::new(viewer, content_reader, &object)?);
-        }
-        details = Some(ObjectPageDetails::new(viewer, content_reader, &object, &request)?);
+    match content_reader.open(&handle)? {
+        Some(object) => render_opened_object(viewer, reader, &object, &request, has_closed_red).map(Some),
+        None if has_closed_red => render_closed_object(viewer, id, &request).map(Some),
+        None => Ok(None),
+    }
+}
+
+/// Returns the path of an alert's or an attachment's own page. A TLP:RED attachment has none.
+fn find_page_for_media_type(handle: &ObjectHandle, id: &ObjectUuid, has_red: bool) -> Option<String> {
+    match handle.media_type()? {
+        ALERT_MEDIA_TYPE => Some(format!("/alerts/{}", id.hyphenated())),
+        ATTACHMENT_MEDIA_TYPE if !has_red => Some(format!("/attachments/{}", id.hyphenated())),
+        _ => None,
+    }
+}
+
+/// Renders a page without content, which only offers to open a TLP:RED object.
+fn render_closed_object(viewer: &Viewer, id: &ObjectUuid, request: &ObjectRequest) -> PageResult {
+    render(&ObjectPage {
+        page: viewer.new_page(SEARCH, CLOSED),
+        uuid: id.hyphenated(),
+        as_parts: request.as_parts,
+        has_closed_red: true,
+        details: None,
+        related: None,
+        notes: None,
+    })
+}
+
+/// Renders an object's content. `has_closed_red` says that it has TLP:RED parts which the viewer has yet to open.
+fn render_opened_object(
+    viewer: &Viewer,
+    reader: &Reader<'_>,
+    object: &AuthorisedView,
+    request: &ObjectRequest,
+    has_closed_red: bool,
+) -> PageResult {
+    let as_parts = request.as_parts;
+    let red_reader = reader.with_red();
+    let content_reader = if request.opens_red { &red_reader } else { reader };
+
+    // Cases, notes and messages have their own pages too, but are recognised only once they are open.
+    let may_redirect = !as_parts && !request.opens_red;
+    if may_redirect && let Some(path) = find_dedicated_page(reader, object)? {
+        return Ok(Redirect::to(&path).into_response());
     }
 
-    let title = match &details {
-        Some(details) => details.title.as_str(),
-        None if has_closed_red => CLOSED,
-        None => return Ok(None),
-    };
-    let page = viewer.new_page(SEARCH, title);
-    render(&ObjectPage { page, uuid: id.hyphenated(), as_parts, has_closed_red, details, related, notes }).map(Some)
+    // The plain list of an object's parts shows neither notes nor related objects.
+    let notes = if as_parts { None } else { Some(NotesCard::new(viewer, reader, object)?) };
+    let related = if as_parts { None } else { Some(RelatedObjectsCard::new(viewer, content_reader, object)?) };
+    let details = ObjectPageDetails::new(viewer, content_reader, object, request)?;
+
+    let page = viewer.new_page(SEARCH, &details.title);
+    let uuid = object.handle().object.uuid.hyphenated();
+    render(&ObjectPage { page, uuid, as_parts, has_closed_red, details: Some(details), related, notes })
 }
 
 impl ObjectPage {
@@ -202,29 +230,23 @@ impl ObjectPageDetails {
         let handle = object.handle();
         let grant = object.grant();
 
+        // Its history: the entry in the provenance log, its versions, and the objects that it was derived from.
         let leaf = locate_leaf(context, object);
         let versions = list_visible_versions(reader, &handle.object.uuid)?;
-        let mut inputs = Vec::new();
-        for input in reader.visible_inputs(handle)? {
-            inputs.extend(TitledObject::new(reader, &input.object.uuid)?);
-        }
+        let inputs = list_visible_inputs(reader, handle)?;
 
+        // Its content, in the layout for its media type.
         let schema = units::find_schema(context, object);
         let media_type = object.view().share().media_type.as_str();
         let (kind, what) = ObjectPageKind::from_media_type(media_type);
         let content = PagedObjectContent::new(viewer, reader, object, request)?;
         let times = object.times(schema);
 
+        // Its provenance: which hubs have confirmed the log entry, and where the object came from.
         let witnessed = context.access.anchoring_summary(handle)?;
         let transferred = reader.find_transfer_origin(object)?;
         let is_local = handle.origin == context.hub.id();
-
-        // A direct delivery reveals that the object has TLP:RED parts, and who gets them.
-        let deliveries = if is_local && grant.strictest_tlp() == Tlp::Red {
-            context.publisher.find_unacknowledged_recipients(&handle.object.uuid).map_err(ServiceError::from)?
-        } else {
-            Vec::new()
-        };
+        let queued = describe_queued_deliveries(context, object)?;
 
         Ok(Self {
             title: units::format_heading(context, object),
@@ -243,7 +265,7 @@ impl ObjectPageDetails {
             },
             stored: handle.stored,
             is_local,
-            queued: queued::describe_recipients(&deliveries),
+            queued,
             is_imported: object.view().share().origin_proof.is_some(),
             leaf,
             anchoring: describe_anchoring(witnessed.level),
@@ -262,6 +284,29 @@ impl ObjectPageDetails {
     fn has_own_marking(&self, unit: &UnitRow) -> bool {
         unit.tlp != self.tlp || !unit.limits.is_empty()
     }
+}
+
+/// Lists the objects that this one was derived from, as far as the reader may see them.
+fn list_visible_inputs(reader: &Reader<'_>, handle: &ObjectHandle) -> Result<Vec<TitledObject>, PageError> {
+    let mut inputs = Vec::new();
+    for input in reader.visible_inputs(handle)? {
+        inputs.extend(TitledObject::new(reader, &input.object.uuid)?);
+    }
+    Ok(inputs)
+}
+
+/// Describes the direct deliveries of one of this hub's objects that are not acknowledged yet.
+fn describe_queued_deliveries(context: &GatewayContext, object: &AuthorisedView) -> Result<Vec<String>, PageError> {
+    let handle = object.handle();
+    let is_local = handle.origin == context.hub.id();
+
+    // A direct delivery reveals that the object has TLP:RED parts, and who gets them.
+    let deliveries = if is_local && object.grant().strictest_tlp() == Tlp::Red {
+        context.publisher.find_unacknowledged_recipients(&handle.object.uuid).map_err(ServiceError::from)?
+    } else {
+        Vec::new()
+    };
+    Ok(queued::describe_recipients(&deliveries))
 }
 
 /// Returns the log origin and leaf index of an object; `None` if they would identify an anonymous publisher.

@@ -12,7 +12,7 @@ use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::cti::UnitKind;
 use cresset_ui::text::country;
-use cresset_ui::{Form, PageError, PageResult, Viewer, parse_object_id};
+use cresset_ui::{Form, FormFields, PageError, PageResult, Viewer, parse_object_id};
 
 const SOURCE: &str = "console";
 
@@ -59,17 +59,21 @@ impl ObjectSightingCounts {
                 },
             };
 
-            let sighting = entry.reported.sighting;
-            let by_reporter = tallies.by_reporter.entry(reporter).or_default();
-            let by_unit = tallies.by_unit.entry(sighting.attribute).or_default();
-            for tally in [by_reporter, by_unit] {
-                tally.seen += u64::from(sighting.kind == SightingKind::Seen);
-                tally.false_positives += u64::from(sighting.kind == SightingKind::FalsePositive);
-                tally.last = tally.last.max(sighting.seen);
-                tally.is_disputed_here |= is_own_false_positive(&entry);
-            }
+            tallies.by_reporter.entry(reporter).or_default().add_sighting(&entry);
+            tallies.by_unit.entry(entry.reported.sighting.attribute).or_default().add_sighting(&entry);
         }
         tallies
+    }
+}
+
+impl SightingRowCounts {
+    /// Counts one sighting or false positive.
+    fn add_sighting(&mut self, entry: &VisibleSighting) {
+        let sighting = entry.reported.sighting;
+        self.seen += u64::from(sighting.kind == SightingKind::Seen);
+        self.false_positives += u64::from(sighting.kind == SightingKind::FalsePositive);
+        self.last = self.last.max(sighting.seen);
+        self.is_disputed_here |= is_own_false_positive(entry);
     }
 }
 
@@ -81,10 +85,7 @@ fn is_own_false_positive(entry: &VisibleSighting) -> bool {
 pub(super) async fn report_sighting(viewer: Viewer, Path(uuid): Path<String>, Form { fields, .. }: Form) -> PageResult {
     viewer.require_operator()?;
 
-    // The name of the pressed button is the action, and its value is the indicator's UUID.
-    let pressed = ACTIONS.into_iter().find_map(|(name, action)| Some((action, fields.optional_text(name)?)));
-    let (action, attribute) =
-        pressed.ok_or_else(|| PageError::bad_request("The form does not specify an indicator."))?;
+    let (action, attribute) = find_pressed_button(&fields)?;
     let event = parse_object_id(&uuid)?;
     let attribute = parse_object_id(&attribute)?;
 
@@ -93,29 +94,45 @@ pub(super) async fn report_sighting(viewer: Viewer, Path(uuid): Path<String>, Fo
     let recording = viewer.read(move |reader| {
         let with_red = reader.with_red();
         let reader = if opens_red { &with_red } else { reader };
-
-        // Only an indicator that the viewer may see can be reported.
-        let object = reader.get(&event)?.ok_or_else(PageError::not_found)?;
-        if !object.view().units().of_kind(UnitKind::Attribute).any(|unit| unit.uuid == Some(attribute)) {
-            return Err(PageError::not_found());
-        }
-
-        match action {
-            SightingFormAction::Report(kind) => {
-                let uuid = ObjectUuid(uuid::Uuid::new_v4().into_bytes());
-                let seen = context.hub.now();
-                let sighting = Sighting { uuid, event, attribute, seen, kind };
-                context.sightings.store_reported(reader.principal(), vec![(sighting, SOURCE.to_owned())])?;
-            }
-            SightingFormAction::UndoFalsePositive => remove_false_positives(&context, reader, &object, attribute)?,
-        }
-        Ok(())
+        apply_action(&context, reader, action, event, attribute)
     });
     recording.await?;
 
     let page = fields.text("page").parse().unwrap_or(1usize);
     let row_url = format!("/objects/{}?page={page}#i-{}", event.hyphenated(), attribute.hyphenated());
     Ok(Redirect::to(&row_url).into_response())
+}
+
+/// Returns the pressed button's name as the action, and its value, which is the indicator's UUID.
+fn find_pressed_button(fields: &FormFields) -> Result<(SightingFormAction, String), PageError> {
+    let pressed = ACTIONS.into_iter().find_map(|(name, action)| Some((action, fields.optional_text(name)?)));
+    pressed.ok_or_else(|| PageError::bad_request("The form does not specify an indicator."))
+}
+
+/// Records or removes a sighting of the indicator `attribute` in the object `event`.
+fn apply_action(
+    context: &GatewayContext,
+    reader: &Reader<'_>,
+    action: SightingFormAction,
+    event: ObjectUuid,
+    attribute: ObjectUuid,
+) -> Result<(), PageError> {
+    // Only an indicator that the viewer may see can be reported.
+    let object = reader.get(&event)?.ok_or_else(PageError::not_found)?;
+    if !object.view().units().of_kind(UnitKind::Attribute).any(|unit| unit.uuid == Some(attribute)) {
+        return Err(PageError::not_found());
+    }
+
+    match action {
+        SightingFormAction::Report(kind) => {
+            let uuid = ObjectUuid(uuid::Uuid::new_v4().into_bytes());
+            let seen = context.hub.now();
+            let sighting = Sighting { uuid, event, attribute, seen, kind };
+            context.sightings.store_reported(reader.principal(), vec![(sighting, SOURCE.to_owned())])?;
+        }
+        SightingFormAction::UndoFalsePositive => remove_false_positives(context, reader, &object, attribute)?,
+    }
+    Ok(())
 }
 
 /// Removes this hub's own reports that the indicator `attribute` of `object` is a false positive.
@@ -128,6 +145,7 @@ fn remove_false_positives(
     let sightings = &context.sightings;
     let principal = reader.principal();
 
+    // Remove the reports that were made on this object.
     for entry in sightings.list_visible(reader, object.handle())? {
         let sighting = entry.reported.sighting;
         if is_own_false_positive(&entry) && sighting.attribute == attribute {

@@ -83,9 +83,21 @@ pub(crate) fn describe_object_limits(context: &GatewayContext, object: &Authoris
 
 /// Describes each handling restriction of a marking other than its TLP, such as "only to DE, FR".
 fn describe_limits(context: &GatewayContext, marking: &Marking) -> Vec<String> {
-    let mut limits = Vec::new();
+    let mut limits = describe_usage_limits(marking);
+    limits.extend(describe_recipient_limits(context, marking));
 
-    // What the content is, and what may be done with it.
+    if let Some(time) = marking.not_before {
+        limits.push(format!("embargo until {}", utc(time)));
+    }
+    if let Some(time) = marking.destroy_by {
+        limits.push(format!("destroy by {}", utc(time)));
+    }
+    limits
+}
+
+/// Describes what the content is, and what may be done with it.
+fn describe_usage_limits(marking: &Marking) -> Vec<String> {
+    let mut limits = Vec::new();
     if marking.exercise {
         limits.push("exercise".to_owned());
     }
@@ -101,8 +113,12 @@ fn describe_limits(context: &GatewayContext, marking: &Marking) -> Vec<String> {
         Some(IdentifierRole::Unknown) => limits.push("may identify a person".to_owned()),
         _ => {}
     }
+    limits
+}
 
-    // Who may receive it.
+/// Describes who may receive the content.
+fn describe_recipient_limits(context: &GatewayContext, marking: &Marking) -> Vec<String> {
+    let mut limits = Vec::new();
     if let Some(allowed) = &marking.releasable_to {
         let names = allowed.iter().map(ToString::to_string).collect();
         limits.push(format!("only to {}", join_recipients(names)));
@@ -118,15 +134,15 @@ fn describe_limits(context: &GatewayContext, marking: &Marking) -> Vec<String> {
         });
         limits.push(format!("only to {}", join_recipients(names.collect())));
     }
-
-    // From when, and for how long.
-    if let Some(time) = marking.not_before {
-        limits.push(format!("embargo until {}", utc(time)));
-    }
-    if let Some(time) = marking.destroy_by {
-        limits.push(format!("destroy by {}", utc(time)));
-    }
     limits
+}
+
+/// Returns the unit's first value, unless it is too long or is prose.
+fn find_indicator_value(schema: &dyn Schema, unit: &Unit) -> Option<String> {
+    // Defanging would garble the sentences of a free text.
+    let is_text = schema.value_type(unit).is_some_and(|value_type| value_type.single() == Some(ValueKind::Text));
+    let is_indicator = |value: &String| value.len() <= VALUE_BYTES_MAX && !(is_text && value.contains(' '));
+    values_in(schema, unit).next().filter(is_indicator)
 }
 
 fn join_recipients(names: Vec<String>) -> String {
@@ -137,16 +153,11 @@ impl UnitRow {
     /// Builds the table row of a unit: its indicator, if it has one, and the text of its other fields.
     fn new(schema: &dyn Schema, position: usize, unit: &Unit) -> Self {
         let label = if unit.type_name.is_empty() { kind_name(unit.kind) } else { &unit.type_name };
-
-        // Defanging would garble the sentences of a free text.
-        let is_text = schema.value_type(unit).is_some_and(|value_type| value_type.single() == Some(ValueKind::Text));
-        let is_indicator = |value: &String| value.len() <= VALUE_BYTES_MAX && !(is_text && value.contains(' '));
-
         let mut row = Self {
             position,
             uuid: unit.uuid,
             label: escape_untrusted(label),
-            value: values_in(schema, unit).next().filter(is_indicator),
+            value: find_indicator_value(schema, unit),
             texts: Vec::new(),
             remarks: Vec::new(),
             folded: Vec::new(),
@@ -184,6 +195,11 @@ impl UnitRow {
             return;
         }
 
+        self.add_text(roles, &text, chars_left);
+    }
+
+    /// Shows up to `chars_left` characters as a main text or a remark, or folded if they exceed one line.
+    fn add_text(&mut self, roles: FieldRoles, text: &str, chars_left: &mut usize) {
         let main_roles =
             FieldRoles::VALUE | FieldRoles::TITLE | FieldRoles::LABEL | FieldRoles::NAME | FieldRoles::BODY;
         let remark_roles = FieldRoles::PROSE | FieldRoles::COMMENT | FieldRoles::DESCRIPTION;

@@ -90,31 +90,35 @@ pub(crate) fn routes(operations: &OperatorServices) -> Router {
 /// Shows the list of withdrawals, or the confirmation form if the request specifies an object.
 async fn show_list_or_confirmation(State(register): RegisterState, viewer: Viewer, mut form: FormFields) -> PageResult {
     let person = viewer.clone();
-    let rendering = viewer.read(move |reader| {
-        if let Some(object) = form.parse_field("object", parse_uuid)
-            && person.may_act()
-        {
-            // A hub can withdraw only what it has published itself.
-            let own_hub = person.context().hub.id();
-            if let Some(named) = find_titled_object(&register, reader, &object)?
-                && named.handle.origin == own_hub
-            {
-                let derived = list_derived_objects(&register, reader, &object)?;
-                let page = person.new_page(navigation::WITHDRAWALS, "Withdraw this object?");
-                return render_with_status(
-                    form.status(),
-                    &ConfirmPage { page, form, classes: &CLASSES, named, derived },
-                );
-            }
-
-            if form.error("object").is_none() {
-                form.add_error("object", "This hub has published no such object that your account may see.");
-            }
-        }
-
-        render_list(&register, &person, reader, form)
+    let rendering = viewer.read(move |reader| match form.parse_field("object", parse_uuid) {
+        Some(object) if person.may_act() => render_confirmation(&register, &person, reader, &object, form),
+        _ => render_list(&register, &person, reader, form),
     });
     rendering.await
+}
+
+/// Asks whether to withdraw an object, or shows the list with an error if it cannot be withdrawn.
+fn render_confirmation(
+    register: &WithdrawalRegister,
+    viewer: &Viewer,
+    reader: &Reader<'_>,
+    object: &ObjectUuid,
+    mut form: FormFields,
+) -> PageResult {
+    // A hub can withdraw only what it has published itself.
+    let own_hub = viewer.context().hub.id();
+    if let Some(named) = find_titled_object(register, reader, object)?
+        && named.handle.origin == own_hub
+    {
+        let derived = list_derived_objects(register, reader, object)?;
+        let page = viewer.new_page(navigation::WITHDRAWALS, "Withdraw this object?");
+        return render_with_status(form.status(), &ConfirmPage { page, form, classes: &CLASSES, named, derived });
+    }
+
+    if form.error("object").is_none() {
+        form.add_error("object", "This hub has published no such object that your account may see.");
+    }
+    render_list(register, viewer, reader, form)
 }
 
 /// Lists the visible objects that would be withdrawn together with `object`.
@@ -176,31 +180,38 @@ async fn show_withdrawal(
 ) -> PageResult {
     let object = parse_object_id(&object)?;
     let person = viewer.clone();
+    viewer.read(move |reader| render_withdrawal(&register, &person, reader, &object, form)).await
+}
 
-    let rendering = viewer.read(move |reader| {
-        let named = find_titled_object(&register, reader, &object)?;
-        let page = person.new_page(navigation::WITHDRAWALS, named.as_ref().map_or(DESTROYED, |named| &named.title));
+/// Renders the withdrawal of `object`, whether this hub made it or received it.
+fn render_withdrawal(
+    register: &WithdrawalRegister,
+    viewer: &Viewer,
+    reader: &Reader<'_>,
+    object: &ObjectUuid,
+    form: FormFields,
+) -> PageResult {
+    let named = find_titled_object(register, reader, object)?;
+    let page = viewer.new_page(navigation::WITHDRAWALS, named.as_ref().map_or(DESTROYED, |named| &named.title));
 
-        if let Some(withdrawal) = register.find_own(reader, &object)? {
-            return render_with_status(
-                form.status(),
-                &ReceiptsPage { page, form, withdrawal, unseen: &UNSEEN_CHANNELS },
-            );
-        }
+    // For this hub's own withdrawal, show the receipts of the other hubs.
+    if let Some(withdrawal) = register.find_own(reader, object)? {
+        return render_with_status(form.status(), &ReceiptsPage { page, form, withdrawal, unseen: &UNSEEN_CHANNELS });
+    }
 
-        let withdrawal = register.find_received(reader, &object)?.ok_or_else(PageError::not_found)?;
-        // A copy under legal hold may contain erased data, so its indicators are not shown.
-        let is_held = withdrawal.here.state == CopyState::Held;
-        let indicators = match &named {
-            Some(named) if !is_held => list_indicators_to_unblock(person.context(), reader, &named.handle)?,
-            _ => Vec::new(),
-        };
+    // Otherwise another hub withdrew it, and the operator needs to know what to unblock.
+    let withdrawal = register.find_received(reader, object)?.ok_or_else(PageError::not_found)?;
 
-        let pager = Pager::new(&form, indicators.len(), false);
-        let values = indicators.get(pager.range()).unwrap_or_default().to_vec();
-        render_with_status(form.status(), &PeerWithdrawalPage { page, form, withdrawal, named, values, pager })
-    });
-    rendering.await
+    // A copy under legal hold may contain erased data, so its indicators are not shown.
+    let is_held = withdrawal.here.state == CopyState::Held;
+    let indicators = match &named {
+        Some(named) if !is_held => list_indicators_to_unblock(viewer.context(), reader, &named.handle)?,
+        _ => Vec::new(),
+    };
+
+    let pager = Pager::new(&form, indicators.len(), false);
+    let values = indicators.get(pager.range()).unwrap_or_default().to_vec();
+    render_with_status(form.status(), &PeerWithdrawalPage { page, form, withdrawal, named, values, pager })
 }
 
 async fn destroy_copy(state: RegisterState, viewer: Viewer, path: Path<String>, form: Form) -> PageResult {

@@ -3,6 +3,7 @@
 use askama::Template;
 use axum::extract::State;
 use cresset_control::log::types::LogEntriesResponse;
+use cresset_hub::error::ServiceError;
 use cresset_hub::log::anchoring::AnchoringLevel;
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_ui::text::{country, sentence};
@@ -46,6 +47,7 @@ pub(super) async fn show_log(State(operations): Operations, viewer: Viewer, mut 
     let index_or_hash = form.optional_text("leaf");
     let before = form.text("before").parse().ok();
 
+    // The store blocks, so read everything in one call on another thread.
     let read = move || {
         let logs = operations.logs;
         let origin = origin.as_deref();
@@ -55,15 +57,7 @@ pub(super) async fn show_log(State(operations): Operations, viewer: Viewer, mut 
         Ok((log, leaves, confirmation, search_result))
     };
     let (log, leaves, confirmation, search_result) = viewer.run_blocking_for_page(read).await?;
-
-    // A search that finds nothing is an error of its form field, and the log is still shown.
-    let mut found = None;
-    match search_result {
-        Some(Ok(None)) => form.add_error("leaf", "This log has no such leaf."),
-        Some(Ok(leaf)) => found = leaf,
-        Some(Err(error)) => form.add_service_error("leaf", error)?,
-        None => {}
-    }
+    let found = accept_search_result(&mut form, search_result)?;
 
     let roster = viewer.context().hub.membership().roster.clone();
     let logs = list_log_options(roster.hubs());
@@ -75,6 +69,20 @@ pub(super) async fn show_log(State(operations): Operations, viewer: Viewer, mut 
         form.status(),
         &LogPage { page, form, logs, consortium, log, leaves, confirmation, found, older },
     )
+}
+
+/// Returns the leaf that was found. A failed search becomes a field error, so that the log is still shown.
+fn accept_search_result(
+    form: &mut FormFields,
+    search_result: Option<Result<Option<Leaf>, ServiceError>>,
+) -> Result<Option<Leaf>, PageError> {
+    match search_result {
+        Some(Ok(None)) => form.add_error("leaf", "This log has no such leaf."),
+        Some(Ok(leaf)) => return Ok(leaf),
+        Some(Err(error)) => form.add_service_error("leaf", error)?,
+        None => {}
+    }
+    Ok(None)
 }
 
 /// Lists the logs of all hubs as `(origin, label)`, sorted by label.

@@ -71,29 +71,15 @@ impl PendingDocumentReader {
         object: &UnpublishedObject,
         load: impl Fn() -> Option<VerifiedView>,
     ) -> Result<Option<PendingObjectSummary>, ServiceError> {
-        let summarise = |authorised: AuthorisedView| {
-            let view = authorised.view();
-            let grant = authorised.grant();
-            let title = title(self.access.formats().schema(&view.share().media_type), view.units());
-            Some(PendingObjectSummary { title, tlp: grant.strictest_tlp(), is_whole: grant.shows_all() })
-        };
-
         // First try without TLP:RED, which is enough for most objects.
+        let summarise = |authorised| Some(self.summarise_view(&authorised));
         let without_red = reader.derive_from_draft(&object.handle, || Ok(load()), summarise)?;
         if without_red.as_ref().is_some_and(|summary| summary.is_whole) {
             return Ok(without_red.as_deref().cloned());
         }
 
-        // Something is hidden. Only the author, or a reader with clearance for TLP:RED, may still see all of it.
-        let is_author = object.is_authored_by(reader);
-        if !reader.principal().client.cleared && !is_author {
-            return Ok(None);
-        }
-        let Some(whole) = load() else { return Ok(None) };
-        let tlp = match reader.with_red().as_author(is_author).draft_grant(&object.handle, &whole) {
-            Some(grant) if grant.shows_all() => grant.strictest_tlp(),
-            _ => return Ok(None),
-        };
+        // Something is hidden, but the reader may be entitled to open it.
+        let Some(tlp) = object.find_tlp_if_fully_readable(reader, load) else { return Ok(None) };
 
         // A TLP:RED title cannot be shown without logging the read.
         let title = match without_red {
@@ -102,9 +88,29 @@ impl PendingDocumentReader {
         };
         Ok(Some(PendingObjectSummary { title, tlp, is_whole: true }))
     }
+
+    /// Summarises the part of an object that a reader was allowed to see.
+    fn summarise_view(&self, authorised: &AuthorisedView) -> PendingObjectSummary {
+        let view = authorised.view();
+        let grant = authorised.grant();
+        let title = title(self.access.formats().schema(&view.share().media_type), view.units());
+        PendingObjectSummary { title, tlp: grant.strictest_tlp(), is_whole: grant.shows_all() }
+    }
 }
 
 impl UnpublishedObject {
+    /// Returns the strictest TLP, if the reader may see everything as the author or with clearance for TLP:RED.
+    fn find_tlp_if_fully_readable(&self, reader: &Reader<'_>, load: impl Fn() -> Option<VerifiedView>) -> Option<Tlp> {
+        let is_author = self.is_authored_by(reader);
+        if !reader.principal().client.cleared && !is_author {
+            return None;
+        }
+
+        let whole = load()?;
+        let grant = reader.with_red().as_author(is_author).draft_grant(&self.handle, &whole)?;
+        grant.shows_all().then(|| grant.strictest_tlp())
+    }
+
     /// Returns the object only if the reader may see all of it. Reads of TLP:RED are logged.
     pub(super) fn open(
         &self,

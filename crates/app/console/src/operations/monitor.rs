@@ -13,6 +13,7 @@ use cresset_hub::lifecycle::LifecycleService;
 use cresset_hub::log::LocalLog;
 use cresset_hub::sync::evidence::MirroredLogStatus;
 use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::membership::roster::HubEntry;
 
 use super::health;
 use super::status::{HealthCheck, HealthLevel, MemberHubRow};
@@ -48,37 +49,45 @@ impl NodeMonitor {
         for hub in snapshot.roster.hubs() {
             // The only hub that is not among the peers is this one.
             let peer = peers.iter().find(|peer| peer.domain == hub.domain);
-            let (verdict, status) = match peer {
-                Some(peer) => classify_peer(peer),
-                None => (HealthLevel::Ok, "this hub"),
-            };
+            let mut row = self.build_member_row(hub, peer);
+            if peer.is_none() {
+                row.last_checkpoint = own_head.as_ref().map(|head| head.timestamp);
+            }
 
             // Whether that hub has confirmed this hub's own log.
             let confirmation = observations
                 .iter()
                 .find(|(observer, observation)| *observer == hub.id && observation.confirmed_by.is_some());
-            let contacts =
-                contact_cards.iter().filter(|card| card.domain == hub.domain).flat_map(|card| &card.contacts);
+            row.confirmed = confirmation.map(|(_, observation)| observation.heard);
 
-            members.push(MemberHubRow {
-                country: hub.country.to_string(),
-                domain: hub.domain.clone(),
-                is_local: hub.id == self.log.me,
-                verdict,
-                status: status.to_owned(),
-                cause: peer.and_then(checks::describe_connection_problem),
-                lag: peer.map_or(0, |peer| peer.lag),
-                last_checkpoint: match peer {
-                    Some(peer) => peer.head_time.map(UnixSeconds),
-                    None => own_head.as_ref().map(|head| head.timestamp),
-                },
-                confirmed: confirmation.map(|(_, observation)| observation.heard),
-                contacts: contacts.cloned().collect(),
-            });
+            let cards = contact_cards.iter().filter(|card| card.domain == hub.domain);
+            row.contacts = cards.flat_map(|card| &card.contacts).cloned().collect();
+            members.push(row);
         }
 
         members.sort_by(|a, b| (&a.country, &a.domain).cmp(&(&b.country, &b.domain)));
         Ok(members)
+    }
+
+    /// Builds a hub's row from the state of the connection to it. `peer` is `None` for this hub.
+    fn build_member_row(&self, hub: &HubEntry, peer: Option<&PeerResponse>) -> MemberHubRow {
+        let (verdict, status) = match peer {
+            Some(peer) => classify_peer(peer),
+            None => (HealthLevel::Ok, "this hub"),
+        };
+
+        MemberHubRow {
+            country: hub.country.to_string(),
+            domain: hub.domain.clone(),
+            is_local: hub.id == self.log.me,
+            verdict,
+            status: status.to_owned(),
+            cause: peer.and_then(checks::describe_connection_problem),
+            lag: peer.map_or(0, |peer| peer.lag),
+            last_checkpoint: peer.and_then(|peer| peer.head_time).map(UnixSeconds),
+            confirmed: None,
+            contacts: Vec::new(),
+        }
     }
 
     pub(crate) fn list_connections(&self) -> Vec<TargetStatus> {

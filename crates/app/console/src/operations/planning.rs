@@ -10,7 +10,7 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::log::two_person::SignInMethod;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::{AffectedObject, PublishResponse};
-use cresset_hub::review::ReviewQueueCase;
+use cresset_hub::review::{LocalReviewCase, ReviewQueueCase};
 use cresset_hub::text::format_utc_time;
 use cresset_interop::feed::refuse_feed_header;
 use cresset_policy::Engine;
@@ -79,7 +79,6 @@ impl ConsoleReleasePlanner {
         let engine = self.documents.publisher.policy().current_engine();
 
         let mut objects = Vec::new();
-        let mut second_person = Vec::new();
         let mut is_author_only = false;
         for ((object, planned), affected) in plan.objects.iter().zip(&plan.plan.objects).zip(&plan.affected) {
             let unpublished = self.plans.create_handle(&plan, &object.view);
@@ -92,35 +91,40 @@ impl ConsoleReleasePlanner {
             let warnings = [describe_visible_changes(reader, affected)?, object.warnings.clone()].concat();
             let hubs = self.explain_recipients(&engine, &planned.table);
             objects.push(PlannedObject { view, hubs, not_released: object.not_released.clone(), warnings });
-            second_person.extend(planned.table.second_person_rules(&engine).iter().map(|rule| rule.words.clone()));
         }
-        second_person.sort();
-        second_person.dedup();
 
+        self.build_plan_view(&plan, &engine, objects, is_author_only).map(Some)
+    }
+
+    /// Combines a plan's opened objects with the state of its approval.
+    fn build_plan_view(
+        &self,
+        plan: &PendingPlan,
+        engine: &Engine,
+        objects: Vec<PlannedObject>,
+        is_author_only: bool,
+    ) -> Result<ReleasePlanView, ServiceError> {
         // The approval service knows who has approved, and whether the plan can still be executed.
-        let (query, body) = encode_plan_request(&plan);
+        let (query, body) = encode_plan_request(plan);
         let state = self.approvals.inspect_plan(&query, &body)?;
         let sign_off = |user, at| PlanSignOff { user, name: find_user_name(&self.documents.accounts, user), at };
+        let approvals = state.approved_by.iter().map(|approval| sign_off(approval.uid, UnixSeconds(approval.at)));
 
-        Ok(Some(ReleasePlanView {
+        Ok(ReleasePlanView {
             digest: state.digest,
             made: sign_off(plan.maker, plan.plan.made),
             options: plan.options.clone(),
             is_contribution: matches!(plan.input.origin, PlanOrigin::Contribution(_)),
             expires: plan.expires_at(),
-            second_person,
+            second_person: list_second_person_rules(engine, &plan.plan),
             is_author_only,
-            approvals: state
-                .approved_by
-                .iter()
-                .map(|approval| sign_off(approval.uid, UnixSeconds(approval.at)))
-                .collect(),
+            approvals: approvals.collect(),
             outdated: state.outdated,
             has_effect: plan.has_effect,
-            asks_about_text: self.needs_text_confirmation(&plan),
+            asks_about_text: self.needs_text_confirmation(plan),
             layout: plan.input.layout.clone(),
             objects,
-        }))
+        })
     }
 
     pub(crate) fn approve(
@@ -180,16 +184,7 @@ impl ConsoleReleasePlanner {
         let upload = PlanOrigin::Upload(reader_user_number(reader));
 
         match source {
-            DocumentSource::File(content, mut query) => {
-                // The plan page asks for confirmation, so the import need not hold the list for review.
-                let would_hold = self.documents.publisher.unread_text() == Some(UnreadTextAction::Ask);
-                query.unread_text = if would_hold { Some(UnreadTextAction::Warn) } else { None };
-
-                let (document, notes, layout) =
-                    block_on(self.documents.publisher.import_with_layout(content, &mut query))?;
-                refuse_feed_header(&document).map_err(|error| ServiceError::usage(error.cause).hint(error.hint))?;
-                Ok(PlanInput { origin: upload, document, query: *query, may_widen: true, notes, layout })
-            }
+            DocumentSource::File(content, query) => self.import_file(upload, content, *query),
             DocumentSource::Derived { document, inputs } => {
                 let query = PublishQuery { derived_from: Some(inputs), ..PublishQuery::default() };
                 Ok(PlanInput::new(upload, document, query))
@@ -198,17 +193,36 @@ impl ConsoleReleasePlanner {
                 Ok(PlanInput { layout, ..PlanInput::new(upload, document, *query) })
             }
             DocumentSource::Review { id, role, signs } => self.load_review_input(reader, id, role, signs),
-            DocumentSource::Contribution(id) => {
-                self.queues.require_visible(reader, PendingKind::Contribution, id)?;
-                let (summary, document) = self.queues.submissions.load_document(&self.documents.accounts, id)?;
-                let query = PublishQuery { media_type: summary.media_type, ..PublishQuery::default() };
-                Ok(PlanInput::new(PlanOrigin::Contribution(id), document, query))
-            }
+            DocumentSource::Contribution(id) => self.load_contribution_input(reader, id),
             DocumentSource::Plan(id) => {
                 let plan = self.plans.find_visible(reader, id)?.ok_or_else(not_found_error)?;
                 Ok(plan.input.clone())
             }
         }
+    }
+
+    /// Converts an uploaded file into a document that can be planned.
+    fn import_file(
+        &self,
+        origin: PlanOrigin,
+        content: Vec<u8>,
+        mut query: PublishQuery,
+    ) -> Result<PlanInput, ServiceError> {
+        // The plan page asks for confirmation, so the import need not hold the list for review.
+        let would_hold = self.documents.publisher.unread_text() == Some(UnreadTextAction::Ask);
+        query.unread_text = if would_hold { Some(UnreadTextAction::Warn) } else { None };
+
+        let (document, notes, layout) = block_on(self.documents.publisher.import_with_layout(content, &mut query))?;
+        refuse_feed_header(&document).map_err(|error| ServiceError::usage(error.cause).hint(error.hint))?;
+        Ok(PlanInput { origin, document, query, may_widen: true, notes, layout })
+    }
+
+    /// Loads a document that an account has contributed, if the reader may see it.
+    fn load_contribution_input(&self, reader: &Reader<'_>, id: u64) -> Result<PlanInput, ServiceError> {
+        self.queues.require_visible(reader, PendingKind::Contribution, id)?;
+        let (summary, document) = self.queues.submissions.load_document(&self.documents.accounts, id)?;
+        let query = PublishQuery { media_type: summary.media_type, ..PublishQuery::default() };
+        Ok(PlanInput::new(PlanOrigin::Contribution(id), document, query))
     }
 
     /// Returns a review case's document with the operator's answer applied, and its original publish options.
@@ -223,31 +237,33 @@ impl ConsoleReleasePlanner {
         let reviews = &self.queues.reviews;
         let (number, ReviewQueueCase::Own(case)) = reviews.find_case(id)? else { return Err(not_found_error()) };
 
-        let mut notes = Vec::new();
-        let document = if role.is_some() || signs.is_some() {
-            let answer = build_review_answer(id, role, signs);
-            let response = block_on(reviews.answer_case(to_caller(reader), answer))?;
-
-            // The answer changes only this copy, so tell the operator what to correct in the source system.
-            let change = response.at_the_source;
-            if !change.is_empty() {
-                notes.push(format!("at the source, {change}, so that later versions need no review"));
-            }
-            response.document.unwrap_or_default().into_bytes()
+        let is_answered = role.is_some() || signs.is_some();
+        let (document, notes) = if is_answered {
+            self.apply_review_answer(reader, build_review_answer(id, role, signs))?
         } else {
-            reviews.load_document(number)?
+            (reviews.load_document(number)?, Vec::new())
         };
 
-        let query = PublishQuery {
-            media_type: case.order.media_type.clone(),
-            only: case.order.addressing.only,
-            destroy_by: case.order.destroy_by.map(|limit| format_utc_time(limit.0)),
-            retention: case.order.retain_s.map(|seconds| format!("{seconds}s")),
-            derived_from: case.order.derived_from.as_deref().cloned(),
-            ..PublishQuery::default()
-        };
+        let query = restore_publish_query(&case);
         let may_widen = case.has_distribution_question();
         Ok(PlanInput { origin: PlanOrigin::Review(id), document, query, may_widen, notes, layout: None })
+    }
+
+    /// Returns a review case's document with the answer applied, and notes for the operator.
+    fn apply_review_answer(
+        &self,
+        reader: &Reader<'_>,
+        answer: ReviewAnswerRequest,
+    ) -> Result<(Vec<u8>, Vec<String>), ServiceError> {
+        let response = block_on(self.queues.reviews.answer_case(to_caller(reader), answer))?;
+
+        // The answer changes only this copy, so tell the operator what to correct in the source system.
+        let mut notes = Vec::new();
+        let change = response.at_the_source;
+        if !change.is_empty() {
+            notes.push(format!("at the source, {change}, so that later versions need no review"));
+        }
+        Ok((response.document.unwrap_or_default().into_bytes(), notes))
     }
 
     /// A new version replaces the whole stored object, so the publisher must be allowed to see all of that object.
@@ -329,6 +345,29 @@ impl ConsoleReleasePlanner {
         let mut hubs: Vec<HubPlan> = hubs.collect();
         hubs.sort_by(|a, b| (&a.country, &a.domain).cmp(&(&b.country, &b.domain)));
         hubs
+    }
+}
+
+/// Lists the distinct policy rules that require a second person to approve this plan.
+fn list_second_person_rules(engine: &Engine, plan: &PlanFile) -> Vec<String> {
+    let mut rules = Vec::new();
+    for planned in &plan.objects {
+        rules.extend(planned.table.second_person_rules(engine).iter().map(|rule| rule.words.clone()));
+    }
+    rules.sort();
+    rules.dedup();
+    rules
+}
+
+/// Restores the options of the publish that was held for review.
+fn restore_publish_query(case: &LocalReviewCase) -> PublishQuery {
+    PublishQuery {
+        media_type: case.order.media_type.clone(),
+        only: case.order.addressing.only,
+        destroy_by: case.order.destroy_by.map(|limit| format_utc_time(limit.0)),
+        retention: case.order.retain_s.map(|seconds| format!("{seconds}s")),
+        derived_from: case.order.derived_from.as_deref().cloned(),
+        ..PublishQuery::default()
     }
 }
 

@@ -48,6 +48,7 @@ impl PendingPlanReader {
         reader: &Reader<'_>,
         plan: &PendingPlan,
     ) -> Result<Option<PendingSummary>, ServiceError> {
+        // One hidden object hides the whole plan.
         let mut summaries = Vec::new();
         for object in &plan.objects {
             let unpublished = self.create_handle(plan, &object.view);
@@ -60,16 +61,7 @@ impl PendingPlanReader {
         // The plan goes by the title of its first object, and by the strictest TLP of all.
         let Some(first) = summaries.first() else { return Ok(None) };
         let tlp = summaries.iter().map(|summary| summary.tlp).max().unwrap_or(first.tlp);
-
-        let needs_second_person = plan.plan.objects.iter().any(|object| object.table.needs_second_person());
-        let approvals = self.documents.publisher.load_approvals(&plan.plan.digest())?;
-        let reason = if !needs_second_person {
-            "not released yet"
-        } else if approvals.is_empty() {
-            "needs the approval of a second person"
-        } else {
-            "approved, and not released yet"
-        };
+        let reason = self.describe_approval_state(plan)?;
 
         Ok(Some(PendingSummary {
             kind: PendingKind::Plan,
@@ -81,6 +73,19 @@ impl PendingPlanReader {
             since: plan.plan.made,
             due: Some(plan.expires_at()),
         }))
+    }
+
+    /// Says what a plan is waiting for.
+    fn describe_approval_state(&self, plan: &PendingPlan) -> Result<&'static str, ServiceError> {
+        let needs_second_person = plan.plan.objects.iter().any(|object| object.table.needs_second_person());
+        let approvals = self.documents.publisher.load_approvals(&plan.plan.digest())?;
+        Ok(if !needs_second_person {
+            "not released yet"
+        } else if approvals.is_empty() {
+            "needs the approval of a second person"
+        } else {
+            "approved, and not released yet"
+        })
     }
 
     pub(super) fn create_handle(&self, plan: &PendingPlan, view: &VerifiedView) -> UnpublishedObject {

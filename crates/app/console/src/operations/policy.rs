@@ -82,14 +82,7 @@ impl PolicyReader {
         parameters: &PublishParameters,
         hub: &HubId,
     ) -> Result<UnitGroupDecision, ServiceError> {
-        let event = json!({ "Event": {
-            "uuid": "00000000-0000-4000-8000-000000000001", "timestamp": "1", "info": "Example", "distribution": "3",
-            "Tag": [{ "name": tlp.label().to_lowercase() }],
-            "Attribute": [{
-                "uuid": "00000000-0000-4000-8000-000000000002", "type": "sha256", "category": "Payload delivery",
-                "distribution": "5", "value": "ab".repeat(32),
-            }],
-        }});
+        let event = build_sample_event(tlp);
         let planned = publish::parse_and_plan(&self.publisher, event.to_string().as_bytes(), parameters)?;
 
         let outcome = planned.first().and_then(|planned| {
@@ -101,6 +94,18 @@ impl PolicyReader {
         });
         outcome.ok_or_else(|| ServiceError::usage("choose a hub other than this one"))
     }
+}
+
+/// Builds a MISP event with this TLP and one attribute.
+fn build_sample_event(tlp: Tlp) -> serde_json::Value {
+    json!({ "Event": {
+        "uuid": "00000000-0000-4000-8000-000000000001", "timestamp": "1", "info": "Example", "distribution": "3",
+        "Tag": [{ "name": tlp.label().to_lowercase() }],
+        "Attribute": [{
+            "uuid": "00000000-0000-4000-8000-000000000002", "type": "sha256", "category": "Payload delivery",
+            "distribution": "5", "value": "ab".repeat(32),
+        }],
+    }})
 }
 
 /// Explains the decisions in `table` for the recipient at this index.

@@ -51,6 +51,38 @@ enum QueuePayload {
     Hold(HeldPublish),
 }
 
+impl QueueItem {
+    fn from_contribution(contribution: ContributionSummary) -> Self {
+        Self {
+            kind: PendingKind::Contribution,
+            id: contribution.id,
+            since: UnixSeconds(contribution.since),
+            due: None,
+            payload: QueuePayload::Contribution(contribution),
+        }
+    }
+
+    fn from_plan(plan: Arc<PendingPlan>) -> Self {
+        Self {
+            kind: PendingKind::Plan,
+            id: plan.id,
+            since: plan.plan.made,
+            due: Some(plan.expires_at()),
+            payload: QueuePayload::Plan(plan),
+        }
+    }
+
+    fn from_held_publish((number, held): (QueueNumber, HeldPublish)) -> Self {
+        Self {
+            kind: PendingKind::Hold,
+            id: number.0,
+            since: held.since,
+            due: Some(held.due),
+            payload: QueuePayload::Hold(held),
+        }
+    }
+}
+
 impl DecisionQueues {
     /// Returns the first `limit` visible items by deadline, then those without one, oldest first. Never reads TLP:RED.
     pub(crate) fn list_pending(&self, reader: &Reader<'_>, limit: usize) -> Result<Vec<PendingSummary>, ServiceError> {
@@ -99,20 +131,27 @@ impl DecisionQueues {
                 questions = self.find_open_questions(id, case)?;
                 options = self.recover_release_options(case);
             }
-            QueuePayload::Contribution(contribution) => {
-                let replaced = self.submissions.find_replaced_objects(&self.documents.accounts, id)?;
-                if contribution.taken || replaced.iter().any(|object| object.foreign) {
-                    let reason = "somebody else publishes an object with its UUID, or with one of its STIX ids";
-                    obstacle = Some(reason.to_owned());
-                }
-                replaces = replaced.into_iter().map(|object| object.id).collect();
-            }
+            QueuePayload::Contribution(contribution) => (replaces, obstacle) = self.check_replacements(contribution)?,
             QueuePayload::Hold(held) => obstacle = held.refused.clone(),
             QueuePayload::Plan(_) => {}
         }
 
         let Some(view) = view else { return Ok(None) };
         Ok(Some(PendingDetails { summary, view, questions, options, obstacle, replaces }))
+    }
+
+    /// Returns the ids that a contribution would replace, and an objection if any belongs to somebody else.
+    fn check_replacements(
+        &self,
+        contribution: &ContributionSummary,
+    ) -> Result<(Vec<String>, Option<String>), ServiceError> {
+        let replaced = self.submissions.find_replaced_objects(&self.documents.accounts, contribution.id)?;
+        let mut obstacle = None;
+        if contribution.taken || replaced.iter().any(|object| object.foreign) {
+            let reason = "somebody else publishes an object with its UUID, or with one of its STIX ids";
+            obstacle = Some(reason.to_owned());
+        }
+        Ok((replaced.into_iter().map(|object| object.id).collect(), obstacle))
     }
 
     /// Opens the first object of an item under the reader's policy. Reads of TLP:RED are logged.
@@ -169,40 +208,35 @@ impl DecisionQueues {
     fn load_items(&self, kinds: &[PendingKind]) -> Result<Vec<QueueItem>, ServiceError> {
         let publisher = &self.documents.publisher;
         let mut items = Vec::new();
-        let mut add = |kind, id, since, due, entry| items.push(QueueItem { kind, id, since, due, payload: entry });
 
         // Received and own review cases share one queue, so asking for either kind returns both.
         if kinds.contains(&PendingKind::Received) || kinds.contains(&PendingKind::Review) {
             for (number, case) in review::load_cases(publisher.review())? {
-                let since = case.opened_at();
-                let due = Some(review::case_deadline(publisher.review(), &case));
-                let (kind, entry) = match case {
-                    review::ReviewQueueCase::Received(case) => (PendingKind::Received, QueuePayload::Received(case)),
-                    review::ReviewQueueCase::Own(case) => (PendingKind::Review, QueuePayload::Review(case)),
-                };
-                add(kind, number.0, since, due, entry);
+                items.push(self.build_review_item(number, case));
             }
         }
-
         if kinds.contains(&PendingKind::Contribution) {
-            for contribution in self.submissions.list_contributions(&self.documents.accounts)?.contributions {
-                let since = UnixSeconds(contribution.since);
-                add(PendingKind::Contribution, contribution.id, since, None, QueuePayload::Contribution(contribution));
-            }
+            let list = self.submissions.list_contributions(&self.documents.accounts)?;
+            items.extend(list.contributions.into_iter().map(QueueItem::from_contribution));
         }
-
         if kinds.contains(&PendingKind::Plan) {
-            for plan in self.plans.prune_and_list()? {
-                add(PendingKind::Plan, plan.id, plan.plan.made, Some(plan.expires_at()), QueuePayload::Plan(plan));
-            }
+            items.extend(self.plans.prune_and_list()?.into_iter().map(QueueItem::from_plan));
         }
-
         if kinds.contains(&PendingKind::Hold) {
-            for (number, held) in hold::list(publisher)? {
-                add(PendingKind::Hold, number.0, held.since, Some(held.due), QueuePayload::Hold(held));
-            }
+            items.extend(hold::list(publisher)?.into_iter().map(QueueItem::from_held_publish));
         }
         Ok(items)
+    }
+
+    /// Wraps a review case as a queue item, with its deadline.
+    fn build_review_item(&self, number: QueueNumber, case: review::ReviewQueueCase) -> QueueItem {
+        let since = case.opened_at();
+        let due = Some(review::case_deadline(self.documents.publisher.review(), &case));
+        let (kind, payload) = match case {
+            review::ReviewQueueCase::Received(case) => (PendingKind::Received, QueuePayload::Received(case)),
+            review::ReviewQueueCase::Own(case) => (PendingKind::Review, QueuePayload::Review(case)),
+        };
+        QueueItem { kind, id: number.0, since, due, payload }
     }
 
     fn find_item(&self, kind: PendingKind, id: u64) -> Result<Option<QueueItem>, ServiceError> {
@@ -228,7 +262,17 @@ impl DecisionQueues {
                 (publisher, reason.to_owned())
             }
         };
+        self.summarise_own_document(reader, item, source, reason)
+    }
 
+    /// Summarises an item that holds an unpublished document of this hub; `None` if it is hidden.
+    fn summarise_own_document(
+        &self,
+        reader: &Reader<'_>,
+        item: &QueueItem,
+        source: String,
+        reason: String,
+    ) -> Result<Option<PendingSummary>, ServiceError> {
         let Some(object) = self.create_handle(item) else { return Ok(None) };
         let Some(content) = self.documents.summarise_object(reader, &object, || self.load_content(item))? else {
             return Ok(None);

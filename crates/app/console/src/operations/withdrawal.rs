@@ -38,13 +38,7 @@ impl WithdrawalRegister {
         class: Class,
         reason: &str,
     ) -> Result<(), ServiceError> {
-        // `superseded_grant` also accepts an object that is already withdrawn, whose withdrawal can be raised to a
-        // stricter class.
-        let is_own_and_visible = match reader.versions(object)?.pop() {
-            Some(newest) if newest.origin == self.hub => reader.with_red().decide_uncached(&newest)?.is_some(),
-            _ => false,
-        };
-        if !is_own_and_visible {
+        if !self.is_own_and_visible(reader, object)? {
             return Err(ServiceError::not_found_text(
                 "this hub has published no such object that your account may see",
             ));
@@ -59,6 +53,16 @@ impl WithdrawalRegister {
             dry_run: false,
         };
         self.recalls.withdraw(to_caller(reader), request).map(drop)
+    }
+
+    /// Whether this hub published the object's newest version, and the reader may see it.
+    fn is_own_and_visible(&self, reader: &Reader<'_>, object: &ObjectUuid) -> Result<bool, ServiceError> {
+        // `decide_uncached` also accepts an object that is already withdrawn, whose withdrawal can be raised to a
+        // stricter class.
+        Ok(match reader.versions(object)?.pop() {
+            Some(newest) if newest.origin == self.hub => reader.with_red().decide_uncached(&newest)?.is_some(),
+            _ => false,
+        })
     }
 
     /// The objects that would be withdrawn with one, including hidden ones.

@@ -44,16 +44,7 @@ pub(super) fn render_case(viewer: &Viewer, case: PendingDetails, form: FormField
     let PendingDetails { summary: item, view, questions, options, obstacle, replaces } = case;
     let context = viewer.context();
     let pager = Pager::new(&form, view.view().units().len(), item.tlp == Tlp::Red);
-
-    // The form asks only what is still open. For a contribution, its author has decided all but the recipients.
-    let choices = match item.kind {
-        PendingKind::Contribution => ReleaseFormChoices::for_contribution(&context.hub),
-        _ => ReleaseFormChoices {
-            has_label: questions.contains(&OpenQuestionKind::Label),
-            has_distribution: questions.contains(&OpenQuestionKind::Distribution),
-            ..ReleaseFormChoices::new(&context.hub)
-        },
-    };
+    let choices = select_form_choices(viewer, item.kind, &questions);
 
     let page = CasePage {
         page: viewer.new_page(navigation::RELEASE, units::format_heading(context, &view)),
@@ -68,6 +59,19 @@ pub(super) fn render_case(viewer: &Viewer, case: PendingDetails, form: FormField
         signs: if questions.contains(&OpenQuestionKind::Signs) { &SIGNS } else { &[] },
     };
     render_with_status(page.form.status(), &page)
+}
+
+/// Selects what the form still has to ask. For a contribution, its author has decided all but the recipients.
+fn select_form_choices(viewer: &Viewer, kind: PendingKind, questions: &[OpenQuestionKind]) -> ReleaseFormChoices {
+    let hub = &viewer.context().hub;
+    match kind {
+        PendingKind::Contribution => ReleaseFormChoices::for_contribution(hub),
+        _ => ReleaseFormChoices {
+            has_label: questions.contains(&OpenQuestionKind::Label),
+            has_distribution: questions.contains(&OpenQuestionKind::Distribution),
+            ..ReleaseFormChoices::new(hub)
+        },
+    }
 }
 
 impl CasePage {

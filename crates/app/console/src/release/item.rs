@@ -84,16 +84,24 @@ pub(super) async fn handle_action(
         let method = viewer.method;
         let result = viewer.read(move |reader| Ok(action.run(&operations, reader, method, kind, id))).await?;
         match result {
-            Ok(ActionResult::Redirect(path)) => return Ok(Redirect::to(&path).into_response()),
-            Ok(ActionResult::Released(objects)) => {
-                let page = viewer.new_page(navigation::RELEASE, ReleasedPage::choose_title(&objects));
-                return render(&ReleasedPage { page, objects });
-            }
+            Ok(result) => return render_action_result(&viewer, result),
             Err(error) => form.add_service_error("", error)?,
         }
     }
 
+    // The form was invalid or the action was refused, and the form now holds the reason.
     render_item(operations, viewer, (kind, id), form).await
+}
+
+/// Responds to an action that has succeeded.
+fn render_action_result(viewer: &Viewer, result: ActionResult) -> PageResult {
+    match result {
+        ActionResult::Redirect(path) => Ok(Redirect::to(&path).into_response()),
+        ActionResult::Released(objects) => {
+            let page = viewer.new_page(navigation::RELEASE, ReleasedPage::choose_title(&objects));
+            render(&ReleasedPage { page, objects })
+        }
+    }
 }
 
 fn parse_item_path(Path((queue, id)): &PendingItemPath) -> Result<(PendingKind, u64), PageError> {

@@ -56,14 +56,7 @@ impl PlanMatrix {
 
         // Reasons and recipients come from the whole plan, so that they are the same on every page.
         for hub in objects.iter().flat_map(|object| &object.hubs) {
-            for reason in hub.outcomes.iter().map(PlanMatrixReason::from_decision) {
-                if !matrix.reasons.contains(&reason) {
-                    matrix.reasons.push(reason);
-                }
-            }
-            if count_released_units(hub) > 0 {
-                matrix.recipients.push(country(&hub.country));
-            }
+            matrix.add_hub(hub);
         }
         matrix.recipients.sort();
         matrix.recipients.dedup();
@@ -79,6 +72,18 @@ impl PlanMatrix {
             offset += unit_count;
         }
         matrix
+    }
+
+    /// Adds the new reasons among a hub's decisions, and lists the hub as a recipient if it gets anything.
+    fn add_hub(&mut self, hub: &HubPlan) {
+        for reason in hub.outcomes.iter().map(PlanMatrixReason::from_decision) {
+            if !self.reasons.contains(&reason) {
+                self.reasons.push(reason);
+            }
+        }
+        if count_released_units(hub) > 0 {
+            self.recipients.push(country(&hub.country));
+        }
     }
 
     fn build_section(&self, context: &GatewayContext, object: &PlannedObject, part: Range<usize>) -> PlanMatrixSection {

@@ -29,13 +29,7 @@ pub(super) fn render_plan(viewer: &Viewer, plan: ReleasePlanView, form: FormFiel
     let unit_count = plan.objects.iter().map(|object| object.view.view().units().len()).sum();
     let pager = Pager::new(&form, unit_count, is_red);
     let matrix = PlanMatrix::new(context, &plan.objects, pager.range());
-
-    // Under the two-person rule, only some sign-in methods count, and somebody else must have approved.
-    let user = user_number(&viewer.account.id);
-    let needs_two_people = !plan.second_person.is_empty();
-    let needs_sign_in = needs_two_people && !context.publisher.policy().second_person.accepts_method(viewer.method);
-    let needs_other_approver = needs_two_people && plan.approvals.iter().all(|approval| approval.user == user);
-    let may_decide = viewer.may_act() && !needs_sign_in && plan.outdated.is_none() && plan.has_effect;
+    let PlanPermissions { needs_sign_in, may_approve, may_release } = PlanPermissions::new(viewer, &plan);
 
     let choices = if plan.is_contribution {
         ReleaseFormChoices::for_contribution(&context.hub)
@@ -49,9 +43,35 @@ pub(super) fn render_plan(viewer: &Viewer, plan: ReleasePlanView, form: FormFiel
         pager,
         choices,
         needs_sign_in,
-        may_approve: may_decide && needs_other_approver && plan.approvals.is_empty() && plan.made.user != user,
-        may_release: may_decide && !needs_other_approver,
+        may_approve,
+        may_release,
         plan,
     };
     render_with_status(page.form.status(), &page)
+}
+
+/// What a viewer can do with a release plan.
+struct PlanPermissions {
+    needs_sign_in: bool,
+    may_approve: bool,
+    may_release: bool,
+}
+
+impl PlanPermissions {
+    fn new(viewer: &Viewer, plan: &ReleasePlanView) -> Self {
+        let context = viewer.context();
+
+        // Under the two-person rule, only some sign-in methods count, and somebody else must have approved.
+        let user = user_number(&viewer.account.id);
+        let needs_two_people = !plan.second_person.is_empty();
+        let needs_sign_in = needs_two_people && !context.publisher.policy().second_person.accepts_method(viewer.method);
+        let needs_other_approver = needs_two_people && plan.approvals.iter().all(|approval| approval.user == user);
+        let may_decide = viewer.may_act() && !needs_sign_in && plan.outdated.is_none() && plan.has_effect;
+
+        Self {
+            needs_sign_in,
+            may_approve: may_decide && needs_other_approver && plan.approvals.is_empty() && plan.made.user != user,
+            may_release: may_decide && !needs_other_approver,
+        }
+    }
 }

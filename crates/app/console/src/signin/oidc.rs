@@ -102,8 +102,25 @@ impl OidcProvider {
         callback: &str,
         code: &str,
     ) -> Result<String, String> {
-        let OidcEndpoints { token: token_endpoint, verifier, wants_secret_in_body, .. } =
-            self.get_or_discover_endpoints().await?;
+        let endpoints = self.get_or_discover_endpoints().await?;
+        let tokens = self.request_tokens(endpoints, attempt, callback, code).await?;
+
+        // The verifier awaits this future only if it needs claims that the ID token lacks.
+        let user_info = self.fetch_user_info(tokens.access_token.as_deref());
+        let subject = endpoints.verifier.verify_id_token(&tokens.id_token, &attempt.derive("nonce"), user_info).await;
+        subject.map_err(|reason| format!("the ID token was rejected: {reason}"))
+    }
+
+    /// Posts the authorization code to the provider's token endpoint (RFC 6749 section 4.1.3).
+    async fn request_tokens(
+        &self,
+        endpoints: &OidcEndpoints,
+        attempt: &SessionSecret,
+        callback: &str,
+        code: &str,
+    ) -> Result<OidcTokenResponse, String> {
+        // The provider decides whether the client's credentials go in a header or in the body.
+        let OidcEndpoints { token: token_endpoint, wants_secret_in_body, .. } = endpoints;
         let secret = self.client_secret.as_ref().map(|secret| secret.as_str());
         let (authorization, client_fields) =
             encode_client_credentials(&self.settings.client_id, secret, *wants_secret_in_body);
@@ -126,17 +143,12 @@ impl OidcProvider {
             .send(request.timeout(ANSWER_TIMEOUT), ANSWER_BYTES_MAX)
             .await
             .map_err(|error| error.to_string())?;
-        let tokens: OidcTokenResponse = serde_json::from_slice(&response.body).map_err(|_| {
+        serde_json::from_slice(&response.body).map_err(|_| {
             format!(
                 "the token endpoint returned {} without an ID token: check `client_id` and the secret",
                 response.status
             )
-        })?;
-
-        // The verifier awaits this future only if it needs claims that the ID token lacks.
-        let user_info = self.fetch_user_info(tokens.access_token.as_deref());
-        let subject = verifier.verify_id_token(&tokens.id_token, &attempt.derive("nonce"), user_info).await;
-        subject.map_err(|reason| format!("the ID token was rejected: {reason}"))
+        })
     }
 
     /// Fetches the user's claims (OpenID Connect Core 1.0 section 5.3).
@@ -176,32 +188,20 @@ impl OidcProvider {
     /// Checks a discovery document, and creates the clients and the token verifier for the endpoints in it.
     fn open_endpoints(&self, document: OidcDiscoveryDocument) -> Result<OidcEndpoints, String> {
         // The document must be about the issuer that was asked (OpenID Connect Discovery 1.0 section 4.3).
-        let SignOnConfig { issuer, client_id: audience, claim, ca, networks, proxy, .. } = self.settings.clone();
-        if document.issuer != issuer {
+        if document.issuer != self.settings.issuer {
             return Err(format!(
                 "the provider reports its issuer as `{}`: set `issuer` to that value",
                 document.issuer
             ));
         }
 
-        let verifier_config = OidcConfig {
-            issuer,
-            access_token_issuer: None,
-            audience,
-            assistant_audience: None,
-            claim,
-            keys: None,
-            keys_url: Some(document.jwks_uri),
-            ca,
-            networks,
-            proxy,
-        };
-
+        let verifier_config = self.build_verifier_config(document.jwks_uri);
         let authorization = match Url::parse(&document.authorization_endpoint) {
             Ok(url) if url.scheme() == "https" => url,
             _ => return Err("the provider's authorization endpoint is not an HTTPS URL".to_owned()),
         };
 
+        // The client secret goes in the request body only if the provider does not offer HTTP Basic.
         let methods = document.token_endpoint_auth_methods_supported.unwrap_or_default();
         let offers = |name: &str| methods.iter().any(|method| method == name);
         Ok(OidcEndpoints {
@@ -214,6 +214,23 @@ impl OidcProvider {
             },
             verifier: TokenVerifier::open(&verifier_config).map_err(|error| error.to_string())?,
         })
+    }
+
+    /// Configures the verification of ID tokens with the keys that the provider publishes at `keys_url`.
+    fn build_verifier_config(&self, keys_url: String) -> OidcConfig {
+        let SignOnConfig { issuer, client_id: audience, claim, ca, networks, proxy, .. } = self.settings.clone();
+        OidcConfig {
+            issuer,
+            access_token_issuer: None,
+            audience,
+            assistant_audience: None,
+            claim,
+            keys: None,
+            keys_url: Some(keys_url),
+            ca,
+            networks,
+            proxy,
+        }
     }
 }
 

@@ -127,6 +127,7 @@ async fn handle_provider_callback(
         _ => return state.render_refusal("This sign-in was not started in this browser. Try again."),
     };
 
+    // Exchange the code for the user's identity at the provider.
     let Some(code) = query.optional_text("code") else {
         return state.render_refusal("The identity provider did not sign you in.");
     };
@@ -135,6 +136,7 @@ async fn handle_provider_callback(
         Err(reason) => return state.report_provider_failure(&reason),
     };
 
+    // Only an identity that an operator has linked to an account gets a session.
     let Some(account) = state.site.context.accounts.snapshot().find_by_subject(&subject).cloned() else {
         return state.render_refusal(&format!(
             "No enabled account has your subject, {subject}. Ask the hub's operator for one."

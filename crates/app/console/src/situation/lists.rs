@@ -96,11 +96,24 @@ pub(super) async fn show_objects(
     render(&ObjectsPage { page, conditions, objects })
 }
 
+/// Shows the open early warnings, without exercises.
 pub(super) async fn show_warnings(State((alerts, _)): SituationState, viewer: Viewer, query: FormFields) -> PageResult {
     let mut entries = viewer.read(move |reader| Ok(list_open_warnings(&alerts, reader)?)).await?;
+    let (title, condition) = filter_warnings(&mut entries, &query)?;
 
+    entries.retain(|entry| !entry.exercise);
+    let warnings = PagedAlertList::select_page(
+        entries,
+        format!("{WARNINGS_PATH}?{condition}page="),
+        parse_page_number(&query, "page"),
+    );
+    render(&WarningsPage { page: viewer.new_page(navigation::SITUATION, title), warnings })
+}
+
+/// Keeps the warnings that the query selects. Returns the page's title, and the filter as a query string prefix.
+fn filter_warnings(entries: &mut Vec<AlertEntry>, query: &FormFields) -> Result<(String, String), PageError> {
     let is_code = |code: &String| code.len() == 2 && code.bytes().all(|byte| byte.is_ascii_uppercase());
-    let (title, condition) = match query.optional_text("country") {
+    Ok(match query.optional_text("country") {
         Some(code) if is_code(&code) => {
             entries.retain(|entry| affected_countries(entry).contains(&code));
             (format!("Open warnings for {}", text::country(&code)), format!("country={code}&"))
@@ -111,15 +124,7 @@ pub(super) async fn show_warnings(State((alerts, _)): SituationState, viewer: Vi
             ("Warnings to acknowledge".to_owned(), "state=unacknowledged&".to_owned())
         }
         None => ("Open warnings".to_owned(), String::new()),
-    };
-
-    entries.retain(|entry| !entry.exercise);
-    let warnings = PagedAlertList::select_page(
-        entries,
-        format!("{WARNINGS_PATH}?{condition}page="),
-        parse_page_number(&query, "page"),
-    );
-    render(&WarningsPage { page: viewer.new_page(navigation::SITUATION, title), warnings })
+    })
 }
 
 /// Shows the alerts, objects and withdrawals since the viewer's last visit, or of the last 24 hours.
@@ -141,29 +146,50 @@ pub(super) async fn show_recent_changes(
     let history_start = (page.now / SECONDS_PER_DAY).saturating_sub(HISTORY_DAYS) * SECONDS_PER_DAY;
     let since = requested_start.max(history_start);
 
-    // The page has three lists, and each has its own query parameter for paging.
-    let link_prefix = |name: &str| format!("{NEW_PATH}?{}{name}=", if is_day { "hours=24&" } else { "" });
+    // Paging links must keep the chosen period.
+    let base_url = format!("{NEW_PATH}?{}", if is_day { "hours=24&" } else { "" });
+    let entries = load_recent_alerts(alerts, &viewer, since).await?;
+    let warnings =
+        PagedAlertList::select_page(entries, format!("{base_url}warnings="), parse_page_number(&query, "warnings"));
+    let objects = load_recent_objects(&activity, &viewer, &query, &base_url, since).await?;
 
-    // Real and open alerts come first, and among them TLP:RED and then the most severe.
+    let is_first_visit = last_visit.is_none();
+    let is_cut = since > requested_start;
+    render(&RecentChangesPage { page, since, is_day, is_first_visit, is_cut, warnings, objects })
+}
+
+/// Loads the alerts since a time. Real and open ones come first, and among them TLP:RED and then the most severe.
+async fn load_recent_alerts(
+    alerts: Arc<AlertService>,
+    viewer: &Viewer,
+    since: u64,
+) -> Result<Vec<AlertEntry>, PageError> {
     let filter = AlertFilter { open: false, since: Some(since), limit: LIMIT_MAX };
     let mut entries = viewer.read(move |reader| Ok(alerts.list(&reader.with_red(), &filter)?)).await?;
     entries.sort_by_key(|entry| {
         (entry.exercise, entry.cleared, entry.tlp != Tlp::Red, std::cmp::Reverse(entry.severity()))
     });
-    let warnings = PagedAlertList::select_page(entries, link_prefix("warnings"), parse_page_number(&query, "warnings"));
+    Ok(entries)
+}
 
+/// Loads one page of the objects that have arrived since a time, and one of those withdrawn.
+async fn load_recent_objects(
+    activity: &ActivityTracker,
+    viewer: &Viewer,
+    query: &FormFields,
+    base_url: &str,
+    since: u64,
+) -> Result<Option<(PagedObjectList, PagedObjectList)>, PageError> {
+    // Each list has its own query parameter for paging.
     let arrived = ActivitySelection::default().arrived_during(since..u64::MAX);
     let selections = [(arrived.select_withdrawn(), "withdrawn"), (arrived, "page")];
     let selections =
-        selections.map(|(selection, name)| (selection, link_prefix(name), parse_page_number(&query, name)));
-    let mut lists = load_object_pages(&activity, &viewer, selections).await?;
+        selections.map(|(selection, name)| (selection, format!("{base_url}{name}="), parse_page_number(query, name)));
+
+    let mut lists = load_object_pages(activity, viewer, selections).await?;
     let arrivals = lists.pop();
     let withdrawals = lists.pop();
-    let objects = arrivals.zip(withdrawals);
-
-    let is_first_visit = last_visit.is_none();
-    let is_cut = since > requested_start;
-    render(&RecentChangesPage { page, since, is_day, is_first_visit, is_cut, warnings, objects })
+    Ok(arrivals.zip(withdrawals))
 }
 
 /// Records this visit, and returns when the viewer's previous visit ended.

@@ -63,27 +63,17 @@ impl Trends {
         let period = TrendPeriod { counts: &counts, first, days, all: &all };
 
         let bursts = Bursts::find(history, &hubs, today, 1, &all);
-        let late_arrivals = history.iter().filter(|count| count.day < first && count.arrived >= first);
-
-        // A spike is shown against the usual level of earlier weeks, so the page's TLP must cover those weeks too.
-        let baseline = history.iter().filter(|count| count.day > 0 && !bursts.found.is_empty());
-        let displayed = counts.iter().copied().chain(baseline).chain(late_arrivals.clone());
-        let marking = displayed.map(|count| count.tlp).max().unwrap_or(Tlp::Clear);
+        let late_arrivals = history.iter().filter(|count| period.is_late_arrival(count));
 
         Self {
             older: all.select_late_arrivals().to_linked_count(late_arrivals.map(|count| count.objects).sum()),
-            marking,
+            marking: period.find_strictest_tlp(history, &bursts),
             objects: period.compute_total(|count| count.objects, &all),
             indicators: period.compute_total(|count| count.indicators, &all.with_indicators()),
             by_day: period.build_format_chart(),
             by_country: period.count_by_country(&hubs),
-            hubs: period.build_ranking("Hub", |count| [hubs.get(count.hub)], source, |codes| all.with_countries(codes)),
-            sectors: period.build_ranking(
-                "Sector",
-                |count| count.sectors.iter(),
-                sector_name,
-                |names| all.with_sectors(names),
-            ),
+            hubs: period.rank_hubs(&hubs),
+            sectors: period.rank_sectors(),
             bursts,
         }
     }
@@ -114,6 +104,30 @@ struct TrendPeriod<'a> {
 }
 
 impl TrendPeriod<'_> {
+    /// Whether these objects arrived during the period, but were reported before it.
+    fn is_late_arrival(&self, count: &DailyCount) -> bool {
+        count.day < self.first && count.arrived >= self.first
+    }
+
+    /// Returns the strictest TLP among the counts that the page's figures reveal.
+    fn find_strictest_tlp(&self, history: &[DailyCount], bursts: &Bursts) -> Tlp {
+        // A spike is shown against the usual level of earlier weeks, so the page's TLP must cover those weeks too.
+        let baseline = history.iter().filter(|count| count.day > 0 && !bursts.found.is_empty());
+        let late_arrivals = history.iter().filter(|count| self.is_late_arrival(count));
+        let displayed = self.counts.iter().copied().chain(baseline).chain(late_arrivals);
+        displayed.map(|count| count.tlp).max().unwrap_or(Tlp::Clear)
+    }
+
+    /// Ranks the hubs by their number of objects.
+    fn rank_hubs(&self, hubs: &HubCountries) -> BarChartTable {
+        self.build_ranking("Hub", |count| [hubs.get(count.hub)], source, |codes| self.all.with_countries(codes))
+    }
+
+    /// Ranks the sectors by their number of objects.
+    fn rank_sectors(&self) -> BarChartTable {
+        self.build_ranking("Sector", |count| count.sectors.iter(), sector_name, |names| self.all.with_sectors(names))
+    }
+
     fn sum_by_day(&self, value: impl Fn(&DailyCount) -> u64) -> Vec<u64> {
         let mut daily = vec![0; self.days as usize];
         for count in self.counts {
@@ -183,6 +197,7 @@ impl TrendPeriod<'_> {
         })
     }
 
+    /// Builds a bar chart of objects by key, such as sector. `name` labels a bar, and `select` gives its link.
     fn build_ranking<K: Ord + Copy, I: IntoIterator<Item = K>>(
         &self,
         heading: &str,
@@ -192,6 +207,8 @@ impl TrendPeriod<'_> {
     ) -> BarChartTable {
         let mut bars = BarChartTable::new(heading, "Objects");
         let mut rows = self.count_by_key(&keys);
+
+        // If there are too many rows, the last one stands for all that do not fit.
         let rest = rows.split_off(if rows.len() > ROWS_MAX { ROWS_MAX - 1 } else { rows.len() });
         let rest: Vec<K> = rest.into_iter().map(|(key, _)| key).collect();
         for (key, sums) in rows {

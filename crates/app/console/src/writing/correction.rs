@@ -8,7 +8,7 @@ use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::text::format_utc_time;
 use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_ui::{FormFields, PageError};
 use serde_json::Value;
 
@@ -45,18 +45,7 @@ impl StoredEvent {
         let mut document: Value = serde_json::from_slice(&document).map_err(ServiceError::internal)?;
         let event = document.get_mut("Event").map(Value::take).unwrap_or(document);
 
-        // The document does not say to whom it was released, so take that from the last publish.
-        let addressing = context.publisher.load_last_parameters(id)?.addressing;
-        let snapshot = context.hub.membership();
-        let hubs = addressing.to.iter().filter_map(|hub| Some(snapshot.roster.hub(hub)?.domain.clone()));
-        let query = PublishQuery {
-            to: Some(Vec::from_iter(hubs).join(",")),
-            group: Some(Vec::from_iter(addressing.groups.iter().map(ToString::to_string)).join(",")),
-            only: addressing.only,
-            destroy_by: marking.destroy_by.map(|limit| format_utc_time(limit.0)),
-            matchable: marking.purposes.contains(MATCHABLE_PURPOSE),
-            ..PublishQuery::default()
-        };
+        let query = restore_publish_query(context, id, &marking)?;
         Ok(Self { event, version: version.0, tlp: marking.tlp, is_case: is_case(id), query })
     }
 
@@ -81,6 +70,26 @@ impl StoredEvent {
         self.query.to = Some(domains.join(","));
         format_hubs_tag(&named.map(|other| other.id).chain([hub.id()]).collect())
     }
+}
+
+/// Restores the options of an event's last publish, because the document does not say to whom it was released.
+fn restore_publish_query(
+    context: &GatewayContext,
+    id: &ObjectUuid,
+    marking: &Marking,
+) -> Result<PublishQuery, PageError> {
+    let addressing = context.publisher.load_last_parameters(id)?.addressing;
+    let snapshot = context.hub.membership();
+    let hubs = addressing.to.iter().filter_map(|hub| Some(snapshot.roster.hub(hub)?.domain.clone()));
+
+    Ok(PublishQuery {
+        to: Some(Vec::from_iter(hubs).join(",")),
+        group: Some(Vec::from_iter(addressing.groups.iter().map(ToString::to_string)).join(",")),
+        only: addressing.only,
+        destroy_by: marking.destroy_by.map(|limit| format_utc_time(limit.0)),
+        matchable: marking.purposes.contains(MATCHABLE_PURPOSE),
+        ..PublishQuery::default()
+    })
 }
 
 fn not_correctable_error() -> PageError {

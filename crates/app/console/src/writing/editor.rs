@@ -47,7 +47,7 @@ pub(super) async fn submit_editor(State(operations): Operations, viewer: Viewer,
     let mut form = form.fields;
     let now = viewer.context().hub.now().0;
 
-    let mut stored = load_event_to_correct(&viewer, &form).await?;
+    let stored = load_event_to_correct(&viewer, &form).await?;
     let mut rows = Vec::new();
     if let Some(stored) = &stored {
         // The form has no version yet when a correction starts.
@@ -57,32 +57,15 @@ pub(super) async fn submit_editor(State(operations): Operations, viewer: Viewer,
         rows = AttributeRow::list_from_event(&stored.event, &form);
     }
 
-    let pasted = match PastedText::from_form(&viewer, &form).await {
-        Ok(pasted) => pasted,
-        Err(error) => {
-            form.add_service_error("text", error)?;
-            None
-        }
-    };
+    let pasted = read_pasted_text(&viewer, &mut form).await?;
+
     // A pasted text is planned only after the person has been shown the values that were found in it.
     let is_unseen = pasted.as_ref().is_some_and(|pasted| !form.has("digest", &pasted.digest));
     if !form.has("action", "plan") || is_unseen {
         return render_editor(&viewer, form, rows, pasted);
     }
 
-    let mut header = EventHeader::from_form(&mut form);
-    if let Some(case) = &mut stored
-        && case.is_case
-    {
-        header.tags.push(case.set_participants(&viewer.context().hub, &mut form));
-    }
-    validate_edits(&mut form, stored.as_ref(), &rows, pasted.as_ref());
-
-    if form.is_valid() {
-        let draft = match stored {
-            Some(stored) => draft_correction(stored, &header, &rows, pasted.as_ref(), now),
-            None => draft_first_version(header, &form.get_all("to"), pasted.as_ref(), now),
-        };
+    if let Some(draft) = draft_event(&viewer, &mut form, stored, &rows, pasted.as_ref(), now) {
         let layout = pasted.as_ref().and_then(|pasted| pasted.layout.clone());
         match viewer.read(move |reader| Ok(plan_draft(&operations, reader, draft, layout))).await? {
             Ok(response) => return Ok(response),
@@ -90,6 +73,45 @@ pub(super) async fn submit_editor(State(operations): Operations, viewer: Viewer,
         }
     }
     render_editor(&viewer, form, rows, pasted)
+}
+
+/// Reads the form's pasted text. If it is refused, adds the reason to the form.
+async fn read_pasted_text(viewer: &Viewer, form: &mut FormFields) -> Result<Option<PastedText>, PageError> {
+    match PastedText::from_form(viewer, form).await {
+        Ok(pasted) => Ok(pasted),
+        Err(error) => {
+            form.add_service_error("text", error)?;
+            Ok(None)
+        }
+    }
+}
+
+/// Drafts a new event, or the next version of `stored`. Returns `None` if the form has errors.
+fn draft_event(
+    viewer: &Viewer,
+    form: &mut FormFields,
+    mut stored: Option<StoredEvent>,
+    rows: &[AttributeRow],
+    pasted: Option<&PastedText>,
+    now: u64,
+) -> Option<PublishDraft> {
+    // A case lists its participating hubs in a tag.
+    let mut header = EventHeader::from_form(form);
+    if let Some(case) = &mut stored
+        && case.is_case
+    {
+        header.tags.push(case.set_participants(&viewer.context().hub, form));
+    }
+
+    validate_edits(form, stored.as_ref(), rows, pasted);
+    if !form.is_valid() {
+        return None;
+    }
+
+    Some(match stored {
+        Some(stored) => draft_correction(stored, &header, rows, pasted, now),
+        None => draft_first_version(header, &form.get_all("to"), pasted, now),
+    })
 }
 
 /// Loads the event that the field `correct` names; `None` if a new event is being written.
@@ -149,18 +171,21 @@ fn draft_correction(
 
     // The labels of the text go on its values, not on the event, so that what was shared before stays shared.
     if let Some(pasted) = pasted {
-        let labelled = pasted.to_attributes().map(|mut attribute| {
-            if let Some(fields) = attribute.as_object_mut() {
-                // A UUID that is derived from the value could be that of an attribute which the event has already.
-                fields.insert("uuid".into(), uuid::Uuid::new_v4().to_string().into());
-                append_to_list(fields, "Tag", pasted.tags.iter().map(|name| json!({ "name": name })));
-            }
-            attribute
-        });
+        let labelled = pasted.to_attributes().map(|attribute| prepare_added_attribute(attribute, &pasted.tags));
         append_to_list(&mut event, "Attribute", labelled);
     }
 
     encode_draft(event, stored.query)
+}
+
+/// Gives a pasted attribute a random UUID and these tags.
+fn prepare_added_attribute(mut attribute: Value, tags: &[String]) -> Value {
+    if let Some(fields) = attribute.as_object_mut() {
+        // A UUID that is derived from the value could be that of an attribute which the event has already.
+        fields.insert("uuid".into(), uuid::Uuid::new_v4().to_string().into());
+        append_to_list(fields, "Tag", tags.iter().map(|name| json!({ "name": name })));
+    }
+    attribute
 }
 
 fn encode_draft(mut event: Map<String, Value>, query: PublishQuery) -> PublishDraft {

@@ -41,12 +41,8 @@ impl EventHeader {
     pub(super) fn from_form(form: &mut FormFields) -> Self {
         let title = form.require_text("title");
         let description = read_text_area(form, "description");
-        for (name, text, max) in [("title", &title, TITLE_CHARS_MAX), ("description", &description, TEXT_CHARS_MAX)] {
-            // What was imported may be longer, and must stay correctable.
-            if text.chars().count() > max && form.optional_text("correct").is_none() {
-                form.add_error(name, format!("Shorten it to {max} characters."));
-            }
-        }
+        check_length(form, "title", &title, TITLE_CHARS_MAX);
+        check_length(form, "description", &description, TEXT_CHARS_MAX);
 
         let date = form.parse_field("date", parse_date);
         let tlp = parse_tlp_tag(&format!("tlp:{}", form.text("label")));
@@ -59,12 +55,8 @@ impl EventHeader {
             form.add_error("tags", format!("Give at most {TAGS_MAX} tags."));
         }
 
-        let progress = match PROGRESS.iter().find(|(level, _)| form.has("progress", level)) {
-            Some((level, _)) => *level,
-            None => "0",
-        };
         // A form without a label is invalid, so the strictest one is only a placeholder.
-        Self { title, date, tlp: tlp.unwrap_or(Tlp::Red), progress: progress.to_owned(), description, tags }
+        Self { title, date, tlp: tlp.unwrap_or(Tlp::Red), progress: read_progress(form).to_owned(), description, tags }
     }
 
     /// Fills the form with a stored event, which is marked `tlp`, and those of its tags that can be edited.
@@ -131,6 +123,22 @@ impl EventHeader {
         if !reports.is_empty() {
             event.insert("EventReport".to_owned(), reports.into());
         }
+    }
+}
+
+/// Adds a field error if a new event's text has more than `max` characters.
+fn check_length(form: &mut FormFields, name: &'static str, text: &str, max: usize) {
+    // What was imported may be longer, and must stay correctable.
+    if text.chars().count() > max && form.optional_text("correct").is_none() {
+        form.add_error(name, format!("Shorten it to {max} characters."));
+    }
+}
+
+/// Reads MISP's analysis level from the form. The default is "Initial".
+fn read_progress(form: &FormFields) -> &'static str {
+    match PROGRESS.iter().find(|(level, _)| form.has("progress", level)) {
+        Some((level, _)) => level,
+        None => "0",
     }
 }
 

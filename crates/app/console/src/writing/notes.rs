@@ -6,6 +6,7 @@ use askama::Template;
 use axum::extract::State;
 use cresset_alerts::cases::{CaseFilter, CaseForm, NoteForm, is_case};
 use cresset_alerts::{AlertError, AlertService};
+use cresset_hub::access::Reader;
 use cresset_hub::text::mark_exercise;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render_with_status};
@@ -112,21 +113,30 @@ async fn render_note_form(alerts: Arc<AlertService>, viewer: &Viewer, form: Form
         }
 
         // Only the object is known, so the person chooses one of the open cases.
-        let filter = CaseFilter { open: true, ..CaseFilter::default() };
-        let cases = alerts.list_cases(&reader.with_red(), &filter)?.cases;
-        Ok((subject, added, cases))
+        Ok((subject, added, list_open_case_options(&alerts, reader)?))
     });
     let (subject, added, cases) = read.await?;
 
-    let cases = cases.into_iter().map(|case| {
+    let page = viewer.new_page(navigation::CASES, choose_note_title(&form, is_addition));
+    render_with_status(form.status(), &NotePage { page, form, subject, added, cases, is_addition })
+}
+
+/// Lists the open cases for a drop-down list, each with its TLP.
+fn list_open_case_options(alerts: &AlertService, reader: &Reader<'_>) -> Result<SelectOptions, PageError> {
+    let filter = CaseFilter { open: true, ..CaseFilter::default() };
+    let cases = alerts.list_cases(&reader.with_red(), &filter)?.cases;
+    let options = cases.into_iter().map(|case| {
         let title = mark_exercise(if case.title.is_empty() { &case.id } else { &case.title }, case.exercise);
         (case.id, format!("{title} ({})", case.tlp))
     });
-    let title = match (form.optional_text("replaces"), is_addition) {
+    Ok(options.collect())
+}
+
+/// Chooses the title of the note form.
+fn choose_note_title(form: &FormFields, is_addition: bool) -> &'static str {
+    match (form.optional_text("replaces"), is_addition) {
         (Some(_), _) => "Change a note",
         (None, true) => "Add to a case",
         (None, false) => "Add a note",
-    };
-    let page = viewer.new_page(navigation::CASES, title);
-    render_with_status(form.status(), &NotePage { page, form, subject, added, cases: cases.collect(), is_addition })
+    }
 }

@@ -49,29 +49,21 @@ impl PastedText {
         }
         let digest = HEXLOWER.encode(&Sha256::digest(text.as_bytes()));
 
-        // Import the text as a list. That skips values within sentences, so import again with those on their own lines.
-        let first_import = ImportedText::import(viewer, text.clone()).await;
-        let (extended, doubtful) = extract_sentence_values(&text, first_import.as_ref().ok());
-        let ImportedText { event, notes, layout } = match extended {
-            Some(extended) => ImportedText::import(viewer, extended).await?,
-            None if indicators(&text).next().is_none() => first_import.map_err(|_| no_indicator_error())?,
-            None => first_import?,
-        };
+        let (ImportedText { event, notes, layout }, doubtful) =
+            ImportedText::import_with_sentences(viewer, &text).await?;
         if iter_undeleted(&event, "Attribute").count() > ROWS_MAX {
             return Err(too_large_error(&format!("{ROWS_MAX} values")));
         }
 
-        // The form's ticks count only if they were made for this very text. Otherwise the hub proposes values.
-        let has_choices = form.has("digest", &digest);
-        let mut values = Vec::new();
-        for (number, attribute) in iter_undeleted(&event, "Attribute").enumerate() {
-            let is_for_detection = is_set(attribute, "to_ids") && !doubtful.contains(read_string(attribute, "value"));
-            let is_proposed = is_for_detection || read_string(attribute, "type") == "vulnerability";
-            values.push(FoundValue {
-                attribute: attribute.clone(),
-                is_picked: if has_choices { form.has("pick", number) } else { is_proposed },
-                is_detected: if has_choices { form.has("pick_detect", number) } else { is_for_detection },
-            });
+        let attributes = iter_undeleted(&event, "Attribute");
+        let mut values: Vec<_> = attributes.map(|attribute| FoundValue::new(attribute, &doubtful)).collect();
+
+        // The form's ticks replace the hub's proposal only if they were made for this very text.
+        if form.has("digest", &digest) {
+            for (number, value) in values.iter_mut().enumerate() {
+                value.is_picked = form.has("pick", number);
+                value.is_detected = form.has("pick_detect", number);
+            }
         }
         Ok(Some(Self { values, tags: tag_names(&event), digest, layout, notes }))
     }
@@ -97,6 +89,13 @@ impl PastedText {
 }
 
 impl FoundValue {
+    /// Wraps a MISP attribute, with the hub's proposal of whether to pick it and use it for detection.
+    fn new(attribute: &Value, doubtful: &BTreeSet<String>) -> Self {
+        let is_for_detection = is_set(attribute, "to_ids") && !doubtful.contains(read_string(attribute, "value"));
+        let is_proposed = is_for_detection || read_string(attribute, "type") == "vulnerability";
+        Self { attribute: attribute.clone(), is_picked: is_proposed, is_detected: is_for_detection }
+    }
+
     pub(super) fn kind(&self) -> &str {
         read_string(&self.attribute, "type")
     }
@@ -119,6 +118,18 @@ impl FoundValue {
 }
 
 impl ImportedText {
+    /// Imports a text, including values within sentences. Also returns the values that may not be indicators.
+    async fn import_with_sentences(viewer: &Viewer, text: &str) -> Result<(Self, BTreeSet<String>), ServiceError> {
+        // Import the text as a list. That skips values within sentences, so import again with those on their own lines.
+        let first_import = Self::import(viewer, text.to_owned()).await;
+        let (extended, doubtful) = extract_sentence_values(text, first_import.as_ref().ok());
+        let imported = match extended {
+            Some(extended) => Self::import(viewer, extended).await?,
+            None if indicators(text).next().is_none() => first_import.map_err(|_| no_indicator_error())?,
+            None => first_import?,
+        };
+        Ok((imported, doubtful))
+    }
     async fn import(viewer: &Viewer, text: String) -> Result<Self, ServiceError> {
         let publisher = &viewer.context().publisher;
         let mut query = PublishQuery {
