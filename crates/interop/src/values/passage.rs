@@ -37,9 +37,7 @@ pub fn passages<'u>(schema: &dyn Schema, unit: &'u Unit) -> Vec<Passage<'u>> {
 
     for field in unit.attributes.iter().filter(|field| field.coarser_of().is_none()) {
         let key = keys(field).next_back().unwrap_or_default();
-        // Skip the most common fields early, because looking up their roles would dominate the cost.
-        let has_no_text = field.value == "\"\"" || field.value.starts_with(['t', 'f', 'n', '[', '{']);
-        if has_no_text || matches!(key, "uuid" | "type" | "category" | "timestamp" | "distribution") {
+        if is_never_searched(field, key) {
             continue;
         }
 
@@ -60,6 +58,12 @@ pub fn passages<'u>(schema: &dyn Schema, unit: &'u Unit) -> Vec<Passage<'u>> {
         found.clear();
     }
     found
+}
+
+/// Recognises the most common fields without a passage, because looking up their roles would dominate the cost.
+fn is_never_searched(field: &Attribute, key: &str) -> bool {
+    let has_no_text = field.value == "\"\"" || field.value.starts_with(['t', 'f', 'n', '[', '{']);
+    has_no_text || matches!(key, "uuid" | "type" | "category" | "timestamp" | "distribution")
 }
 
 /// The topic kind of a MISP galaxy's clusters. Galaxies made from STIX have names that end in the STIX type.

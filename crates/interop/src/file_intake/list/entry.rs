@@ -146,16 +146,12 @@ impl ListValue {
         let titled_link = if is_defanged || hint == TypeHint::Url { None } else { strip_link_title(text) };
         let found = parse_indicator(titled_link.unwrap_or(text))?;
 
-        let type_name = match (found.type_name, hint) {
-            // Host and file names count only if they parse as dotted names.
-            ("filename" | "domain" | "hostname", _) => return None,
-            ("ssdeep", _) if text.len() < SSDEEP_BYTES_MIN => return None,
-            ("ip-dst", _) if found.value.parse().is_ok_and(is_sink_address) => return None,
-            // Windows writes `https://+/path` for where a server listens.
-            ("url", _) if text.contains("://+") || text.contains("://*") => return None,
-            ("url", _) if !text.contains("://") && !begins_with_host(text, is_defanged) => return None,
+        if is_false_match(found.type_name, &found.value, text, is_defanged) {
+            return None;
+        }
 
-            // The context makes the type more specific.
+        // The context makes the type more specific.
+        let type_name = match (found.type_name, hint) {
             ("url", _) if !is_defanged && (hint == TypeHint::Reference || titled_link.is_some()) => "link",
             ("ip-dst", TypeHint::Type("ip-src")) => "ip-src",
             ("ip-dst|port", TypeHint::Type("ip-src" | "ip-src|port")) => "ip-src|port",
@@ -211,6 +207,20 @@ impl ListValue {
             _ => "target-machine",
         };
         Self { type_name, ambiguity: None, could_be_file: false, has_unknown_role: false, ..self }
+    }
+}
+
+/// Whether a `text` only resembles an indicator of the type that it was parsed as.
+fn is_false_match(type_name: &str, value: &str, text: &str, is_defanged: bool) -> bool {
+    match type_name {
+        // Host and file names count only if they parse as dotted names.
+        "filename" | "domain" | "hostname" => true,
+        "ssdeep" => text.len() < SSDEEP_BYTES_MIN,
+        "ip-dst" => value.parse().is_ok_and(is_sink_address),
+        // Windows writes `https://+/path` for where a server listens.
+        "url" if text.contains("://") => text.contains("://+") || text.contains("://*"),
+        "url" => !begins_with_host(text, is_defanged),
+        _ => false,
     }
 }
 

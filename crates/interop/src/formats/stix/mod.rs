@@ -106,15 +106,24 @@ pub(crate) fn read_document(document: &Value<'_>) -> Result<MarkedDocument, Pars
         } else {
             result.elements.push(MarkedElement { name: name.clone(), marking: whole });
         }
-
-        for selector in markings.parts.keys().filter(|selector| !selector.is_empty()) {
-            let name = format!("{name} {}", escape_for_display(&selector::to_text(selector)));
-            result.elements.push(MarkedElement { name, marking: markings.marking_at(selector)? });
-        }
+        add_marked_properties(&mut result.elements, &name, &markings)?;
     }
 
     result.warnings = warnings;
     Ok(result)
+}
+
+/// Adds an element for each property of the object `name` that has a granular marking.
+fn add_marked_properties(
+    elements: &mut Vec<MarkedElement>,
+    name: &str,
+    markings: &ObjectMarkings,
+) -> Result<(), ParseError> {
+    for selector in markings.parts.keys().filter(|selector| !selector.is_empty()) {
+        let name = format!("{name} {}", escape_for_display(&selector::to_text(selector)));
+        elements.push(MarkedElement { name, marking: markings.marking_at(selector)? });
+    }
+    Ok(())
 }
 
 fn objects_of<'d, 'a>(document: &'d Value<'a>) -> Result<&'d [Value<'a>], ParseError> {

@@ -88,13 +88,7 @@ impl<'n, 'a> Normaliser<'n, 'a> {
         // order.
         let new_fields =
             [("uuid", new_uuid.map(|uuid| uuid.hyphenated())), ("category", new_category.map(str::to_owned))];
-        for (key, text) in &new_fields {
-            if let Some(text) = text
-                && element.get(key).is_none()
-            {
-                self.splice.prepend(element.raw, &format!("\"{key}\":\"{text}\","));
-            }
-        }
+        self.prepend_absent_fields(element, &new_fields);
 
         // The element's children derive their UUIDs from this one.
         let uuid =
@@ -103,6 +97,17 @@ impl<'n, 'a> Normaliser<'n, 'a> {
             match new_fields.iter().find(|(name, _)| *name == key) {
                 Some((_, Some(text))) => self.replace_with_string(value, text),
                 _ => self.normalise_field(element, &uuid, key, value),
+            }
+        }
+    }
+
+    /// Adds each field that has a new text, and that the element lacks, at the element's start.
+    fn prepend_absent_fields(&mut self, element: &Value<'_>, new_fields: &[(&str, Option<String>)]) {
+        for (key, text) in new_fields {
+            if let Some(text) = text
+                && element.get(key).is_none()
+            {
+                self.splice.prepend(element.raw, &format!("\"{key}\":\"{text}\","));
             }
         }
     }
@@ -140,11 +145,15 @@ impl<'n, 'a> Normaliser<'n, 'a> {
             if let Some(flag) = scalars::parse_boolean(value) {
                 self.splice.replace(value.raw, if flag { "true" } else { "false" });
             }
-            return;
+        } else if let Some(text) = Self::convert_to_text(element, key, value) {
+            self.replace_with_string(value, &text);
         }
+    }
 
+    /// Returns the string that MISP would write for a value, or `None` to leave the value as it is.
+    fn convert_to_text(element: &Value<'_>, key: &str, value: &Value<'_>) -> Option<String> {
         let is_string = value.raw.starts_with('"');
-        let text = match key {
+        match key {
             "comment" if value.raw == "null" => Some(String::new()),
             _ if value.raw == "null" => None,
             // A UUID in the usual form keeps its letter case: references to it are compared as text.
@@ -154,10 +163,6 @@ impl<'n, 'a> Normaliser<'n, 'a> {
             "value" if !is_string && has_whole_number_type(element) => Some(format_numeric_value(value)),
             _ if TEXTS.contains(&key) && !is_string => Some(value.raw.to_owned()),
             _ => None,
-        };
-
-        if let Some(text) = text {
-            self.replace_with_string(value, &text);
         }
     }
 

@@ -339,6 +339,7 @@ impl ClusterEmbedder<'_> {
         self.embed_related(&tags, earlier, &mut galaxies);
         (galaxies != original).then_some(galaxies)
     }
+
     /// Gives an element's `galaxies` the newest cluster for each of its `tags`, and removes its other `earlier` clusters.
     fn embed_tagged(&mut self, tags: &[String], earlier: &[CustomCluster], galaxies: &mut Vec<Fields>) {
         for cluster in earlier {

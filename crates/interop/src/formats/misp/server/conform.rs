@@ -184,7 +184,21 @@ fn choose_repair(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRepair 
             _ => FieldRepair::replace_with(default),
         },
 
-        // Times.
+        FieldRule::Timestamp | FieldRule::Date | FieldRule::Seen | FieldRule::LocalTime => {
+            choose_time_repair(value, rule, timestamp)
+        }
+
+        // Nested records are repaired field by field.
+        FieldRule::List(_) | FieldRule::One(_) => Valid,
+    }
+}
+
+/// Decides how to repair a date or time. The event's `timestamp` stands in for a required one that is unreadable.
+fn choose_time_repair(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRepair {
+    use FieldRepair::{Replaced, Valid};
+
+    let text = value.as_str();
+    match rule {
         FieldRule::Timestamp => match timestamps::parse_event_time(value) {
             Some(seconds) => FieldRepair::respell(value, seconds.to_string()),
             None => FieldRepair::replace_with(&timestamp.to_string()),
@@ -199,9 +213,7 @@ fn choose_repair(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRepair 
         FieldRule::LocalTime => {
             Replaced(timestamps::parse_event_time(value).map(|time| timestamps::format_without_offset(time).into()))
         }
-
-        // Nested records are repaired field by field.
-        FieldRule::List(_) | FieldRule::One(_) => Valid,
+        _ => Valid,
     }
 }
 

@@ -232,18 +232,9 @@ fn normalise_host_name(value: &str) -> Option<String> {
 
 /// The traffic patterns that detect requests for an HTTP or HTTPS URL. `None` for other schemes and invalid hosts.
 fn build_url_signatures(value: &str) -> Option<Vec<RuleSignature>> {
-    let (scheme, rest) = value.split_once("://").unwrap_or(("http", value));
-    if !["http", "https"].contains(&scheme.to_ascii_lowercase().as_str()) {
-        return None;
-    }
+    let (host, path) = split_http_url(value)?;
 
-    // Drop the fragment, which is never sent, and the port.
-    let rest = rest.split('#').next().unwrap_or_default();
-    let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
-    let host = match authority.rsplit_once(':') {
-        Some((host, port_text)) if normalise_port(port_text).is_some() => host,
-        _ => authority,
-    };
+    // The host must be a valid name or an address.
     let bare_host = host.trim_start_matches('[').trim_end_matches(']');
 
     let domain = normalise_host_name(host);
@@ -263,6 +254,21 @@ fn build_url_signatures(value: &str) -> Option<Vec<RuleSignature>> {
     let host_options = format_whole_match(&host.to_ascii_lowercase(), CaseMatch::Exact)?;
     let options = format!("http.host; {host_options}http.uri.raw; {}", format_content_option(path.as_bytes())?);
     Some(vec![RuleSignature::new_outgoing("http", "URL", options)])
+}
+
+/// Returns the host and path of an HTTP or HTTPS URL, without the port and the fragment, which is never sent.
+fn split_http_url(url: &str) -> Option<(&str, &str)> {
+    let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
+    if !["http", "https"].contains(&scheme.to_ascii_lowercase().as_str()) {
+        return None;
+    }
+
+    let rest = rest.split('#').next().unwrap_or_default();
+    let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+    match authority.rsplit_once(':') {
+        Some((host, port_text)) if normalise_port(port_text).is_some() => Some((host, path)),
+        _ => Some((authority, path)),
+    }
 }
 
 #[derive(Clone, Copy)]

@@ -122,7 +122,25 @@ fn format_cell(column: &str, event: &Fields, object: Option<&Fields>, attribute:
     let object_field = |key: &str| object.map(|object| text_field(object, key)).unwrap_or_default().to_owned();
 
     match column {
-        // The attribute's columns.
+        "object_uuid" => object_field("uuid"),
+        "object_name" => object_field("name"),
+        "object_meta_category" => object_field("meta-category"),
+
+        "event_member_org" => read_organisation_name(event, "Org"),
+        "event_source_org" => read_organisation_name(event, "Orgc"),
+        "event_tag" => Vec::from_iter(tag_names(event)).join(","),
+        "event_id" => text_field(attribute, "event_id").to_owned(),
+
+        _ => match column.strip_prefix("event_") {
+            Some(key) => text_field(event, key).to_owned(),
+            None => format_attribute_cell(column, attribute),
+        },
+    }
+}
+
+/// The text of one of the attribute's own columns. Most are named after their field.
+fn format_attribute_cell(column: &str, attribute: &Fields) -> String {
+    match column {
         "value" => {
             let value = text_field(attribute, "value");
             plain_value(text_field(attribute, "type"), value).unwrap_or_else(|| value.to_owned())
@@ -138,23 +156,7 @@ fn format_cell(column: &str, event: &Fields, object: Option<&Fields>, attribute:
             Some(flag) => u8::from(is_true(Some(flag))).to_string(),
             None => String::new(),
         },
-
-        // The object's columns.
-        "object_uuid" => object_field("uuid"),
-        "object_name" => object_field("name"),
-        "object_meta_category" => object_field("meta-category"),
-
-        // The event's columns.
-        "event_member_org" => read_organisation_name(event, "Org"),
-        "event_source_org" => read_organisation_name(event, "Orgc"),
-        "event_tag" => Vec::from_iter(tag_names(event)).join(","),
-        "event_id" => text_field(attribute, "event_id").to_owned(),
-
-        // Any other column is named after its field.
-        _ => match column.strip_prefix("event_") {
-            Some(key) => text_field(event, key).to_owned(),
-            None => text_field(attribute, column).to_owned(),
-        },
+        _ => text_field(attribute, column).to_owned(),
     }
 }
 

@@ -62,12 +62,7 @@ impl EntryMatcher {
                 (networks.len(), Self::Network(Networks::new(networks)))
             }
             ListKind::Regex => {
-                let mut expressions = Vec::new();
-                for entry in list.into_iter().take(EXPRESSIONS_MAX) {
-                    if let Some(regex) = compile_php_regex(&entry) {
-                        expressions.push((entry, regex));
-                    }
-                }
+                let expressions = compile_expressions(list);
                 (expressions.len(), Self::Expression(expressions))
             }
         };
@@ -106,6 +101,14 @@ impl EntryMatcher {
             }
         }
     }
+}
+
+/// Compiles the entries up to the limit, and leaves out the invalid ones.
+fn compile_expressions(list: Vec<String>) -> Vec<(String, Regex)> {
+    list.into_iter()
+        .take(EXPRESSIONS_MAX)
+        .filter_map(|entry| compile_php_regex(&entry).map(|regex| (entry, regex)))
+        .collect()
 }
 
 fn normalise_entry(entry: &str) -> String {

@@ -169,13 +169,8 @@ impl Node {
             return Link::to_namers(self.uuid).collect();
         }
 
-        // Its other versions. One under the same plain TLP cannot be affected, except by a corrected indicator or a
-        // stricter property.
         let class = IndexedMarkingClass::of(&self.marking);
-        let mut links = Vec::from_iter(Link::to_versions(self.uuid));
-        if !self.is_indicator() && self.strictest == self.marking && class < IndexedMarkingClass::Limited {
-            links.retain(|link| link.relation != Relation::Has(class));
-        }
+        let mut links = self.list_version_links(class);
 
         // The objects that refer to it, if their markings may be weaker.
         let weaker_classes = || {
@@ -192,6 +187,16 @@ impl Node {
             } else if self.governed_ids.contains(id) || (self.restricts_others() && self.creator != Some(*id)) {
                 links.extend(weaker_classes().map(|other| Link { id: *id, relation: Relation::Has(other) }));
             }
+        }
+        links
+    }
+
+    /// The links to this object's other versions. One under the same plain TLP cannot be affected, except by a
+    /// corrected indicator or a stricter property.
+    fn list_version_links(&self, class: IndexedMarkingClass) -> Vec<Link> {
+        let mut links = Vec::from_iter(Link::to_versions(self.uuid));
+        if !self.is_indicator() && self.strictest == self.marking && class < IndexedMarkingClass::Limited {
+            links.retain(|link| link.relation != Relation::Has(class));
         }
         links
     }
