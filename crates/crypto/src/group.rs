@@ -40,16 +40,25 @@ pub fn encrypt_group_document(
         stanzas.push(hpke_seal(&plan.key, &info, &[], secret)?);
     }
 
-    // The key encrypts nothing else, so a zero nonce is safe.
-    let mut ciphertext = document.to_padded()?;
-    let aad = Aad::from(document_aad(consortium, &document.id, document.version));
-    create_cipher(key.as_slice())?
-        .seal_in_place_append_tag(zero_nonce(), aad, &mut ciphertext)
-        .map_err(|_| GroupError::Encrypt)?;
+    let ciphertext = encrypt_padded_document(key.as_slice(), consortium, document)?;
 
     let stanzas = stanzas.iter().map(Vec::as_slice).collect();
     let sealed = SealedDocument { sealed_at, stanzas, ciphertext: &ciphertext }.to_bytes()?;
     Ok(GroupEntry { id: document.id, version: document.version, commitment: document.commitment(), document: sealed })
+}
+
+/// Pads and encrypts a document. `key` must encrypt nothing else, because the nonce is zero.
+fn encrypt_padded_document(
+    key: &[u8],
+    consortium: &ConsortiumId,
+    document: &GroupDocument,
+) -> Result<Vec<u8>, GroupError> {
+    let mut ciphertext = document.to_padded()?;
+    let aad = Aad::from(document_aad(consortium, &document.id, document.version));
+    create_cipher(key)?
+        .seal_in_place_append_tag(zero_nonce(), aad, &mut ciphertext)
+        .map_err(|_| GroupError::Encrypt)?;
+    Ok(ciphertext)
 }
 
 /// Opens a document as `recipient` with the key pair that was in force when it was encrypted. `None`: not a member.

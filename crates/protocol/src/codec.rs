@@ -333,14 +333,12 @@ impl<'a> CborValidator<'a> {
             return Err(self.violation_error(CanonicalViolation::Items));
         }
 
+        // The head gives the item's type and a number: its value, its length in bytes, or its count of members.
         let start = self.offset;
         let (major, argument) = self.read_head()?;
         match major {
             MAJOR_BYTES | MAJOR_TEXT => {
-                let body = self.read_bytes(argument)?;
-                if major == MAJOR_TEXT && std::str::from_utf8(body).is_err() {
-                    return Err(self.violation_error(CanonicalViolation::Utf8));
-                }
+                self.validate_string(major, argument)?;
                 self.copy_from(start, keep);
             }
             MAJOR_ARRAY => {
@@ -358,6 +356,15 @@ impl<'a> CborValidator<'a> {
         Ok(())
     }
 
+    /// Reads past the `len` bytes of a byte string or text string. Text must be UTF-8.
+    fn validate_string(&mut self, major: u8, len: u64) -> Result<(), CodecError> {
+        let body = self.read_bytes(len)?;
+        if major == MAJOR_TEXT && std::str::from_utf8(body).is_err() {
+            return Err(self.violation_error(CanonicalViolation::Utf8));
+        }
+        Ok(())
+    }
+
     /// Checks the entries of a CBOR map whose head was just read. Keys must be strictly ascending unsigned
     /// integers.
     ///
@@ -366,8 +373,22 @@ impl<'a> CborValidator<'a> {
     fn validate_map(&mut self, entries: u64, depth: usize, keep: bool) -> Result<(), CodecError> {
         // The map's length must exclude stripped entries, so collect the entries before writing it.
         let earlier_output = self.out.as_mut().map(std::mem::take);
-        let mut copied_count = 0u64;
+        let copied_count = self.validate_map_entries(entries, depth, keep)?;
 
+        let copied_entries = std::mem::replace(&mut self.out, earlier_output);
+        if keep
+            && let Some(out) = &mut self.out
+            && let Some(copied_entries) = copied_entries
+        {
+            minicbor::Encoder::new(&mut *out).map(copied_count).expect("writing to a Vec cannot fail");
+            out.extend_from_slice(&copied_entries);
+        }
+        Ok(())
+    }
+
+    /// Checks each key and value of a map. Returns how many entries belong in the copy.
+    fn validate_map_entries(&mut self, entries: u64, depth: usize, keep: bool) -> Result<u64, CodecError> {
+        let mut copied_count = 0;
         let mut last_key = None;
         for _ in 0..entries {
             let key_start = self.offset;
@@ -381,16 +402,7 @@ impl<'a> CborValidator<'a> {
             self.validate_item(depth + 1, keep_entry)?;
             copied_count += u64::from(keep_entry);
         }
-
-        let copied_entries = std::mem::replace(&mut self.out, earlier_output);
-        if keep
-            && let Some(out) = &mut self.out
-            && let Some(copied_entries) = copied_entries
-        {
-            minicbor::Encoder::new(&mut *out).map(copied_count).expect("writing to a Vec cannot fail");
-            out.extend_from_slice(&copied_entries);
-        }
-        Ok(())
+        Ok(copied_count)
     }
 
     /// Reads a map key, which must be an unsigned integer above `last_key`.
@@ -438,6 +450,7 @@ impl<'a> CborValidator<'a> {
             INFO_INDEFINITE => return Err(self.violation_error(CanonicalViolation::Indefinite)),
             _ => return Err(self.violation_error(CanonicalViolation::Reserved)),
         };
+
         let start = self.offset + 1;
         let Some(argument_bytes) = self.input.get(start..start + width) else {
             return Err(CodecError::NotCanonical { offset: start, fault: CanonicalViolation::Truncated });

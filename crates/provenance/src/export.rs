@@ -287,7 +287,10 @@ impl Store {
         Ok(private_filter.map(|filter| filter.withheld).unwrap_or_default())
     }
 
-    /// Writes the log leaves of tile `number` to one file, and their headers and records (openings) to a sidecar file.
+    /// Exports one tile, a block of up to `TILE_WIDTH` consecutive log entries, for an auditor.
+    ///
+    /// The Merkle leaves go to one file. The headers and the records that the leaves commit to (openings) go to a
+    /// second, the sidecar. Private records are included only if `private_filter` selects them.
     fn export_leaf_tile(
         &self,
         writer: &mut BundleWriter,
@@ -375,7 +378,10 @@ struct PrivateRecordFilter<'s, 'f> {
 }
 
 impl PrivateRecordFilter<'_, '_> {
-    /// Adds the selected private openings to `entries`, which begin at the leaf `start`.
+    /// Gives each of `entries`, which begin at index `start`, its private record (opening) if the export selects
+    /// it.
+    ///
+    /// Adds to `self.withheld` the entries whose further audit data must be left out of the export.
     fn attach_openings(
         &mut self,
         start: u64,

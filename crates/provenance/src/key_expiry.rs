@@ -38,17 +38,23 @@ impl Store {
             return Ok(0);
         }
 
+        self.destroy_audience_keys(log, &due)?;
+        Ok(due.len())
+    }
+
+    /// Deletes the keys of these audiences, and compacts their rows away.
+    fn destroy_audience_keys(&self, log: &LogId, audiences: &[AudienceId]) -> Result<()> {
         // Remember the highest serial number and which keys expired, because both are lost with the keys' rows.
         let mut batch = self.db.batch();
         batch.put(Cf::Cursor, serial_cursor_name(log), self.highest_grant_serial(log)?.0.to_be_bytes());
-        for audience in &due {
+        for audience in audiences {
             batch.delete(Cf::AudienceKey, audience_row_key(log, audience));
             batch.put(Cf::Cursor, expiry_cursor_name(log, audience), []);
         }
         batch.commit()?;
 
         self.db.compact(Cf::AudienceKey, log.as_bytes());
-        Ok(due.len())
+        Ok(())
     }
 
     /// Sets the time of destruction for keys whose life ended before `followed`. Returns those for which it has come.

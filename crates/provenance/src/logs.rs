@@ -129,8 +129,10 @@ impl Logs {
         if self.put_head_if_newer(&mut batch, id, number, head)? { batch.commit() } else { Ok(()) }
     }
 
-    /// Commits verified, contiguous leaves of a mirror, optionally with the head that proves them, in one synced batch:
-    /// leaves, headers, public openings, tiles, indexes, head, and an inbox entry for each leaf in `awaited`.
+    /// Appends verified entries, from index `first` on, to our copy of another hub's log. Returns its new size.
+    ///
+    /// One synced batch stores the entries with their tree and indexes, the signed `head` that proves them, if any, and an
+    /// inbox entry for each leaf in `awaited`, whose content is still to be received.
     ///
     /// # Errors
     /// [`StoreError::NotContiguous`]; [`StoreError::RootMismatch`] if `head` has the resulting size and another root;
@@ -149,10 +151,7 @@ impl Logs {
         let rows: Vec<&Entry> = entries.iter().collect();
         let edges = self.put_entries(&mut batch, number, first, &rows)?;
 
-        // Nothing may follow a CLOSE leaf, whether it is stored or among the new ones.
-        if self.is_closed(id)? || entries.iter().rev().skip(1).any(|entry| entry.leaf.kind == LeafKind::Close) {
-            return Err(StoreError::Closed);
-        }
+        self.check_nothing_follows_close(id, entries)?;
 
         // The head may be ahead of the leaves. Its root can be checked only if the sizes are equal.
         if let Some(head) = head {
@@ -170,6 +169,14 @@ impl Logs {
         let size = edges.size();
         self.set_edges(number, edges);
         Ok(size)
+    }
+
+    /// Fails if one of `entries` would follow a CLOSE leaf, whether that is stored or among them.
+    fn check_nothing_follows_close(&self, id: &LogId, entries: &[Entry]) -> Result<()> {
+        if self.is_closed(id)? || entries.iter().rev().skip(1).any(|entry| entry.leaf.kind == LeafKind::Close) {
+            return Err(StoreError::Closed);
+        }
+        Ok(())
     }
 
     /// Whether the last stored leaf is CLOSE. Returns `false` while that leaf is lost and being fetched again.

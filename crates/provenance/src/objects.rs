@@ -119,7 +119,8 @@ impl Objects {
         Ok(())
     }
 
-    /// Deletes payload, marking and catalog entry of an object.
+    /// Deletes the content of one version of an object and everything derived from it, and gives its record the
+    /// status `standing`. Does nothing if the version is unknown.
     pub(crate) fn clear_object_content(
         &self,
         batch: &mut Batch<'_>,
@@ -128,6 +129,7 @@ impl Objects {
     ) -> Result<()> {
         let key = self.logs.object_key(object)?;
         let Some(mut record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(()) };
+
         // `Withdrawn` would hide the whole object. A replaced copy, or a held one that claims another hub's UUID, must not do that.
         let standing = match record.standing {
             ObjectStatus::Dropped => ObjectStatus::Dropped,
@@ -135,6 +137,7 @@ impl Objects {
             _ => standing,
         };
 
+        // Note the old state for the change feed, then delete extracts, search entry, payload and details.
         let before = ChangeKind::from_record(&record);
         extracts::delete(batch, &record);
         entry::delete(batch, &key)?;

@@ -204,7 +204,10 @@ impl Store {
         Ok(StoredLogState { frontier, signed, pending })
     }
 
-    /// Atomically stores leaves with their associated data, tiles, edges and the pending head, and deletes their queue rows.
+    /// Appends a batch of entries (leaves) to this hub's log from index `first` on, in one atomic commit.
+    ///
+    /// `head` is the resulting size and root hash, which will be signed next. `intakes` are the rows of the durable
+    /// queue from which the leaves came.
     pub(crate) fn persist_flush(
         &self,
         log: &LogId,
@@ -329,7 +332,10 @@ fn put_leaf_contents(
     Ok(())
 }
 
-/// Writes the data associated with a leaf, except its object. The caller removes the leaf's statements from their queue.
+/// Stores what belongs to one entry (leaf) of this hub's log: its private record (opening), audit data, encrypted
+/// content (envelope), pending deliveries and idempotency key.
+///
+/// The caller stores the leaf's object, and removes its statements from their queue.
 pub(crate) fn put_leaf_data(
     batch: &mut Batch<'_>,
     number: LogNumber,

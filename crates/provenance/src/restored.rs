@@ -167,6 +167,7 @@ impl Store {
     /// # Errors
     /// [`crate::StoreError::UnknownLog`], [`crate::StoreError::Inconsistent`] for damaged rows.
     pub fn close_generation(&self, log: &LogId, size: TreeSize) -> Result<u64> {
+        // Read what is to be discarded: the log entries (leaves) `first..end`, and the appends that still wait.
         let number = self.logs.log_number(log)?;
         let end = self.logs.log_size(log)?;
         let first = size.min(end);
@@ -174,6 +175,7 @@ impl Store {
         let entries = self.logs.entries(log, first.0..end.0)?;
         let queued = self.load_queued_appends()?;
 
+        // All changes go into one batch. Discarded leaves must no longer be delivered to peers.
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         self.take_deliveries(&mut batch, number, LeafIndex(first.0))?;
@@ -189,6 +191,7 @@ impl Store {
         }
         discard_leaves(&mut batch, leaves)?;
 
+        // Cut back the signed heads and, if any leaves were removed, the tree.
         self.logs.truncate_heads(&mut batch, number, first)?;
         if first < end {
             self.commit_truncation(batch, number, first, end)?;
@@ -247,6 +250,7 @@ impl Store {
     /// # Errors
     /// [`crate::StoreError::UnknownLog`], [`crate::StoreError::Inconsistent`] for damaged rows.
     pub fn set_aside_unsigned(&self, log: &LogId) -> Result<u64> {
+        // The pending head marks the leaves that were stored but not yet signed.
         let number = self.logs.log_number(log)?;
         let Some(pending) = self.read_pending_head(number)? else { return Ok(0) };
         let first = pending.first;
@@ -260,6 +264,7 @@ impl Store {
         let mut undo_records: BTreeMap<LeafIndex, LeafUndoRecord> =
             pending.taken.unwrap_or_default().into_iter().map(|record| (record.index, record)).collect();
 
+        // Take each leaf out of the log together with all that was stored for it, so that it can be appended again.
         let mut leaves = Vec::with_capacity(entries.len());
         for (index, entry) in (first.0..).map(LeafIndex).zip(entries) {
             let leaf = self.take_leaf(&mut batch, number, index, entry, undo_records.remove(&index))?;
@@ -270,6 +275,7 @@ impl Store {
             }
         }
 
+        // They were accepted before anything that is queued now, so they go first.
         if !leaves.is_empty() {
             prepend_to_queue(&mut batch, leaves, queued)?;
         }
@@ -294,6 +300,7 @@ impl Store {
         let mut outcome = QueueReconciliation::default();
         let number = self.logs.log_number(log)?;
         let has_genesis = self.logs.log_size(log)? > TreeSize(0);
+
         for (row, append) in self.load_queued_appends()? {
             let Some(first) = append.leaves.first() else { continue };
             let repeats_genesis = has_genesis && first.entry.leaf.kind == LeafKind::Genesis;
@@ -307,6 +314,8 @@ impl Store {
             if !waiting.is_empty() {
                 outcome.waiting += 1;
             }
+
+            // Rewrite the row only if some of its leaves have left it.
             if waiting.len() < queued_count {
                 outcome.found += 1;
                 put_queue_row(&mut batch, row, append.urgent, waiting);
@@ -332,6 +341,7 @@ impl Store {
 
         for leaf in leaves {
             if let Some(index) = self.logs.index_of(log, &leaf.entry.leaf.hash())? {
+                // A peer's copy has restored the leaf itself, but its private data exists only in the queue.
                 put_recovered_leaf(batch, number, index, &leaf)?;
                 logged_statements.extend(leaf.statements);
             } else if repeats_genesis && leaf.entry.leaf.kind.opening_is_public() {
@@ -374,7 +384,10 @@ impl Store {
         Ok(canceller.cancelled)
     }
 
-    /// Unindexes a stored leaf and returns it in prepared form. Its envelope stays, because that is keyed by header digest.
+    /// Undoes the storing of one log entry (leaf): deletes its rows and indexes, and returns it in the form in
+    /// which it can be appended again.
+    ///
+    /// Its encrypted content (envelope) stays, because that is keyed by digest and not by position in the log.
     fn take_leaf(
         &self,
         batch: &mut Batch<'_>,

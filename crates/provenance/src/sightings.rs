@@ -83,7 +83,9 @@ pub struct Sightings {
 }
 
 impl Sightings {
-    /// Adds the sightings that are new, and returns their names. They are due for sharing until [`Sightings::settle_sightings`].
+    /// Stores sightings (reports that an indicator was observed), and returns the names of those that were added.
+    ///
+    /// Duplicates are skipped. The others are due for sharing until [`Sightings::settle_sightings`].
     pub fn add_sightings(&self, new: &[NewSighting]) -> Result<BTreeSet<SightingName>> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
@@ -106,6 +108,7 @@ impl Sightings {
             }
         }
 
+        // Commit first, and then tell readers which events have changed.
         if !added.is_empty() {
             batch.commit()?;
             let mut recent = self.lock_recent_changes();

@@ -46,8 +46,20 @@ impl Store {
         self.check_earlier_export(log, &directory.join(CHECKPOINT), &head)?;
         self.claim_export_directory(log, &directory.join(ORIGIN))?;
 
-        // The content of a file is only computed if an earlier export has not written it.
         let mut files = TileFileWriter { directory, written: 0, kept: 0, folders: BTreeSet::new() };
+        self.write_missing_tiles(&mut files, log, size)?;
+
+        // The checkpoint comes last, so that a reader finds every tile that it covers.
+        for folder in &files.folders {
+            sync_folder(folder)?;
+        }
+        write_atomically(&directory.join(CHECKPOINT), head.note.as_bytes())?;
+        sync_folder(directory)?;
+        Ok(TileExport { size, written: files.written, kept: files.kept })
+    }
+
+    /// Writes the entry bundles and hash tiles of the first `size` leaves that no earlier export has written.
+    fn write_missing_tiles(&self, files: &mut TileFileWriter<'_>, log: &LogId, size: TreeSize) -> Result<()> {
         for (number, width) in leaf_bundles(size) {
             let path = format!("tile/entries/{}", number_path(number, width));
             files.write_if_missing(&path, width, || self.encode_entry_bundle(log, number, width))?;
@@ -58,14 +70,7 @@ impl Store {
                 self.logs.tree(log)?.tile_bytes(tile.level, tile.index, width)
             })?;
         }
-
-        // The checkpoint comes last, so that a reader finds every tile that it covers.
-        for folder in &files.folders {
-            sync_folder(folder)?;
-        }
-        write_atomically(&directory.join(CHECKPOINT), head.note.as_bytes())?;
-        sync_folder(directory)?;
-        Ok(TileExport { size, written: files.written, kept: files.kept })
+        Ok(())
     }
 
     /// Encodes the first `width` leaves of the entry bundle `number`.

@@ -213,21 +213,32 @@ fn copy_rows(
     for part in MigrationPart::all() {
         let mut rows = source.read_rows(part)?.peekable();
         while rows.peek().is_some() {
-            let mut batch = Vec::new();
-            let batch_end = done.bytes + STEP_BYTES as u64;
-            while done.bytes < batch_end
-                && let Some(row) = rows.next().transpose()?
-            {
-                done.add(&row);
-                batch.push(row);
-            }
-
+            let batch = read_batch(&mut rows, &mut done)?;
             target.write_rows(part, &batch)?;
             progress(MigrationProgress { phase: MigrationPhase::Copying, part: part.name(), done });
         }
     }
 
     target.db.flush()
+}
+
+/// The key and value of one row.
+type MigratedRow = (Vec<u8>, Vec<u8>);
+
+/// Reads about [`STEP_BYTES`] of rows, and adds them to the totals in `done`.
+fn read_batch(
+    rows: &mut dyn Iterator<Item = Result<MigratedRow, StoreError>>,
+    done: &mut MigrationTotals,
+) -> Result<Vec<MigratedRow>, StoreError> {
+    let mut batch = Vec::new();
+    let batch_end = done.bytes + STEP_BYTES as u64;
+    while done.bytes < batch_end
+        && let Some(row) = rows.next().transpose()?
+    {
+        done.add(&row);
+        batch.push(row);
+    }
+    Ok(batch)
 }
 
 /// Compares the target with the source, row by row, and returns how much was compared.

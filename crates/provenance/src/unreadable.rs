@@ -77,12 +77,16 @@ impl Store {
         self.find_unreadable_in_passes(should_continue, || {})
     }
 
-    /// Like [`Store::find_unreadable`], but calls `keys_checked` before the much slower check of the payloads.
+    /// Counts the stored items that can no longer be decrypted, as [`Store::find_unreadable`] does.
+    ///
+    /// Checks their keys first, then calls `keys_checked`, and then runs the much slower check of the payloads.
+    /// Stops early if `should_continue` returns false.
     pub fn find_unreadable_in_passes(
         &self,
         should_continue: impl Fn() -> bool,
         keys_checked: impl FnOnce(),
     ) -> Result<UnreadableCounts> {
+        // A marker that the current keys can decrypt shows that an earlier check found everything readable.
         let keys = self.keys.data_keys()?;
         let marker = self.cursors.cursor(VERIFIED)?;
         let was_verified = marker.is_some_and(|marker| keys.unwrap(VERIFIED.as_bytes(), &marker).is_ok());
@@ -107,6 +111,7 @@ impl Store {
             self.check_payloads(should_continue)?;
         }
 
+        // Update the marker for the next check.
         let counts = self.unreadable();
         let is_verified = counts == UnreadableCounts::default();
         if is_verified != was_verified {

@@ -183,14 +183,16 @@ pub(super) fn encrypt(
     body: &mut dyn Write,
     make_stanzas: impl FnOnce(&HeaderParams) -> Result<Vec<Stanza>, EncryptError>,
 ) -> Result<EnvelopeHeader, EncryptError> {
-    // The first pass only hashes the content, because the salt depends on it.
+    // The content is read twice, so that it never has to fit in memory. The first pass only hashes it for the salt.
     let mut plaintext = Plaintext::new(draft.opening, draft.payload)?;
     let content_digest = plaintext.write_segments(&mut |_| Ok(()))?;
+
     // The salt also covers the key and content, so different contents get different keys even if the random generator
     // repeats (as in a virtual machine restored from a snapshot).
     let salt = domain::SALT.digest(&[random, key, content_digest.as_ref()]);
     let params = build_header_params(draft, addressing, salt, plaintext.padded_bytes());
 
+    // Derive this envelope's own key, bound to the header fields that are known so far (the prefix).
     let prefix = params.prefix();
     let keys = ObjectKey::derive(key, &params.salt, &prefix)?.derive_envelope_keys()?;
     let layout = params.layout();
@@ -211,6 +213,7 @@ pub(super) fn encrypt(
     let is_buffered = layout.segments() <= 1;
     replay_segments(plaintext, is_buffered, content_digest.as_ref(), &mut write_segment)?;
 
+    // The header commits to the key and to every byte that was written.
     let root = digester.finish()?.root();
     Ok(params.complete(keys.commitment, root)?)
 }

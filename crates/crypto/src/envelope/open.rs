@@ -81,6 +81,7 @@ pub fn open_grant<R: Read + Seek>(
     me: &HubId,
     pair: &EncryptionKeyPair,
 ) -> Result<OpenedGrant, OpenError> {
+    // Both the header and its entry in the sender's log (the leaf) must declare a key grant.
     let envelope = CheckedEnvelope::check(header, leaf, body)?;
     let params = header.terms();
     let Addressing::Grant { audience: audience_id, serial, stanzas } = params.addressing else {
@@ -99,19 +100,25 @@ pub fn open_grant<R: Read + Seek>(
         return Err(OpenError::GrantedKey);
     }
 
+    // The delivered key must open the grant itself, which has a record but no payload.
     let opened = envelope.open(&audience.object_key(header)?)?;
     if !opened.payload.is_empty() {
         return Err(OpenError::GrantPayload);
     }
 
-    // The encrypted record must agree with the public header, and list this hub as a member.
+    let share = decode_grant_share(&opened.opening, header, me)?;
+    Ok(OpenedGrant { audience, share, opening: opened.opening })
+}
+
+/// Decodes a grant's decrypted record, which must agree with the public header and list `me` as a member.
+fn decode_grant_share(opening: &Opening, header: &EnvelopeHeader, me: &HubId) -> Result<KeyGrantShare, OpenError> {
+    let params = header.terms();
     let share: KeyGrantShare =
-        codec::decode(&opened.opening.share, KeyGrantShare::BYTES_MAX).map_err(|_| OpenError::GrantShare)?;
+        codec::decode(&opening.share, KeyGrantShare::BYTES_MAX).map_err(|_| OpenError::GrantShare)?;
     if !grant_share_matches_header(&share, &params.addressing, params.suite) || !share.members.contains(me) {
         return Err(OpenError::GrantShare);
     }
-
-    Ok(OpenedGrant { audience, share, opening: opened.opening })
+    Ok(share)
 }
 
 /// Opens a direct envelope.
@@ -164,12 +171,8 @@ impl<'a, R: Read + Seek> CheckedEnvelope<'a, R> {
 
         let layout = header.terms().layout();
         let start = body.stream_position()?;
-        let len = body.seek(SeekFrom::End(0))?.saturating_sub(start);
         let expected = layout.body_bytes();
-        if len != expected {
-            return Err(LayoutError::Length { len, expected }.into());
-        }
-        body.seek(SeekFrom::Start(start))?;
+        check_body_length(&mut body, start, expected)?;
 
         // Hash the whole body, but keep in memory only what is needed to begin decrypting.
         let mut digester = layout.digester();
@@ -242,6 +245,16 @@ impl<'a, R: Read + Seek> CheckedEnvelope<'a, R> {
         let mut opened = stanzas.filter_map(|stanza| decrypt_own_stanza(pair, context, &stanza).ok());
         opened.next().ok_or(OpenError::NotAddressed)
     }
+}
+
+/// Checks that `body` has exactly `expected` bytes from `start` on, and seeks back to `start`.
+fn check_body_length(body: &mut dyn Seek, start: u64, expected: u64) -> Result<(), OpenError> {
+    let len = body.seek(SeekFrom::End(0))?.saturating_sub(start);
+    if len != expected {
+        return Err(LayoutError::Length { len, expected }.into());
+    }
+    body.seek(SeekFrom::Start(start))?;
+    Ok(())
 }
 
 /// Reads the next `len` bytes of `body`, and adds them to `digester`.

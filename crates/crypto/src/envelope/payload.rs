@@ -59,7 +59,10 @@ impl<'a> Plaintext<'a> {
         self.prefix.padded_bytes
     }
 
-    /// Passes all segments to `on_segment`, except the last (see [`Self::into_last_segment`]). Returns the digest of the content.
+    /// Cuts the plaintext (length prefix, record, payload and zero padding) into segments of a fixed size.
+    ///
+    /// Each segment goes to `on_segment`, except the last, which stays buffered for [`Self::into_last_segment`].
+    /// Returns the digest of the record and payload.
     pub(super) fn write_segments(&mut self, on_segment: &mut SegmentCallback<'_>) -> Result<Digest, EncryptError> {
         let PlaintextPrefix { length, content, padded_bytes } = &self.prefix;
         let mut writer = SegmentWriter {
@@ -71,6 +74,7 @@ impl<'a> Plaintext<'a> {
             remaining_bytes: *padded_bytes,
             on_segment,
         };
+
         writer.write_all(length)?;
         writer.write_all(content)?;
 
@@ -84,6 +88,7 @@ impl<'a> Plaintext<'a> {
         // The digest does not cover the padding.
         writer.digest_filled();
         let digest = writer.digest.clone().finish();
+
         io::copy(&mut io::repeat(0).take(writer.remaining_bytes), &mut writer)?;
         self.filled = writer.filled;
         Ok(digest)

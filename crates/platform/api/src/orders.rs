@@ -126,7 +126,10 @@ impl OperatorActionLog {
         Self { store: hub.store.clone(), log: hub.log.clone(), missed: hub.missed.clone() }
     }
 
-    /// Blocks or unblocks a hub, or stops or resumes releases.
+    /// Carries out an operator's emergency request: blocks or unblocks one peer hub, or stops or resumes all
+    /// sharing.
+    ///
+    /// Returns the restrictions that are then in force and, if one was lifted, the updates that peers have missed.
     pub fn apply_emergency_request(
         &self,
         caller: Caller,

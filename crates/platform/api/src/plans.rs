@@ -156,11 +156,7 @@ impl PlanApprovalService {
         // Check the plan as it would be with this approval, before anything is stored.
         let digest = plan.digest();
         let mut approvals = self.publisher.load_approvals(&digest)?;
-        let is_new = approvals.iter().all(|approval| approval.by.user != user);
-        if is_new {
-            approvals.push(approval.clone());
-            approvals.sort_by_key(|approval| approval.by.user);
-        }
+        let is_new = add_approval_if_new(&mut approvals, &approval);
         let approved = ApprovedPlan { file: plan, publisher: None, approvers: collect_approvers(&approvals) };
         check_plan(&approved)?;
 
@@ -228,6 +224,16 @@ impl PlanApprovalService {
             outdated: self.find_outdated_reason(plan),
         }
     }
+}
+
+/// Adds `approval` in order of user, unless that user has already approved. Returns whether it was added.
+fn add_approval_if_new(approvals: &mut Vec<PlanApproval>, approval: &PlanApproval) -> bool {
+    if approvals.iter().any(|earlier| earlier.by.user == approval.by.user) {
+        return false;
+    }
+    approvals.push(approval.clone());
+    approvals.sort_by_key(|approval| approval.by.user);
+    true
 }
 
 /// Rejects a plan that would expand to a huge response, which its run-length encoding allows. Not needed with a matching document,

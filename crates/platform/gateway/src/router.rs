@@ -32,11 +32,12 @@ pub fn build_openapi_description(gateways: impl IntoIterator<Item = OpenApi>) ->
     openapi::merge_documents([routes::public_routes().into_openapi()].into_iter().chain(gateways).chain([built_in]))
 }
 
-/// Builds the complete router of the HTTPS API.
+/// Builds the router of the HTTPS API from the built-in routes and those of each feature in `gateways`.
 pub fn router(context: &GatewayContext, tokens: Option<TokenVerifier>, gateways: &[Arc<dyn HubFeature>]) -> Router {
     let GatewayContext { hub, access, accounts, .. } = context;
     let errors = ErrorFormats(gateways.iter().filter_map(|gateway| gateway.error_format()).collect());
 
+    // Each feature brings public and protected routes, with their OpenAPI descriptions.
     let (public, public_descriptions): (Vec<Router>, Vec<OpenApi>) =
         gateways.iter().map(|gateway| gateway.clone().public_routes().split_for_parts()).unzip();
     let (protected, descriptions): (Vec<Router>, Vec<OpenApi>) =
@@ -51,21 +52,27 @@ pub fn router(context: &GatewayContext, tokens: Option<TokenVerifier>, gateways:
 
     // Everything else needs an account, even a route that does not exist.
     let state = Arc::new(BuiltInRouteState::new(context, gateways.to_vec(), description));
-    let authenticated = protected
-        .into_iter()
-        .fold(Router::from(routes::authenticated_routes()).with_state(state), Router::merge)
-        .fallback(handle_unknown_route)
-        .method_not_allowed_fallback(handle_unknown_route)
+    let authenticated = merge_protected_routes(protected, state)
         .layer(from_fn_with_state(errors.clone(), render_errors))
         .layer(from_fn_with_state(access.clone(), routes::flag_incomplete))
         .layer(from_fn_with_state(Arc::new(authenticator), authenticate));
 
+    // Callers without an account may not keep their connection open.
     let routes = Router::from(routes::public_routes())
         .with_state(access.clone())
         .merge(anonymous)
         .layer(map_response(close_connection))
         .merge(authenticated);
     add_transport_layers(routes, errors)
+}
+
+/// Joins the features' protected routes with the built-in ones, and adds the response to unknown routes.
+fn merge_protected_routes(protected: Vec<Router>, state: Arc<BuiltInRouteState>) -> Router {
+    protected
+        .into_iter()
+        .fold(Router::from(routes::authenticated_routes()).with_state(state), Router::merge)
+        .fallback(handle_unknown_route)
+        .method_not_allowed_fallback(handle_unknown_route)
 }
 
 /// Merges the routes that need no account, and limits them by the client's address.

@@ -246,7 +246,10 @@ impl SubmissionQueue {
         self.publish_submission(operator, number, query, plan).await
     }
 
-    /// Publishes a submission. `plan` is the content of a plan file, or empty; the publisher expects it in front of the document.
+    /// Publishes the queued document `number` for an operator. Also returns the object's id if it has left the
+    /// queue.
+    ///
+    /// `plan` is the content of a plan file, or empty; the publisher expects it in front of the document.
     async fn publish_submission(
         &self,
         operator: Option<u32>,
@@ -254,6 +257,7 @@ impl SubmissionQueue {
         query: PublishQuery,
         plan: Vec<u8>,
     ) -> Result<(PublishResponse, Option<ObjectUuid>), ServiceError> {
+        // One decision at a time, so that two operators cannot publish the same document.
         let _deciding = self.deciding.lock().await;
         let submission = self.get_required(number)?;
         let document = cresset_tasks::block_in_place(|| self.document(number))?;
@@ -266,9 +270,7 @@ impl SubmissionQueue {
         let response = self.publisher.publish(operator, [plan, document].concat(), query).await?;
 
         // STIX is stored even if no other hub receives it. Keep it queued, so that the operator can add a label or recipients.
-        let is_unreleased =
-            |object: &PublishedObject| object.release.is_none() || (is_stix && object.not_released.is_some());
-        if response.hold.is_none() && response.objects.iter().all(is_unreleased) {
+        if is_neither_held_nor_released(&response, is_stix) {
             return Ok((response, None));
         }
 
@@ -358,6 +360,13 @@ impl GatewayData for SubmissionQueue {
         }
         Ok(())
     }
+}
+
+/// Whether publishing has neither put the document on hold nor released any of its objects.
+fn is_neither_held_nor_released(response: &PublishResponse, is_stix: bool) -> bool {
+    let is_unreleased =
+        |object: &PublishedObject| object.release.is_none() || (is_stix && object.not_released.is_some());
+    response.hold.is_none() && response.objects.iter().all(is_unreleased)
 }
 
 /// Builds a publish request with no operator, and so no approvals. Content that no other hub may receive stays at this hub.

@@ -225,11 +225,12 @@ impl Leaf {
         out.try_into().expect("the fields above add up to LEAF_BYTES")
     }
 
-    /// Parses the canonical encoding of a leaf.
+    /// Parses a leaf: the fixed-size record that stands for one entry in a log's Merkle tree.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, LeafError> {
         let wrong_length = LeafError::Length(bytes.len());
         ensure(bytes.len() == LEAF_BYTES, wrong_length)?;
 
+        // Layout in bytes: magic (4), kind (1), reserved (1), flags (2), time (8), commitment (32), binding (32).
         let (magic, rest) = bytes.split_first_chunk::<4>().ok_or(wrong_length)?;
         let (&[code, reserved], rest) = rest.split_first_chunk().ok_or(wrong_length)?;
         let (flag_bytes, rest) = rest.split_first_chunk::<2>().ok_or(wrong_length)?;
@@ -241,13 +242,7 @@ impl Leaf {
 
         let bits = u16::from_be_bytes(*flag_bytes);
         let flags = LeafFlags::from_bits(bits);
-        let kind = match LeafKind::from_code(code) {
-            None if code == 0 => return Err(LeafError::Kind(code)),
-            Some(known) if !are_flags_valid(known, bits) => return Err(LeafError::Flags { kind: known, bits }),
-            Some(known) if flags.bits() == bits => known,
-            // A kind or flag of a later version is preserved, so that the leaf can still be verified and passed on.
-            _ => LeafKind::Unknown { code, flags: bits },
-        };
+        let kind = parse_kind(code, bits)?;
 
         Ok(Self {
             kind,
@@ -261,6 +256,17 @@ impl Leaf {
     /// Leaf hash of RFC 9162 section 2.1.1: SHA-256(0x00 || leaf).
     pub fn hash(&self) -> NodeHash {
         NodeHash(sha256(&[&[0], &self.to_bytes()]))
+    }
+}
+
+/// Returns the kind of leaf that `code` stands for, provided that the flag `bits` are valid for it.
+fn parse_kind(code: u8, bits: u16) -> Result<LeafKind, LeafError> {
+    match LeafKind::from_code(code) {
+        None if code == 0 => Err(LeafError::Kind(code)),
+        Some(known) if !are_flags_valid(known, bits) => Err(LeafError::Flags { kind: known, bits }),
+        Some(known) if LeafFlags::from_bits(bits).bits() == bits => Ok(known),
+        // A kind or flag of a later version is preserved, so that the leaf can still be verified and passed on.
+        _ => Ok(LeafKind::Unknown { code, flags: bits }),
     }
 }
 

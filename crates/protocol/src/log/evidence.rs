@@ -88,7 +88,10 @@ impl EvidenceShare {
         }
     }
 
-    /// Verifies that the two checkpoints contradict each other, and that the same `keys` signed both.
+    /// Verifies evidence that the owner of an append-only log has signed two different histories.
+    ///
+    /// The evidence holds two checkpoints (a tree size with its root hash). Both must be signed by `keys`, and they
+    /// must contradict each other.
     pub fn verify(
         &self,
         origin: &Origin,

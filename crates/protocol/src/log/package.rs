@@ -98,7 +98,10 @@ impl Package {
         Ok(package)
     }
 
-    /// Verifies that the leaves extend `frontier` consistently with the verified `checkpoint`, and each entry against its leaf.
+    /// Verifies a batch of entries from another hub's log.
+    ///
+    /// `frontier` summarises the Merkle tree of the entries that we already hold. With this batch added, the tree must be
+    /// a prefix of the one in `checkpoint`, whose signature the caller has verified.
     ///
     /// # Errors
     /// A [`PackageError`] for the first failed check. The whole package must then be discarded.
@@ -109,6 +112,7 @@ impl Package {
         frontier: &Frontier,
         checkpoint: &Checkpoint,
     ) -> Result<VerifiedPackage, PackageError> {
+        // The batch must begin where our copy ends, and stay within what was signed.
         if self.start.0 != frontier.size().0 {
             return Err(PackageError::Start { expected: frontier.size().0, found: self.start.0 });
         }
@@ -122,6 +126,7 @@ impl Package {
         }
         verify_subtree_consistency(0..end, &extended.root(), checkpoint.size, &checkpoint.root, &self.proof)?;
 
+        // Each entry's content must match its leaf.
         let mut entries = Vec::new();
         for (offset, entry) in (0..).zip(self.entries) {
             let index = LeafIndex(self.start.0 + offset);

@@ -195,19 +195,7 @@ impl Slot {
     pub fn build(start: UnixSeconds, seed: &Blinding, statements: Vec<SlotStatement>) -> Result<Self, SlotError> {
         ensure(statements.len() <= SLOT_STATEMENTS_MAX, SlotError::Count(statements.len()))?;
 
-        // Pad to a power of two with empty statements, to hide how many there are.
-        let padded_count = statements.len().next_power_of_two();
-        let mut statements = statements.into_iter();
-        let mut leaves = Vec::with_capacity(padded_count);
-        for number in 0..padded_count as u64 {
-            let salt = derive_salt(seed, number);
-            let statement = statements.next();
-            let hash = match &statement {
-                Some(statement) => statement_hash(&salt, &codec::encode(statement)),
-                None => statement_hash(&salt, &[]),
-            };
-            leaves.push((hash, salt, statement));
-        }
+        let mut leaves = salt_and_pad(seed, statements);
 
         // Sorting by salted hash hides the order in which the statements were made.
         leaves.sort_unstable_by_key(|(hash, _, _)| *hash);
@@ -244,6 +232,23 @@ impl Slot {
 
         if proven.is_empty() { Ok(None) } else { Ok(Some(proven)) }
     }
+}
+
+/// Returns each statement with its hash and salt. Empty ones pad the list to a power of two, to hide their number.
+fn salt_and_pad(seed: &Blinding, statements: Vec<SlotStatement>) -> Vec<(NodeHash, [u8; 32], Option<SlotStatement>)> {
+    let padded_count = statements.len().next_power_of_two();
+    let mut statements = statements.into_iter();
+    let mut leaves = Vec::with_capacity(padded_count);
+    for number in 0..padded_count as u64 {
+        let salt = derive_salt(seed, number);
+        let statement = statements.next();
+        let hash = match &statement {
+            Some(statement) => statement_hash(&salt, &codec::encode(statement)),
+            None => statement_hash(&salt, &[]),
+        };
+        leaves.push((hash, salt, statement));
+    }
+    leaves
 }
 
 /// A statement with its salt and its path to the slot's root.

@@ -179,7 +179,8 @@ pub(super) struct QuorumApproval {
     pub(super) vet_again: UnixSeconds,
 }
 
-/// Verifies the decisions on the request with this digest, and requires a quorum of approvals.
+/// Checks that enough officers (the people who govern membership) have approved a request, and that none has
+/// rejected it. The `roster` lists the officers, and says how many are needed.
 pub(super) fn verify_quorum_approval(
     request_digest: &[u8; 32],
     created: UnixSeconds,
@@ -192,6 +193,7 @@ pub(super) fn verify_quorum_approval(
     let mut roles = BTreeSet::new();
     let mut vet_again = UnixSeconds(u64::MAX);
     for approval in approvals {
+        // A decision must be signed, name this request, and not be older than it.
         let body = approval.verify(roster, now, verifier)?;
         let predates_request = body.issued.0.saturating_add(CLOCK_SKEW_SECONDS_MAX) < created.0;
         if body.request != *request_digest || predates_request {

@@ -179,16 +179,27 @@ impl EnrolmentRequest {
 
         // Each key signs the whole request, so that nobody can enrol another party's key.
         let digest = request_digest(&self.body);
-        let message = possession_bytes(&digest);
+        self.verify_possession(&body, manifest.value(), &digest, verifier)?;
+
+        Ok(CheckedEnrolment { body, manifest, digest })
+    }
+
+    /// Checks that the TLS key, the authentication key and the log keys have each signed the request's digest.
+    fn verify_possession(
+        &self,
+        body: &EnrolmentBody,
+        manifest: &LogManifest,
+        digest: &[u8; 32],
+        verifier: &dyn SignatureVerifier,
+    ) -> Result<(), EnrolmentError> {
+        let message = possession_bytes(digest);
         let PossessionProofs { tls, authentication, log } = &self.possession;
         let proofs = [
             ("tls", verifier.verify_p384(&body.tls_key, &message, tls)),
             ("authentication", verifier.verify_ml_dsa_65(&body.authentication_key, &message, authentication)),
-            ("log", manifest.value().keys.verify(verifier, &message, log)),
+            ("log", manifest.keys.verify(verifier, &message, log)),
         ];
-        check_possession(&proofs).map_err(EnrolmentError::Possession)?;
-
-        Ok(CheckedEnrolment { body, manifest, digest })
+        check_possession(&proofs).map_err(EnrolmentError::Possession)
     }
 }
 

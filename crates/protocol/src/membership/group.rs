@@ -63,6 +63,7 @@ pub fn plan_stanzas(
     document: &GroupDocument,
     at: UnixSeconds,
 ) -> Result<Vec<StanzaPlan>, GroupDocumentError> {
+    // Every member of the group must be a current hub that meets the group's requirements.
     let current_hubs: Vec<&HubEntry> = body.hubs.iter().filter(|hub| hub.status.in_standing()).collect();
     for member in &document.members {
         if !current_hubs.iter().any(|hub| hub.id == *member) {

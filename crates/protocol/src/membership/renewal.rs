@@ -199,6 +199,8 @@ impl RenewalRequest {
         let possession = &self.possession;
 
         let tls = verifier.verify_p384(&body.tls_key, &message, &possession.tls);
+
+        // New keys are optional, but each one that is listed needs its signature.
         let next_tls = is_absent_or_proven(&body.next_tls_key, &possession.next_tls, |key, proof| {
             verifier.verify_p384(key, &message, proof)
         });

@@ -93,14 +93,17 @@ impl ProvenLeaf {
         self.verify_consent(before, digest, verifier).map_err(|fault| RescueError::Consent { log: self.log, fault })
     }
 
-    /// Verifies that this leaf is in the current log of an active hub, and names `digest` as the successor of the
-    /// roster `before`.
+    /// Verifies one hub's vote to replace the roster (member list) `before` by the one with `digest`.
+    ///
+    /// A hub votes by writing an entry in its signed log. `self` is that entry, with the proof that it is in the
+    /// log.
     fn verify_consent(
         &self,
         before: &VerifiedRoster,
         digest: &RosterDigest,
         verifier: &dyn SignatureVerifier,
     ) -> Result<(), ProvenLeafError> {
+        // Only an active hub may vote, and only in its current log.
         let (hub, log) = before.log(&self.log).ok_or(ProvenLeafError::NotAnActiveLog)?;
         if hub.status != HubStatus::Active || hub.current_log() != Some(log) {
             return Err(ProvenLeafError::NotAnActiveLog);
@@ -113,6 +116,7 @@ impl ProvenLeaf {
         };
         let leaf = self.verify_and_decode(&before.consortium(), log, keys_at, verifier)?;
 
+        // The entry must name exactly this change of roster.
         let PublicShare::Roster(consent) = leaf.share else {
             return Err(ProvenLeafError::OtherVersion);
         };

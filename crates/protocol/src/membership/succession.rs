@@ -64,12 +64,14 @@ impl SuccessionRequest {
         now: UnixSeconds,
         verifier: &dyn SignatureVerifier,
     ) -> Result<CheckedSuccession, SuccessionError> {
+        // The manifest describes the new log: its consortium, owner, keys and predecessor.
         let manifest = LogManifest::decode(&self.manifest)?;
         let log = manifest.value();
         if log.consortium != roster.consortium() {
             return Err(SuccessionError::Consortium { expected: roster.consortium(), found: log.consortium });
         }
 
+        // Only a current member may ask, and only to continue the log that it uses now.
         let hub = match roster.hub(&log.hub) {
             Some(hub) if hub.status.in_standing() => hub,
             _ => return Err(SuccessionError::UnknownHub(log.hub)),

@@ -76,7 +76,10 @@ pub fn address_of(value: &str) -> Option<IpAddr> {
     strip_port(&text).parse().ok().map(|address: IpAddr| address.to_canonical())
 }
 
-/// Checks generalised values, such as an address's /24: each must match its original and follow it, in `CoarserForm` order.
+/// Whether the generalised values among a unit's attributes are valid.
+///
+/// An exact value, such as an IP address, may be followed by coarser forms of it, such as its /24 network. Each
+/// form must fit the exact value, and they must come in `CoarserForm` order.
 pub(crate) fn are_consistent(unit: &Unit, value_needed: ValueNeeded) -> bool {
     let mut original: Option<&Attribute> = None;
     let mut previous: Option<(&[PathStep], CoarserForm)> = None;
@@ -99,17 +102,27 @@ pub(crate) fn are_consistent(unit: &Unit, value_needed: ValueNeeded) -> bool {
         }
         previous = Some((path, form));
 
-        let matches_original = match original {
-            Some(original) if original.path == path => form.fits(&original.value, &attribute.value),
-            // A redacted copy may show the generalised value alone.
-            _ => value_needed == ValueNeeded::No,
-        };
-        if !matches_original {
+        let exact = original.filter(|original| original.path == path);
+        if !fits_original(attribute, form, exact, value_needed) {
             return false;
         }
     }
 
     true
+}
+
+/// Whether `coarser` is a valid `form` of the `original` value.
+fn fits_original(
+    coarser: &Attribute,
+    form: CoarserForm,
+    original: Option<&Attribute>,
+    value_needed: ValueNeeded,
+) -> bool {
+    match original {
+        Some(original) => form.fits(&original.value, &coarser.value),
+        // A redacted copy may show the generalised value alone.
+        None => value_needed == ValueNeeded::No,
+    }
 }
 
 /// Whether a step other than the last selects a generalised form.
@@ -147,13 +160,7 @@ fn generalise_to_network(text: &str) -> Option<String> {
     let parsed: IpAddr = address_text.parse().ok()?;
     let address = parsed.to_canonical();
 
-    let (address_bits, mut prefix_bits) = match address {
-        IpAddr::V4(_) => (32, IPV4_BITS),
-        // The /48 of a 6to4 address would reveal the whole IPv4 address in it.
-        IpAddr::V6(v6) if v6.segments().first() == Some(&0x2002) => (128, SIX_TO_FOUR_BITS),
-        IpAddr::V6(_) => (128, IPV6_BITS),
-    };
-
+    let (address_bits, mut prefix_bits) = address_and_prefix_bits(address);
     if let Some(stated_prefix) = stated_prefix {
         // The prefix length of an IPv4-mapped address does not apply to its canonical IPv4 form.
         if stated_prefix > address_bits || parsed != address {
@@ -164,6 +171,16 @@ fn generalise_to_network(text: &str) -> Option<String> {
 
     let first_address = clear_low_bits(address, u32::from(address_bits - prefix_bits));
     Some(format!("{first_address}/{prefix_bits}"))
+}
+
+/// The length of an address in bits, and how many of them its generalised form keeps.
+fn address_and_prefix_bits(address: IpAddr) -> (u8, u8) {
+    match address {
+        IpAddr::V4(_) => (32, IPV4_BITS),
+        // The /48 of a 6to4 address (2002::/16) would reveal the whole IPv4 address in it.
+        IpAddr::V6(v6) if v6.segments().first() == Some(&0x2002) => (128, SIX_TO_FOUR_BITS),
+        IpAddr::V6(_) => (128, IPV6_BITS),
+    }
 }
 
 fn clear_low_bits(address: IpAddr, bits: u32) -> IpAddr {

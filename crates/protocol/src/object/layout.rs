@@ -84,14 +84,7 @@ impl TreeLayout {
         for unit in units.iter() {
             check_unit(&unit)?;
 
-            let region_index = match markings.get(&unit.marking) {
-                Some(index) => index,
-                None => {
-                    regions.push(MarkingRegion::empty(&unit.marking)?);
-                    ensure(regions.len() <= OBJECT_MARKINGS_MAX, ObjectError::TooManyMarkings)?;
-                    markings.add(&unit.marking)
-                }
-            };
+            let region_index = find_or_add_region(&unit.marking, &mut markings, &mut regions)?;
             if let Some(region) = regions.get_mut(region_index as usize) {
                 region.reserve_leaves(&unit, &mut budget)?;
             }
@@ -111,6 +104,21 @@ impl TreeLayout {
         regions.sort_unstable_by_key(|(_, region)| region.rank);
         regions
     }
+}
+
+/// Returns the index of the region for `marking`, and adds an empty region when the marking first appears.
+fn find_or_add_region(
+    marking: &Marking,
+    markings: &mut MarkingInterner,
+    regions: &mut Vec<MarkingRegion>,
+) -> Result<u32, ObjectError> {
+    if let Some(index) = markings.get(marking) {
+        return Ok(index);
+    }
+
+    regions.push(MarkingRegion::empty(marking)?);
+    ensure(regions.len() <= OBJECT_MARKINGS_MAX, ObjectError::TooManyMarkings)?;
+    Ok(markings.add(marking))
 }
 
 /// Run-length encodes the region of each unit, as (the region's position in tree order, count).

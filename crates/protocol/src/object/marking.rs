@@ -228,7 +228,9 @@ impl Marking {
         self == other || self.merge_strictest(other) == **self
     }
 
-    /// Checks the limits of lists and texts, which a merge can exceed.
+    /// Checks that no list in these handling rules has too many members, and that no text in them is too long.
+    ///
+    /// Merging two valid markings can exceed the limits. The error names the first field that does.
     pub fn check_limits(&self) -> Result<(), MarkingError> {
         let text_lists = [
             ("purposes", &self.purposes),

@@ -122,6 +122,8 @@ impl Patch {
         let target_len = usize::try_from(self.target.bytes).ok()?;
         let mut payload = Zeroizing::new(Vec::with_capacity(target_len.min(base_payload.len() + PATCH_BYTES_MAX)));
 
+        // Between a literal head and tail, each step inserts new bytes or copies a run of units (records) from the
+        // base.
         let mut new_marking_numbers: HashMap<u32, u32> = HashMap::new();
         payload.extend_from_slice(self.head.as_slice());
         for step in &self.steps {
@@ -133,6 +135,7 @@ impl Patch {
                 }
             }
 
+            // Stop early, so that a forged patch cannot make the result grow further.
             if payload.len() > target_len {
                 return None;
             }

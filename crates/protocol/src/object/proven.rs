@@ -47,8 +47,10 @@ impl VerifiedViewCache {
         self.read_recorded(open, share, || None)
     }
 
-    /// [`VerifiedViewCache::read`] with persisted digests. On a cache miss, `recorded` must return the digest from
-    /// [`VerifiedViewCache::read_new_digested`] or [`VerifiedViewCache::note_digested`], loaded from authenticated storage.
+    /// Decodes the payload that `open` yields, and verifies it against `share` unless the same bytes were verified before.
+    ///
+    /// On a cache miss, `recorded` must return the digest from [`VerifiedViewCache::read_new_digested`] or
+    /// [`VerifiedViewCache::note_digested`], loaded from authenticated storage.
     pub fn read_recorded<R: Read>(
         &self,
         open: impl Fn() -> io::Result<R>,

@@ -17,7 +17,7 @@ use crate::object::view::read::{
     DisclosedLeafHasher, ParsedView, ProofPart, compute_root, narrow_read_error, read_checked,
 };
 use crate::object::view::seeded::{SeededLeaves, SeededPartBuilder};
-use crate::object::view::wire::{RedactedPart, SeedTreeUse, UnitOpening, ViewPayload, ViewUnit};
+use crate::object::view::wire::{FullPart, RedactedPart, SeedTreeUse, UnitOpening, ViewPayload, ViewUnit};
 
 /// Keeps the units for which `keep` returns true, and replaces the others with hashes.
 ///
@@ -62,18 +62,12 @@ fn verify_and_redact(
 ) -> Result<Vec<u8>, ViewError> {
     let view = narrow_read_error(read_checked(payload, share))?;
 
+    // Each leaf of the tree is salted, so that hidden values cannot be guessed. Copies differ in how they carry the
+    // salts.
     match &view.proof {
-        ProofPart::Full(full) => {
-            // A full copy has the seed of all salts, so the whole tree can be rebuilt.
-            let tree = AttributeTree::from_units(&view.units, full.native_digest, full.seed.clone())?;
-            let keep = |_: usize, unit: &Unit, attribute: Option<&Attribute>| keep(unit, attribute);
-            let redacted = match seed_tree {
-                SeedTreeUse::Allowed => tree.view_attributes(&keep)?,
-                SeedTreeUse::Forbidden => tree.view_without_seed_tree(&keep)?,
-            };
-            Ok(redacted.to_bytes())
-        }
+        ProofPart::Full(full) => redact_full_copy(&view, full, seed_tree, keep),
         ProofPart::Explicit(part) => {
+            // Each disclosed leaf already has its own salt, so none has to be supplied.
             let redacted = redact_further(payload, share, &part.rest, &mut |_| Ok(()), keep)?;
             Ok(encode(&redacted))
         }
@@ -88,6 +82,22 @@ fn verify_and_redact(
             Ok(encode(&redacted))
         }
     }
+}
+
+/// Redacts a full copy. It has the seed of all salts, so the whole tree can be rebuilt.
+fn redact_full_copy(
+    view: &ParsedView,
+    full: &FullPart,
+    seed_tree: SeedTreeUse,
+    keep: &dyn Fn(&Unit, Option<&Attribute>) -> bool,
+) -> Result<Vec<u8>, ViewError> {
+    let tree = AttributeTree::from_units(&view.units, full.native_digest, full.seed.clone())?;
+    let keep = |_: usize, unit: &Unit, attribute: Option<&Attribute>| keep(unit, attribute);
+    let redacted = match seed_tree {
+        SeedTreeUse::Allowed => tree.view_attributes(&keep)?,
+        SeedTreeUse::Forbidden => tree.view_without_seed_tree(&keep)?,
+    };
+    Ok(redacted.to_bytes())
 }
 
 /// Redacts a copy whose salts come from the seeds in `leaves`. The result has one explicit salt per leaf.
@@ -189,12 +199,7 @@ impl Redactor {
         let marking = source_markings.get(source.marking as usize).ok_or(ViewError::MarkingTable)?;
         let unit = source.clone().into_unit(marking.clone());
 
-        let is_selected = keep(&unit, None);
-        let attribute_flags: Vec<bool> =
-            unit.attributes.iter().map(|attribute| is_selected && keep(&unit, Some(attribute))).collect();
-
-        // A unit that loses all its attributes is removed too.
-        let is_shown = is_selected && (attribute_flags.is_empty() || attribute_flags.contains(&true));
+        let (is_shown, attribute_flags) = select_parts(&unit, keep);
         if is_shown {
             self.copy_unit(source, marking, &attribute_flags);
         }
@@ -245,4 +250,15 @@ impl Redactor {
         let redacted = Some(RedactedPart { rest });
         Ok(ViewPayload { markings: self.markings, units: self.units, full: None, redacted, seeded: None })
     }
+}
+
+/// Returns whether a unit stays in the redacted copy, and whether each of its attributes does.
+fn select_parts(unit: &Unit, keep: &dyn Fn(&Unit, Option<&Attribute>) -> bool) -> (bool, Vec<bool>) {
+    let is_selected = keep(unit, None);
+    let attribute_flags: Vec<bool> =
+        unit.attributes.iter().map(|attribute| is_selected && keep(unit, Some(attribute))).collect();
+
+    // A unit that loses all its attributes is removed too.
+    let is_shown = is_selected && (attribute_flags.is_empty() || attribute_flags.contains(&true));
+    (is_shown, attribute_flags)
 }

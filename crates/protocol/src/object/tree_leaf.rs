@@ -153,16 +153,22 @@ fn encode_leaf(out: &mut Vec<u8>, salt: &Salt, index: u64, content: &LeafContent
             encoder.array(4)?.encode(kind)?.str(type_name)?.encode(uuid)?.u32(*attributes)?.ok()
         }
         LeafContent::Attribute { marking, prefix, tail, value } => {
-            let mut encoder = Encoder::new(VecWriter(out));
-            encoder.array((prefix.len() + tail.len()) as u64)?;
-            for step in prefix.iter().chain(tail.iter()) {
-                encoder.encode(step)?;
-            }
+            encode_path(out, prefix, tail)?;
             out.extend_from_slice(marking);
             Encoder::new(VecWriter(out)).str(value)?.ok()
         }
         LeafContent::Padding => Encoder::new(VecWriter(out)).u8(PLACE_PADDING)?.null()?.null()?.ok(),
     }
+}
+
+/// Appends the steps of `prefix` and `tail` to `out`, as one CBOR array.
+fn encode_path(out: &mut Vec<u8>, prefix: &[PathStep], tail: &[PathStep]) -> LeafEncodeResult {
+    let mut encoder = Encoder::new(VecWriter(out));
+    encoder.array((prefix.len() + tail.len()) as u64)?;
+    for step in prefix.iter().chain(tail) {
+        encoder.encode(step)?;
+    }
+    Ok(())
 }
 
 /// Interior node of RFC 9162 section 2.1.1: SHA-256(0x01 || left || right).

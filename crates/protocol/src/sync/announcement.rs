@@ -112,10 +112,7 @@ impl Announcement {
     ) -> Result<VerifiedAnnouncement, AnnouncementError> {
         let message: Self = codec::decode(bytes, FRAME_BYTES_MAX)?;
         let known_log = directory.log(&message.log).ok_or(AnnouncementError::UnknownLog(message.log))?;
-        let is_over_limit = message.entries.len() > FLUSH_LEAVES_MAX || message.frontier.len() > PROOF_HASHES_MAX;
-        if message.entries.is_empty() || is_over_limit {
-            return Err(AnnouncementError::Count);
-        }
+        message.check_counts()?;
         let note = known_log.parse_note(&message.note)?;
 
         // The frontier stands for all earlier leaves. With the new ones appended, it must give the checkpoint's
@@ -131,16 +128,25 @@ impl Announcement {
         }
         ensure(after.size() == note.checkpoint.size && after.root() == note.checkpoint.root, AnnouncementError::Root)?;
 
+        // Urgent entries may bring their encrypted content along, which must match them.
         check_inline(&message.inline, message.first, &entries)?;
 
         // The signatures come last, because they cost the most.
         let checkpoint = Arc::new(known_log.verify_note(note, verifier)?);
         Ok(VerifiedAnnouncement { log: message.log, checkpoint, frontier, after, entries, inline: message.inline })
     }
+
+    /// Checks that there is at least one entry, and that entries and frontier are within their limits.
+    fn check_counts(&self) -> Result<(), AnnouncementError> {
+        let is_over_limit = self.entries.len() > FLUSH_LEAVES_MAX || self.frontier.len() > PROOF_HASHES_MAX;
+        ensure(!self.entries.is_empty() && !is_over_limit, AnnouncementError::Count)
+    }
 }
 
-/// Selects the envelopes of URGENT entries to inline, in index order and up to the size limits. `envelope` returns the bytes, or
-/// `None` if the relay rule forbids gossip.
+/// Chooses the envelopes (encrypted contents) to send along with an announcement of log entries, which saves peers
+/// a fetch. Only urgent entries qualify, in index order and up to the size limits.
+///
+/// `envelope` returns an entry's bytes, or `None` if the relay rule forbids gossip.
 pub fn choose_inline(
     first: LeafIndex,
     entries: &[Entry],
@@ -153,6 +159,8 @@ pub fn choose_inline(
         if !entry.leaf.flags.urgent || entry.header.is_none() {
             continue;
         }
+
+        // An envelope that is too large is skipped, but a full message ends the selection.
         let Some(bytes) = envelope(index, entry).filter(|bytes| bytes.len() <= INLINE_ENVELOPE_BYTES_MAX) else {
             continue;
         };

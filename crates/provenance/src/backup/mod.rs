@@ -70,6 +70,7 @@ impl Store {
         beside: &[(&str, &Path)],
         created: UnixSeconds,
     ) -> Result<BackupOutcome> {
+        // Backups share a pool of immutable files, so only one may run at a time.
         let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
         let identity = self.identity()?.ok_or(StoreError::Inconsistent { what: "identity" })?;
         let head = self.logs.head(&identity.log)?.map(|head| head.head);
@@ -80,13 +81,7 @@ impl Store {
 
         let layout = self.back_up_database_and_keys(&mut writer, name)?;
         sync_folder(&directory.join(POOL))?;
-
-        for (folder_name, folder) in beside {
-            let was_read_from_postgres = layout != LAYOUT && SHARED_FOLDERS.contains(folder_name);
-            if !was_read_from_postgres {
-                writer.add_folder(folder, folder_name)?;
-            }
-        }
+        writer.add_extra_folders(beside, layout)?;
 
         // The manifest comes last, because it marks the backup as complete.
         let manifest = BackupManifest { layout, schema: SCHEMA_VERSION, identity, head, created, files: writer.files };
@@ -171,6 +166,17 @@ struct BackupWriter<'a> {
 }
 
 impl BackupWriter<'_> {
+    /// Adds each named folder, unless a backup of this `layout` has already read it from PostgreSQL.
+    fn add_extra_folders(&mut self, folders: &[(&str, &Path)], layout: u16) -> Result<()> {
+        for (name, folder) in folders {
+            let was_read_from_postgres = layout != LAYOUT && SHARED_FOLDERS.contains(name);
+            if !was_read_from_postgres {
+                self.add_folder(folder, name)?;
+            }
+        }
+        Ok(())
+    }
+
     fn add_snapshot(&mut self, snapshot: &Path) -> Result<()> {
         self.add_folder(snapshot, "db")?;
         let has = |start: &str| self.files.iter().any(|file| file.name.starts_with(start));

@@ -221,9 +221,11 @@ impl StagedRestore {
             }
         }
 
+        // This directory is merged file by file: changed files stay, and missing ones are restored.
         outcome.kept.extend(self.list_differing_files("national")?.into_iter().map(|file| format!("national/{file}")));
         self.add_missing_files("national")?;
 
+        // The keys must be on disk before the database that needs them appears.
         self.install_data_keys(&mut outcome)?;
         sync_folder(&self.data_dir)?;
         self.install_folder("db")?;

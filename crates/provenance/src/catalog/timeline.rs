@@ -195,11 +195,9 @@ impl TimeScan<'_> {
 
     /// Returns up to `limit` further positions of objects that may match; `None` at the end of the scan.
     fn next_positions(&mut self, limit: usize) -> Result<Option<Vec<TimePosition>>> {
-        let is_candidate = |position: &TimePosition| match &self.candidates {
-            Some(uuids) => uuids.binary_search(&position.uuid).is_ok(),
-            None => true,
-        };
+        let is_candidate = |position: &TimePosition| may_match(self.candidates.as_deref(), position);
 
+        // If the candidates were few enough to be sorted in memory, take the next ones from that list.
         let rows = match &mut self.plan {
             ScanPlan::Walk(rows) => rows,
             ScanPlan::Sorted(sorted) => {
@@ -220,11 +218,12 @@ impl TimeScan<'_> {
             keys_read += 1;
 
             // Versions of one object can share a second.
-            if self.direction.is_after(position, self.last) {
-                self.last = Some(position);
-                if is_candidate(&position) {
-                    positions.push(position);
-                }
+            if !self.direction.is_after(position, self.last) {
+                continue;
+            }
+            self.last = Some(position);
+            if is_candidate(&position) {
+                positions.push(position);
             }
         }
 
@@ -238,6 +237,11 @@ impl TimeScan<'_> {
         self.catalog.count_catalog_rows(uuids.len());
         self.catalog.currents(&uuids)
     }
+}
+
+/// Whether the object at `position` is among the sorted `candidates`. Without a list, any object may match.
+fn may_match(candidates: Option<&[ObjectUuid]>, position: &TimePosition) -> bool {
+    candidates.is_none_or(|uuids| uuids.binary_search(&position.uuid).is_ok())
 }
 
 /// Reads the next key of the time index. `None` at the end of the index, or of the query's period.

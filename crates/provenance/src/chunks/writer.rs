@@ -44,7 +44,11 @@ pub(crate) struct ViewSurvey {
 }
 
 impl ViewSurvey {
-    /// Reads a stored view whose decoded units are `decoded`. `None` if it cannot be stored in chunks.
+    /// The first of two passes that store a large document in chunks: summarises each unit (record), and groups the
+    /// units into elements, which are never split between chunks.
+    ///
+    /// `stored` yields the encoded document, and `decoded` holds the same units. Returns `None` if it cannot be
+    /// stored in chunks.
     pub(crate) fn read(mut stored: impl Read, decoded: &Units) -> Result<Option<Self>> {
         // The publication metadata comes first. What was read beyond it is put back in front of the payload.
         let mut front = Vec::new();
@@ -81,8 +85,11 @@ impl ViewSurvey {
         Ok(Some(Self { front, len, proof: Zeroizing::new(proof.to_bytes()), is_full, units, elements, templates }))
     }
 
-    /// Writes the view, which `stored` yields once more. The rows reach the disk before any later synced commit, and are deleted if the
-    /// returned reference is dropped before it is committed.
+    /// Stores a document in chunks, and shares the unchanged ones with `base`, an earlier version. `stored` yields
+    /// the document's bytes.
+    ///
+    /// The rows reach the disk before any later synced commit, and are deleted if the returned reference is dropped
+    /// before it is committed.
     pub(crate) fn write(
         &self,
         db: &Arc<Db>,
@@ -111,6 +118,7 @@ impl ViewSurvey {
             return self.write(db, uuid, None, cipher, stored);
         }
 
+        // Write the new content, and then the manifest that lists all chunks of this version.
         let mut batch = db.batch();
         self.write_units(&mut batch, id, &mut manifest, &new_units, stored)?;
         self.write_proof_and_manifest(&mut batch, id, &manifest, cipher)?;
@@ -160,6 +168,8 @@ impl ViewSurvey {
             template_by_shape: HashMap::new(),
             incomplete_chunks: HashMap::new(),
         };
+
+        // `split` calls back with the bytes of each unit, in the same order as in the first pass.
         let mut summaries = self.units.iter().enumerate();
         let outcome = split(stored, |bytes| {
             let (position, summary) = summaries.next().ok_or_else(|| io::Error::other(wrong_units_error()))?;
@@ -170,6 +180,7 @@ impl ViewSurvey {
             }
         });
 
+        // The first pass parsed the same bytes, so a parse error means that they have changed.
         match outcome {
             Ok(_) => Ok(()),
             Err(ReadError::View(_)) => Err(wrong_units_error()),

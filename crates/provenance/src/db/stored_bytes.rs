@@ -75,14 +75,11 @@ impl Batch<'_> {
         Ok(())
     }
 
-    /// Stores a value at a key of `envelope` or `payload`, replacing any previous one.
+    /// Stores `value` under `key`, replacing any previous one. A small value is one row of the column family `cf`.
+    /// A large one is already stored in pieces, so only a reference to them is written.
     pub(crate) fn put_stored_bytes(&mut self, cf: Cf, key: impl AsRef<[u8]>, value: &StoredBytes) -> Result<()> {
         let reference_key = large_key(cf, &key)?;
-        let former: Option<PiecesRef> = if self.without_pieces.contains(reference_key.as_ref()) {
-            None
-        } else {
-            self.db().get_row(Cf::Large, &reference_key)?
-        };
+        let former = self.load_former_pieces(&reference_key)?;
 
         // A key has either an inline value or a reference to pieces, so writing one removes the other.
         match value {
@@ -99,6 +96,7 @@ impl Batch<'_> {
             }
         }
 
+        // Free the pieces of the value that was replaced.
         if let Some(former) = former {
             // A retried flush stores the same pieces again.
             let is_same = matches!(value, StoredBytes::Pieces(pieces) if pieces.id == former.id);
@@ -107,6 +105,14 @@ impl Batch<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Loads the reference at `reference_key`, unless a prefetch has shown that there is none.
+    fn load_former_pieces(&self, reference_key: &Key) -> Result<Option<PiecesRef>> {
+        if self.without_pieces.contains(reference_key.as_ref()) {
+            return Ok(None);
+        }
+        self.db().get_row(Cf::Large, reference_key)
     }
 
     /// Deletes the value at a key of `envelope` or `payload`, including its pieces.

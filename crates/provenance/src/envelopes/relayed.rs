@@ -60,22 +60,16 @@ impl Envelopes {
 
         let mut derived = DerivedExpiry::default();
         for (envelope, row) in envelopes.into_iter().zip(self.db.get_many(Cf::EnvelopeMeta, &digests)?) {
-            let RelayedEnvelope { digest, expires, bytes, source } = envelope;
             if let Some(row) = row
-                && self.is_stored_or_erased(&digest, &decode_row(Cf::EnvelopeMeta, &row)?, source.as_ref())?
+                && self.is_stored_or_erased(
+                    &envelope.digest,
+                    &decode_row(Cf::EnvelopeMeta, &row)?,
+                    envelope.source.as_ref(),
+                )?
             {
                 continue;
             }
-
-            // An envelope with a source is derived from its object on demand, so its bytes are not stored.
-            if source.is_some() {
-                derived.add(&digest, expires);
-            } else {
-                put_expiring_bytes(batch, digest, &bytes, expires)?;
-            }
-            let status =
-                StatusRow { holding: EnvelopeRetention::Foreign, len: bytes.len(), expires: Some(expires), source };
-            batch.put_row(Cf::EnvelopeMeta, digest, &status);
+            put_relayed_envelope(batch, envelope, &mut derived)?;
         }
 
         derived.write_row(batch);
@@ -230,6 +224,22 @@ impl Envelopes {
         let rows = self.db.scan(Cf::EnvelopeExpiry, &[], None);
         rows.take_while(|row| !matches!(row, Ok((key, _)) if key.first() == Some(&RUN)))
     }
+}
+
+/// Adds one envelope and its status to `batch`, and schedules its expiry.
+fn put_relayed_envelope(batch: &mut Batch<'_>, envelope: RelayedEnvelope, derived: &mut DerivedExpiry) -> Result<()> {
+    let RelayedEnvelope { digest, expires, bytes, source } = envelope;
+
+    // An envelope with a source is derived from its object on demand, so its bytes are not stored.
+    if source.is_some() {
+        derived.add(&digest, expires);
+    } else {
+        put_expiring_bytes(batch, digest, &bytes, expires)?;
+    }
+
+    let status = StatusRow { holding: EnvelopeRetention::Foreign, len: bytes.len(), expires: Some(expires), source };
+    batch.put_row(Cf::EnvelopeMeta, digest, &status);
+    Ok(())
 }
 
 /// Stores an envelope's bytes, and the row that schedules their deletion.

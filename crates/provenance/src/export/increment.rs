@@ -15,8 +15,10 @@ use crate::logs::{LogRecord, StoredHead};
 use crate::store::Store;
 
 impl Store {
-    /// Writes the leaves after the sizes in `exported`, and advances those sizes. Each log ends at the first checkpoint after
-    /// `leaves_max` new leaves. The backups that this hub keeps for others are never included.
+    /// Exports for an auditor the log entries (leaves) that are new since the last export.
+    ///
+    /// `exported` holds the size up to which each log was exported, and is advanced. Each log ends at the first checkpoint
+    /// after `leaves_max` new leaves. The backups that this hub keeps for others are never included.
     ///
     /// # Errors
     /// As [`Store::write_bundle`]. Discard `exported` after an error.
@@ -37,15 +39,13 @@ impl Store {
         for (record, from, newest) in heads {
             let size = newest.head.size;
             let is_own = record.id == scope.own;
-            let paths = LogPaths(record.id);
-            writer.add(&paths.checkpoint(), newest.note.as_bytes())?;
+            writer.add(&LogPaths(record.id).checkpoint(), newest.note.as_bytes())?;
 
-            // A long backlog is spread over several increments, each of which ends at a checkpoint.
-            let limit = self.logs.checkpoints(&record.id, TreeSize(from.saturating_add(leaves_max)), 1)?.pop();
-            let last = limit.filter(|limit| limit.head.size < size).unwrap_or(newest);
+            // A long backlog is spread over several increments, each of which ends at a signed checkpoint.
+            let last = self.find_increment_end(&record.id, from.saturating_add(leaves_max), newest)?;
             let end = last.head.size;
             if from < end.0 {
-                writer.add(&paths.checkpoint_at(end), last.note.as_bytes())?;
+                writer.add(&LogPaths(record.id).checkpoint_at(end), last.note.as_bytes())?;
                 self.export_new_leaves(&mut writer, &record, size, from..end.0, scope)?;
             }
 
@@ -54,6 +54,14 @@ impl Store {
         }
 
         self.export_common_files(writer, scope, logs)
+    }
+
+    /// Returns the first checkpoint from `size` on, or `newest` if that comes sooner.
+    fn find_increment_end(&self, log: &LogId, size: u64, newest: StoredHead) -> Result<StoredHead> {
+        match self.logs.checkpoints(log, TreeSize(size), 1)?.pop() {
+            Some(limit) if limit.head.size < newest.head.size => Ok(limit),
+            _ => Ok(newest),
+        }
     }
 
     /// Lists each selected log with its size in `exported` and its newest stored head.

@@ -48,13 +48,14 @@ pub(super) fn check_log(
     };
     checker.read_heads();
 
-    // The writer updates both atomically. Leaves appended later are not checked.
+    // Read the log's size and the right edge of its tree under one lock, so that they agree. Later leaves are not checked.
     let commit = store.db.lock_commit();
     let extent = apparent_log_size(store, number);
     let edges = EdgeTiles::load(&store.db, number);
     drop(commit);
     checker.expected.extents.insert(number, extent);
 
+    // Leaves are stored in bundles of a fixed size. Check them in order, until damage makes the rest unverifiable.
     for first in (0..extent).step_by(usize::try_from(BUNDLE_LEAVES).unwrap_or(usize::MAX)) {
         let can_continue = checker.check_bundle(first..extent.min(first + BUNDLE_LEAVES));
         if !can_continue {
@@ -62,6 +63,8 @@ pub(super) fn check_log(
         }
         (options.progress)(FsckProgress { part: &record.origin, done: checker.frontier.size().0, total: Some(extent) });
     }
+
+    // The rebuilt tree must end where the stored one does.
     checker.check_end_of_log(edges);
 }
 

@@ -75,7 +75,11 @@ impl Store {
         Self::repair_with(path, options, plan, None)
     }
 
-    /// Like [`Store::repair`], but also finds objects whose data key is lost, and receives them again where possible.
+    /// Repairs the closed database at `path`, and returns it open, with a report of what was found and what is
+    /// left.
+    ///
+    /// Unlike [`Store::repair`], it can use `keys` to find objects whose data key is lost, and receives them again
+    /// where possible.
     pub fn repair_with(
         path: &Path,
         options: &StoreOptions,
@@ -102,10 +106,7 @@ impl Store {
         // Then find the damage in the data, and repair it.
         let found = store.fsck(plan)?;
         if skipped {
-            lost.push(StoreFinding::for_lost_rows("newest writes"));
-            // Any commitment opening may be lost too: a later write can have preserved a leaf without its opening.
-            holes.push(UnreadableRange::whole_family(Cf::Opening));
-            holes.push(UnreadableRange::whole_family(Cf::Change));
+            record_skipped_writes(&mut lost, &mut holes);
         }
         if !holes.is_empty() || !found.findings.is_empty() {
             // Extracts may be lost, or may have lost the record through which an erasure finds them.
@@ -113,6 +114,7 @@ impl Store {
         }
         lost.extend(store.apply_remedies(plan, &found.findings, &holes)?);
 
+        // One repair can uncover further damage, so check again.
         let mut left = store.repair_until_stable(plan, &found, &mut lost)?;
         left.findings.append(&mut lost);
         Ok((store, RepairOutcome { corrected, dropped, set_aside, found, left }))
@@ -154,7 +156,8 @@ impl Store {
         Ok(report)
     }
 
-    /// Applies the remedies, and returns findings for data that is permanently lost.
+    /// Repairs the damage that a database check has found. Each of the `findings` names its remedy, and `holes` are
+    /// key ranges that could not be read. Returns findings for data that is permanently lost.
     fn apply_remedies(
         &self,
         plan: &FsckOptions<'_>,
@@ -173,12 +176,20 @@ impl Store {
             self.apply_remedy(plan, finding, &mut round)?;
         }
 
+        // Recompute the Merkle tree of each changed log, and queue the entries whose content must be received
+        // again.
         for log in &round.changed_logs {
             self.rebuild_tree_and_heads(*log, plan)?;
         }
         self.requeue_in_inbox(&round.leaves_to_receive)?;
 
         // Indexes and the change feed are derived from the repaired data, so they come last.
+        self.rebuild_derived_data(findings, holes)?;
+        Ok(round.lost)
+    }
+
+    /// Rebuilds the indexes after any damage, and the change feed if part of it was unreadable.
+    fn rebuild_derived_data(&self, findings: &[StoreFinding], holes: &[UnreadableRange]) -> Result<()> {
         if !findings.is_empty() || !holes.is_empty() {
             self.rebuild_leaf_indexes()?;
             rebuild::rebuild_indexes(&self.db)?;
@@ -187,7 +198,7 @@ impl Store {
             self.db.write(rebuild::clear_feed)?;
             rebuild::resume_feed(&self.db)?;
         }
-        Ok(round.lost)
+        Ok(())
     }
 
     /// Recomputes a log's Merkle tree from its leaves, and then its heads.
@@ -211,17 +222,22 @@ impl Store {
         range.end = range.end.min(self.stored_leaf_count(log)?);
 
         match finding.remedy {
+            // Only derived data is damaged, and the caller recomputes that for every changed log.
             RepairAction::Compute => {
                 round.changed_logs.insert(log);
             }
+
+            // The node fetches marked gaps from its peers once it runs again.
             RepairAction::Fetch => {
                 self.mark_gaps(log, &range, finding.part)?;
                 round.changed_logs.insert(log);
             }
+
             RepairAction::CutBack(size) => {
                 round.lost.extend(self.truncate_and_report_loss(plan, log, size, is_own)?);
                 round.changed_logs.insert(log);
             }
+
             // The node recovers its own envelopes (see `RepairOutcome::lost_something`), and decrypts those that lack an opening.
             RepairAction::Receive if is_own => {
                 if finding.part == StorePart::Openings {
@@ -229,6 +245,7 @@ impl Store {
                 }
             }
             RepairAction::Receive => round.leaves_to_receive.extend(range.map(|index| (log, LeafIndex(index)))),
+
             // Only the operator can restore a backup.
             RepairAction::Backup => {}
         }
@@ -334,6 +351,14 @@ impl Store {
         self.db
             .write(|batch| leaves.iter().for_each(|(log, index)| inbox::requeue(batch, Key::from_leaf(*log, *index))))
     }
+}
+
+/// Records what may be missing after the file repair has skipped writes.
+fn record_skipped_writes(lost: &mut Vec<StoreFinding>, holes: &mut Vec<UnreadableRange>) {
+    lost.push(StoreFinding::for_lost_rows("newest writes"));
+    // Any commitment opening may be lost too: a later write can have preserved a leaf without its opening.
+    holes.push(UnreadableRange::whole_family(Cf::Opening));
+    holes.push(UnreadableRange::whole_family(Cf::Change));
 }
 
 fn has_hole_in(holes: &[UnreadableRange], family: Cf) -> bool {

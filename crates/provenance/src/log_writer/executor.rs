@@ -84,6 +84,7 @@ impl WriterLoop {
         store.delete_queued_heads()?;
         let intakes = store.load_queued_appends()?;
 
+        // The state machine does no I/O. Its first commands wait in `pending_outputs` until the loop runs.
         let started = Instant::now();
         let writer_config = WriterConfig {
             origin: config.origin,
@@ -120,6 +121,7 @@ impl WriterLoop {
             halted: false,
         };
 
+        // These appends were acknowledged before the restart, so they must still reach the log.
         for (number, intake) in intakes {
             executor.resume_queued_append(number, intake);
         }
@@ -194,12 +196,14 @@ impl WriterLoop {
             Err(error) => return reply(AppendResponse::Refused(Arc::new(error))),
         }
 
+        // The append is new. Remember its keys, so that a retry finds it.
         let ticket = self.issue_ticket();
         self.tickets_by_key.extend(keys.into_iter().map(|key| (key, ticket)));
         let is_heads = leaves.iter().any(|leaf| leaf.entry.leaf.kind == LeafKind::Heads);
         let append = InFlightAppend { leaves, lane, replies: vec![reply], sent_response: None, intake: None };
         self.submit_append(ticket, append, Durability::Volatile);
 
+        // A HEADS leaf confirms other hubs' logs, and the status shows whether one is pending.
         if is_heads {
             self.heads_ticket = Some(ticket);
             // Update the status before the caller gets its response and reads it.

@@ -13,7 +13,8 @@ use crate::logs::Logs;
 use crate::schema::{Cf, Key, LogNumber, parse_trailing_number};
 
 impl Logs {
-    /// Writes leaves: each complete bundle of 256 as one row, and the remainder as one row per leaf.
+    /// Appends log entries (leaves) from index `first` on. To save rows, each complete bundle of 256 leaves is
+    /// stored as one. The leaves after the last complete bundle, the tail, have one row each.
     pub(crate) fn put_bundles(
         &self,
         batch: &mut Batch<'_>,
@@ -91,9 +92,7 @@ impl Logs {
         // A bundle that is not full yet is stored as single rows, the tail.
         let mut rows = match self.db.read(Cf::Bundle, &key, parse_bundle)? {
             Some(rows) => rows?,
-            None => {
-                self.read_tail(number, range.clone())?.iter().map(|row| StoredRow::parse(row)).collect::<Result<_>>()?
-            }
+            None => self.parse_tail(number, range.clone())?,
         };
 
         if rows.len() < count
@@ -106,11 +105,17 @@ impl Logs {
         if rows.len() == count {
             return Ok(rows);
         }
+
         // A repair marks the bundles that are being fetched again.
         if self.db.contains(Cf::Gap, &key)? {
             return Err(StoreError::Gap { first: LeafIndex(range.start), end: LeafIndex(range.end) });
         }
         Err(StoreError::Inconsistent { what: "bundle" })
+    }
+
+    /// Reads and parses the leaves in `range` that are stored as single rows.
+    fn parse_tail(&self, number: LogNumber, range: Range<u64>) -> Result<Vec<StoredRow>> {
+        self.read_tail(number, range)?.iter().map(|row| StoredRow::parse(row)).collect()
     }
 
     fn read_tail(&self, number: LogNumber, range: Range<u64>) -> Result<Vec<Vec<u8>>> {

@@ -84,7 +84,8 @@ impl Logs {
     }
 }
 
-/// Migrates the index keys of schema 1, which held whole digests: 36 bytes with a log number, 32 without.
+/// Migrates the two indexes of log entries from schema 1, whose keys held whole digests, to keys with a digest
+/// prefix. It is safe to run again after an interruption.
 pub(crate) fn shorten_index_keys(db: &Db) -> Result<()> {
     let inconsistent = || StoreError::Inconsistent { what: "index of schema version 1" };
     let mut batch = db.batch();
@@ -102,6 +103,7 @@ pub(crate) fn shorten_index_keys(db: &Db) -> Result<()> {
             batch.delete(cf, &key);
             batch.put(cf, short_key, []);
 
+            // Commit in batches, so that a large index does not have to fit in memory.
             changed += 1;
             if changed % ROWS_PER_BATCH == 0 {
                 std::mem::replace(&mut batch, db.batch()).commit()?;

@@ -78,7 +78,9 @@ impl EdgeTiles {
         Frontier::from_parts(self.size(), hashes).map_err(|_| StoreError::Inconsistent { what: "edge" })
     }
 
-    /// Truncates tiles and edges to `size` leaves.
+    /// Cuts a stored Merkle tree back to `size` leaves, and returns its new edges.
+    ///
+    /// Each stored level of the tree consists of full tiles of 256 hashes, followed by one partial tile, the edge.
     pub(crate) fn truncate(&self, db: &Db, batch: &mut Batch<'_>, log: LogNumber, size: TreeSize) -> Result<Self> {
         let mut truncated = Self { levels: Vec::with_capacity(self.levels.len()), size: size.0 };
         for (level, edge) in (0u8..).zip(&self.levels) {
@@ -97,6 +99,7 @@ impl EdgeTiles {
             };
             hashes.truncate(remaining_hashes as usize % TILE_WIDTH);
 
+            // Delete the full tiles from the new edge on, and store that edge.
             for tile in edge_tile..full_tiles {
                 batch.delete(Cf::Tile, tile_key(log, level, tile));
             }

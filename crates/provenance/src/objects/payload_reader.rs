@@ -205,10 +205,11 @@ impl Objects {
         records: &[&ObjectRecord],
         mut admit: impl FnMut(usize, &VersionDetails) -> Option<T>,
     ) -> Result<Vec<(T, Zeroizing<Vec<u8>>)>> {
+        // Unlock each record's details and key, and let the caller choose.
+        let unlocked_records = self.catalog.decrypt_details_many(records)?;
         let mut admitted = Vec::new();
         let mut row_keys = Vec::new();
-        for (number, (record, unlocked)) in records.iter().zip(self.catalog.decrypt_details_many(records)?).enumerate()
-        {
+        for (number, (record, unlocked)) in records.iter().zip(unlocked_records).enumerate() {
             let Some((details, key)) = unlocked else { continue };
             let Some(token) = admit(number, &details) else { continue };
             let cipher = self.keys.data_keys()?.piece_cipher(&key, &payload_context(&record.object))?;
@@ -216,6 +217,7 @@ impl Objects {
             admitted.push((token, record.object, cipher));
         }
 
+        // Fetch all chosen ciphertexts in one read, and return each plaintext with the value that `admit` gave.
         let rows = self.db.get_many(Cf::Payload, &row_keys)?;
         let mut payloads = Vec::new();
         for ((token, object, cipher), row) in admitted.into_iter().zip(rows) {

@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 use std::error::Error as _;
-use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -59,16 +59,7 @@ impl Connection {
 
         std::thread::Builder::new().name("postgres".into()).spawn(move || {
             let _permit = permit;
-            match PgSession::connect(config, tls) {
-                Ok(mut session) => {
-                    drop(report.send(Ok(())));
-                    // This ends when the `Connection` is dropped.
-                    for job in inbox {
-                        job(&mut session);
-                    }
-                }
-                Err(error) => drop(report.send(Err(error))),
-            }
+            connect_and_serve(config, tls, &report, inbox);
         })?;
 
         let outcome = connected.recv_timeout(CONNECT_TIMEOUT)?;
@@ -85,6 +76,24 @@ impl Connection {
         let (report, done) = channel();
         drop(self.jobs.send(Box::new(move |session| drop(report.send(job(session))))));
         done.recv_timeout(timeout)?
+    }
+}
+
+/// Connects, reports the outcome, and then runs the jobs in `inbox` until the [`Connection`] is dropped.
+fn connect_and_serve(
+    config: Config,
+    tls: MakeRustlsConnect,
+    report: &Sender<Result<(), PgSessionError>>,
+    inbox: Receiver<Job>,
+) {
+    match PgSession::connect(config, tls) {
+        Ok(mut session) => {
+            drop(report.send(Ok(())));
+            for job in inbox {
+                job(&mut session);
+            }
+        }
+        Err(error) => drop(report.send(Err(error))),
     }
 }
 

@@ -65,8 +65,15 @@ impl Pool {
             None => self.connect(server, ConnectionPurpose::Read),
         };
         let outcome = connection.and_then(|connection| Ok((connection.run(READ_TIMEOUT, job)?, connection)));
+        self.release_place(server, outcome)
+    }
 
-        // Give the place back, whatever the outcome.
+    /// Gives a place in the pool back, and keeps the connection for reuse if its job has succeeded.
+    fn release_place<T>(
+        &self,
+        server: usize,
+        outcome: Result<(T, Connection), PgSessionError>,
+    ) -> Result<T, PgSessionError> {
         let mut state = lock(&self.state);
         if let Some(position) = state.busy.iter().position(|busy| *busy == server) {
             state.busy.swap_remove(position);

@@ -71,6 +71,7 @@ impl PgWriter {
         servers: &Arc<PgServers>,
         loss: &Arc<LeaseLoss>,
     ) -> Result<Option<Arc<Self>>, PostgresError> {
+        // Take the lock on the primary. Raising the epoch, which every commit checks, shuts out any former writer.
         let session = servers.connect_to_primary()?;
         let status = check_primary(servers, &session)?;
         let synchronous_commit = if status.synchronous_commit == "remote_apply" { "remote_apply" } else { "on" };
@@ -82,12 +83,7 @@ impl PgWriter {
         let connection = pool.connect(session.server, ConnectionPurpose::Write)?;
         let commits = Mutex::new((connection, CommitCounters::new(epoch.unsigned_abs())));
 
-        let thread_loss = Arc::clone(loss);
-        let thread_renewed = Arc::clone(&renewed);
-        let renewal = std::thread::Builder::new()
-            .name("postgres-lease".into())
-            .spawn(move || keep_lock_alive(&session, epoch, &thread_loss, &thread_renewed))
-            .map_err(PgSessionError::from)?;
+        let renewal = spawn_lock_renewal(session, epoch, Arc::clone(loss), Arc::clone(&renewed))?;
 
         Ok(Some(Arc::new(Self {
             pool,
@@ -175,6 +171,17 @@ impl Drop for PgWriter {
     }
 }
 
+/// Starts the thread that keeps the lock's session alive.
+fn spawn_lock_renewal(
+    session: Connection,
+    epoch: i64,
+    loss: Arc<LeaseLoss>,
+    renewed: Arc<Mutex<Instant>>,
+) -> Result<JoinHandle<()>, PgSessionError> {
+    let thread = std::thread::Builder::new().name("postgres-lease".into());
+    Ok(thread.spawn(move || keep_lock_alive(&session, epoch, &loss, &renewed))?)
+}
+
 /// Takes the lock and returns the new epoch. Once that is replicated, so is everything that earlier writers left.
 fn lock_and_raise_epoch(
     servers: &PgServers,
@@ -201,9 +208,7 @@ fn lock_and_create_tables(
     connection: &Connection,
     level: &'static str,
 ) -> Result<Option<i32>, PgSessionError> {
-    // Every process of this hub derives the same number for the advisory lock.
-    let name_digest = digest(&SHA256, servers.application_name(ConnectionPurpose::Lock).as_bytes());
-    let lock_key = i64::from_be_bytes(name_digest.as_ref().first_chunk().copied().unwrap_or_default());
+    let lock_key = derive_lock_key(servers);
     let schema = servers.schema.clone();
     let writer_application = servers.application_name(ConnectionPurpose::Write);
 
@@ -212,6 +217,7 @@ fn lock_and_create_tables(
         let silence = SILENCE_MAX.as_millis();
         let settings = format!("SET idle_session_timeout = {silence}; SET synchronous_commit = {level}");
         session.client.batch_execute(&settings)?;
+
         let has_lock: bool = session.query_one("SELECT pg_try_advisory_lock($1)", &[&lock_key])?.try_get(0)?;
         if !has_lock {
             return Ok(None);
@@ -223,6 +229,12 @@ fn lock_and_create_tables(
         session.query(sql, &[&writer_application])?;
         layout::create_missing_tables(session, &schema).map(Some)
     })
+}
+
+/// Derives the number of the advisory lock, which is the same in every process of this hub.
+fn derive_lock_key(servers: &PgServers) -> i64 {
+    let name_digest = digest(&SHA256, servers.application_name(ConnectionPurpose::Lock).as_bytes());
+    i64::from_be_bytes(name_digest.as_ref().first_chunk().copied().unwrap_or_default())
 }
 
 /// Called after a commit, because a reload that drops the synchronous standby releases waiting commits without a warning.

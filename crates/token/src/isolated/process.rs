@@ -72,7 +72,8 @@ struct PendingCalls {
 }
 
 impl SignerProcess {
-    /// Starts a signer process and has it log in to the token.
+    /// Starts the signer, a child process that talks to the hardware token so that a faulty driver cannot crash the
+    /// hub, and has it log in with `pin`.
     pub(super) fn start(
         config: &Pkcs11Config,
         pin: &Pin,
@@ -110,6 +111,8 @@ impl SignerProcess {
             Ok(frame) => frame,
             Err(error) => return Ok(Err(error)),
         };
+
+        // The permit limits how many calls the token has to handle at once.
         let _permit = match self.permits.acquire() {
             Ok(permit) => permit,
             Err(error) => return Ok(Err(error)),

@@ -51,11 +51,7 @@ pub fn serve() -> Result<(), ServeError> {
     // A core file of this process would hold the PIN and what the module keeps of the keys.
     set_dumpable_behavior(DumpableBehavior::NotDumpable).map_err(io::Error::from)?;
 
-    let mut socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
-    socket.peer_addr().map_err(|_| ServeError::NotStartedByHub)?;
-    // Programs started by the vendor's module must not inherit the hub's socket or keep it open.
-    dup2_stdin(File::open("/dev/null")?).map_err(io::Error::from)?;
-
+    let mut socket = take_hub_socket()?;
     let request: OpenTokenRequest = minicbor::decode(&read_frame(&mut socket)?).map_err(|_| ServeError::Garbled)?;
     let config = Pkcs11Config::from(request);
 
@@ -71,6 +67,16 @@ pub fn serve() -> Result<(), ServeError> {
     let response = OpenTokenResponse { has_pq_keys: store.pq_custody() == PqCustody::Token, calls: workers };
     send_setup_response(&mut socket, encode(&response))?;
     run_workers(store, socket, workers)
+}
+
+/// Takes the connection to the hub from standard input, and puts `/dev/null` in its place.
+fn take_hub_socket() -> Result<UnixStream, ServeError> {
+    let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+    socket.peer_addr().map_err(|_| ServeError::NotStartedByHub)?;
+
+    // Programs started by the vendor's module must not inherit the hub's socket or keep it open.
+    dup2_stdin(File::open("/dev/null")?).map_err(io::Error::from)?;
+    Ok(socket)
 }
 
 /// Serves calls on `workers` threads, and returns as soon as one of them loses the hub.

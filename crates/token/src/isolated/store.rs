@@ -112,7 +112,8 @@ impl IsolatedKeyStore {
         Err(KeyStoreError::Unavailable { retry_after: self.lock_state().backoff.start_pause(Instant::now()) })
     }
 
-    /// Returns the running signer or starts a new one. Concurrent callers wait.
+    /// Returns the signer, the child process that talks to the hardware token, and restarts it if it has ended.
+    /// Concurrent callers wait.
     fn get_or_start_signer(&self) -> Result<Arc<SignerProcess>, KeyStoreError> {
         let mut state = self.lock_state();
 
@@ -129,6 +130,7 @@ impl IsolatedKeyStore {
             state.last_login = LastLogin::Unanswered;
         }
 
+        // After a failed start, fail fast until the pause is over.
         if let Some(retry_after) = state.backoff.remaining(Instant::now()) {
             return Err(state.unavailable_error(retry_after));
         }
@@ -191,6 +193,7 @@ impl SignerState {
         self.is_pin_withheld = matches!(fault, SignerStartError::Refused(KeyStoreError::LoginUnanswered));
 
         let retry_after = match fault {
+            // A refused PIN is final, because trying it again could lock the token.
             SignerStartError::RefusedWithPin(KeyStoreError::PinRefused | KeyStoreError::PinLocked) => {
                 self.is_pin_refused = true;
                 return KeyStoreError::PinRefused;

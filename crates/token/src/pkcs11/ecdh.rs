@@ -62,7 +62,8 @@ impl WrappingSecret {
         Ok((point, key))
     }
 
-    /// Derives the key for `point` with the token. `None` if the point is not on the curve.
+    /// Recomputes a wrapping key by ECDH between the token's `private_key` and `point`, the public key that was
+    /// stored with the wrapped data. Returns `None` if the point is not on the curve.
     pub(crate) fn recover_key(
         &self,
         session: &Session,
@@ -86,6 +87,7 @@ impl WrappingSecret {
             Attribute::Extractable(true),
         ];
 
+        // Let the token compute the shared secret, read it out, and remove it from the token.
         let mechanism = Mechanism::Ecdh1Derive(Ecdh1DeriveParams::new(EcKdf::null(), point));
         let object = session.derive_key(&mechanism, private_key, &template)?;
         let shared_secret = Zeroizing::new(read_attribute_bytes(session, object, AttributeType::Value)?);

@@ -62,10 +62,13 @@ impl Login {
         Self { selector, pin, state: Mutex::new(LoginTracker { logins: 0, state: LoginState::Out }) }
     }
 
-    /// Returns the slot and epoch, first logging in unless already logged in since the module was last initialised.
+    /// Logs in to the PKCS#11 token, unless a login since the module was last initialised still holds.
+    ///
+    /// Returns the token's slot, and an epoch that identifies the login so that stale handles can be recognised.
     pub(crate) fn ensure_logged_in(&self, module: &ModuleGuard<'_>) -> AttemptResult<(Slot, LoginEpoch)> {
         let mut tracker = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         match &tracker.state {
+            // A refused PIN is never sent again, because that could lock the token.
             LoginState::Refused => return Err(AttemptError::Final(KeyStoreError::PinRefused)),
             LoginState::In { epoch, slot, .. } if epoch.generation == module.generation() => {
                 return Ok((*slot, *epoch));

@@ -39,12 +39,15 @@ impl AccountAdmin {
         Self { accounts, hub }
     }
 
-    /// Adds or changes an account for the operator with this Unix user id.
+    /// Adds, changes or removes one account, and logs that the operator with Unix user id `uid` did so.
+    ///
+    /// Returns the account's summary, and its new API key if one was generated.
     pub fn apply_request(&self, uid: u32, request: AccountRequest) -> Result<AccountList> {
         let accounts = &self.accounts;
         let now = self.hub.now();
         check_requested_rights(&request)?;
 
+        // Each arm gives the wording for the log, the affected account, and any new key.
         let (action, account, key) = match request {
             AccountRequest::Add {
                 name,
@@ -96,23 +99,34 @@ impl AccountAdmin {
                 ("stripped of the alert role", self.set_alert_role(&account, false)?, None)
             }
             AccountRequest::Email { account, email } => {
-                let email = email.as_deref().map(parse_email_address).transpose()?;
-                let change = |account: &mut Account| account.email = email;
-                ("given another e-mail address", accounts.change(&parse_account_id(&account)?, change)?, None)
+                ("given another e-mail address", self.set_email(&account, email.as_deref())?, None)
             }
-            AccountRequest::Disable { account } => {
-                let change = |account: &mut Account| account.disabled = account.disabled.or(Some(now));
-                ("disabled", accounts.change(&parse_account_id(&account)?, change)?, None)
-            }
-            AccountRequest::Enable { account } => {
-                ("enabled", accounts.change(&parse_account_id(&account)?, |account| account.disabled = None)?, None)
-            }
+            AccountRequest::Disable { account } => ("disabled", self.disable_account(&account, now)?, None),
+            AccountRequest::Enable { account } => ("enabled", self.enable_account(&account)?, None),
             AccountRequest::Remove { account } => ("removed", accounts.remove(&parse_account_id(&account)?)?, None),
         };
 
         tracing::info!(account = %account.id, uid, "an account was {action}");
+
+        // Only the key's digest is stored, so this response is the one chance to read the key.
         let accounts = vec![summarise_account(&account, &self.hub.membership())];
         Ok(AccountList { accounts, key: key.map(|key| key.reveal().to_owned()), total: None })
+    }
+
+    /// Sets or removes an account's e-mail address.
+    fn set_email(&self, id: &str, email: Option<&str>) -> Result<Account> {
+        let email = email.map(parse_email_address).transpose()?;
+        self.accounts.change(&parse_account_id(id)?, |account| account.email = email)
+    }
+
+    /// Disables an account. One that is already disabled keeps its earlier date.
+    fn disable_account(&self, id: &str, now: UnixSeconds) -> Result<Account> {
+        self.accounts.change(&parse_account_id(id)?, |account| account.disabled = account.disabled.or(Some(now)))
+    }
+
+    /// Lets a disabled account be used again.
+    fn enable_account(&self, id: &str) -> Result<Account> {
+        self.accounts.change(&parse_account_id(id)?, |account| account.disabled = None)
     }
 
     /// Gives an account a new key that lasts `days`. With `at_once`, its old keys end without an overlap.
@@ -168,12 +182,14 @@ fn check_requested_rights(request: &AccountRequest) -> Result<()> {
         return Ok(());
     };
 
+    // A constituent is an outside organisation that this hub serves.
     if administers && kind != AccountKind::Constituent {
         return Err(AccountError::invalid(
             "only constituents can have an administrator: operators manage the accounts of the hub's own organisation",
         ));
     }
 
+    // Officers and auditors oversee the exchange, and take no part in it.
     let has_content_rights = publishes || contributes || cleared || need_to_know || !groups.is_empty();
     if kind == AccountKind::Officer && (has_content_rights || read_only) {
         return Err(AccountError::invalid(
@@ -185,6 +201,8 @@ fn check_requested_rights(request: &AccountRequest) -> Result<()> {
             "an auditor reads the access log and no content: give the account no other rights",
         ));
     }
+
+    // Constituents may contribute documents, but only the hub's own organisation publishes them.
     if publishes && kind == AccountKind::Constituent {
         return Err(AccountError::ConstituentPublishes);
     }

@@ -72,7 +72,10 @@ impl AccountAdmin {
     }
 }
 
-/// Applies a change. An organisation without assets sees all victim data, so only [`AssetChange::Clear`] may empty the set.
+/// Returns an organisation's assets (networks, domains and products) after applying `change` with the `given` ones.
+///
+/// Assets limit which victims' data the organisation sees. An empty set lifts that limit, so only an explicit
+/// [`AssetChange::Clear`] may produce it.
 fn apply_asset_change(
     old: Option<&Assets>,
     change: AssetChange,

@@ -41,19 +41,17 @@ impl AccountAdmin {
         })
     }
 
-    /// Adds an account with a subset of the administrator's rights.
+    /// Lets an organisation's administrator add an account to that organisation, with no more rights than their
+    /// own. Returns the account with its first API key.
     pub(crate) fn add_colleague(
         &self,
         administrator: &Account,
         request: DelegatedAccountRequest,
     ) -> Result<AccountList> {
         let now = self.hub.now();
-        if find_colleagues(&self.accounts.snapshot(), administrator).len() >= COLLEAGUES_MAX {
-            return Err(AccountError::invalid(format!(
-                "your organisation has {COLLEAGUES_MAX} accounts already: ask the hub's operators"
-            )));
-        }
+        self.check_colleague_limit(administrator)?;
 
+        // The organisation and the kind of account come from the administrator, never from the request.
         let (key, entry) = new_key(now, request.days, to_key_scope(request.read_only))?;
         let organisation = administrator.organisation.clone();
         let account = Account {
@@ -73,6 +71,16 @@ impl AccountAdmin {
 
         let account = self.accounts.add(account)?;
         Ok(self.log_and_report_change(administrator, &account, "added", Some(key.reveal().to_owned())))
+    }
+
+    /// Fails if the administrator's organisation has no room for another account.
+    fn check_colleague_limit(&self, administrator: &Account) -> Result<()> {
+        if find_colleagues(&self.accounts.snapshot(), administrator).len() >= COLLEAGUES_MAX {
+            return Err(AccountError::invalid(format!(
+                "your organisation has {COLLEAGUES_MAX} accounts already: ask the hub's operators"
+            )));
+        }
+        Ok(())
     }
 
     /// Gives an account of the administrator's organisation a new key. The administrator learns the key, so the

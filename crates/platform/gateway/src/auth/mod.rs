@@ -231,23 +231,14 @@ fn parse_basic_key(token: &str) -> Option<KeyDigest> {
 }
 
 /// Middleware that passes a request on with its [`Caller`] and [`KeyScope`] or rejects it, and logs it.
-pub(crate) async fn authenticate(State(auth): State<Arc<Authenticator>>, mut request: Request, next: Next) -> Response {
+pub(crate) async fn authenticate(State(auth): State<Arc<Authenticator>>, request: Request, next: Next) -> Response {
     let started = Instant::now();
     let info = RequestInfo::from_request(&request);
     let path = request.uri().path().to_owned();
 
     let (account, mut response) = match auth.authorise_request(&info).await {
         Ok((account, scope)) => {
-            let id = account.id;
-            // The permit limits how many requests of one account run at once.
-            let permit = auth.permits.get_or_create(id).acquire_owned().await.ok();
-            let caller = Caller::new(account, permit);
-            request.extensions_mut().insert(caller.clone());
-            request.extensions_mut().insert(scope);
-
-            // A response is replaced by an error if too many large ones are still unread.
-            let response = auth.responses.send(next.run(request).await, caller).await;
-            (id.to_string(), response.unwrap_or_else(|| auth.errors.render(&unread_responses_error(), &path)))
+            (account.id.to_string(), run_as_account(&auth, account, scope, &path, request, next).await)
         }
         Err(error) => {
             let error = add_challenge(error, &request, &path);
@@ -257,6 +248,26 @@ pub(crate) async fn authenticate(State(auth): State<Arc<Authenticator>>, mut req
 
     log_request(info, &account, started, &mut response);
     response
+}
+
+/// Runs the handler of an authorised request, within the account's limits.
+async fn run_as_account(
+    auth: &Authenticator,
+    account: Arc<Account>,
+    scope: KeyScope,
+    path: &str,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    // The permit limits how many requests of one account run at once.
+    let permit = auth.permits.get_or_create(account.id).acquire_owned().await.ok();
+    let caller = Caller::new(account, permit);
+    request.extensions_mut().insert(caller.clone());
+    request.extensions_mut().insert(scope);
+
+    // A response is replaced by an error if too many large ones are still unread.
+    let response = auth.responses.send(next.run(request).await, caller).await;
+    response.unwrap_or_else(|| auth.errors.render(&unread_responses_error(), path))
 }
 
 /// Completes a rejection with what the client needs to authenticate.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use axum::body::{Body, HttpBody};
+use axum::body::{Body, BodyDataStream, HttpBody};
 use axum::extract::Request;
 use axum::http::header::EXPECT;
 use axum::middleware::Next;
@@ -17,6 +17,9 @@ use tokio::time::timeout;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum wait for the next chunk while discarding a body.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A request body that both the route and the middleware can read.
+type SharedBody = Arc<Mutex<stream::Fuse<BodyDataStream>>>;
 
 /// Discards what the route has not read of the body, before the response is sent.
 pub async fn drain_body(request: Request, next: Next) -> Response {
@@ -30,20 +33,28 @@ pub async fn drain_body(request: Request, next: Next) -> Response {
     // The route reads through a shared handle, so that the rest of the body is still here when it returns.
     let (parts, body) = request.into_parts();
     let shared_body = Arc::new(Mutex::new(body.into_data_stream().fuse()));
-    let route_stream = stream::unfold((shared_body.clone(), is_sending.clone()), async |(shared_body, is_sending)| {
+    let route_body = build_route_body(shared_body.clone(), is_sending.clone());
+    let response = next.run(Request::from_parts(parts, route_body)).await;
+
+    if is_sending.load(Ordering::Relaxed) {
+        // A client that sends for longer loses the connection.
+        timeout(DRAIN_TIMEOUT, discard_rest(&shared_body)).await.ok();
+    }
+    response
+}
+
+/// Returns a body that reads from `shared_body`, and sets `is_sending` once it is read.
+fn build_route_body(shared_body: SharedBody, is_sending: Arc<AtomicBool>) -> Body {
+    let chunks = stream::unfold((shared_body, is_sending), async |(shared_body, is_sending)| {
         is_sending.store(true, Ordering::Relaxed);
         let chunk = shared_body.lock().await.next().await?;
         Some((chunk, (shared_body, is_sending)))
     });
-    let response = next.run(Request::from_parts(parts, Body::from_stream(route_stream.fuse()))).await;
+    Body::from_stream(chunks.fuse())
+}
 
-    if is_sending.load(Ordering::Relaxed) {
-        let discard = async {
-            let mut shared_body = shared_body.lock().await;
-            while let Ok(Some(Ok(_))) = timeout(IDLE_TIMEOUT, shared_body.next()).await {}
-        };
-        // A client that sends for longer loses the connection.
-        timeout(DRAIN_TIMEOUT, discard).await.ok();
-    }
-    response
+/// Reads and drops chunks until the body ends, fails or stalls.
+async fn discard_rest(shared_body: &SharedBody) {
+    let mut body = shared_body.lock().await;
+    while let Ok(Some(Ok(_))) = timeout(IDLE_TIMEOUT, body.next()).await {}
 }

@@ -102,6 +102,7 @@ impl ForwardingState {
         let body = Bytes::from(read_body(body, READ_BODY_BYTES_MAX).await?);
         let copy_request = || Request::from_parts(parts.clone(), Body::from(body.clone()));
 
+        // Try locally first. The view counts the writes that it refuses, which shows whether the handler tried one.
         self.ensure_view_is_current()?;
         let refused_before = self.view.refused_writes();
         let local = next.run(copy_request()).await;
@@ -113,6 +114,7 @@ impl ForwardingState {
             return Ok(local);
         }
 
+        // The local response is unusable, so only the writer can answer.
         if local.status().is_server_error() || is_streaming {
             drop(local);
             return self.writer.send(copy_request()).await;

@@ -30,7 +30,7 @@ impl ServerTlsIdentity {
         Self::parse((certificate, &read(certificate)?), (key, &read(key)?))
     }
 
-    /// Reads the self-signed certificate, or generates it.
+    /// Loads the server's self-signed TLS certificate and its key from `folder`, and generates them on first use.
     pub(super) fn load_or_generate(
         folder: &StateDirectory,
         domain: &str,
@@ -50,6 +50,7 @@ impl ServerTlsIdentity {
             }
         };
 
+        // A shared folder is kept in the database, but clients need the certificate as a file.
         let certificate = folder.read(CERTIFICATE, PEM_BYTES_MAX)?;
         if folder.is_shared() {
             copy_for_clients(&client_copy, &certificate)?;

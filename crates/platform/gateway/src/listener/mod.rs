@@ -118,8 +118,9 @@ impl Listener {
         Self { wrap: Some(Box::new(wrap)), ..self }
     }
 
-    /// Serves until it is shut down through the handle.
+    /// Serves `routes` over HTTP/1.1, with TLS if it is configured, until `handle` shuts the server down.
     pub async fn serve(self, mut routes: Router, handle: Handle<SocketAddr>) -> io::Result<()> {
+        // The timeouts keep idle or slow clients from using up the connections.
         let mut server = axum_server::from_tcp(self.socket)?
             .handle(handle)
             .first_request_timeout(FIRST_REQUEST_TIMEOUT)
@@ -136,6 +137,7 @@ impl Listener {
         }
         let service = routes.into_make_service_with_connect_info::<SocketAddr>();
 
+        // The connection limit applies with and without TLS, and before any handshake.
         let Some((tls, presented)) = self.tls else { return server.acceptor(self.connections).serve(service).await };
         let acceptor = RustlsAcceptor::new(RustlsConfig::from_config(tls)).handshake_timeout(HANDSHAKE_TIMEOUT);
         let serving = server.acceptor(acceptor.acceptor(self.connections)).serve(service);

@@ -131,24 +131,9 @@ impl OutboundClient {
         };
         let proxy_host = proxy.as_ref().and_then(|url| url.host_str().map(str::to_owned));
 
-        let mut http = Client::builder()
-            .use_preconfigured_tls(egress.tls_config()?)
-            .https_only(base.scheme() == "https")
-            .http1_only()
-            .redirect(Policy::none())
-            .referer(false)
-            // Proxy variables of the environment are ignored.
-            .no_proxy()
-            .dns_resolver(Arc::new(allow_list::AllowListResolver { allow_list: allow_list.clone(), proxy: proxy_host }))
-            .user_agent(USER_AGENT)
-            .connect_timeout(CONNECT_TIMEOUT)
-            .timeout(RESPONSE_TIMEOUT);
-
+        let resolver = allow_list::AllowListResolver { allow_list: allow_list.clone(), proxy: proxy_host };
         let is_proxied = proxy.is_some();
-        if let Some(proxy) = proxy {
-            http = http.proxy(Proxy::all(proxy).map_err(OutboundError::from_reqwest)?);
-        }
-        let http = http.build().map_err(OutboundError::from_reqwest)?;
+        let http = build_http_client(&base, egress, resolver, proxy)?;
         Ok(Self { base, allow_list, is_proxied, idle_timeout: IDLE_TIMEOUT, http })
     }
 
@@ -234,6 +219,32 @@ impl OutboundClient {
         }
         request.send().await.map_err(OutboundError::from_reqwest)
     }
+}
+
+/// Builds an HTTP client that resolves names only through `resolver`, and follows no redirects.
+fn build_http_client(
+    base: &Url,
+    egress: &EgressSettings,
+    resolver: allow_list::AllowListResolver,
+    proxy: Option<Url>,
+) -> Result<Client, OutboundError> {
+    let mut builder = Client::builder()
+        .use_preconfigured_tls(egress.tls_config()?)
+        .https_only(base.scheme() == "https")
+        .http1_only()
+        .redirect(Policy::none())
+        .referer(false)
+        // Proxy variables of the environment are ignored.
+        .no_proxy()
+        .dns_resolver(Arc::new(resolver))
+        .user_agent(USER_AGENT)
+        .connect_timeout(CONNECT_TIMEOUT)
+        .timeout(RESPONSE_TIMEOUT);
+
+    if let Some(proxy) = proxy {
+        builder = builder.proxy(Proxy::all(proxy).map_err(OutboundError::from_reqwest)?);
+    }
+    builder.build().map_err(OutboundError::from_reqwest)
 }
 
 /// Parses a server's URL, which must use one of `schemes` and have no user, query or fragment.

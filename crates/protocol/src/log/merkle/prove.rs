@@ -60,7 +60,7 @@ pub fn prove_inclusion(nodes: &dyn NodeSource, index: LeafIndex, size: TreeSize)
     prove_subtree_inclusion(nodes, index, 0..size.0)
 }
 
-/// Proof that a leaf is in the subtree.
+/// Builds the Merkle proof that the leaf at `index` is in `subtree`, a range of leaves.
 ///
 /// # Errors
 /// Not a subtree, an index outside it, or a missing node.

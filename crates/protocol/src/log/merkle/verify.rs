@@ -31,6 +31,8 @@ pub fn root_from_inclusion(
 
 /// Extracts the frontier of the leaves before `index` from the left siblings in that leaf's inclusion proof.
 ///
+/// A frontier is the list of roots of the complete subtrees that cover those leaves.
+///
 /// # Errors
 /// The index, size or number of hashes is invalid. The hashes are not verified; use [`root_from_inclusion`] for that.
 pub fn frontier_before(index: LeafIndex, size: TreeSize, proof: &[NodeHash]) -> Result<Frontier, MerkleError> {

@@ -8,8 +8,10 @@ use crate::ids::TreeSize;
 use crate::limits::{FLUSH_BYTES_MAX, FLUSH_LEAVES_MAX, WRITER_OUTSTANDING_MAX, WRITER_URGENT_RESERVE};
 
 impl Writer {
-    /// Adds a caller's leaves to the queue for the next flush. Refuses them at once if they cannot fit in one
-    /// flush, or if too many leaves already await a signature.
+    /// Queues a caller's log entries (leaves) for the next flush, which stores and signs them as a batch.
+    ///
+    /// Refuses them at once if they cannot fit in one flush, or if too many leaves already await a signature.
+    /// Answers and I/O commands go to `out`.
     pub(super) fn append(
         &mut self,
         now: WriterTime,
@@ -28,7 +30,21 @@ impl Writer {
             return out.push(LogWriterOutput::Answer { ticket, answer: AppendOutcome::Busy });
         }
 
-        let state = match durability {
+        let state = self.choose_initial_state(ticket, durability, out);
+
+        let answered = durability == Durability::Queued;
+        self.track_pending(ticket, PendingAppend { since: now.millis, leaves, state, answered });
+        self.lanes.push(now, append);
+    }
+
+    /// Returns the state in which an accepted append begins, and asks for it to be stored if it cannot be signed yet.
+    fn choose_initial_state(
+        &self,
+        ticket: AppendTicket,
+        durability: Durability,
+        out: &mut Vec<LogWriterOutput>,
+    ) -> AppendState {
+        match durability {
             Durability::Queued => AppendState::Queued,
             Durability::Volatile if self.gate.is_open() => AppendState::Volatile,
             Durability::Volatile => {
@@ -36,11 +52,7 @@ impl Writer {
                 out.push(LogWriterOutput::Queue(ticket));
                 AppendState::Queueing
             }
-        };
-
-        let answered = durability == Durability::Queued;
-        self.track_pending(ticket, PendingAppend { since: now.millis, leaves, state, answered });
-        self.lanes.push(now, append);
+        }
     }
 
     /// Registers an append that awaits its signature.

@@ -91,7 +91,9 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Creates a writer and returns it with its initial commands.
+    /// Creates the state machine that appends to this hub's signed log, from the stored state in `resume`.
+    ///
+    /// The writer does no I/O itself, so it also returns the first commands for the caller to execute.
     pub fn start(config: WriterConfig, resume: WriterResumeState, now: WriterTime) -> (Self, Vec<LogWriterOutput>) {
         let gate = StartupGate::new(&config, &resume, now);
 
@@ -126,21 +128,26 @@ impl Writer {
         (writer, out)
     }
 
-    /// Handles one event and returns the resulting commands, in execution order.
+    /// Advances the log writer by one event, and returns the I/O commands that the caller must execute, in order.
     pub fn step(&mut self, now: WriterTime, input: LogWriterInput) -> Vec<LogWriterOutput> {
         let mut out = Vec::new();
         let is_append = matches!(input, LogWriterInput::Append { .. });
 
         match input {
+            // New entries from callers.
             LogWriterInput::Append { ticket, lane, leaves, announced_bytes, durability } => {
                 self.append(now, QueuedAppend { ticket, lane, leaves, announced_bytes }, durability, &mut out);
             }
             LogWriterInput::Queued(ticket) => self.finish_queueing(ticket, true, &mut out),
+
+            // Progress of the batch that is being stored and signed (the flush).
             LogWriterInput::Persisted(head) => self.handle_persisted(head, &mut out),
             LogWriterInput::Fenced(head) => self.handle_fenced(now, head, &mut out),
             LogWriterInput::Signed(note) => self.handle_signed(now, note, &mut out),
             LogWriterInput::NotePersisted(head) => self.handle_note_persisted(head, &mut out),
             LogWriterInput::Failed(step) => self.handle_failure(now, step, &mut out),
+
+            // The start-up gate, which blocks signing until peers confirm that our copy of the log is current.
             LogWriterInput::PeerHead { hub, view } => self.handle_peer_head(now, hub, view, &mut out),
             LogWriterInput::PeersAsked => {
                 if let Some(reason) = self.gate.check_confirmations() {
@@ -148,6 +155,7 @@ impl Writer {
                 }
             }
             LogWriterInput::Override => self.open_gate(now, GateOpenReason::Override, &mut out),
+
             LogWriterInput::Convicted => self.halt(&mut out),
             LogWriterInput::Tick => self.handle_tick(now, &mut out),
         }

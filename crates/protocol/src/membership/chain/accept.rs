@@ -83,9 +83,11 @@ impl RosterChain {
         Ok(RosterAcceptance::Newer(roster))
     }
 
-    /// Handles a roster whose body the chain already holds, and adopts its rescue proof if the stored copy has none.
+    /// Handles a roster (a signed member list) whose body the chain already holds.
     ///
-    /// Otherwise thieves of the officers' keys could sign the rescue's body and then discard it through a conflict.
+    /// This changes nothing, unless the new copy adds a rescue proof: the consent of the root key and most hubs,
+    /// which outranks the officers' signatures. The proof is then adopted. Otherwise thieves of the officers' keys
+    /// could sign the rescue's body and then discard it through a conflict.
     fn accept_known_roster(
         &mut self,
         known: &VerifiedRoster,
@@ -103,6 +105,7 @@ impl RosterChain {
             return Ok(RosterAcceptance::Known);
         };
 
+        // Verify the proof before anything changes, then put the new copy in place of the stored one.
         let rescued = Arc::new(self.verify_candidate(signed, now, verifier)?);
         self.drop_quorum_signed_successors(index);
         if let Some(siblings) = self.later.get_mut(index) {

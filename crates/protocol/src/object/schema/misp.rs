@@ -16,7 +16,10 @@ const WRAPPER: &str = "Event";
 const PROPOSAL: &str = "ShadowAttribute";
 
 impl Schema for MispSchema {
-    /// Derives a field's roles from the JSON keys on its path, and from the type of its unit.
+    /// Classifies one field of a MISP document for the sharing policy, for example as free text or as public.
+    ///
+    /// Roles are flags. Each rule adds some, from the JSON keys on the field's path or the type of the record
+    /// (unit) that holds it.
     fn roles(&self, unit: &Unit, field: &Attribute) -> FieldRoles {
         // A generalised value has the roles of its original.
         let path = match field.coarser_of() {
@@ -24,6 +27,7 @@ impl Schema for MispSchema {
             None => field.path.as_slice(),
         };
 
+        // A field inherits the roles of every key above it.
         let mut roles = FieldRoles::PLAIN;
         let mut last_key = "";
         let mut is_under_meta = false;
@@ -33,6 +37,7 @@ impl Schema for MispSchema {
             is_under_meta |= key == "meta";
         }
 
+        // The remaining rules look at the field itself.
         let ends_with_key = matches!(path.last(), Some(PathStep::Key(_)));
         let is_text_type = matches!(unit.type_name.as_str(), "comment" | "text" | "other" | "email-body");
         roles

@@ -153,6 +153,7 @@ fn apply_attribute_delta(
     prefix: &Path,
     unchanged_steps: usize,
 ) -> Result<(), decode::Error> {
+    // The tag says which of path and value have changed. Only those follow in the encoding.
     let tag = decoder.u8()?;
 
     if tag == DIFFERENT_PATH {

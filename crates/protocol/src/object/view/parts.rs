@@ -200,8 +200,10 @@ pub struct JoinedView<I> {
 }
 
 impl<I> JoinedView<I> {
-    /// Fills the buffer with the next unit, or with the end of the payload if there is none.
+    /// Produces the next bytes of a payload that is being put together from its separately stored units (records)
+    /// and proof. `unit` is the next stored unit, or `None` after the last.
     fn refill_buffer(&mut self, unit: Option<&[u8]>) -> Result<(), ViewError> {
+        // There must be exactly as many units as the proof states.
         let expects_unit = self.next < self.proof.units;
         ensure(unit.is_some() == expects_unit, ViewError::UnitCount)?;
 

@@ -223,9 +223,10 @@ fn read_markings(payload: &mut CborItemReader<impl Read>) -> Result<Vec<Marking>
     (0..number).map(|_| payload.decode_item()).collect()
 }
 
-/// Reads a payload's array of units within the size limits, and calls `visit` with each.
+/// Reads a payload's units (the records of a document) within the size limits, and calls `visit` with each.
 ///
-/// Also checks that the table `markings` is canonical: its entries are distinct, all used, and in order of first use.
+/// A unit refers to its handling rules by an index into `markings`. That table must be canonical: its entries are
+/// distinct, all used, and in order of first use.
 fn read_units(
     payload: &mut CborItemReader<impl Read>,
     markings: &[Marking],
@@ -254,13 +255,17 @@ fn read_units(
         shapes.push(UnitShape { marking_number: unit.marking, disclosed_attributes: unit.leaves.len() as u32 });
         units.push(unit.into_unit(marking));
     }
-    ensure(!units.is_empty(), ViewError::Empty)?;
 
+    ensure(!units.is_empty(), ViewError::Empty)?;
+    check_marking_table(markings, markings_used)?;
+    Ok((units, shapes))
+}
+
+/// Checks that the table of markings has no unused and no repeated entry.
+fn check_marking_table(markings: &[Marking], markings_used: u32) -> Result<(), ViewError> {
     let distinct: BTreeSet<&Marking> = markings.iter().collect();
     ensure(markings_used as usize == markings.len(), ViewError::MarkingTable)?;
-    ensure(distinct.len() == markings.len(), ViewError::MarkingTable)?;
-
-    Ok((units, shapes))
+    ensure(distinct.len() == markings.len(), ViewError::MarkingTable)
 }
 
 /// Reads the last `entries` entries of a payload's map. Exactly one must be a proof, and all others extensions.
@@ -274,6 +279,7 @@ fn read_proof(mut payload: CborItemReader<impl Read>, entries: u64) -> Result<Pr
         ensure(key > previous_key, ViewError::Codec(CodecError::UnknownContent))?;
         previous_key = key;
 
+        // The key says which form of proof follows. Extensions of later versions are skipped.
         match key {
             FULL => proofs.push(ProofPart::Full(payload.decode_item()?)),
             REDACTED => proofs.push(ProofPart::Explicit(payload.decode_item()?)),
@@ -327,7 +333,10 @@ impl DisclosedLeafHasher {
         }
     }
 
-    /// Calls `put` with the leaf hashes of a unit and its attributes. Without explicit salts, `put` is not called.
+    /// Computes the Merkle leaf hashes of a unit (one record of a document) and of its disclosed attributes, and
+    /// calls `put` with the index and hash of each.
+    ///
+    /// This needs the unit's opening: its position and salt. A unit without one is skipped.
     pub(in crate::object) fn hash_unit(
         &mut self,
         unit: &ViewUnit,
@@ -335,9 +344,7 @@ impl DisclosedLeafHasher {
         put: &mut dyn FnMut(u64, NodeHash),
     ) -> Result<(), ViewError> {
         let Some(opening) = &unit.opening else {
-            // Units with and without explicit salts must not be mixed.
-            let is_whole = unit.leaves.iter().all(|leaf| leaf.opened.is_none());
-            return if is_whole && self.hashed_units == 0 { Ok(()) } else { Err(ViewError::Form) };
+            return self.check_unsalted_unit(unit);
         };
 
         // The unit takes one leaf for itself and one per attribute. They must lie in the tree, after the previous unit.
@@ -346,12 +353,10 @@ impl DisclosedLeafHasher {
             return Err(ViewError::Index);
         }
 
-        // Each marking is encoded once, on first use.
-        for marking in markings.iter().take(unit.marking as usize + 1).skip(self.encoded_markings.len()) {
-            self.encoded_markings.push(encode(marking));
-        }
+        self.encode_markings_up_to(unit.marking, markings);
         let marking = self.encoded_markings.get(unit.marking as usize).ok_or(ViewError::MarkingTable)?;
 
+        // The unit's own leaf comes first, and then those of its attributes.
         let ViewUnit { kind, ref type_name, uuid, .. } = *unit;
         let own = LeafContent::Unit { marking, kind, type_name, uuid, attributes: opening.attributes };
         put(opening.index, self.hasher.hash(&opening.salt, opening.index, &own));
@@ -360,6 +365,19 @@ impl DisclosedLeafHasher {
         self.next_leaf = end;
         self.hashed_units += 1;
         Ok(())
+    }
+
+    /// Checks a unit without an opening: explicit salts must appear neither in it nor in an earlier unit.
+    fn check_unsalted_unit(&self, unit: &ViewUnit) -> Result<(), ViewError> {
+        let has_no_salts = unit.leaves.iter().all(|leaf| leaf.opened.is_none());
+        ensure(has_no_salts && self.hashed_units == 0, ViewError::Form)
+    }
+
+    /// Caches the encodings of the markings up to number `last`, so that each is encoded only once.
+    fn encode_markings_up_to(&mut self, last: u32, markings: &[Marking]) {
+        for marking in markings.iter().take(last as usize + 1).skip(self.encoded_markings.len()) {
+            self.encoded_markings.push(encode(marking));
+        }
     }
 }
 

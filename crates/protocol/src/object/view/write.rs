@@ -127,7 +127,11 @@ fn push_unit_flags(flags: &mut Vec<bool>, unit: &Unit, keep: &dyn Fn(Option<&Att
 }
 
 impl<'t> View<'t> {
-    /// Builds the view of the units and attributes that `keep` selects, with the proof that they belong to `tree`.
+    /// Builds a copy of a document with only the units (records) and attributes that `keep` selects, and the proof
+    /// that they belong to its salted Merkle `tree`.
+    ///
+    /// `seed_tree` says whether the recipient understands the compact form, in which one seed yields the salts of a
+    /// whole subtree.
     fn from_filter(
         tree: &'t AttributeTree<'t>,
         seed_tree: SeedTreeUse,
@@ -145,6 +149,7 @@ impl<'t> View<'t> {
             return Ok(Self::new(tree, None));
         }
 
+        // Hidden parts are replaced by their hashes, so that the recipient can still compute the root.
         let hidden_hashes = tree.hash_hidden_subtrees(&selection.flags);
         let proof = if allows_seed_tree && tree.seed.is_tree() {
             RedactionProof::Seeded(selection.build_seeded_proof(tree, hidden_hashes)?)
@@ -277,8 +282,11 @@ impl<'t> View<'t> {
         self.visit_disclosed_units(redaction, &[*last], smaller.len() as u32, &mut |_, encoded| out.write_all(encoded))
     }
 
-    /// Calls `visit` with the first leaf index and encoding of each disclosed unit of `regions`, in document order. `first_marking` is the
-    /// index of the first region's marking in the payload's table.
+    /// Encodes each unit (record) that a redacted copy discloses, in document order, and calls `visit` with its
+    /// first Merkle leaf and its bytes.
+    ///
+    /// Only units in `regions` are visited. A region is the subtree of all units with one marking, and
+    /// `first_marking` is the number of the first region's marking in the payload.
     fn visit_disclosed_units(
         &self,
         redaction: &Redaction,
@@ -288,11 +296,9 @@ impl<'t> View<'t> {
     ) -> io::Result<()> {
         let layout = &self.tree.layout;
         let marking_numbers = number_regions(regions, first_marking, layout.regions.len());
-        let mut explicit_salts = match redaction.proof {
-            RedactionProof::Explicit(_) => Some(self.tree.salts.clone()),
-            RedactionProof::Seeded(_) => None,
-        };
+        let mut explicit_salts = self.explicit_salts(redaction);
 
+        // Units fill their region from its start, so track the next leaf of each.
         let mut next_leaves: Vec<u64> = layout.regions.iter().map(|region| region.start).collect();
         let mut remaining_flags = redaction.flags.as_slice();
         let mut encoded = Vec::new();
@@ -316,6 +322,14 @@ impl<'t> View<'t> {
         }
 
         Ok(())
+    }
+
+    /// The salts to write beside each disclosed leaf, or `None` if the proof carries seeds instead.
+    fn explicit_salts(&self, redaction: &Redaction) -> Option<Salts> {
+        match redaction.proof {
+            RedactionProof::Explicit(_) => Some(self.tree.salts.clone()),
+            RedactionProof::Seeded(_) => None,
+        }
     }
 }
 

@@ -9,8 +9,8 @@ use crate::log::checkpoint::SignedCheckpoint;
 use crate::log::package::{Package, VerifiedPackage};
 
 impl SyncEngine {
-    /// Verifies a package of log entries that peer `from` sent for a running fetch, and appends it to the mirror of
-    /// `log`.
+    /// Verifies a package (a batch of entries) of `log` that peer `from` sent at our request, and appends it to the
+    /// mirror, our copy of that log.
     pub(super) fn handle_package(&mut self, step: &mut StepContext<'_>, from: HubId, log: LogId, bytes: &[u8]) {
         let end = self.mirror_size_limit(&log);
 
@@ -22,6 +22,7 @@ impl SyncEngine {
             return step.out.push(SyncEngineOutput::Misbehaviour { peer: from, what: ProtocolViolation::Unsolicited });
         };
 
+        // The entries must continue our copy, and lead to the checkpoint that we are fetching.
         let checkpoint = fetch.head.clone();
         let verified = Package::decode(bytes)
             .and_then(|package| package.verify(self.directory.consortium(), &log, &mirror.frontier, &fetch.target));
@@ -35,6 +36,7 @@ impl SyncEngine {
             return;
         }
 
+        // The peer has delivered, so its stall timer starts again.
         fetch.last_progress = step.now;
         fetch.delivered = true;
 

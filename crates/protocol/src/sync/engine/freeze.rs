@@ -50,7 +50,9 @@ impl SyncEngine {
         self.mirrors.get(log).is_some_and(|mirror| mirror.refused || (size > end && mirror.frontier.size() >= end))
     }
 
-    /// Verifies fork evidence and freezes the forked log.
+    /// Verifies evidence that a log's owner has signed two different histories, and if so stops following that log.
+    ///
+    /// The result says whether to try again with a newer roster (the list of hubs and their keys).
     pub(super) fn verify_and_apply_evidence(
         &mut self,
         step: &mut StepContext<'_>,
@@ -72,6 +74,8 @@ impl SyncEngine {
         // Normalise the notes, so that extra signature lines cannot multiply one piece of evidence.
         let [older, newer] = [&fork.older, &fork.newer].map(|note| note.to_note(&period.keys));
         let share = EvidenceShare { older, newer, ..share.clone() };
+
+        // Stop following the log, tell the caller, and pass the evidence on through our own log.
         self.freeze_log(share.clone(), fork);
         step.out.push(SyncEngineOutput::Convicted { at: share.freezes_at(), evidence: Box::new(share) });
         self.log_pending_evidence(step);
@@ -100,6 +104,7 @@ impl SyncEngine {
         let at = share.freezes_at();
         let is_own_log = self.directory.log(&log).is_some_and(|known| known.hub == self.me);
 
+        // If the fork point is known, the history before it is undisputed.
         let origin = fork.older.checkpoint.origin.clone();
         let common = fork.common.map(|common| Checkpoint { origin, size: common.size(), root: common.root() });
 
@@ -147,7 +152,8 @@ impl SyncEngine {
         }
     }
 
-    /// Fetches the missing entries of forked logs, up to the size at which each is frozen.
+    /// Starts fetches for frozen logs: those whose owner has signed two histories, and which are therefore copied
+    /// only up to a fixed size.
     pub(super) fn fetch_frozen_logs(&mut self, step: &mut StepContext<'_>) {
         let peers: Vec<HubId> = self.peers.keys().copied().collect();
 
@@ -157,6 +163,7 @@ impl SyncEngine {
                 continue;
             }
 
+            // Skip a local copy (mirror) that is busy, refused, or already complete.
             let mirror = self.mirrors.entry(*log).or_insert_with(Mirror::empty);
             let local_size = mirror.frontier.size();
             let is_busy = mirror.fetch.is_some() || mirror.fork_search.is_some();
@@ -164,14 +171,10 @@ impl SyncEngine {
                 continue;
             }
 
-            // Ask the connected peers in turn. Without any, nothing can be fetched.
-            let Some(turn) = frozen.fetches.checked_rem(peers.len()) else { return };
-            let Some(peer) = peers.get(turn).copied() else { return };
-            // Back off between rounds, because the peer that has the entries may be offline.
-            if turn == 0 && !frozen.fetch_backoff.try_begin_attempt(step.now) {
-                continue;
+            if peers.is_empty() {
+                return;
             }
-            frozen.fetches = frozen.fetches.wrapping_add(1);
+            let Some(peer) = choose_next_peer(frozen, &peers, step) else { continue };
 
             let (signed_head, target) = frozen.choose_fetch_target();
             let fetch = ActiveLogFetch::with_target(peer, signed_head, target, step.now);
@@ -187,4 +190,17 @@ impl SyncEngine {
             frozen.fetch_backoff = ForkBackoff::default();
         }
     }
+}
+
+/// Chooses whom to ask for a frozen log's entries, taking `peers` in turn. Returns `None` while backing off.
+fn choose_next_peer(frozen: &mut FrozenLogState, peers: &[HubId], step: &StepContext<'_>) -> Option<HubId> {
+    let turn = frozen.fetches.checked_rem(peers.len())?;
+    let peer = *peers.get(turn)?;
+
+    // Back off between rounds, because the peer that has the entries may be offline.
+    if turn == 0 && !frozen.fetch_backoff.try_begin_attempt(step.now) {
+        return None;
+    }
+    frozen.fetches = frozen.fetches.wrapping_add(1);
+    Some(peer)
 }

@@ -111,13 +111,9 @@ impl SyncEngine {
                 self.apply_queued_announcements(step, log);
             }
             MirrorJoinOutcome::Gap(announcement) => {
-                // Keep the announcement until the gap is filled. Any that the full queue drops are covered by the
-                // fetch.
+                // Fetch what is missing, and keep the announcement until then.
                 mirror.raise_fetch_target(&announcement.checkpoint);
-                if mirror.queued.len() >= ANNOUNCEMENTS_QUEUED_MAX {
-                    mirror.queued.pop_front();
-                }
-                mirror.queued.push_back((from, *announcement));
+                queue_announcement(mirror, from, *announcement);
                 self.start_fetch(step, log);
             }
             MirrorJoinOutcome::Known => {}
@@ -134,4 +130,12 @@ impl SyncEngine {
             self.apply_announcement(step, from, announcement);
         }
     }
+}
+
+/// Keeps an announcement that came too early. A full queue drops its oldest one, which the fetch covers.
+fn queue_announcement(mirror: &mut Mirror, from: HubId, announcement: VerifiedAnnouncement) {
+    if mirror.queued.len() >= ANNOUNCEMENTS_QUEUED_MAX {
+        mirror.queued.pop_front();
+    }
+    mirror.queued.push_back((from, announcement));
 }

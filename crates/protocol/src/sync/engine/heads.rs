@@ -62,6 +62,7 @@ impl SyncEngine {
             Err(_) => return Err(ProtocolViolation::Head),
         };
 
+        // Ignore a checkpoint beyond the size at which we stop following that log.
         let is_own_log = known.hub == self.me;
         let size = unverified.checkpoint.size;
         if !is_own_log && self.is_beyond_end(&log, size) {
@@ -74,6 +75,7 @@ impl SyncEngine {
             return Ok(());
         }
 
+        // Anything else could change our state, so it needs valid signatures.
         let head = known.verify_note(unverified, self.verifier.as_ref()).map_err(|_| ProtocolViolation::Head)?;
         self.record_peer_size(from, log, size);
 
@@ -103,6 +105,7 @@ impl SyncEngine {
         log: LogId,
         head: Arc<SignedCheckpoint>,
     ) {
+        // If our copy has reached this size, the roots must agree. Otherwise the log has two histories.
         if let Some(local_root) = step.history.root(&log, head.checkpoint.size) {
             if local_root != head.checkpoint.root {
                 self.start_fork_search(step, log, head, informer, None);
@@ -115,6 +118,7 @@ impl SyncEngine {
             return;
         }
 
+        // Fetch up to the checkpoint, and remember that this peer can serve it.
         self.mirrors.entry(log).or_insert_with(Mirror::empty).raise_fetch_target(&head);
         if let Some(report) = self.peer_log_report(informer, log) {
             report.head = Some(head);

@@ -3,11 +3,11 @@
 //! This is a binary search over inclusion proofs, each of which reveals the root of all preceding leaves. Every proof is verified
 //! against the signed checkpoint, so the peer need not be trusted.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::fork_search::{ForkSearch, ForkSearchStep, PendingProofRequest};
-use super::{ProtocolViolation, StepContext, SyncEngine, SyncEngineOutput};
+use super::{ProtocolViolation, StepContext, SyncEngine, SyncEngineOutput, SyncPeerState};
 use crate::ids::{HubId, LeafIndex, LogId, NodeHash};
 use crate::log::checkpoint::SignedCheckpoint;
 use crate::log::evidence::{EvidenceShare, ForkPoint, LeafPath};
@@ -55,6 +55,7 @@ impl SyncEngine {
         informer: HubId,
         accused: Option<HubId>,
     ) -> bool {
+        // Only one search runs for each log.
         let Some(mirror) = self.mirrors.get_mut(&log) else { return false };
         if mirror.fork_search.is_some() {
             return true;
@@ -66,10 +67,13 @@ impl SyncEngine {
             mirror.contender = Some((other, informer));
             return false;
         };
+
+        // Searches in a log that has already forked are rate-limited.
         if !self.try_spend_search_attempt(step, &log) {
             return false;
         }
 
+        // Register the search, and send its first request.
         let request = PendingProofRequest { to: informer, at: step.now, index: LeafIndex(0) };
         let search = create_fork_search(local_head, other, request, accused);
         let Some(mirror) = self.mirrors.get_mut(&log) else { return false };
@@ -130,13 +134,11 @@ impl SyncEngine {
         let Some(mirror) = self.mirrors.get_mut(&log) else { return };
         let Some(mut search) = mirror.fork_search.take() else { return };
 
+        // Whenever peers cannot complete the search, fall back to what the local copy alone can prove.
         match search.next_step() {
             ForkSearchStep::Ask(_) if search.is_timed_out(step.now) => self.prove_fork_locally(step, log, &search),
             ForkSearchStep::Ask(index) => {
-                // Stay with the same peer for as long as it answers.
-                let mut candidates = std::iter::once(&search.request.to).chain(self.peers.keys());
-                let can_answer = |hub: &&HubId| self.peers.contains_key(hub) && !search.failed_peers.contains(hub);
-                let Some(&to) = candidates.find(can_answer) else {
+                let Some(to) = choose_peer_to_ask(&search, &self.peers) else {
                     return self.prove_fork_locally(step, log, &search);
                 };
 
@@ -180,6 +182,7 @@ impl SyncEngine {
         let directory = self.directory.clone();
         let Some(known) = directory.log(&log) else { return };
 
+        // Evidence holds the two conflicting checkpoints as signed text (notes), the older one first.
         let (older, newer) =
             if search.is_local_older() { (&search.local, &search.other) } else { (&search.other, &search.local) };
         let Some(older_keys) = known.keys_at(older.timestamp) else { return };
@@ -187,6 +190,7 @@ impl SyncEngine {
         let older = older.to_note(older_keys);
         let newer = newer.to_note(newer_keys);
 
+        // Our own evidence passes the same verification as a peer's.
         let share = EvidenceShare { kind: KindTag, suite: Suite::Hybrid2026, log, older, newer, transcript, fork };
         if self.is_new_evidence(&share) {
             self.verify_and_apply_evidence(step, &share);
@@ -194,6 +198,12 @@ impl SyncEngine {
             self.try_spend_search_attempt(step, &log);
         }
     }
+}
+
+/// Chooses a connected peer that has not failed this search, and prefers the one that was asked last.
+fn choose_peer_to_ask(search: &ForkSearch, peers: &BTreeMap<HubId, SyncPeerState>) -> Option<HubId> {
+    let mut candidates = std::iter::once(&search.request.to).chain(peers.keys()).copied();
+    candidates.find(|hub| peers.contains_key(hub) && !search.failed_peers.contains(hub))
 }
 
 /// Asks `peer` to prove the leaf at `index` of the conflicting history, and remembers the request.

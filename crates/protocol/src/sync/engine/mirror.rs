@@ -113,6 +113,7 @@ impl Mirror {
     /// Appends the entries that another hub announced to this copy of its log, if they continue it. Otherwise
     /// reports how the two differ.
     pub(super) fn append_announcement(&mut self, announcement: VerifiedAnnouncement) -> MirrorJoinOutcome {
+        // The announcement covers the entries `first..end`, which must touch the end of our copy.
         let local_size = self.frontier.size();
         let first = announcement.frontier.size();
         let end = announcement.checkpoint.checkpoint.size;

@@ -125,6 +125,7 @@ impl SyncEngine {
         let mut step = StepContext { now: self.clock.read(now), wall: now, history, out: Vec::new() };
 
         match input {
+            // Changes of membership and connections.
             SyncEngineInput::Directory(directory) => {
                 self.directory = directory;
                 // The new roster may list the logs and keys that pending fork evidence needs.
@@ -136,17 +137,24 @@ impl SyncEngine {
                 step.out.push(SyncEngineOutput::AskHeads(hub));
             }
             SyncEngineInput::PeerDown(hub) => self.handle_peer_down(&mut step, hub),
+
+            // New log entries that arrive by gossip.
             SyncEngineInput::Announcement { from, id, bytes } => self.handle_announcement(&mut step, from, id, &bytes),
             SyncEngineInput::Examined { from, id, examined } => {
                 self.handle_checked_announcement(&mut step, from, id, *examined)
             }
+
+            // What peers report about their copies of the logs.
             SyncEngineInput::Heads { from, heads } => self.handle_peer_heads(&mut step, from, &heads),
             SyncEngineInput::Notes { from, notes } => self.handle_notes(&mut step, from, notes),
             SyncEngineInput::Path { from, log, index, path } => {
                 self.handle_inclusion_proof(&mut step, from, log, index, path)
             }
+
+            // Answers to our requests for missing entries.
             SyncEngineInput::Package { from, log, bytes } => self.handle_package(&mut step, from, log, &bytes),
             SyncEngineInput::FetchEnded { from, log } => self.handle_fetch_end(&mut step, from, log),
+
             SyncEngineInput::Tick => self.handle_tick(&mut step),
         }
 

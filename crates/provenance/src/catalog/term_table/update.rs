@@ -26,13 +26,16 @@ struct Table<'k> {
     rows: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
-/// Adds a version, and the postings of the terms that the table did not have. The caller holds the commit lock.
+/// Adds one version of an object to its term table, which records the search terms of each unit (record). The
+/// caller holds the commit lock.
 ///
-/// Returns `false`, and writes nothing, if the version does not fit.
+/// Returns `false`, and writes nothing, if the table would grow too large.
 pub(crate) fn insert(batch: &mut Batch<'_>, object: &Key, terms: &UnitTerms) -> Result<bool> {
     let mut table = Table::take_from_batch(batch, object)?;
     let maps = table.decode_slot_maps()?;
     let stored = table.decode_pairs()?;
+
+    // The table stores (term, slot) pairs. A unit that keeps its slot from the previous version adds none.
     let used = used_slots(&maps);
     let slots = assign_slots(terms, maps.last(), &stored, &used);
     let added = list_new_pairs(terms, &slots, &used);
@@ -52,6 +55,7 @@ pub(crate) fn insert(batch: &mut Batch<'_>, object: &Key, terms: &UnitTerms) -> 
         batch.put(Cf::Index, posting_key(term, object.as_ref()), []);
     }
 
+    // The slot map says which slots make up this version.
     table.put(batch, slot_map_key(object), codec::encode(&SlotMap::new(terms.pairs.len(), &slots)));
     table.finish(batch);
     Ok(true)

@@ -21,6 +21,7 @@ pub(super) fn run_checks(
 ) -> Result<Vec<TokenCheck>, Error> {
     let mut checks = vec![check_module(guard, profile)?];
 
+    // A failed query becomes a finding of its own, so that the remaining checks still run.
     match guard.pkcs11().get_token_info(slot) {
         Ok(token) if token.token_initialized() => {
             checks.extend([check_identity(slot, &token), check_pin(&token), check_session_limit(&token, profile)]);
@@ -33,6 +34,7 @@ pub(super) fn run_checks(
         Err(error) => checks.push(report_failed_call("token", "C_GetTokenInfo", slot, &error)),
     }
 
+    // Mechanisms are the algorithms that the token offers.
     match guard.pkcs11().get_mechanism_list(slot) {
         Ok(mechanisms) => checks.extend([
             check_p384_support(guard, slot, &mechanisms)

@@ -91,10 +91,7 @@ impl<'a> AccountImporter<'a> {
         let is_new = transaction.index().get(&account.id).is_none();
         let needs_rotation = first_line.is_none() && self.options.new_keys && account.is_enabled();
         if is_new || needs_rotation {
-            let (secret, entry) =
-                new_key(self.now, self.options.days, to_key_scope(self.options.read_only)).map_err(row_error)?;
-            replace_keys(&mut account, entry, self.now, false);
-            key = Some(secret);
+            key = Some(self.issue_key(&mut account).map_err(row_error)?);
         }
 
         transaction.put(account.clone()).map_err(row_error)?;
@@ -104,6 +101,14 @@ impl<'a> AccountImporter<'a> {
         let listed = ImportedAccountState { line: row.line, organisation, assets: BTreeSet::new(), key };
         self.listed.entry(account.id).or_insert(listed).assets.extend(assets);
         Ok(())
+    }
+
+    /// Gives the account a new API key, and returns the secret.
+    fn issue_key(&self, account: &mut Account) -> Result<ApiKey, AccountError> {
+        let (secret, entry) = new_key(self.now, self.options.days, to_key_scope(self.options.read_only))?;
+        let revoke_at_once = false;
+        replace_keys(account, entry, self.now, revoke_at_once);
+        Ok(secret)
     }
 
     /// Writes a row's cells into `account`, and returns the assets that the row lists. `first_line` is the line of an
@@ -116,17 +121,17 @@ impl<'a> AccountImporter<'a> {
                 continue;
             }
             if let CsvColumn::Assets(kind) = cell.column {
-                assets.extend(Asset::read_list(kind, cell.text).map_err(|error| cell.to_row_error(error))?);
+                assets.extend(Asset::read_list(kind, cell.text).map_err(|error| cell.row_error(error))?);
                 continue;
             }
 
             // A later row may repeat a value, but not change it.
             let earlier = first_line.map(|line| (line, account.clone()));
-            self.set_field(account, cell).map_err(|error| cell.to_row_error(error))?;
+            self.set_field(account, cell).map_err(|error| cell.row_error(error))?;
             if let Some((line, before)) = earlier
                 && before != *account
             {
-                return Err(cell.to_row_error(format!("line {line} has the same account with another value")));
+                return Err(cell.row_error(format!("line {line} has the same account with another value")));
             }
         }
         Ok(assets)
@@ -137,7 +142,7 @@ impl<'a> AccountImporter<'a> {
         if let Some(cell) = self.table.find_filled_cell(row, CsvColumn::Id) {
             let account = AccountId::parse(cell.text).and_then(|id| find_constituent(index, &id));
             let reason = "no constituent's account has this id: leave the cell empty to match by organisation and name";
-            return account.ok_or_else(|| cell.to_row_error(reason));
+            return account.ok_or_else(|| cell.row_error(reason));
         }
 
         // If the row has only one of the two names, it serves as both.
@@ -173,7 +178,7 @@ impl<'a> AccountImporter<'a> {
 
         let account = matches.next();
         if matches.next().is_some() {
-            return Err(name.to_row_error("several accounts of the organisation have this name: give the `id`"));
+            return Err(name.row_error("several accounts of the organisation have this name: give the `id`"));
         }
         Ok(account)
     }
@@ -181,29 +186,31 @@ impl<'a> AccountImporter<'a> {
     /// Returns the UUID that the row states, or else that of the organisation with this name, or else a new one.
     fn resolve_organisation_uuid(&self, row: &Row, name: AccountImportCell<'_>) -> Result<ObjectUuid, RowError> {
         if let Some(cell) = self.table.find_filled_cell(row, CsvColumn::OrganisationUuid) {
-            return parse_organisation_uuid(cell.text).map_err(|error| cell.to_row_error(error));
+            return parse_organisation_uuid(cell.text).map_err(|error| cell.row_error(error));
         }
 
         let known = self.organisations.get(&name_key(name.text));
         if known.is_some_and(|uuids| uuids.len() > 1) {
-            return Err(name.to_row_error("several organisations have this name: give its `organisation_uuid`"));
+            return Err(name.row_error("several organisations have this name: give its `organisation_uuid`"));
         }
         let existing = known.and_then(|uuids| uuids.first().copied());
         Ok(existing.unwrap_or_else(|| ObjectUuid(uuid::Uuid::new_v4().into_bytes())))
     }
 
-    /// Parses a cell, and sets the account's field for that column.
+    /// Parses one cell of an imported spreadsheet, and sets the field of `account` that its column stands for.
     fn set_field(&self, account: &mut Account, cell: AccountImportCell<'_>) -> Result<(), AccountError> {
         let text = cell.text;
         let non_empty = if text.is_empty() { None } else { Some(text) };
 
         match cell.column {
+            // The id only selects the account, and the caller collects the assets.
             CsvColumn::Id | CsvColumn::Assets(_) => {}
 
             // An empty cell neither erases a name nor enables an account.
             CsvColumn::Name | CsvColumn::Organisation | CsvColumn::OrganisationUuid | CsvColumn::Disabled
                 if non_empty.is_none() => {}
 
+            // Another spelling of the same name is not a change.
             CsvColumn::Name if name_key(&account.name) == name_key(text) => {}
             CsvColumn::Name => text.clone_into(&mut account.name),
 
@@ -227,6 +234,8 @@ impl<'a> AccountImporter<'a> {
             CsvColumn::Administers => account.administers = parse_yes_no(text)?,
             CsvColumn::Subject => account.subject = non_empty.map(str::to_owned),
             CsvColumn::Email => account.email = non_empty.map(parse_email_address).transpose()?,
+
+            // An account that is already disabled keeps its earlier date.
             CsvColumn::Disabled if parse_yes_no(text)? => account.disabled = account.disabled.or(Some(self.now)),
             CsvColumn::Disabled => account.disabled = None,
         }
@@ -285,12 +294,7 @@ impl<'a> AccountImporter<'a> {
 
         for (id, listed) in &self.listed {
             let Some(account) = after.get(id) else { continue };
-            if listed.key.is_some() {
-                report.keys += 1;
-            }
-            if account.need_to_know && account.assets.is_none() && account.is_enabled() {
-                report.without_assets += 1;
-            }
+            count_key_and_missing_assets(&mut report, account, listed);
 
             match self.before.get(&account.id) {
                 Some(old) if old == account => {
@@ -339,6 +343,16 @@ impl<'a> AccountImporter<'a> {
             email: account.email.clone(),
             key,
         }
+    }
+}
+
+/// Counts an account's new key, and whether it sees victim data without assets to limit it.
+fn count_key_and_missing_assets(report: &mut ImportReport, account: &Account, listed: &ImportedAccountState) {
+    if listed.key.is_some() {
+        report.keys += 1;
+    }
+    if account.need_to_know && account.assets.is_none() && account.is_enabled() {
+        report.without_assets += 1;
     }
 }
 

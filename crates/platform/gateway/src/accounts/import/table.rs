@@ -39,7 +39,7 @@ pub(super) struct AccountImportCell<'t> {
 }
 
 impl AccountImportCell<'_> {
-    pub(super) fn to_row_error(&self, reason: impl std::fmt::Display) -> RowError {
+    pub(super) fn row_error(&self, reason: impl std::fmt::Display) -> RowError {
         RowError { line: self.line, column: Some(self.number), reason: reason.to_string() }
     }
 }
@@ -81,7 +81,8 @@ impl AccountImportTable {
     }
 }
 
-/// Returns the meaning of each column, or `None` for one that is left out.
+/// Maps each heading of a spreadsheet to the account field that it names, or to `None` if the column is skipped.
+/// `ignored` is a comma-separated list of headings to skip.
 ///
 /// Rejects unknown columns, because ignoring a misspelt `networks` would create accounts that see every victim.
 fn parse_header(header: &Row, rows: &[Row], ignored: &str) -> Result<Vec<Option<CsvColumn>>, AccountError> {
@@ -107,6 +108,7 @@ fn parse_header(header: &Row, rows: &[Row], ignored: &str) -> Result<Vec<Option<
         columns.push(column);
     }
 
+    // Report the bad headings together, so that the operator can correct them in one go.
     fail_on_row_errors(errors)?;
     Ok(columns)
 }
