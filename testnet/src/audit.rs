@@ -146,22 +146,17 @@ pub(crate) fn wait_until_witnessed(
     const PAUSE: Duration = Duration::from_secs(10);
 
     let bundles: Vec<PathBuf> = network.hubs().map(|hub| directory.join(hub.site.country.to_lowercase())).collect();
+
+    // One other hub's confirmation is enough for the verifier.
     let until_option = format!("--until={until}");
     let partner_option = partner_roster.map(|file| format!("--partner-roster={}", file.display()));
     let mut options = vec!["--confirmed-by=any", until_option.as_str()];
     options.extend(partner_option.as_deref());
 
+    // Confirmations come with the hubs' periodic heartbeats, so export and verify until they are in.
     eventually("the verdict WITNESSED", DEADLINE, || {
         std::thread::sleep(PAUSE);
-
-        // Each attempt replaces the bundles of the one before.
-        if directory.exists() {
-            std::fs::remove_dir_all(directory)?;
-        }
-        std::fs::create_dir(directory)?;
-        for (hub, bundle) in network.hubs().zip(&bundles) {
-            hub.export(bundle)?;
-        }
+        export_fresh_bundles(network, directory, &bundles)?;
 
         let replay = replay_with(programs, &bundles, consortium, &options)?;
         if replay.code != 0 {
@@ -170,6 +165,18 @@ pub(crate) fn wait_until_witnessed(
         Ok(Some(()))
     })?;
     Ok(bundles)
+}
+
+/// Empties `directory`, and exports each hub's bundle to its path in `bundles`.
+fn export_fresh_bundles(network: &Network<'_>, directory: &Path, bundles: &[PathBuf]) -> Result<()> {
+    if directory.exists() {
+        std::fs::remove_dir_all(directory)?;
+    }
+    std::fs::create_dir(directory)?;
+    for (hub, bundle) in network.hubs().zip(bundles) {
+        hub.export(bundle)?;
+    }
+    Ok(())
 }
 
 impl AuditRunResult {

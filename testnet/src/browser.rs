@@ -27,6 +27,7 @@ struct Link {
 }
 
 impl Browser {
+    /// Signs in to the hub's console as the duty officer, with a one-time link.
     pub(crate) async fn sign_in(hub: Hub<'_>) -> Result<Self> {
         let link: Link = serde_json::from_slice(&hub.run(&["--json", "console", "link", DUTY_OFFICER], &[0])?.stdout)?;
         let (origin, code) = link.url.split_once("/signin/link?code=").context("unexpected sign-in link")?;
@@ -37,11 +38,7 @@ impl Browser {
         let tls = tls.with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth();
         let client = || Client::builder().use_preconfigured_tls(tls.clone()).no_proxy();
 
-        let request = client().redirect(redirect::Policy::none()).build()?.post(format!("{origin}/signin/link"));
-        let response = request.header(ORIGIN, origin).form(&[("code", code)]).send().await?;
-        let cookie =
-            response.headers().get(SET_COOKIE).context("the sign-in link returned no session cookie")?.to_str()?;
-        let cookie = cookie.split(';').next().unwrap_or_default().to_owned();
+        let cookie = redeem_link(&client().redirect(redirect::Policy::none()).build()?, origin, code).await?;
 
         let for_forms = client().pool_max_idle_per_host(0).build()?;
         let mut browser =
@@ -87,6 +84,14 @@ impl Browser {
             before.and_then(|(_, link)| link.split_once('"')).with_context(|| format!("no link `{text}`"))?;
         Ok(get(&target.replace("&#38;", "&").replace("&amp;", "&")))
     }
+}
+
+/// Exchanges the code of a sign-in link for a session cookie. `client` must not follow redirects.
+async fn redeem_link(client: &Client, origin: &str, code: &str) -> Result<String> {
+    let request = client.post(format!("{origin}/signin/link"));
+    let response = request.header(ORIGIN, origin).form(&[("code", code)]).send().await?;
+    let cookie = response.headers().get(SET_COOKIE).context("the sign-in link returned no session cookie")?.to_str()?;
+    Ok(cookie.split(';').next().unwrap_or_default().to_owned())
 }
 
 /// The beginning of a page's main text, where its errors are.

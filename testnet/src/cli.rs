@@ -252,6 +252,7 @@ pub(crate) fn main() -> ExitCode {
 /// Runs a parsed command line.
 fn run(command: Command) -> Result<()> {
     match command {
+        // Commands that manage a network of hubs running in the background.
         Command::Up(options) => up::run(&options),
         Command::Down { dir, keep } => detached::stop_network(&dir, keep),
         Command::Status { dir } => detached::print_status(&dir),
@@ -266,20 +267,12 @@ fn run(command: Command) -> Result<()> {
         }
         Command::Torture { torture, rounds, seed, hubs, dir, keep } => {
             run_in_directory(dir, "torture", keep, |directory| {
-                let plan = TorturePlan { directory, rounds, seed };
-                match (torture, hubs) {
-                    (_, 1) => torture::run_on_one_hub(torture, &plan),
-                    (Torture::Kill, 3) => torture::kill_among_three(&plan),
-                    _ => bail!("--hubs must be 1; only `torture kill` also accepts 3"),
-                }
+                run_torture(torture, hubs, &TorturePlan { directory, rounds, seed })
             })
         }
-        Command::Load { options, figures, dir, keep } => run_in_directory(dir, "load", keep, |directory| {
-            let measured = load::run(directory, &options)?;
-            let Some(file) = figures else { return Ok(()) };
-            let json = serde_json::to_vec_pretty(&measured)?;
-            std::fs::write(&file, json).with_context(|| format!("cannot write `{}`", file.display()))
-        }),
+        Command::Load { options, figures, dir, keep } => {
+            run_in_directory(dir, "load", keep, |directory| run_load(directory, &options, figures.as_deref()))
+        }
         Command::FullSize { options, dir, keep } => {
             run_in_directory(dir, "full-size", keep, |directory| full_size::run(directory, &options))
         }
@@ -288,6 +281,23 @@ fn run(command: Command) -> Result<()> {
             run_in_directory(None, "release", false, |scratch| release::run(&command, scratch))
         }
     }
+}
+
+/// Runs a torture test on as many hubs as asked, if it supports that number.
+fn run_torture(torture: Torture, hubs: usize, plan: &TorturePlan<'_>) -> Result<()> {
+    match (torture, hubs) {
+        (_, 1) => torture::run_on_one_hub(torture, plan),
+        (Torture::Kill, 3) => torture::kill_among_three(plan),
+        _ => bail!("--hubs must be 1; only `torture kill` also accepts 3"),
+    }
+}
+
+/// Runs the benchmarks, and writes their results to the file `figures` if one is given.
+fn run_load(directory: &Path, options: &load::Options, figures: Option<&Path>) -> Result<()> {
+    let measured = load::run(directory, options)?;
+    let Some(file) = figures else { return Ok(()) };
+    let json = serde_json::to_vec_pretty(&measured)?;
+    std::fs::write(file, json).with_context(|| format!("cannot write `{}`", file.display()))
 }
 
 /// Runs one scenario in a directory named after it, with the options that apply to it.

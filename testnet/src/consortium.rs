@@ -10,7 +10,7 @@ use crate::answers::ShowOutput;
 use crate::hub::Hub;
 use crate::network::Network;
 use crate::officers::Officers;
-use crate::process::{DaemonLifetime, Programs, run};
+use crate::process::{Programs, run};
 use crate::story::StepReporter;
 use crate::topology::Topology;
 use crate::{audit, founding};
@@ -54,8 +54,7 @@ impl<'a> Consortium<'a> {
         programs: &'a Programs,
         topology: &'a Topology,
     ) -> Result<Self> {
-        let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
-        network.wait_until_connected()?;
+        let network = Network::start_connected(programs, topology)?;
         Ok(Self { name, id, network, programs, topology, version: 1 })
     }
 

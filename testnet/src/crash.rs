@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread::ScopedJoinHandle;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -12,7 +13,7 @@ use cresset_sim::SeededRandom;
 use crate::answers::PublishedObject;
 use crate::eventually::eventually;
 use crate::fixture;
-use crate::hub::PublishOutcome;
+use crate::hub::{Hub, PublishOutcome};
 use crate::network::Network;
 
 /// Clients that publish at the same time.
@@ -69,39 +70,19 @@ pub(crate) fn kill_while_publishing(
     moment: KillPoint,
 ) -> Result<AcknowledgedPublishes> {
     let hub = network.hub(victim);
-    let next = AtomicUsize::new(0);
-    let acknowledged = AtomicUsize::new(0);
-    let promises = Mutex::new(AcknowledgedPublishes::default());
+    let queue = PublishQueue { files, ..PublishQueue::default() };
 
-    // Each client takes the next file until none is left.
-    let run_client = || {
-        while let Some(file) = files.get(next.fetch_add(1, Ordering::SeqCst)) {
-            let outcome = hub.try_publish(file, &["--lane", "urgent"]);
-            let mut promises = promises.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
-            match outcome {
-                Ok(PublishOutcome::Acknowledged(published)) => {
-                    promises.objects.extend(published.objects);
-                    acknowledged.fetch_add(1, Ordering::SeqCst);
-                }
-                Ok(PublishOutcome::Refused) | Err(_) => promises.unanswered += 1,
-            }
-        }
-    };
-
-    let killed = std::thread::scope(|scope| {
-        let clients: Vec<_> = (0..CLIENTS).map(|_| scope.spawn(run_client)).collect();
-        let reached = eventually("the first acknowledgements", ACKNOWLEDGED_DEADLINE, || {
-            let all_finished = clients.iter().all(|client| client.is_finished());
-            Ok((all_finished || acknowledged.load(Ordering::SeqCst) >= moment.acknowledged).then_some(()))
-        });
+    std::thread::scope(|scope| {
+        let clients: Vec<_> = (0..CLIENTS).map(|_| scope.spawn(|| queue.run_client(hub))).collect();
+        let reached = queue.wait_for_acknowledgements(moment.acknowledged, &clients);
 
         // This sleep varies where the kill lands: between appends or within one.
         std::thread::sleep(Duration::from_millis(moment.then_ms));
         reached.and(network.kill(victim))
-    });
-    killed?;
+    })?;
 
-    let promises = promises.into_inner().unwrap_or_else(|poisoned| poisoned.into_inner());
+    // Without any acknowledgement, the round would prove nothing.
+    let promises = queue.promises.into_inner().unwrap_or_else(|poisoned| poisoned.into_inner());
     if promises.objects.is_empty() {
         bail!(
             "{} acknowledged nothing before it was killed (log file {})",
@@ -110,6 +91,40 @@ pub(crate) fn kill_while_publishing(
         );
     }
     Ok(promises)
+}
+
+/// The files that concurrent clients publish, and the answers so far.
+#[derive(Default)]
+struct PublishQueue<'a> {
+    files: &'a [PathBuf],
+    next: AtomicUsize,
+    acknowledged: AtomicUsize,
+    promises: Mutex<AcknowledgedPublishes>,
+}
+
+impl PublishQueue<'_> {
+    /// Publishes the next file until none is left.
+    fn run_client(&self, hub: Hub<'_>) {
+        while let Some(file) = self.files.get(self.next.fetch_add(1, Ordering::SeqCst)) {
+            let outcome = hub.try_publish(file, &["--lane", "urgent"]);
+            let mut promises = self.promises.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
+            match outcome {
+                Ok(PublishOutcome::Acknowledged(published)) => {
+                    promises.objects.extend(published.objects);
+                    self.acknowledged.fetch_add(1, Ordering::SeqCst);
+                }
+                Ok(PublishOutcome::Refused) | Err(_) => promises.unanswered += 1,
+            }
+        }
+    }
+
+    /// Waits until `count` publishes are acknowledged, or all clients have finished.
+    fn wait_for_acknowledgements(&self, count: usize, clients: &[ScopedJoinHandle<'_, ()>]) -> Result<()> {
+        eventually("the first acknowledgements", ACKNOWLEDGED_DEADLINE, || {
+            let all_finished = clients.iter().all(|client| client.is_finished());
+            Ok((all_finished || self.acknowledged.load(Ordering::SeqCst) >= count).then_some(()))
+        })
+    }
 }
 
 /// Checks that every acknowledged leaf and object is present at every hub.

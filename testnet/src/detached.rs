@@ -51,13 +51,7 @@ pub(crate) fn run_hub_action(directory: &Path, country: &str, action: &DetachedH
             stop_hub(&mut site, Signal::TERM)?;
             start_hub(&mut topology, &mut site)?;
         }
-        DetachedHubAction::Configure { toml } => {
-            site.append_config(toml)?;
-            // SIGHUP makes a running hub reload its configuration.
-            if let Some(process) = find_hub_process(&site) {
-                kill_process(process, Signal::HUP)?;
-            }
-        }
+        DetachedHubAction::Configure { toml } => configure_hub(&site, toml)?,
         DetachedHubAction::AddMachine { directory } => {
             println!("{:#}", description::describe_hub(&site.add_machine(absolute_path(directory)?)?));
             return Ok(());
@@ -68,6 +62,15 @@ pub(crate) fn run_hub_action(directory: &Path, country: &str, action: &DetachedH
     topology.hubs[index] = site;
     topology.save()?;
     println!("{:#}", description::describe_hub(&topology.hubs[index]));
+    Ok(())
+}
+
+/// Appends to a hub's configuration. SIGHUP makes a running hub reload it.
+fn configure_hub(site: &HubSite, toml: &str) -> Result<()> {
+    site.append_config(toml)?;
+    if let Some(process) = find_hub_process(site) {
+        kill_process(process, Signal::HUP)?;
+    }
     Ok(())
 }
 

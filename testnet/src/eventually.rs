@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Error, Result};
 
 const POLL_PAUSE_MIN: Duration = Duration::from_millis(50);
 const POLL_PAUSE_MAX: Duration = Duration::from_millis(250);
@@ -25,15 +25,19 @@ pub(crate) fn eventually<T>(
         }
 
         if Instant::now() >= end {
-            match last_error {
-                Some(error) => {
-                    return Err(error.context(format!("timed out after {} s waiting for {what}", deadline.as_secs())));
-                }
-                None => bail!("timed out after {} s waiting for {what}", deadline.as_secs()),
-            }
+            return Err(timeout_error(what, deadline, last_error));
         }
 
         // Most conditions start a program. Backing off leaves the processor to the hubs, and lengthens a wait by a twentieth at most.
         std::thread::sleep((start.elapsed() / 20).clamp(POLL_PAUSE_MIN, POLL_PAUSE_MAX));
+    }
+}
+
+/// The error of a wait that timed out, with the condition's last error as its cause.
+fn timeout_error(what: &str, deadline: Duration, last_error: Option<Error>) -> Error {
+    let message = format!("timed out after {} s waiting for {what}", deadline.as_secs());
+    match last_error {
+        Some(error) => error.context(message),
+        None => Error::msg(message),
     }
 }

@@ -208,6 +208,19 @@ impl TestPkiAdmin<'_> {
     /// Creates the tokens of both certificate authorities and of the officers, and founds the consortium. Returns
     /// its id.
     fn run_ceremony(&self, story: &StepReporter) -> Result<String> {
+        let all_tokens = self.create_ceremony_tokens()?;
+        let mut command = self.build_ceremony_command()?;
+        run(token::with_token(&mut command, &all_tokens), &[0])?;
+
+        let id_file = self.ceremony_directory().join("consortium.id");
+        let text = std::fs::read_to_string(&id_file).with_context(|| format!("`{}` is missing", id_file.display()))?;
+        let id = text.trim().to_owned();
+        self.report_ceremony(story, &id);
+        Ok(id)
+    }
+
+    /// Creates a token for each authority and officer. Returns the configuration file that lists them all.
+    fn create_ceremony_tokens(&self) -> Result<PathBuf> {
         let authorities = [&self.topology.root_authority, &self.topology.issuing_authority];
         let holders: Vec<&Path> =
             authorities.into_iter().chain(&self.topology.officers).map(PathBuf::as_path).collect();
@@ -220,7 +233,11 @@ impl TestPkiAdmin<'_> {
         // The ceremony is one process that uses every token.
         let all_tokens = self.topology.root.join("ceremony-tokens.conf");
         token::write_configuration(&all_tokens, &holders)?;
+        Ok(all_tokens)
+    }
 
+    /// Builds the command that founds the consortium.
+    fn build_ceremony_command(&self) -> Result<Command> {
         let mut command = self.programs.command("cresset-pki");
         command.args(["ceremony", "found", "--name", NAME, "--quorum", &self.quorum().to_string()]);
         // Earlier releases lack the option, and start at version 1.
@@ -234,12 +251,11 @@ impl TestPkiAdmin<'_> {
             command.arg("--officer").arg(keyholder_file(officer));
         }
         command.arg("--out").arg(self.ceremony_directory());
-        run(token::with_token(&mut command, &all_tokens), &[0])?;
+        Ok(command)
+    }
 
-        let id_file = self.ceremony_directory().join("consortium.id");
-        let text = std::fs::read_to_string(&id_file).with_context(|| format!("`{}` is missing", id_file.display()))?;
-        let id = text.trim().to_owned();
-
+    /// Prints what the ceremony has created.
+    fn report_ceremony(&self, story: &StepReporter, id: &str) {
         let place = if self.programs.softtoken.is_some() { "on its own PKCS#11 token" } else { "in files" };
         story.print_text(&format!(
             "The consortium has a root CA, an issuing CA and {} officers, {} of whom must sign each list of members (the \
@@ -248,7 +264,6 @@ impl TestPkiAdmin<'_> {
             self.quorum()
         ));
         story.print_text(&format!("consortium id {id}"));
-        Ok(id)
     }
 
     /// Takes every hub through request, approval and admission. Returns the id of the sharing group, if there is
@@ -272,6 +287,12 @@ impl TestPkiAdmin<'_> {
         for site in &self.topology.hubs {
             self.admit(site, consortium, 1).with_context(|| format!("{} cannot be admitted", site.name))?;
         }
+        self.report_first_roster(story, group);
+        Ok(group_id)
+    }
+
+    /// Prints what roster version 1 contains.
+    fn report_first_roster(&self, story: &StepReporter, group: Option<GroupPlan<'_>>) {
         story.print_text(&format!(
             "Roster version 1 lists {} hubs and is signed by {} officers. Each hub receives its certificate in a bundle \
              that only it can decrypt.",
@@ -287,7 +308,6 @@ impl TestPkiAdmin<'_> {
                 group.members.join(" and ")
             ));
         }
-        Ok(group_id)
     }
 
     fn create_enrolment_request(&self, site: &HubSite, consortium: &str) -> Result<()> {
@@ -339,8 +359,20 @@ impl TestPkiAdmin<'_> {
         group: Option<GroupPlan<'_>>,
     ) -> Result<Option<String>> {
         let body = self.topology.root.join("roster-1.body.cbor");
+        let mut next = self.build_first_roster_command(&body, approvals, group);
+        let written = run(self.add_roster_arguments(&mut next, 0, consortium), &[0])?;
+
+        self.sign_and_assemble(&body, 1, consortium)?;
+        match group {
+            Some(_) => Ok(Some(parse_group_id(&written)?)),
+            None => Ok(None),
+        }
+    }
+
+    /// Builds the command that drafts the first roster into the file `body`.
+    fn build_first_roster_command(&self, body: &Path, approvals: &[PathBuf], group: Option<GroupPlan<'_>>) -> Command {
         let mut next = self.programs.command("cresset-pki");
-        next.args(["--json", "roster", "next", "--out"]).arg(&body);
+        next.args(["--json", "roster", "next", "--out"]).arg(body);
         for site in &self.topology.hubs {
             next.arg("--request").arg(request_file(site));
         }
@@ -353,13 +385,7 @@ impl TestPkiAdmin<'_> {
         if let Some(port) = self.topology.desk_port {
             next.arg("--desk").arg(format!("127.0.0.1:{port}@{NETWORK}"));
         }
-        let written = run(self.add_roster_arguments(&mut next, 0, consortium), &[0])?;
-
-        self.sign_and_assemble(&body, 1, consortium)?;
-        match group {
-            Some(_) => Ok(Some(parse_group_id(&written)?)),
-            None => Ok(None),
-        }
+        next
     }
 
     /// Has a quorum of officers sign `body`, and appends it to the roster chain.

@@ -35,6 +35,13 @@ impl<'a> Network<'a> {
         Ok(network)
     }
 
+    /// Starts all hubs for the length of a test, and waits until they are connected.
+    pub(crate) fn start_connected(programs: &'a Programs, topology: &'a Topology) -> Result<Self> {
+        let mut network = Self::start(programs, topology, DaemonLifetime::Story)?;
+        network.wait_until_connected()?;
+        Ok(network)
+    }
+
     /// A network in which no hub runs yet.
     pub(crate) fn new_stopped(programs: &'a Programs, topology: &'a Topology, lifetime: DaemonLifetime) -> Self {
         let daemons = topology.hubs.iter().map(|_| None).collect();
@@ -127,26 +134,31 @@ impl<'a> Network<'a> {
         let running = self.running_hubs();
         for &owner in &running {
             for &n in &running {
-                let site = &self.topology.hubs[owner];
-                let owner_hub = self.hub(owner);
-                let what = format!("{} to hold the log of {}", self.topology.hubs[n].name, site.name);
-
-                self.wait_for(n, &what, CATCH_UP_DEADLINE, |hub| {
-                    let mirror = hub.log_state(&site.country)?;
-                    let original = owner_hub.log_state(&site.country)?;
-                    if mirror != original {
-                        bail!("it holds {} of {} leaves", mirror.0, original.0);
-                    }
-
-                    let status = hub.status()?;
-                    if status.lag > 0 || status.envelopes_missing > 0 || status.signed_size < status.size {
-                        bail!("{} leaves and {} envelopes are missing", status.lag, status.envelopes_missing);
-                    }
-                    Ok(Some(()))
-                })?;
+                self.wait_for_mirror(n, owner)?;
             }
         }
         Ok(())
+    }
+
+    /// Waits until hub `n` has an equal copy of `owner`'s log, and nothing left to fetch or sign.
+    fn wait_for_mirror(&mut self, n: usize, owner: usize) -> Result<()> {
+        let site = &self.topology.hubs[owner];
+        let owner_hub = self.hub(owner);
+        let what = format!("{} to hold the log of {}", self.topology.hubs[n].name, site.name);
+
+        self.wait_for(n, &what, CATCH_UP_DEADLINE, |hub| {
+            let mirror = hub.log_state(&site.country)?;
+            let original = owner_hub.log_state(&site.country)?;
+            if mirror != original {
+                bail!("it holds {} of {} leaves", mirror.0, original.0);
+            }
+
+            let status = hub.status()?;
+            if status.lag > 0 || status.envelopes_missing > 0 || status.signed_size < status.size {
+                bail!("{} leaves and {} envelopes are missing", status.lag, status.envelopes_missing);
+            }
+            Ok(Some(()))
+        })
     }
 
     /// Polls hub `n` until the condition returns a value. Errors include the tail of its service log.

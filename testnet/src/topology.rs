@@ -130,15 +130,7 @@ impl Topology {
 
     /// Creates the directories for a network with the given countries.
     pub(crate) fn create_for_countries(root: &Path, countries: &[&str], officers: usize) -> Result<Self> {
-        let mut hubs = Vec::new();
-        for wanted in countries {
-            match COUNTRIES.iter().find(|(country, _)| country.eq_ignore_ascii_case(wanted)) {
-                Some(hub) if !hubs.contains(hub) => hubs.push(*hub),
-                Some(_) => bail!("`{wanted}` is named twice"),
-                None => bail!("`{wanted}` is not the code of a Member State"),
-            }
-        }
-
+        let hubs = resolve_countries(countries)?;
         if root.exists() {
             bail!("`{}` exists already\nhint: cresset-testnet down --dir {0}, or another --dir", root.display());
         }
@@ -176,6 +168,19 @@ impl Topology {
         let text = serde_json::to_string_pretty(self)?;
         std::fs::write(self.root.join("testnet.json"), text).context("cannot write testnet.json")
     }
+}
+
+/// Returns the code and name of each Member State in `codes`. Fails on an unknown or repeated one.
+fn resolve_countries(codes: &[&str]) -> Result<Vec<(&'static str, &'static str)>> {
+    let mut countries = Vec::new();
+    for wanted in codes {
+        match COUNTRIES.iter().find(|(code, _)| code.eq_ignore_ascii_case(wanted)) {
+            Some(country) if !countries.contains(country) => countries.push(*country),
+            Some(_) => bail!("`{wanted}` is named twice"),
+            None => bail!("`{wanted}` is not the code of a Member State"),
+        }
+    }
+    Ok(countries)
 }
 
 impl HubSite {

@@ -9,6 +9,7 @@ use cresset_test_support::ports;
 use crate::accounts::Account;
 use crate::founding::{self, GroupPlan};
 use crate::network::Network;
+use crate::preload::ShiftedClock;
 use crate::process::{DaemonLifetime, Programs};
 use crate::story::StepReporter;
 use crate::topology::{Topology, absolute_path, default_directory};
@@ -59,28 +60,16 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     programs.clock = if options.month { Some(month::create_clock(&topology.root)?) } else { None };
 
     let story = if options.json { StepReporter::on_stderr() } else { StepReporter::new() };
-    let members: Vec<&str> = topology.hubs.iter().map(|site| site.country.as_str()).collect();
-    let founded = founding::found_consortium(
-        &story,
-        &programs,
-        &topology,
-        Some(GroupPlan { name: &options.group, members: &members }),
-    )?;
-    let group = founded.group.context("the roster has no group")?;
+    let (consortium, group) = found_with_group(&story, &programs, &topology, &options.group)?;
     let group_uuid = fixture::hyphenated(&group)?;
     story.print_text(&format!("The sharing group has the UUID {group_uuid}."));
-    topology.consortium = Some(founded.consortium.clone());
+    topology.consortium = Some(consortium.clone());
     for site in &mut topology.hubs {
         site.console_port = Some(site.add_console()?);
     }
 
-    let desk = founding::start_issuing_service(
-        &programs,
-        &topology,
-        &founded.consortium,
-        desk_port,
-        DaemonLifetime::Detached,
-    )?;
+    // The "desk" is the service that renews the hubs' certificates.
+    let desk = founding::start_issuing_service(&programs, &topology, &consortium, desk_port, DaemonLifetime::Detached)?;
     topology.desk_pid = Some(desk.pid());
 
     // The network borrows `topology`, so process ids and API keys go into a copy.
@@ -88,22 +77,14 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let mut network =
         story.run_step("Start the hubs", || start_hubs(&story, &programs, &topology, &mut running, options))?;
 
+    // Add the demonstration data that was asked for.
     if let Some(clock) = &programs.clock {
-        // Early warnings go to members with this role.
-        if let Some(site) = topology.hubs.get(1) {
-            let roster = founding::give_role(&programs, &topology, &founded.consortium, 2, (site, "csirts-network"))?;
-            network.hubs().try_for_each(|hub| hub.import_roster(&roster))?;
-        }
-        story.run_step("Share a month of invented traffic", || month::generate_traffic(&mut network, clock, &group))?;
+        appoint_warning_recipient(&programs, &topology, &network, &consortium)?;
+        share_month(&story, &mut network, clock, &group)?;
     }
-
     if options.samples {
         story.run_step("Add accounts and an event", || {
-            add_accounts(&network, &mut running, &Account::samples())?;
-            story.print_text(
-                "Every hub has the accounts misp, analyst and hospital. Their API keys are NAME.key in its directory.",
-            );
-            samples::publish(&story, &mut network, &topology, &group)
+            add_samples(&story, &mut network, &topology, &mut running, &group)
         })?;
     }
 
@@ -118,6 +99,49 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         print_next_steps(&programs, &running, options);
     }
     Ok(())
+}
+
+/// Founds the consortium with a sharing group of all hubs, and returns the ids of both.
+fn found_with_group(
+    story: &StepReporter,
+    programs: &Programs,
+    topology: &Topology,
+    name: &str,
+) -> Result<(String, String)> {
+    let members: Vec<&str> = topology.hubs.iter().map(|site| site.country.as_str()).collect();
+    let founded = founding::found_consortium(story, programs, topology, Some(GroupPlan { name, members: &members }))?;
+    Ok((founded.consortium, founded.group.context("the roster has no group")?))
+}
+
+/// Gives the second hub, if there is one, the role to which early warnings go.
+fn appoint_warning_recipient(
+    programs: &Programs,
+    topology: &Topology,
+    network: &Network<'_>,
+    consortium: &str,
+) -> Result<()> {
+    let Some(site) = topology.hubs.get(1) else { return Ok(()) };
+    let roster = founding::give_role(programs, topology, consortium, 2, (site, "csirts-network"))?;
+    network.hubs().try_for_each(|hub| hub.import_roster(&roster))
+}
+
+fn share_month(story: &StepReporter, network: &mut Network<'_>, clock: &ShiftedClock, group: &str) -> Result<()> {
+    story.run_step("Share a month of invented traffic", || month::generate_traffic(network, clock, group))
+}
+
+/// Adds the sample accounts, whose keys go into `running`, and publishes the sample event.
+fn add_samples(
+    story: &StepReporter,
+    network: &mut Network<'_>,
+    topology: &Topology,
+    running: &mut Topology,
+    group: &str,
+) -> Result<()> {
+    add_accounts(network, running, &Account::samples())?;
+    story.print_text(
+        "Every hub has the accounts misp, analyst and hospital. Their API keys are NAME.key in its directory.",
+    );
+    samples::publish(story, network, topology, group)
 }
 
 /// Starts the hubs and adds their accounts. Records process ids and API keys in `running`.

@@ -65,10 +65,7 @@ impl Archive {
                 None => history.append(entry.clone()),
                 Some(_) => {
                     // Another leaf was released at this index, so the log forks here.
-                    let mut fork = history.clone_prefix(index);
-                    fork.append(entry.clone());
-                    self.branches.push(fork);
-                    branch = BranchNo(self.branches.len() as u8 - 1);
+                    branch = self.fork_branch(branch, index, entry.clone());
                     forks = true;
                 }
             }
@@ -77,6 +74,14 @@ impl Archive {
         let history = &mut self.branches[usize::from(branch.0)];
         history.heads.insert(head.signed.checkpoint.size.0, Arc::new(head));
         ArchiveUpdate { branch, forks }
+    }
+
+    /// Adds a branch that shares the first `index` leaves of `parent` and continues with `entry`.
+    fn fork_branch(&mut self, parent: BranchNo, index: usize, entry: Arc<Entry>) -> BranchNo {
+        let mut fork = self.branches[usize::from(parent.0)].clone_prefix(index);
+        fork.append(entry);
+        self.branches.push(fork);
+        BranchNo(self.branches.len() as u8 - 1)
     }
 
     /// The branch on which these entries follow `first` leaves of `on`, if any was ever released.

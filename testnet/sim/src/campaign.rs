@@ -39,30 +39,15 @@ pub(crate) fn run(
     plan: impl Fn(u64) -> SimulationPlan + Sync,
     on_success: impl Fn(&SimulationPlan, &SimulationStats) + Sync,
 ) -> Result<u64, Box<FailedSeed>> {
-    let seeds_started = AtomicU64::new(0);
-    let failed: Mutex<Option<Box<FailedSeed>>> = Mutex::new(None);
-    let has_failed = || failed.lock().unwrap_or_else(PoisonError::into_inner).is_some();
+    let progress = CampaignProgress::default();
 
     // Each thread claims the next seed until the campaign is over.
     let worker = || {
-        loop {
-            let number = seeds_started.fetch_add(1, Ordering::Relaxed);
-            let is_finished = number >= until.seeds && Instant::now() >= until.time;
-            if is_finished || has_failed() {
-                // This seed does not run, so it must not be counted.
-                seeds_started.fetch_sub(1, Ordering::Relaxed);
-                return;
-            }
-
-            let plan = plan(first.wrapping_add(number));
+        while let Some(offset) = progress.claim_seed(until) {
+            let plan = plan(first.wrapping_add(offset));
             match World::new(plan).run(|_| ()) {
                 Ok(outcome) => on_success(&plan, &outcome),
-                Err(failure) => {
-                    let mut smallest = failed.lock().unwrap_or_else(PoisonError::into_inner);
-                    if smallest.as_ref().is_none_or(|other| plan.seed < other.plan.seed) {
-                        *smallest = Some(Box::new(FailedSeed { plan, failure }));
-                    }
-                }
+                Err(failure) => progress.record_failure(FailedSeed { plan, failure }),
             }
         }
     };
@@ -74,8 +59,46 @@ pub(crate) fn run(
         }
     });
 
-    match failed.into_inner().unwrap_or_else(PoisonError::into_inner) {
-        Some(failed) => Err(failed),
-        None => Ok(seeds_started.into_inner()),
+    progress.into_result()
+}
+
+/// What the threads of a campaign share.
+#[derive(Default)]
+struct CampaignProgress {
+    seeds_started: AtomicU64,
+    smallest_failure: Mutex<Option<Box<FailedSeed>>>,
+}
+
+impl CampaignProgress {
+    /// Returns the offset of the next seed from the first, unless the campaign is over.
+    fn claim_seed(&self, until: StopCondition) -> Option<u64> {
+        let offset = self.seeds_started.fetch_add(1, Ordering::Relaxed);
+        let is_finished = offset >= until.seeds && Instant::now() >= until.time;
+        if is_finished || self.has_failed() {
+            // This seed does not run, so it must not be counted.
+            self.seeds_started.fetch_sub(1, Ordering::Relaxed);
+            return None;
+        }
+        Some(offset)
+    }
+
+    fn has_failed(&self) -> bool {
+        self.smallest_failure.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+    }
+
+    /// Keeps `failed` unless a smaller seed has failed too.
+    fn record_failure(&self, failed: FailedSeed) {
+        let mut smallest = self.smallest_failure.lock().unwrap_or_else(PoisonError::into_inner);
+        if smallest.as_ref().is_none_or(|other| failed.plan.seed < other.plan.seed) {
+            *smallest = Some(Box::new(failed));
+        }
+    }
+
+    /// Returns the number of seeds that ran, or the smallest that failed.
+    fn into_result(self) -> Result<u64, Box<FailedSeed>> {
+        match self.smallest_failure.into_inner().unwrap_or_else(PoisonError::into_inner) {
+            Some(failed) => Err(failed),
+            None => Ok(self.seeds_started.into_inner()),
+        }
     }
 }

@@ -96,27 +96,7 @@ fn build_plan(arguments: &SimulateArgs, seed: u64) -> SimulationPlan {
 fn run_one_seed(arguments: &SimulateArgs) -> Result<()> {
     let plan = build_plan(arguments, arguments.seed.unwrap_or(1));
     let began = Instant::now();
-
-    // On a terminal, update the progress line every ten simulated seconds.
-    let show_progress = std::io::stderr().is_terminal();
-    let mut last_step = 0;
-    let progress = |at_ms| {
-        if show_progress && at_ms / 10_000 > last_step {
-            last_step = at_ms / 10_000;
-            eprint!("\r{:>6} s simulated in {:.1} s", at_ms / 1_000, began.elapsed().as_secs_f64());
-        }
-    };
-
-    // Start inside the thread pool, so that sequential steps need not wake another thread.
-    let outcome = rayon::scope(|_| World::new(plan).in_parallel().with_lines(arguments.lines).run(progress));
-    if show_progress {
-        eprintln!();
-    }
-
-    let outcome = match outcome {
-        Ok(outcome) => outcome,
-        Err(failure) => return Err(report_failure(&FailedSeed { plan, failure })),
-    };
+    let outcome = simulate_with_progress(plan, arguments.lines, began)?;
 
     if arguments.json {
         println!("{}", serde_json::to_string_pretty(&outcome)?);
@@ -125,6 +105,27 @@ fn run_one_seed(arguments: &SimulateArgs) -> Result<()> {
     }
     eprintln!("{:.1} s", began.elapsed().as_secs_f64());
     Ok(())
+}
+
+/// Simulates `plan` on all cores, with a progress line on a terminal. A failure prints `trace_lines` of its trace.
+fn simulate_with_progress(plan: SimulationPlan, trace_lines: usize, began: Instant) -> Result<SimulationStats> {
+    const PROGRESS_STEP_MS: u64 = 10_000;
+
+    let show_progress = std::io::stderr().is_terminal();
+    let mut last_step = 0;
+    let progress = |at_ms| {
+        if show_progress && at_ms / PROGRESS_STEP_MS > last_step {
+            last_step = at_ms / PROGRESS_STEP_MS;
+            eprint!("\r{:>6} s simulated in {:.1} s", at_ms / 1_000, began.elapsed().as_secs_f64());
+        }
+    };
+
+    // Start inside the thread pool, so that sequential steps need not wake another thread.
+    let outcome = rayon::scope(|_| World::new(plan).in_parallel().with_lines(trace_lines).run(progress));
+    if show_progress {
+        eprintln!();
+    }
+    outcome.map_err(|failure| report_failure(&FailedSeed { plan, failure }))
 }
 
 /// Prints the statistics of a seed in which every invariant held.
@@ -156,6 +157,17 @@ fn print_summary(plan: &SimulationPlan, outcome: &SimulationStats) {
 
 /// Simulates consecutive seeds until `until` is met, and prints their summed statistics.
 fn run_campaign(arguments: &SimulateArgs, first_seed: u64, until: StopCondition) -> Result<()> {
+    let total = collect_campaign_stats(arguments, first_seed, until)?;
+    if arguments.json {
+        println!("{}", serde_json::to_string_pretty(&total)?);
+    } else {
+        print_campaign_summary(&total);
+    }
+    Ok(())
+}
+
+/// Simulates consecutive seeds and sums their statistics, with a progress line on a terminal.
+fn collect_campaign_stats(arguments: &SimulateArgs, first_seed: u64, until: StopCondition) -> Result<CampaignStats> {
     let began = Instant::now();
     let show_progress = std::io::stderr().is_terminal();
     let total = Mutex::new(CampaignStats { hubs: arguments.hubs, first_seed, ..CampaignStats::default() });
@@ -176,11 +188,11 @@ fn run_campaign(arguments: &SimulateArgs, first_seed: u64, until: StopCondition)
 
     let mut total = total.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
     total.seconds = began.elapsed().as_secs_f64();
-    if arguments.json {
-        println!("{}", serde_json::to_string_pretty(&total)?);
-        return Ok(());
-    }
+    Ok(total)
+}
 
+/// Prints the statistics of a campaign in which every invariant held.
+fn print_campaign_summary(total: &CampaignStats) {
     println!(
         "{} seeds of {} hubs from {} on: every invariant held ({:.0} s).",
         total.seeds, total.hubs, total.first_seed, total.seconds
@@ -198,7 +210,6 @@ fn run_campaign(arguments: &SimulateArgs, first_seed: u64, until: StopCondition)
         total.liars,
         total.convictions
     );
-    Ok(())
 }
 
 fn run_regression_seeds() -> Result<()> {

@@ -60,23 +60,16 @@ impl World {
 
             // A restored hub needs its peers, so a partition waits until it has recovered.
             SimIntervention::Split(side) if self.is_any_hub_recovering() => self.postpone(SimIntervention::Split(side)),
-            SimIntervention::Split(side) => {
-                self.record_trace_line(None, format!("split: {} of {} hubs on one side", side.len(), self.plan.hubs));
-                self.side = side;
-                self.update_sessions();
-            }
+            SimIntervention::Split(side) => self.start_partition(side),
             SimIntervention::Heal => self.heal_partition(),
 
+            // Operating mistakes and attacks. A twin is a second process that writes the same log.
             SimIntervention::Copy(hub) => self.back_up_disk(hub),
             SimIntervention::Restore { hub, with_fence } => self.restore(hub, with_fence),
             SimIntervention::AddTwin(hub) => self.add_twin(hub),
             SimIntervention::EndTwin(hub) => self.end_twin(hub),
             SimIntervention::OpenGate(hub) => self.open_gate(hub),
-            SimIntervention::Lie(hub, behaviour) => {
-                let size = self.hubs[hub.index()].disk.own.read().signed.map_or(0, |head| head.size.0);
-                self.hubs[hub.index()].liar = Some(MaliciousHub::new(behaviour, size));
-                self.record_observation(hub, HubObservation::Lies(behaviour.name()));
-            }
+            SimIntervention::Lie(hub, behaviour) => self.make_malicious(hub, behaviour),
             SimIntervention::Redial(a, b) => {
                 self.hung_up.remove(&(a, b));
                 self.update_sessions();
@@ -85,6 +78,20 @@ impl World {
             SimIntervention::Calm => self.end_fault_phase(),
             SimIntervention::Look => self.advance_phase(),
         }
+    }
+
+    /// Cuts the hubs of `side` off from all others.
+    fn start_partition(&mut self, side: BTreeSet<HubNo>) {
+        self.record_trace_line(None, format!("split: {} of {} hubs on one side", side.len(), self.plan.hubs));
+        self.side = side;
+        self.update_sessions();
+    }
+
+    /// Lets a hub misbehave from the current size of its log on.
+    fn make_malicious(&mut self, hub: HubNo, behaviour: MaliciousBehaviour) {
+        let size = self.hubs[hub.index()].disk.own.read().signed.map_or(0, |head| head.size.0);
+        self.hubs[hub.index()].liar = Some(MaliciousHub::new(behaviour, size));
+        self.record_observation(hub, HubObservation::Lies(behaviour.name()));
     }
 
     /// Saves a copy of the hub's disk, for a later restore.
@@ -135,20 +142,36 @@ impl World {
         let active_ms = self.plan.active_ms;
         let faults = self.plan.faults;
 
-        for _ in 0..faults.crashes {
+        self.schedule_crashes(faults.crashes, active_ms);
+        self.schedule_absences(faults.absences, active_ms);
+        self.schedule_partitions(faults.partitions, active_ms);
+        self.schedule_clock_jumps(faults.clock_jumps, active_ms);
+        self.schedule_restores(faults.restores, active_ms);
+        self.schedule_twins(faults.twins, active_ms);
+    }
+
+    /// Schedules power failures, each at a random step of a hub's writer.
+    fn schedule_crashes(&mut self, count: usize, active_ms: Millis) {
+        for _ in 0..count {
             let at = self.random.next_below(active_ms);
             let hub = self.pick_hub();
             let point = *self.random.pick(&CrashPoint::ALL);
             self.hubs[hub.index()].schedule(at, Event::Arm(Some(point)));
         }
+    }
 
-        for _ in 0..faults.absences {
+    /// Schedules hubs to go offline.
+    fn schedule_absences(&mut self, count: usize, active_ms: Millis) {
+        for _ in 0..count {
             let at = self.random.next_below(active_ms);
             let hub = self.pick_hub();
             self.schedule_intervention(at, SimIntervention::Leave(hub));
         }
+    }
 
-        for _ in 0..faults.partitions {
+    /// Schedules partitions into random halves, each of which heals within a minute.
+    fn schedule_partitions(&mut self, count: usize, active_ms: Millis) {
+        for _ in 0..count {
             let at = self.random.next_below(active_ms);
             let mut side = BTreeSet::new();
             for hub in founding::hubs(self.plan.hubs) {
@@ -159,26 +182,32 @@ impl World {
             self.schedule_intervention(at, SimIntervention::Split(side));
             self.schedule_after_delay(at, 5_000..60_000, SimIntervention::Heal);
         }
+    }
 
-        // A clock jumps by up to an hour in either direction.
-        for _ in 0..faults.clock_jumps {
+    /// Schedules clocks to jump by up to an hour in either direction.
+    fn schedule_clock_jumps(&mut self, count: usize, active_ms: Millis) {
+        for _ in 0..count {
             let at = self.random.next_below(active_ms);
             let hub = self.pick_hub();
             let by_seconds = self.random.next_below(7_200) as i64 - 3_600;
             self.hubs[hub.index()].schedule(at, Event::SetClock { by_seconds });
         }
+    }
 
-        // The backup is made in the first half, so that the restore is due within the active phase too.
-        for _ in 0..faults.restores {
+    /// Schedules backups in the first half of the active phase, so that their restores are due within it too.
+    fn schedule_restores(&mut self, count: usize, active_ms: Millis) {
+        for _ in 0..count {
             let hub = self.pick_honest_hub();
             let with_fence = self.random.chance(500);
             let copied_at = self.random.next_below(active_ms / 2);
             self.schedule_intervention(copied_at, SimIntervention::Copy(hub));
             self.schedule_after_delay(copied_at, 5_000..active_ms / 2, SimIntervention::Restore { hub, with_fence });
         }
+    }
 
-        // A twin is a second process that writes the same log.
-        for _ in 0..faults.twins {
+    /// Schedules twins: second processes that write a hub's log for up to a minute.
+    fn schedule_twins(&mut self, count: usize, active_ms: Millis) {
+        for _ in 0..count {
             let at = self.random.next_below(active_ms);
             let hub = self.pick_honest_hub();
             self.schedule_intervention(at, SimIntervention::AddTwin(hub));

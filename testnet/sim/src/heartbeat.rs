@@ -81,21 +81,30 @@ impl SimHeartbeat {
         self.writing = true;
 
         Some(match due {
-            DueLeaf::Heads => {
-                // Work on a copy: the table changes only once the leaf has been written.
-                let mut table = self.table.clone();
-                let heads = table.name_moved(heads, HEADS_PER_LEAF_MAX);
-                let share = PublicShare::Heads(HeadsShare {
-                    kind: KindTag,
-                    suite: Suite::Hybrid2026,
-                    heads,
-                    roster_version: RosterVersion(1),
-                    roster_digest: RosterDigest([1; 32]),
-                });
-                (public_entry(hub, now, &share, table.root(), random), HeartbeatLeaf::Heads(table))
-            }
+            DueLeaf::Heads => self.build_heads_leaf(hub, now, heads, random),
             DueLeaf::Slot { start } => (private_entry(now, random), HeartbeatLeaf::Slot(*start)),
         })
+    }
+
+    /// Builds the leaf that confirms those of `heads` that have moved since the last such leaf.
+    fn build_heads_leaf(
+        &self,
+        hub: HubNo,
+        now: UnixSeconds,
+        heads: impl Iterator<Item = LogHead>,
+        random: &mut SeededRandom,
+    ) -> (Entry, HeartbeatLeaf) {
+        // Work on a copy: the table changes only once the leaf has been written.
+        let mut table = self.table.clone();
+        let heads = table.name_moved(heads, HEADS_PER_LEAF_MAX);
+        let share = PublicShare::Heads(HeadsShare {
+            kind: KindTag,
+            suite: Suite::Hybrid2026,
+            heads,
+            roster_version: RosterVersion(1),
+            roster_digest: RosterDigest([1; 32]),
+        });
+        (public_entry(hub, now, &share, table.root(), random), HeartbeatLeaf::Heads(table))
     }
 
     /// Completes the pending append. If it failed, the leaf remains due.

@@ -42,9 +42,19 @@ impl InvariantChecker {
         observation: &HubObservation,
         stats: &mut SimulationStats,
     ) -> Result<(), InvariantViolation> {
-        // The invariants bind only honest hubs.
+        if self.is_violation(hub, observation) {
+            return Err(InvariantViolation::Fact { hub: hub.0, what: observation.to_string() });
+        }
+
+        stats.count(observation);
+        self.record_for_final_check(hub, observation);
+        Ok(())
+    }
+
+    /// Whether an observation breaks an invariant. The invariants bind only honest hubs.
+    fn is_violation(&self, hub: HubNo, observation: &HubObservation) -> bool {
         let is_honest = |hub: &HubNo| !self.liars.contains(hub);
-        let is_violation = match observation {
+        match observation {
             HubObservation::Released { forks: true, .. }
             | HubObservation::Misplaced { .. }
             | HubObservation::Disjoint { .. }
@@ -58,15 +68,13 @@ impl InvariantChecker {
             }
             HubObservation::Convicted { log, .. } => is_honest(&hub) && is_honest(log),
             _ => false,
-        };
-        if is_violation {
-            return Err(InvariantViolation::Fact { hub: hub.0, what: observation.to_string() });
         }
+    }
 
-        // Record what the checks at the end of the run need.
-        stats.count(observation);
+    /// Records what the checks at the end of the run need.
+    fn record_for_final_check(&mut self, hub: HubNo, observation: &HubObservation) {
         match observation {
-            HubObservation::Promised { leaves, .. } if is_honest(&hub) => {
+            HubObservation::Promised { leaves, .. } if !self.liars.contains(&hub) => {
                 self.promised.extend(leaves.iter().map(|leaf| (hub, *leaf)));
             }
             HubObservation::Convicted { log, .. } if self.heads.is_some() => {
@@ -79,7 +87,6 @@ impl InvariantChecker {
             }
             _ => {}
         }
-        Ok(())
     }
 
     /// Starts the idle phase, in which nobody publishes.

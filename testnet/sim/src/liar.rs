@@ -96,7 +96,11 @@ impl MaliciousHub {
         if self.behaviour != MaliciousBehaviour::Mutate || !random.chance(LIES_PER_MILLE) {
             return body;
         }
+        Self::corrupt_message(card, body, random)
+    }
 
+    /// Flips one bit of a gossip message or a package. Other messages stay as they are.
+    fn corrupt_message(card: &mut NetworkCard, body: SimMessage, random: &mut SeededRandom) -> SimMessage {
         match body {
             SimMessage::Gossip(message) => {
                 let mut bytes = message.bytes.clone();

@@ -31,32 +31,8 @@ impl Links {
             (0..hubs).map(|_| [random.next_below(DISTANCE_MAX_MS / 2), random.next_below(DISTANCE_MAX_MS / 2)]);
         let places = places.collect();
 
-        let mut neighbours = vec![BTreeSet::new(); hubs];
-        let mut join = |a: HubNo, b: HubNo| {
-            if a != b {
-                neighbours[a.index()].insert(b);
-                neighbours[b.index()].insert(a);
-            }
-        };
-
-        if hubs <= FULL_MESH_MAX {
-            for a in founding::hubs(hubs) {
-                for b in founding::hubs(hubs) {
-                    join(a, b);
-                }
-            }
-        } else {
-            for _ in 0..RINGS {
-                // Shuffle the hubs, and link each to the next.
-                let mut ring: Vec<HubNo> = founding::hubs(hubs).collect();
-                for last in (1..ring.len()).rev() {
-                    ring.swap(last, random.next_below(last as u64 + 1) as usize);
-                }
-                for (hub, next) in ring.iter().zip(ring.iter().cycle().skip(1)) {
-                    join(*hub, *next);
-                }
-            }
-        }
+        let neighbours =
+            if hubs <= FULL_MESH_MAX { build_full_mesh(hubs) } else { build_random_rings(hubs, &mut random) };
 
         Self { neighbours: neighbours.into_iter().map(|set| set.into_iter().collect()).collect(), places }
     }
@@ -87,4 +63,27 @@ impl Links {
         }
         reached.len() == left().count()
     }
+}
+
+/// Gives each hub all others as neighbours.
+fn build_full_mesh(hubs: usize) -> Vec<BTreeSet<HubNo>> {
+    let list_others = |hub| founding::hubs(hubs).filter(|other| *other != hub).collect();
+    founding::hubs(hubs).map(list_others).collect()
+}
+
+/// Gives each hub its neighbours in several rings of random order.
+fn build_random_rings(hubs: usize, random: &mut SeededRandom) -> Vec<BTreeSet<HubNo>> {
+    let mut neighbours = vec![BTreeSet::new(); hubs];
+    for _ in 0..RINGS {
+        // Shuffle the hubs, and link each to the next.
+        let mut ring: Vec<HubNo> = founding::hubs(hubs).collect();
+        for last in (1..ring.len()).rev() {
+            ring.swap(last, random.next_below(last as u64 + 1) as usize);
+        }
+        for (hub, next) in ring.iter().zip(ring.iter().cycle().skip(1)) {
+            neighbours[hub.index()].insert(*next);
+            neighbours[next.index()].insert(*hub);
+        }
+    }
+    neighbours
 }

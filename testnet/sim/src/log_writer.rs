@@ -3,10 +3,11 @@
 //! The disk runs one command at a time, concurrently with the token. Power can fail around each command.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use cresset_protocol::ids::{LeafIndex, UnixSeconds};
-use cresset_protocol::log::checkpoint::Checkpoint;
+use cresset_protocol::log::checkpoint::{Checkpoint, SignedCheckpoint};
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::key_period::LogKeyPeriod;
 use cresset_protocol::log::leaf::{LEAF_BYTES, LeafKind};
@@ -96,12 +97,7 @@ impl LogWriter {
         context: &mut SimWriterContext<'_>,
         actions: &mut Vec<SimWriterAction>,
     ) -> Self {
-        // Drop queued HEADS leaves, as the node does: the heartbeat regenerates them.
-        let is_heads = |queued: &QueuedLeaves| queued.entries.iter().all(|entry| entry.leaf.kind == LeafKind::Heads);
-        if context.own.read().queue.values().any(is_heads) {
-            context.own.write(|own| own.queue.retain(|_, queued| !is_heads(queued)));
-            context.own.sync();
-        }
+        drop_queued_heads_leaves(context.own);
 
         let own = context.own.read().clone();
         if let Some((flushed, head)) = &own.last {
@@ -109,29 +105,23 @@ impl LogWriter {
             release_flush(context, flushed, head, actions);
         }
 
-        let pending = own.pending.map(|pending| UnsignedHead { head: pending.head, before: pending.before });
-        let resume = WriterResumeState {
-            frontier: own.frontier,
-            signed: own.signed,
-            // Clocks here jump by an hour, while hubs are off for minutes.
-            signed_at: None,
-            pending,
-            fence: *context.fence.read(),
-        };
+        let mut this = Self::resume(boot, context);
+        if context.environment.injected_bug == Some(InjectedBug::Gate) {
+            this.messages.push_back(LogWriterInput::Override);
+        }
+        for (row, queued) in own.queue {
+            this.resubmit_append(row, queued);
+        }
 
-        let mut boot_id = [0; 16];
-        boot_id[..4].copy_from_slice(&boot.0.to_be_bytes());
-        let config = WriterConfig {
-            origin: context.hub.origin(),
-            keys: vec![LogKeyPeriod::from_the_start(context.environment.keys(context.hub).clone())],
-            boot: BootId(boot_id),
-            active_hubs: context.environment.hubs,
-            pace: WriterTiming::default(),
-            verifier: Arc::new(KeyedHash),
-        };
+        this.run_until_blocked(context, actions);
+        this
+    }
 
-        let (writer, commands) = Writer::start(config, resume, context.now);
-        let mut this = Self {
+    /// Creates a writer that continues from the log on disk.
+    fn resume(boot: BootNumber, context: &SimWriterContext<'_>) -> Self {
+        let config = build_writer_config(boot, context);
+        let (writer, commands) = Writer::start(config, read_resume_state(context), context.now);
+        Self {
             boot,
             started: context.now.millis,
             writer,
@@ -143,19 +133,14 @@ impl LogWriter {
             tickets: 0,
             wakes_at: None,
             dead: false,
-        };
-        if context.environment.injected_bug == Some(InjectedBug::Gate) {
-            this.messages.push_back(LogWriterInput::Override);
         }
+    }
 
-        for (row, queued) in own.queue {
-            let append =
-                Append { entries: queued.entries, urgent: queued.urgent, row: Some(row), beat: None, answered: true };
-            this.push_append(append, Durability::Queued);
-        }
-
-        this.run_until_blocked(context, actions);
-        this
+    /// Submits a row of the durable queue again. Its publisher needs no second answer.
+    fn resubmit_append(&mut self, row: u64, queued: QueuedLeaves) {
+        let append =
+            Append { entries: queued.entries, urgent: queued.urgent, row: Some(row), beat: None, answered: true };
+        self.push_append(append, Durability::Queued);
     }
 
     pub(super) const fn boot(&self) -> BootNumber {
@@ -212,28 +197,36 @@ impl LogWriter {
             LogWriterInput::Failed(to_writer_step(&output))
         } else {
             let input = self.write(context, output);
-            if self.crash_if_armed(context, command, CrashTiming::Torn, actions) {
+            if self.sync_or_crash(context, command, actions).is_break() {
                 return;
-            }
-
-            // The `WriteOrder` bug skips the sync, so that a crash loses announced leaves.
-            if context.environment.injected_bug != Some(InjectedBug::WriteOrder) || command == CrashableCommand::Fence {
-                context.own.sync();
-                context.fence.sync();
-            }
-            if self.crash_if_armed(context, command, CrashTiming::After, actions) {
-                return;
-            }
-
-            // Others may see a head as soon as its note is on disk.
-            if let (CrashableCommand::PersistNote, Some((flushed, head))) = (command, context.own.read().last.clone()) {
-                release_flush(context, &flushed, &head, actions);
             }
             input
         };
 
         self.commands.extend(self.writer.step(context.now, input));
         self.run_until_blocked(context, actions);
+    }
+
+    /// Makes the write of `command` durable. Breaks if power fails just before or after that.
+    fn sync_or_crash(
+        &mut self,
+        context: &mut SimWriterContext<'_>,
+        command: CrashableCommand,
+        actions: &mut Vec<SimWriterAction>,
+    ) -> ControlFlow<()> {
+        if self.crash_if_armed(context, command, CrashTiming::Torn, actions) {
+            return ControlFlow::Break(());
+        }
+        sync_disk(context, command);
+        if self.crash_if_armed(context, command, CrashTiming::After, actions) {
+            return ControlFlow::Break(());
+        }
+
+        // Others may see a head as soon as its note is on disk.
+        if let (CrashableCommand::PersistNote, Some((flushed, head))) = (command, context.own.read().last.clone()) {
+            release_flush(context, &flushed, &head, actions);
+        }
+        ControlFlow::Continue(())
     }
 
     pub(super) fn complete_signature(
@@ -322,29 +315,7 @@ impl LogWriter {
 
             // The others become actions of the hub at once.
             LogWriterOutput::Answer { ticket, answer } => self.report_append_outcome(context, ticket, answer, actions),
-            LogWriterOutput::Announce { before, .. } => {
-                if let Some((flushed, head)) = &context.own.read().last {
-                    let entries = flushed.entries.clone();
-                    actions.push(SimWriterAction::Announce(SignedFlush { head: head.clone(), before, entries }));
-                }
-            }
-            LogWriterOutput::AskPeers => actions.push(SimWriterAction::AskPeers),
-            LogWriterOutput::GateOpened(opening) => {
-                actions.push(SimWriterAction::Report(HubObservation::GateOpened(opening)))
-            }
-            LogWriterOutput::Restored { hub, head } => {
-                actions.push(SimWriterAction::PullBack { from: HubNo::from_hub_id(&hub), head })
-            }
-            LogWriterOutput::Diverged { hub, head } => {
-                actions.push(SimWriterAction::Report(HubObservation::Contradicted {
-                    peer: HubNo::from_hub_id(&hub),
-                    head,
-                }));
-            }
-            LogWriterOutput::Unaccounted { head } => {
-                actions.push(SimWriterAction::Report(HubObservation::Unaccounted(head)))
-            }
-            LogWriterOutput::Halted => actions.push(SimWriterAction::Report(HubObservation::Halted)),
+            other => actions.extend(to_hub_action(context, other)),
         }
     }
 
@@ -360,26 +331,8 @@ impl LogWriter {
                 self.persist(context, flush);
                 LogWriterInput::Persisted(head)
             }
-            LogWriterOutput::Fence { old, new } => {
-                // Compare and swap: any other value was written by a second process.
-                let stored = *context.fence.read();
-                let is_expected = stored == old || stored == Some(new);
-                if !is_expected && context.environment.injected_bug != Some(InjectedBug::Fence) {
-                    return LogWriterInput::Failed(WriterStep::FenceConflict);
-                }
-
-                context.fence.write(|fence| *fence = Some(new));
-                LogWriterInput::Fenced(new.head)
-            }
-            LogWriterOutput::PersistNote(signed) => {
-                let head = Head { size: signed.checkpoint.size, root: signed.checkpoint.root };
-                let note = signed.to_note(context.environment.keys(context.hub));
-                context.own.write(|own| {
-                    own.last = own.pending.take().map(|flushed| (flushed, Arc::new(ReleasedHead { signed, note })));
-                    own.signed = Some(head);
-                });
-                LogWriterInput::NotePersisted(head)
-            }
+            LogWriterOutput::Fence { old, new } => swap_fence(context, old, new),
+            LogWriterOutput::PersistNote(signed) => persist_note(context, signed),
 
             // No other command is given to the disk.
             _ => LogWriterInput::Tick,
@@ -422,24 +375,12 @@ impl LogWriter {
     ) {
         let Some(append) = self.appends.get_mut(&ticket) else { return };
         append.answered = true;
-        let is_acknowledged =
-            matches!(answer, AppendOutcome::Signed { .. } | AppendOutcome::Pending { .. } | AppendOutcome::Queued);
 
         if let Some(beat) = append.beat.take() {
-            // A HEADS leaf that timed out may still be written, so the next one must account for it.
-            let may_be_written = answer == AppendOutcome::Unavailable && matches!(beat, HeartbeatLeaf::Heads(_));
-            return actions.push(SimWriterAction::Beat { beat, written: is_acknowledged || may_be_written });
+            let written = counts_as_written(&beat, answer);
+            return actions.push(SimWriterAction::Beat { beat, written });
         }
-
-        if let AppendOutcome::Signed { first, .. } = answer
-            && !is_released_at(context, first, &append.entries)
-        {
-            actions.push(SimWriterAction::Report(HubObservation::Misplaced { first: first.0 }));
-        }
-        if is_acknowledged {
-            let leaves = append.entries.iter().map(|entry| entry.leaf.hash()).collect();
-            actions.push(SimWriterAction::Report(HubObservation::Promised { leaves, answer }));
-        }
+        report_promise(context, &append.entries, answer, actions);
 
         // An append that the writer may still flush has to keep its entries.
         if !matches!(answer, AppendOutcome::Pending { .. } | AppendOutcome::Queued | AppendOutcome::Unavailable) {
@@ -460,6 +401,131 @@ impl LogWriter {
             actions.push(SimWriterAction::Die(here));
         }
         self.dead
+    }
+}
+
+/// Drops queued HEADS leaves, as the node does: the heartbeat regenerates them.
+fn drop_queued_heads_leaves(own: &mut JournaledValue<OwnLog>) {
+    let is_heads = |queued: &QueuedLeaves| queued.entries.iter().all(|entry| entry.leaf.kind == LeafKind::Heads);
+    if own.read().queue.values().any(is_heads) {
+        own.write(|own| own.queue.retain(|_, queued| !is_heads(queued)));
+        own.sync();
+    }
+}
+
+/// Reads from the disk what a writer needs to continue the log.
+fn read_resume_state(context: &SimWriterContext<'_>) -> WriterResumeState {
+    let own = context.own.read();
+    WriterResumeState {
+        frontier: own.frontier.clone(),
+        signed: own.signed,
+        // Clocks here jump by an hour, while hubs are off for minutes.
+        signed_at: None,
+        pending: own.pending.clone().map(|pending| UnsignedHead { head: pending.head, before: pending.before }),
+        fence: *context.fence.read(),
+    }
+}
+
+/// Configures the real writer with simulated keys and signatures.
+fn build_writer_config(boot: BootNumber, context: &SimWriterContext<'_>) -> WriterConfig {
+    let mut boot_id = [0; 16];
+    boot_id[..4].copy_from_slice(&boot.0.to_be_bytes());
+    WriterConfig {
+        origin: context.hub.origin(),
+        keys: vec![LogKeyPeriod::from_the_start(context.environment.keys(context.hub).clone())],
+        boot: BootId(boot_id),
+        active_hubs: context.environment.hubs,
+        pace: WriterTiming::default(),
+        verifier: Arc::new(KeyedHash),
+    }
+}
+
+/// Syncs log and fence. The `WriteOrder` bug skips this, so that a crash loses announced leaves.
+fn sync_disk(context: &mut SimWriterContext<'_>, command: CrashableCommand) {
+    if context.environment.injected_bug != Some(InjectedBug::WriteOrder) || command == CrashableCommand::Fence {
+        context.own.sync();
+        context.fence.sync();
+    }
+}
+
+/// Translates a command of the log writer into the action that the simulated hub must take, if any.
+fn to_hub_action(context: &SimWriterContext<'_>, output: LogWriterOutput) -> Option<SimWriterAction> {
+    Some(match output {
+        // These need the network.
+        LogWriterOutput::Announce { before, .. } => {
+            let (flushed, head) = context.own.read().last.as_ref()?;
+            SimWriterAction::Announce(SignedFlush { head: head.clone(), before, entries: flushed.entries.clone() })
+        }
+        LogWriterOutput::AskPeers => SimWriterAction::AskPeers,
+        LogWriterOutput::Restored { hub, head } => SimWriterAction::PullBack { from: HubNo::from_hub_id(&hub), head },
+
+        // Changes of the writer's state are only reported.
+        LogWriterOutput::GateOpened(opening) => SimWriterAction::Report(HubObservation::GateOpened(opening)),
+        LogWriterOutput::Diverged { hub, head } => {
+            SimWriterAction::Report(HubObservation::Contradicted { peer: HubNo::from_hub_id(&hub), head })
+        }
+        LogWriterOutput::Unaccounted { head } => SimWriterAction::Report(HubObservation::Unaccounted(head)),
+        LogWriterOutput::Halted => SimWriterAction::Report(HubObservation::Halted),
+
+        // `execute_command` carries these out itself.
+        LogWriterOutput::Queue(_)
+        | LogWriterOutput::Persist(_)
+        | LogWriterOutput::Fence { .. }
+        | LogWriterOutput::PersistNote(_)
+        | LogWriterOutput::Sign { .. }
+        | LogWriterOutput::Answer { .. } => return None,
+    })
+}
+
+/// Compares and swaps the fence. Any value but `old` or `new` was written by a second process.
+fn swap_fence(context: &mut SimWriterContext<'_>, old: Option<FenceValue>, new: FenceValue) -> LogWriterInput {
+    let stored = *context.fence.read();
+    let is_expected = stored == old || stored == Some(new);
+    if !is_expected && context.environment.injected_bug != Some(InjectedBug::Fence) {
+        return LogWriterInput::Failed(WriterStep::FenceConflict);
+    }
+
+    context.fence.write(|fence| *fence = Some(new));
+    LogWriterInput::Fenced(new.head)
+}
+
+/// Stores the signed head of the pending flush.
+fn persist_note(context: &mut SimWriterContext<'_>, signed: SignedCheckpoint) -> LogWriterInput {
+    let head = Head { size: signed.checkpoint.size, root: signed.checkpoint.root };
+    let note = signed.to_note(context.environment.keys(context.hub));
+    context.own.write(|own| {
+        own.last = own.pending.take().map(|flushed| (flushed, Arc::new(ReleasedHead { signed, note })));
+        own.signed = Some(head);
+    });
+    LogWriterInput::NotePersisted(head)
+}
+
+/// Whether the writer has promised that the leaves will be in the log.
+const fn is_acknowledged(answer: AppendOutcome) -> bool {
+    matches!(answer, AppendOutcome::Signed { .. } | AppendOutcome::Pending { .. } | AppendOutcome::Queued)
+}
+
+/// Whether the heartbeat must take its leaf for written. A HEADS leaf that timed out may still be.
+fn counts_as_written(beat: &HeartbeatLeaf, answer: AppendOutcome) -> bool {
+    let may_be_written = answer == AppendOutcome::Unavailable && matches!(beat, HeartbeatLeaf::Heads(_));
+    is_acknowledged(answer) || may_be_written
+}
+
+/// Tells the invariant checks what a publisher was promised, and whether the promised index is wrong.
+fn report_promise(
+    context: &SimWriterContext<'_>,
+    entries: &[Arc<Entry>],
+    answer: AppendOutcome,
+    actions: &mut Vec<SimWriterAction>,
+) {
+    if let AppendOutcome::Signed { first, .. } = answer
+        && !is_released_at(context, first, entries)
+    {
+        actions.push(SimWriterAction::Report(HubObservation::Misplaced { first: first.0 }));
+    }
+    if is_acknowledged(answer) {
+        let leaves = entries.iter().map(|entry| entry.leaf.hash()).collect();
+        actions.push(SimWriterAction::Report(HubObservation::Promised { leaves, answer }));
     }
 }
 

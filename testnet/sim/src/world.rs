@@ -239,36 +239,45 @@ impl World {
     /// Advances simulated time until the last phase is over, then checks the final state. Fails if an invariant
     /// breaks, or if the hubs do not converge in time.
     fn run_event_loop(&mut self, progress: &mut impl FnMut(Millis)) -> Result<(), InvariantViolation> {
-        let end = self.plan.active_ms + 2 * self.plan.settle_ms + self.plan.quiet_ms;
-
         while self.stage != SimulationPhase::Over {
             let intervention_at = self.interventions.first_key_value().map(|((at, _), _)| *at);
             let event_at = self.hubs.iter().filter_map(|hub| hub.agenda.next_at()).min();
             let Some(next) = intervention_at.into_iter().chain(event_at).min() else { break };
-
-            let late = self.stage == SimulationPhase::Settling && next > self.plan.active_ms + self.plan.settle_ms;
-            if late || next > end {
-                let what = self.first_difference().unwrap_or_else(|| "converged only after the last check".into());
-                return Err(InvariantViolation::Unequal(what));
-            }
+            self.check_deadlines(next)?;
 
             self.now = next;
             progress(next);
-            if intervention_at == Some(next) {
-                if let Some((_, intervention)) = self.interventions.pop_first() {
-                    self.apply_intervention(intervention);
-                }
-            } else {
-                // No message arrives within the minimum latency, so the hubs are independent for that long.
-                let until = (next + LATENCY_MIN_MS).min(intervention_at.unwrap_or(Millis::MAX));
-                self.run_hubs_until(until);
-            }
+            self.run_next_step(intervention_at);
             self.deliver_and_check()?;
         }
 
         // Each clock jump may give one hub its slots at a time of its own.
         let slot_times = 1 + self.plan.faults.clock_jumps as u32;
         self.checker.check_final_state(&self.environment, self.plan.quiet_ms, slot_times)
+    }
+
+    /// Fails if the hubs should have converged before the time `next`.
+    fn check_deadlines(&self, next: Millis) -> Result<(), InvariantViolation> {
+        let settled_by = self.plan.active_ms + self.plan.settle_ms;
+        let end = settled_by + self.plan.quiet_ms + self.plan.settle_ms;
+
+        let settles_late = self.stage == SimulationPhase::Settling && next > settled_by;
+        if settles_late || next > end {
+            let what = self.first_difference().unwrap_or_else(|| "converged only after the last check".into());
+            return Err(InvariantViolation::Unequal(what));
+        }
+        Ok(())
+    }
+
+    /// Applies the next intervention if it is due now. Otherwise runs the hubs, at most until it is.
+    fn run_next_step(&mut self, intervention_at: Option<Millis>) {
+        if intervention_at != Some(self.now) {
+            // No message arrives within the minimum latency, so the hubs are independent for that long.
+            let until = (self.now + LATENCY_MIN_MS).min(intervention_at.unwrap_or(Millis::MAX));
+            self.run_hubs_until(until);
+        } else if let Some((_, intervention)) = self.interventions.pop_first() {
+            self.apply_intervention(intervention);
+        }
     }
 
     /// Runs every hub up to `until`. No new message can arrive before then, so the order does not matter.

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use clap::{Args, value_parser};
 use tokio::runtime::Runtime;
+use tokio::task::JoinHandle;
 
 use self::traffic::{DELIVERY_DEADLINE, Role, Traffic};
 use self::wan::Wan;
@@ -18,7 +19,7 @@ use crate::control::ControlConnection;
 use crate::eventually::eventually;
 use crate::load::percentile;
 use crate::network::{Network, describe_failure};
-use crate::process::{DaemonLifetime, Programs};
+use crate::process::Programs;
 use crate::story::StepReporter;
 use crate::topology::{HubSite, Topology};
 use crate::{figures, founding};
@@ -62,18 +63,9 @@ pub(crate) fn run(directory: &Path, options: &FullSizeOptions) -> Result<()> {
     let hubs = usize::from(options.hubs);
 
     let mut topology = Topology::create(directory, hubs, OFFICERS)?;
-    let wan = story.run_step("Make a network namespace for each hub", || {
-        Wan::create(directory, hubs, options.delay, options.loss)
-    })?;
-    for (n, site) in topology.hubs.iter_mut().enumerate() {
-        site.namespace = Some(wan.host(n));
-    }
-
+    let wan = create_wan(&story, directory, &mut topology, options)?;
     founding::found_consortium(&story, &programs, &topology, None)?;
-    let mut network = story.run_step("Start the hubs", || {
-        let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
-        network.wait_until_connected().map(|()| network)
-    })?;
+    let mut network = story.run_step("Start the hubs", || Network::start_connected(&programs, &topology))?;
 
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let run = FullSizeRun {
@@ -84,25 +76,26 @@ pub(crate) fn run(directory: &Path, options: &FullSizeOptions) -> Result<()> {
         runtime,
         traffic: Traffic::default(),
     };
+    let verdict = run.measure_and_check(&story)?;
 
-    let title = format!("Publish for {} min while {} floods", options.minutes, topology.hubs[hubs - 1].name);
-    let samples = story.run_step(&title, || run.run_load(&story))?;
-    let converged = story.run_step("Wait until every hub has every object, and every log with the same root", || {
-        run.wait_for_convergence()
-    });
-    let capacity = match &converged {
-        Ok(_) => Some(story.run_step(&format!("Send {} events to all hubs", options.burst), || run.measure_burst())),
-        Err(_) => None,
-    };
-
-    // Print the results even if the run failed.
-    let capacity_per_s = capacity.as_ref().and_then(|measured| measured.as_ref().ok().copied());
-    let verdict = run.print_and_check_results(&story, &samples, converged.as_ref().ok().copied(), capacity_per_s);
-
-    converged?;
-    capacity.transpose()?;
-    drop(run);
+    // Stop the hubs in good order even if a figure is out of bounds.
     verdict.and(network.stop_all())
+}
+
+/// Creates the unreliable network, and assigns each hub its namespace in it.
+fn create_wan(
+    story: &StepReporter,
+    directory: &Path,
+    topology: &mut Topology,
+    options: &FullSizeOptions,
+) -> Result<Wan> {
+    let wan = story.run_step("Make a network namespace for each hub", || {
+        Wan::create(directory, options.hubs.into(), options.delay, options.loss)
+    })?;
+    for (n, site) in topology.hubs.iter_mut().enumerate() {
+        site.namespace = Some(wan.host(n));
+    }
+    Ok(wan)
 }
 
 struct FullSizeRun<'a> {
@@ -115,15 +108,49 @@ struct FullSizeRun<'a> {
 }
 
 impl FullSizeRun<'_> {
+    /// Runs the load and the measurements after it. Fails if one of them does; the inner result says whether the
+    /// figures are within their bounds.
+    fn measure_and_check(self, story: &StepReporter) -> Result<Result<()>> {
+        let flooder = &self.sites[self.sites.len() - 1];
+        let title = format!("Publish for {} min while {} floods", self.options.minutes, flooder.name);
+        let samples = story.run_step(&title, || self.run_load(story))?;
+        let converged = story
+            .run_step("Wait until every hub has every object, and every log with the same root", || {
+                self.wait_for_convergence()
+            });
+
+        let convergence_time = converged.as_ref().ok().copied();
+        let title = format!("Send {} events to all hubs", self.options.burst);
+        let capacity = converged.and_then(|_| story.run_step(&title, || self.measure_burst()));
+
+        // Print the results even if the run failed.
+        let verdict = self.print_and_check_results(story, &samples, convergence_time, capacity.as_ref().ok().copied());
+        capacity?;
+        Ok(verdict)
+    }
+
     /// Has all hubs publish for the configured time, while the network is partitioned and healed in cycles. Returns
     /// the hubs' resident memory at the end of each quarter of a cycle.
     fn run_load(&self, story: &StepReporter) -> Result<Vec<Vec<u64>>> {
-        let FullSizeOptions { minutes, every, flood, delay, loss, .. } = *self.options;
         let began = Instant::now();
-        let length = Duration::from_secs(minutes * 60);
-        let period = Duration::from_secs(every);
-        let end = began + length;
+        let length = Duration::from_secs(self.options.minutes * 60);
         let quarter = length.min(CYCLE_MAX) / 4;
+        self.describe_load(story, quarter);
+
+        let publishers = self.spawn_publishers(began, began + length)?;
+        let samples = self.run_partition_cycles(began, length, quarter)?;
+
+        // Heal the network, so that the last publishes can finish.
+        self.wan.partition(&[])?;
+        let finished =
+            async { tokio::time::timeout(CONVERGENCE_DEADLINE, futures::future::try_join_all(publishers)).await };
+        self.runtime.block_on(finished).context("a publish timed out")??;
+        Ok(samples)
+    }
+
+    /// Prints the rates and faults of the run.
+    fn describe_load(&self, story: &StepReporter, quarter: Duration) {
+        let FullSizeOptions { every, flood, delay, loss, .. } = *self.options;
         story.print_text(&format!(
             "Each honest hub publishes an event every {every} s, the flooder {flood} a second. Packets take {delay} ms ({}), {loss} % \
              are lost, and a third of the hubs is cut off for {} s in every {}.",
@@ -131,6 +158,12 @@ impl FullSizeRun<'_> {
             quarter.as_secs(),
             quarter.as_secs() * 4
         ));
+    }
+
+    /// Starts a publisher and an observer at each hub, and returns the publishers. The last hub floods.
+    fn spawn_publishers(&self, began: Instant, end: Instant) -> Result<Vec<JoinHandle<()>>> {
+        let FullSizeOptions { every, flood, .. } = *self.options;
+        let period = Duration::from_secs(every);
 
         let (flooder, honest) = self.sites.split_last().context("there are no hubs")?;
         let mut publishers = vec![self.runtime.spawn(self.traffic.clone().flood(flooder.clone(), flood.into(), end))];
@@ -139,14 +172,14 @@ impl FullSizeRun<'_> {
             // Spread the hubs' publishes evenly over the period.
             let first = began + period * n / honest.len() as u32;
             self.runtime.spawn(self.traffic.clone().observe(site.clone(), Role::Honest));
-            publishers.push(self.runtime.spawn(self.traffic.clone().publish_honestly(
-                site.clone(),
-                first,
-                period,
-                end,
-            )));
+            let publisher = self.traffic.clone().publish_honestly(site.clone(), first, period, end);
+            publishers.push(self.runtime.spawn(publisher));
         }
+        Ok(publishers)
+    }
 
+    /// Changes the partition every `quarter`, and returns the hubs' resident memory at the end of each.
+    fn run_partition_cycles(&self, began: Instant, length: Duration, quarter: Duration) -> Result<Vec<Vec<u64>>> {
         println!("    minute  network  honest  flood  arrived/owed    ping ms  MiB median/max  cores");
         let mut samples = Vec::new();
         let mut cpu_before = self.cpu_seconds();
@@ -161,11 +194,6 @@ impl FullSizeRun<'_> {
             samples.push(sample);
             cpu_before = cpu;
         }
-
-        self.wan.partition(&[])?;
-        let finished =
-            async { tokio::time::timeout(CONVERGENCE_DEADLINE, futures::future::try_join_all(publishers)).await };
-        self.runtime.block_on(finished).context("a publish timed out")??;
         Ok(samples)
     }
 
@@ -204,22 +232,27 @@ impl FullSizeRun<'_> {
 
         // Every hub's mirror of every log must equal the owner's.
         for owner in self.sites {
-            let target = format!("/v1/log?origin={}&limit=1", owner.country);
             for site in self.sites {
-                eventually(&format!("{} to hold the log of {}", site.name, owner.name), CONVERGENCE_DEADLINE, || {
-                    let original: Log = self.get(owner, &target)?;
-                    let mirror: Log = self.get(site, &target)?;
-                    ensure!(
-                        (mirror.size, &mirror.root) == (original.size, &original.root),
-                        "it holds {} of {} leaves",
-                        mirror.size,
-                        original.size
-                    );
-                    Ok(Some(()))
-                })?;
+                self.wait_for_mirror(site, owner)?;
             }
         }
         Ok(began.elapsed())
+    }
+
+    /// Waits until the copy of `owner`'s log at `site` has the size and root of the original.
+    fn wait_for_mirror(&self, site: &HubSite, owner: &HubSite) -> Result<()> {
+        let target = format!("/v1/log?origin={}&limit=1", owner.country);
+        eventually(&format!("{} to hold the log of {}", site.name, owner.name), CONVERGENCE_DEADLINE, || {
+            let original: Log = self.get(owner, &target)?;
+            let mirror: Log = self.get(site, &target)?;
+            ensure!(
+                (mirror.size, &mirror.root) == (original.size, &original.root),
+                "it holds {} of {} leaves",
+                mirror.size,
+                original.size
+            );
+            Ok(Some(()))
+        })
     }
 
     /// Events per second, from the publish until the last hub has stored the last one.
@@ -256,41 +289,30 @@ impl FullSizeRun<'_> {
         let growth = memory::max_growth_ratio(samples).unwrap_or(1.0);
         let is_memory_judged = self.options.minutes >= memory::JUDGED_FROM_MINUTES;
 
+        // Every honest event is owed to all other hubs within the deadline.
         let mut tally = self.traffic.lock_stats();
         let others = self.sites.len() - 1;
         let in_time = tally.count_timely_deliveries();
         let owed = tally.expected_deliveries(others);
         let percent = 100.0 * in_time as f64 / owed as f64;
         let [median, p99] = [50, 99].map(|rank| percentile(&mut tally.arrivals, rank).unwrap_or(f64::NAN) / 1_000.0);
-        let [first, middle, last] =
-            [0, samples.len() / 2, samples.len() - 1].map(|at| format_median_and_max(&samples[at]));
 
         let published = format!(
             "{} honest events, {} of the flooder; {} publishes failed",
             tally.honest, tally.flooded, tally.failures
         );
         let delivery = format!("{percent:.2} % within {} s ({in_time} of {owed})", DELIVERY_DEADLINE.as_secs());
-        let convergence = match converged {
-            Some(took) => format!("{:.1} s after the last publish", took.as_secs_f64()),
-            None => "no".to_owned(),
-        };
         let growth_caveat = if is_memory_judged { "" } else { "; the run is too short to judge" };
-        let capacity = match capacity_per_s {
-            Some(rate) => {
-                format!("{rate:.0} events/s to all hubs, {:.0} deliveries/s on this machine", rate * others as f64)
-            }
-            None => "-".to_owned(),
-        };
 
         let rows = [
             ("published", published),
             ("packets", format!("{passed} passed, {lost} lost, {stopped} stopped by partitions")),
             ("honest delivery", delivery),
             ("latency", format!("median {median:.2} s, p99 {p99:.1} s, partitions included")),
-            ("converged", convergence),
-            ("MiB, median/max", format!("{first} at first, {middle} halfway, {last} at the end")),
+            ("converged", format_convergence(converged)),
+            ("MiB, median/max", format_memory_samples(samples)),
             ("memory growth", format!("{growth:.2} at most{growth_caveat}")),
-            ("capacity", capacity),
+            ("capacity", format_capacity(capacity_per_s, others)),
         ];
 
         println!("\nResults for {} hubs in {} min", self.sites.len(), self.options.minutes);
@@ -299,6 +321,7 @@ impl FullSizeRun<'_> {
             story.print_text(&format!("The last failed publish: {failure}"));
         }
 
+        // A run in which no packet was dropped would prove nothing.
         ensure!(stopped > 0 && (lost > 0 || self.options.loss == 0), "the faults did not reach the hubs' traffic");
         ensure!(percent >= DELIVERED_PERCENT_MIN, "honest delivery is below {DELIVERED_PERCENT_MIN} %");
         ensure!(
@@ -327,6 +350,30 @@ impl FullSizeRun<'_> {
 
     fn cpu_seconds(&self) -> f64 {
         (0..self.sites.len()).filter_map(|n| figures::cpu_seconds(self.network.pid(n)?)).sum()
+    }
+}
+
+/// Formats how long the hubs took to converge, if they did.
+fn format_convergence(converged: Option<Duration>) -> String {
+    match converged {
+        Some(took) => format!("{:.1} s after the last publish", took.as_secs_f64()),
+        None => "no".to_owned(),
+    }
+}
+
+/// Formats the first, the middle and the last sample of the hubs' memory.
+fn format_memory_samples(samples: &[Vec<u64>]) -> String {
+    let [first, middle, last] = [0, samples.len() / 2, samples.len() - 1].map(|at| format_median_and_max(&samples[at]));
+    format!("{first} at first, {middle} halfway, {last} at the end")
+}
+
+/// Formats the rate of the burst, if it was measured.
+fn format_capacity(events_per_s: Option<f64>, recipients: usize) -> String {
+    match events_per_s {
+        Some(rate) => {
+            format!("{rate:.0} events/s to all hubs, {:.0} deliveries/s on this machine", rate * recipients as f64)
+        }
+        None => "-".to_owned(),
     }
 }
 

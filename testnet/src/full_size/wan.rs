@@ -39,26 +39,35 @@ impl Wan {
         wan.run_at_router("sh", &["-c", settings])?;
         wan.connect_hosts()?;
 
-        // Delay packets with netem, or in user space if the kernel lacks it.
-        let delay = |n: usize| f64::from(delay_ms) * (0.5 + (n as f64 + 0.5) / wan.hosts.len() as f64);
-        let delays: Vec<String> = (0..wan.hosts.len()).map(|n| format!("{:.1}", delay(n))).collect();
+        wan.add_delays(delay_ms, &log)?;
+        wan.add_drop_rules(loss_percent)?;
+        Ok(wan)
+    }
+
+    /// Delays packets with netem, or in user space if the kernel lacks it.
+    fn add_delays(&mut self, delay_ms: u16, log: &Path) -> Result<()> {
+        let delay = |n: usize| f64::from(delay_ms) * (0.5 + (n as f64 + 0.5) / self.hosts.len() as f64);
+        let delays: Vec<String> = (0..self.hosts.len()).map(|n| format!("{:.1}", delay(n))).collect();
         let netem = delays
             .iter()
             .enumerate()
             .map(|(n, ms)| format!("qdisc add dev hub{n} root netem delay {ms}ms limit 100000\n"));
-        if wan.run_batch(&wan.router, "tc", &netem.collect::<String>()).is_err() {
-            wan.delay_line = Some(wan.start_delay_line(&delays, &log)?);
+        if self.run_batch(&self.router, "tc", &netem.collect::<String>()).is_err() {
+            self.delay_line = Some(self.start_delay_line(&delays, log)?);
         }
+        Ok(())
+    }
 
-        // Drop packets between the set `apart` and the other hosts, and a random share of the rest.
+    /// Drops packets between the set `apart` and the other hosts, and a random share of the rest.
+    fn add_drop_rules(&self, loss_percent: u8) -> Result<()> {
         let rules = format!(
             "table ip faults {{\nset apart {{ type ipv4_addr; }}\nchain forward {{\ntype filter hook forward priority 0;\n\
              iifname \"delay\" accept\n\
              ip saddr @apart ip daddr != @apart counter drop\nip saddr != @apart ip daddr @apart counter drop\n\
              numgen random mod 100 < {loss_percent} counter drop\ncounter\n}}\n}}\n"
         );
-        wan.run_at_router("nft", &[&rules])?;
-        Ok(wan)
+        self.run_at_router("nft", &[&rules])?;
+        Ok(())
     }
 
     pub(super) fn host(&self, n: usize) -> Namespace {

@@ -58,32 +58,23 @@ pub(super) fn measure(
 
     // The baseline is the rate at which this machine can hash the file.
     let recording = SparseTestFile::write(directory.join("recording.h5"), mib)?;
-    let digest = || run(Command::new("openssl").args(["dgst", "-sha256"]).arg(&recording.path), &[0]);
-    // Warm the page cache.
-    digest()?;
-    let (openssl_per_s, _) = measure_rate(&recording, digest)?;
+    let openssl_per_s = measure_openssl_rate(&recording)?;
 
     let pids = [
         network.pid(ORIGIN).context("the origin has ended")?,
         network.pid(RECEIVER).context("the receiver has ended")?,
     ];
     let before = pids.map(figures::resident_mib);
+
+    // Publish the file at the origin, and fetch it at the receiver: first alone, then beside alerts.
     let (add_per_s, id) = measure_rate(&recording, || recording.publish(origin, &receiver.site.country))?;
     wait_for_manifest(network, RECEIVER, &id)?;
     let (fetch_per_s, _) = measure_rate(&recording, || receiver.run(&["attachment", "get", &id], &[0]))?;
     let fetching_ms = measure_during_fetches(receiver, &id, || send(alerts))?;
 
     // Last, because checking the copy fills the page cache, and a virtual machine stalls while it returns that memory to its host.
-    let out = directory.join("saved.h5");
-    let (save_per_s, _) =
-        measure_rate(&recording, || run(receiver.command(&["attachment", "get", &id, "--out"]).arg(&out), &[0]))?;
-    recording.check_copy(&out)?;
-
-    let extra = |n: usize| {
-        let (peak, before) = figures::peak_mib(pids[n]).zip(before[n]).context("cannot read the hub's memory usage")?;
-        anyhow::Ok(peak.saturating_sub(before))
-    };
-    let extra_mib = [extra(ORIGIN)?, extra(RECEIVER)?];
+    let save_per_s = measure_save_rate(receiver, &id, &recording, &directory.join("saved.h5"))?;
+    let extra_mib = [read_extra_mib(pids[ORIGIN], before[ORIGIN])?, read_extra_mib(pids[RECEIVER], before[RECEIVER])?];
 
     // Free the disk space for later benchmarks.
     for hub in [origin, receiver] {
@@ -100,6 +91,27 @@ pub(super) fn measure(
         idle_ms,
         fetching_ms,
     })
+}
+
+/// Measures how fast `openssl` hashes the file, after a first run has warmed the page cache.
+fn measure_openssl_rate(recording: &SparseTestFile) -> Result<f64> {
+    let digest = || run(Command::new("openssl").args(["dgst", "-sha256"]).arg(&recording.path), &[0]);
+    digest()?;
+    let (rate, _) = measure_rate(recording, digest)?;
+    Ok(rate)
+}
+
+/// Measures how fast a hub saves an attachment to the file `out`, and checks the copy.
+fn measure_save_rate(hub: Hub<'_>, id: &str, recording: &SparseTestFile, out: &Path) -> Result<f64> {
+    let (rate, _) = measure_rate(recording, || run(hub.command(&["attachment", "get", id, "--out"]).arg(out), &[0]))?;
+    recording.check_copy(out)?;
+    Ok(rate)
+}
+
+/// Reads by how much the peak memory of a process exceeds `before`.
+fn read_extra_mib(pid: u32, before: Option<u64>) -> Result<u64> {
+    let (peak, before) = figures::peak_mib(pid).zip(before).context("cannot read the hub's memory usage")?;
+    Ok(peak.saturating_sub(before))
 }
 
 /// Runs `measure` while `receiver` fetches the attachment over and over.

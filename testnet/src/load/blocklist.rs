@@ -81,13 +81,10 @@ pub(super) fn measure(
     let client = Client::create_account(&network.hub(hub), "resolver.example", "--kind organisation --publishes")?;
     let event_count = values.div_ceil(ATTRIBUTES).max(1);
 
+    // The peer is stopped whenever possible, so that it takes no processor time.
     network.stop(peer)?;
     story.run_step(&format!("Publish {} values to block", event_count * ATTRIBUTES), || {
-        for first in (0..event_count).step_by(EVENTS_AT_A_TIME) {
-            let end = event_count.min(first + EVENTS_AT_A_TIME);
-            publish(runtime, &network.hub(hub), first..end, ATTRIBUTES)?;
-        }
-        Ok(())
+        publish_large_events(runtime, &network.hub(hub), event_count)
     })?;
 
     story.run_step("Restart the hub and download its lists", || {
@@ -101,68 +98,130 @@ pub(super) fn measure(
         network.stop(peer)?;
 
         let pid = network.pid(hub).context("the hub is not running")?;
-        let before = resident_mib(pid).context("the hub's memory is unknown")?;
-        let mut figures = measure_downloads(runtime, &network.hub(hub), &client, event_count)?;
-        figures.more_mib = peak_mib(pid).context("the hub's memory is unknown")?.saturating_sub(before);
-        (figures.sort_ms, figures.guard_ms) =
-            measure_baselines(&String::from_utf8(runtime.block_on(client.get(TEXT))?)?);
-        Ok(figures)
+        measure_started_hub(runtime, &network.hub(hub), pid, &client, event_count)
     })
+}
+
+/// Publishes `count` large events, a few at a time.
+fn publish_large_events(runtime: &Runtime, hub: &Hub<'_>, count: usize) -> Result<()> {
+    for first in (0..count).step_by(EVENTS_AT_A_TIME) {
+        let end = count.min(first + EVENTS_AT_A_TIME);
+        publish(runtime, hub, first..end, ATTRIBUTES)?;
+    }
+    Ok(())
+}
+
+/// Measures the downloads, the memory that they take, and the baselines to compare them with.
+fn measure_started_hub(
+    runtime: &Runtime,
+    hub: &Hub<'_>,
+    pid: u32,
+    client: &Client,
+    event_count: usize,
+) -> Result<BlockListBenchResults> {
+    let before = resident_mib(pid).context("the hub's memory is unknown")?;
+    let mut figures = measure_downloads(runtime, hub, client, event_count)?;
+    figures.more_mib = peak_mib(pid).context("the hub's memory is unknown")?.saturating_sub(before);
+
+    let list = String::from_utf8(runtime.block_on(client.get(TEXT))?)?;
+    (figures.sort_ms, figures.guard_ms) = measure_baselines(&list);
+    Ok(figures)
 }
 
 /// Times downloads of the block list: the first, after additions, unchanged, and after removals. The hub must hold
 /// `large` large events, followed by one with a single value.
 fn measure_downloads(runtime: &Runtime, hub: &Hub<'_>, client: &Client, large: usize) -> Result<BlockListBenchResults> {
-    let get = |target: &str, etag: Option<&str>| runtime.block_on(download(client, target, etag));
-    let get_checked = |target: &str, entries: usize| -> Result<Download> {
-        let list = get(target, None)?;
-        ensure!(list.entries == Some(entries), "{target} has {:?} entries instead of {entries}", list.entries);
-        Ok(list)
-    };
-
     let values = large * ATTRIBUTES;
-    let first = get_checked(TEXT, values + 1)?;
+    let mut bench = DownloadBench { runtime, hub: *hub, client, next_event: large + 1, entries: values + 1 };
+
+    let first = bench.download_checked(TEXT)?;
     let text_mib = first.bytes as f64 / f64::from(1 << 20);
     let mut figures =
         BlockListBenchResults { values, first_ms: first.ms, text_mib, ..BlockListBenchResults::default() };
 
-    // Each sample first publishes one more value, so that the hub must update its list.
-    let mut small = 1;
-    let mut get_after_change = |target: &str| -> Result<Download> {
-        publish(runtime, hub, large + small..large + small + 1, 1)?;
-        small += 1;
-        get_checked(target, values + small)
-    };
-    figures.changed_ms = measure_median(|| Ok(get_after_change(TEXT)?.ms))?;
-    figures.scored_ms = measure_median(|| Ok(get_after_change(SCORED)?.ms))?;
-    figures.zone_ms = get_after_change(ZONE)?.ms;
-    let rules = get_after_change(RULES)?;
-    figures.rules_ms = rules.ms;
-    figures.rules_mib = rules.bytes >> 20;
-
-    let etag = get_checked(TEXT, values + small)?.etag;
-    figures.not_modified_ms = measure_median(|| {
-        let answer = get(TEXT, Some(&etag))?;
-        ensure!(answer.status == StatusCode::NOT_MODIFIED, "an unchanged list got status {}", answer.status);
-        Ok(answer.ms)
-    })?;
-    figures.first_byte_ms = measure_median(|| Ok(get(TEXT, None)?.first_byte_ms))?;
-    figures.unchanged_ms = measure_median(|| Ok(get(TEXT, None)?.ms))?;
-    figures.round_trip_ms = measure_median(|| Ok(get("servers/getVersion", None)?.ms))?;
-
-    // A withdrawal and a false-positive sighting each remove one value.
-    let began = Instant::now();
-    hub.run(&["withdraw", &events::uuid(large), "--class", "error", "--reason", "benchmark"], &[0])?;
-    get_checked(TEXT, values + small - 1)?;
-    figures.withdrawal_ms = ms_since(began);
-
-    let began = Instant::now();
-    runtime.block_on(
-        client.post("sightings/add", json!({ "value": events::first_attribute_value(0), "type": "1" }).to_string()),
-    )?;
-    get_checked(TEXT, values + small - 2)?;
-    figures.false_positive_ms = ms_since(began);
+    bench.time_changed_lists(&mut figures)?;
+    bench.time_unchanged_list(&mut figures)?;
+    figures.withdrawal_ms = bench.time_withdrawal(large)?;
+    figures.false_positive_ms = bench.time_false_positive()?;
     Ok(figures)
+}
+
+/// A hub whose block list is changed and downloaded.
+struct DownloadBench<'a> {
+    runtime: &'a Runtime,
+    hub: Hub<'a>,
+    client: &'a Client,
+    next_event: usize,
+    /// How many entries the list must have now.
+    entries: usize,
+}
+
+impl DownloadBench<'_> {
+    fn download(&self, target: &str) -> Result<Download> {
+        self.runtime.block_on(download(self.client, target, None))
+    }
+
+    /// Downloads a list, and checks the number of its entries.
+    fn download_checked(&self, target: &str) -> Result<Download> {
+        let entries = self.entries;
+        let list = self.download(target)?;
+        ensure!(list.entries == Some(entries), "{target} has {:?} entries instead of {entries}", list.entries);
+        Ok(list)
+    }
+
+    /// Publishes one more value, so that the hub must update its list, and downloads it.
+    fn download_after_change(&mut self, target: &str) -> Result<Download> {
+        publish(self.runtime, &self.hub, self.next_event..self.next_event + 1, 1)?;
+        self.next_event += 1;
+        self.entries += 1;
+        self.download_checked(target)
+    }
+
+    /// Times each format of the list after a change.
+    fn time_changed_lists(&mut self, figures: &mut BlockListBenchResults) -> Result<()> {
+        figures.changed_ms = measure_median(|| Ok(self.download_after_change(TEXT)?.ms))?;
+        figures.scored_ms = measure_median(|| Ok(self.download_after_change(SCORED)?.ms))?;
+        figures.zone_ms = self.download_after_change(ZONE)?.ms;
+
+        let rules = self.download_after_change(RULES)?;
+        figures.rules_ms = rules.ms;
+        figures.rules_mib = rules.bytes >> 20;
+        Ok(())
+    }
+
+    /// Times conditional and full downloads of an unchanged list, and an empty request to compare them with.
+    fn time_unchanged_list(&self, figures: &mut BlockListBenchResults) -> Result<()> {
+        let etag = self.download_checked(TEXT)?.etag;
+        figures.not_modified_ms = measure_median(|| {
+            let answer = self.runtime.block_on(download(self.client, TEXT, Some(&etag)))?;
+            ensure!(answer.status == StatusCode::NOT_MODIFIED, "an unchanged list got status {}", answer.status);
+            Ok(answer.ms)
+        })?;
+
+        figures.first_byte_ms = measure_median(|| Ok(self.download(TEXT)?.first_byte_ms))?;
+        figures.unchanged_ms = measure_median(|| Ok(self.download(TEXT)?.ms))?;
+        figures.round_trip_ms = measure_median(|| Ok(self.download("servers/getVersion")?.ms))?;
+        Ok(())
+    }
+
+    /// Times the withdrawal of an event with one value, until the list lacks it.
+    fn time_withdrawal(&mut self, event: usize) -> Result<f64> {
+        let began = Instant::now();
+        self.hub.run(&["withdraw", &events::uuid(event), "--class", "error", "--reason", "benchmark"], &[0])?;
+        self.entries -= 1;
+        self.download_checked(TEXT)?;
+        Ok(ms_since(began))
+    }
+
+    /// Times a false-positive sighting of a value, until the list lacks it.
+    fn time_false_positive(&mut self) -> Result<f64> {
+        let began = Instant::now();
+        let sighting = json!({ "value": events::first_attribute_value(0), "type": "1" });
+        self.runtime.block_on(self.client.post("sightings/add", sighting.to_string()))?;
+        self.entries -= 1;
+        self.download_checked(TEXT)?;
+        Ok(ms_since(began))
+    }
 }
 
 /// Events of today, so that their values have a score.

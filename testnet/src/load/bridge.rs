@@ -15,6 +15,7 @@ use crate::control::ControlConnection;
 use crate::hub::Hub;
 use crate::process::Programs;
 use crate::story::StepReporter;
+use crate::topology::Topology;
 use crate::{figures, fixture};
 
 /// Few samples, because both bridges poll and each sample takes seconds.
@@ -48,41 +49,19 @@ pub(super) fn measure(
 ) -> Result<BridgeBenchResults> {
     let west = consortium::create_topology(directory, "west", &["AT", "LU"])?;
     let north = consortium::create_topology(directory, "north", &["FI", "SE"])?;
-    let (mut west, mut north) = story.run_step("Create two consortia with a bridge each", || {
-        let mut west = Consortium::start("west", programs, &west)?;
-        let mut north = Consortium::start("north", programs, &north)?;
-        west.appoint_bridge(&[(north.name, &north.id)])?;
-        north.appoint_bridge(&[(west.name, &west.id)])?;
-        Ok((west, north))
-    })?;
-
-    let has_received = |count: usize| {
-        move |hub: Hub<'_>| Ok((figures::objects_received(hub.site)? >= Some(count as u64)).then_some(()))
-    };
+    let (mut west, mut north) =
+        story.run_step("Create two consortia with a bridge each", || start_consortia(programs, &west, &north))?;
 
     // Publish first and transfer afterwards, because all hubs share the CPUs.
     let published = story.run_step(&format!("Publish {objects} objects in bulk"), || {
         let published = throughput::publish(runtime, &west.network, MEMBER, objects)?;
-        west.network.wait_for(BRIDGE, "every object", DEADLINE, has_received(objects))?;
+        wait_for_objects(&mut west, BRIDGE, objects)?;
         Ok(published)
     })?;
+    let crossed = story.run_step("Send them over the bridge", || time_crossing(&mut west, &mut north, objects))?;
+    let peak_mib = [read_bridge_peak_mib(&west)?, read_bridge_peak_mib(&north)?];
 
-    let crossed = story.run_step("Send them over the bridge", || {
-        consortium::link_bridges(&west, &north)?;
-        north.reconfigure(BRIDGE)?;
-        west.network.stop(BRIDGE)?;
-        let began = Instant::now();
-        west.network.restart(BRIDGE)?;
-        // The sender's roster chain arrives as one extra object.
-        north.network.wait_for(MEMBER, "every object", DEADLINE, has_received(objects + 1))?;
-        Ok(began.elapsed())
-    })?;
-
-    let peak = |side: &Consortium<'_>| {
-        side.network.pid(BRIDGE).and_then(figures::peak_mib).context("cannot read the hub's memory usage")
-    };
-    let peak_mib = [peak(&west)?, peak(&north)?];
-
+    // With the backlog gone, single objects show the latency.
     let samples = samples.min(SAMPLES_MAX);
     let [publication_ms, withdrawal_ms] = story.run_step("Publish and withdraw objects one by one", || {
         runtime.block_on(time_publishes_and_withdrawals(west.hub(MEMBER), north.hub(MEMBER), samples))
@@ -92,6 +71,43 @@ pub(super) fn measure(
     north.network.stop_all()?;
     let [published_per_s, crossed_per_s] = [published, crossed].map(|time| objects as f64 / time.as_secs_f64());
     Ok(BridgeBenchResults { objects, published_per_s, crossed_per_s, peak_mib, samples, publication_ms, withdrawal_ms })
+}
+
+/// Starts two consortia, each with a bridge hub for the other.
+fn start_consortia<'a>(
+    programs: &'a Programs,
+    west: &'a Topology,
+    north: &'a Topology,
+) -> Result<(Consortium<'a>, Consortium<'a>)> {
+    let mut west = Consortium::start("west", programs, west)?;
+    let mut north = Consortium::start("north", programs, north)?;
+    west.appoint_bridge(&[(north.name, &north.id)])?;
+    north.appoint_bridge(&[(west.name, &west.id)])?;
+    Ok((west, north))
+}
+
+/// Links the bridges, and times the transfer of the objects that wait in the west.
+fn time_crossing(west: &mut Consortium<'_>, north: &mut Consortium<'_>, objects: usize) -> Result<Duration> {
+    consortium::link_bridges(west, north)?;
+    north.reconfigure(BRIDGE)?;
+    west.network.stop(BRIDGE)?;
+
+    let began = Instant::now();
+    west.network.restart(BRIDGE)?;
+    // The sender's roster chain arrives as one extra object.
+    wait_for_objects(north, MEMBER, objects + 1)?;
+    Ok(began.elapsed())
+}
+
+/// Waits until a hub has received `count` objects.
+fn wait_for_objects(side: &mut Consortium<'_>, hub: usize, count: usize) -> Result<()> {
+    side.network.wait_for(hub, "every object", DEADLINE, |hub| {
+        Ok((figures::objects_received(hub.site)? >= Some(count as u64)).then_some(()))
+    })
+}
+
+fn read_bridge_peak_mib(side: &Consortium<'_>) -> Result<u64> {
+    side.network.pid(BRIDGE).and_then(figures::peak_mib).context("cannot read the hub's memory usage")
 }
 
 async fn time_publishes_and_withdrawals(owner: Hub<'_>, far: Hub<'_>, samples: usize) -> Result<[[f64; 2]; 2]> {

@@ -43,46 +43,50 @@ pub(super) fn import(hub: Hub<'_>, pid: Option<u32>, files: &[PathBuf]) -> Resul
 /// Builds an invented STIX bundle in the shape of ATT&CK. Each actor of the benchmark's events is an alias of a
 /// group.
 fn build_bundle() -> Value {
-    let mut tactics = Vec::new();
-    for n in 0..TACTICS {
-        let fields = json!({ "x_mitre_shortname": format!("tactic-{n}") });
-        tactics.push(build_entry("x-mitre-tactic", &format!("TA{n:04}"), fields));
-    }
+    let tactics = Vec::from_iter((0..TACTICS).map(build_tactic));
     let columns = Value::from_iter(tactics.iter().map(|tactic| tactic["id"].clone()));
     let matrix = build_entry("x-mitre-matrix", "enterprise-attack", json!({ "tactic_refs": columns }));
-
     let techniques =
         Vec::from_iter((0..TECHNIQUES).flat_map(|n| (0..=SUB_TECHNIQUES).map(move |sub| build_technique(n, sub))));
 
     // Groups and software, each with the number of techniques that it uses.
-    let groups = (0..GROUPS).map(|n| {
-        let aliases = (0..ALIASES).map(|alias| format!("Group {n} alias {alias}"));
-        let aliases = aliases.chain((n < events::ACTORS).then(|| events::actor_name(n * events::CLUSTER)));
-        (
-            build_entry("intrusion-set", &format!("G{n:04}"), json!({ "aliases": Vec::from_iter(aliases) })),
-            USES_PER_GROUP,
-        )
-    });
-    let software = (0..SOFTWARE).map(|n| {
-        (
-            build_entry("malware", &format!("S{n:04}"), json!({ "x_mitre_aliases": [format!("Tool {n}")] })),
-            USES_PER_SOFTWARE,
-        )
-    });
+    let groups = (0..GROUPS).map(|n| (build_group(n), USES_PER_GROUP));
+    let software = (0..SOFTWARE).map(|n| (build_software(n), USES_PER_SOFTWARE));
 
     let mut objects = vec![matrix];
     for (number, (user, count)) in groups.chain(software).enumerate() {
         for used in techniques.iter().cycle().skip(number).step_by(17).take(count) {
-            objects.push(json!({
-                "type": "relationship", "id": format!("relationship--{}", events::uuid(objects.len())),
-                "relationship_type": "uses", "source_ref": user["id"], "target_ref": used["id"], "description": filler_description(),
-            }));
+            objects.push(build_uses_relationship(objects.len(), &user, used));
         }
         objects.push(user);
     }
 
     objects.extend(techniques.into_iter().chain(tactics));
     json!({ "type": "bundle", "id": format!("bundle--{}", events::uuid(0)), "objects": objects })
+}
+
+fn build_tactic(n: usize) -> Value {
+    build_entry("x-mitre-tactic", &format!("TA{n:04}"), json!({ "x_mitre_shortname": format!("tactic-{n}") }))
+}
+
+/// Builds a group. The first ones have an actor of the benchmark's events among their aliases.
+fn build_group(n: usize) -> Value {
+    let mut aliases = Vec::from_iter((0..ALIASES).map(|alias| format!("Group {n} alias {alias}")));
+    if n < events::ACTORS {
+        aliases.push(events::actor_name(n * events::CLUSTER));
+    }
+    build_entry("intrusion-set", &format!("G{n:04}"), json!({ "aliases": aliases }))
+}
+
+fn build_software(n: usize) -> Value {
+    build_entry("malware", &format!("S{n:04}"), json!({ "x_mitre_aliases": [format!("Tool {n}")] }))
+}
+
+fn build_uses_relationship(number: usize, user: &Value, used: &Value) -> Value {
+    json!({
+        "type": "relationship", "id": format!("relationship--{}", events::uuid(number)),
+        "relationship_type": "uses", "source_ref": user["id"], "target_ref": used["id"], "description": filler_description(),
+    })
 }
 
 fn build_technique(number: usize, sub: usize) -> Value {

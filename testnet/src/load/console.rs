@@ -13,7 +13,7 @@ use crate::browser::{Browser, Request, get};
 use crate::hub::Hub;
 use crate::misp::client::Client;
 use crate::network::Network;
-use crate::process::{DaemonLifetime, Programs};
+use crate::process::Programs;
 use crate::story::StepReporter;
 use crate::topology::Topology;
 use crate::{accounts, figures, founding};
@@ -149,12 +149,7 @@ pub(super) fn measure(
     let attributes = usize::from(options.attributes);
     ensure!(event_count >= WITHDRAWN + VALUES, "the console needs {} events or more", WITHDRAWN + VALUES);
 
-    founding::found_consortium(story, programs, topology, None)?;
-    topology.hubs.iter().try_for_each(|site| site.add_console().map(drop))?;
-    let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
-    network.wait_until_connected()?;
-    network.stop(PEER)?;
-
+    let mut network = start_hub_alone(story, programs, topology)?;
     let hub = network.hub(HUB);
     let catalogue_mib =
         story.run_step("Import the catalogues", || catalogue::import(hub, network.pid(HUB), &options.catalogue))?;
@@ -165,6 +160,15 @@ pub(super) fn measure(
     let results = measure_filled(story, runtime, &network, event_count, attributes)?;
     network.stop_all()?;
     Ok(ConsoleBenchResults { catalogue_mib, ..results })
+}
+
+/// Starts both hubs with consoles, and stops the peer once they have connected.
+fn start_hub_alone<'a>(story: &StepReporter, programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
+    founding::found_consortium(story, programs, topology, None)?;
+    topology.hubs.iter().try_for_each(|site| site.add_console().map(drop))?;
+    let mut network = Network::start_connected(programs, topology)?;
+    network.stop(PEER)?;
+    Ok(network)
 }
 
 /// Asks for each page at the first hub, which has the catalogues and has published the events `0..held`.
@@ -208,35 +212,38 @@ async fn sign_in(hub: Hub<'_>) -> Result<Browser> {
 /// Times word searches, related objects and the report at a hub with `event_count` events.
 async fn time_analysis_requests(client: &Client, event_count: usize) -> Result<Vec<Timing>> {
     let mut timings = Vec::new();
-    let check_not_empty = |answer: Vec<u8>, list: &str| -> Result<()> {
-        let count = serde_json::from_slice::<Value>(&answer)?[list].as_array().map_or(0, Vec::len);
-        ensure!(count > 0, "the answer has nothing in `{list}`");
-        Ok(())
-    };
-
-    for (name, text) in SEARCHES {
-        let search = async |round: usize, sort: &str| {
-            let request = json!({ "text": text(pick_event(round, event_count)), "sort": sort });
-            check_not_empty(client.post("search/objects", request.to_string()).await?, "hits")
-        };
-        let unranked = time_request(name, WORD_MS_MAX, async |round| search(round, "newest").await).await?;
-        // Other rounds, so that the first searches have not warmed the caches for these.
-        let ranked = time_request(name, PAGE_MS_MAX, async |round| search(ROUNDS + round, "relevance").await).await?;
-        timings.push(Timing { ranked_ms: Some(ranked.median_ms), ..unranked });
+    for case in SEARCHES {
+        timings.push(time_word_search(client, case, event_count).await?);
     }
 
     let related = async |round| {
-        check_not_empty(
-            client.get(&format!("search/related/{}", events::uuid(pick_event(round, event_count)))).await?,
-            "related",
-        )
+        let target = format!("search/related/{}", events::uuid(pick_event(round, event_count)));
+        check_not_empty(&client.get(&target).await?, "related")
     };
     timings.push(time_request("related objects", RELATED_MS_MAX, related).await?);
-    timings.push(
-        time_request("report", REPORT_MS_MAX, async |_| check_not_empty(client.get("report").await?, "sources"))
-            .await?,
-    );
+
+    let report = async |_| check_not_empty(&client.get("report").await?, "sources");
+    timings.push(time_request("report", REPORT_MS_MAX, report).await?);
     Ok(timings)
+}
+
+/// Times one word search, sorted by date and by relevance.
+async fn time_word_search(client: &Client, (name, text): WordSearchCase, event_count: usize) -> Result<Timing> {
+    let search = async |round: usize, sort: &str| {
+        let request = json!({ "text": text(pick_event(round, event_count)), "sort": sort });
+        check_not_empty(&client.post("search/objects", request.to_string()).await?, "hits")
+    };
+    let unranked = time_request(name, WORD_MS_MAX, async |round| search(round, "newest").await).await?;
+    // Other rounds, so that the first searches have not warmed the caches for these.
+    let ranked = time_request(name, PAGE_MS_MAX, async |round| search(ROUNDS + round, "relevance").await).await?;
+    Ok(Timing { ranked_ms: Some(ranked.median_ms), ..unranked })
+}
+
+/// Checks that the array `list` of a JSON response has an item.
+fn check_not_empty(answer: &[u8], list: &str) -> Result<()> {
+    let count = serde_json::from_slice::<Value>(answer)?[list].as_array().map_or(0, Vec::len);
+    ensure!(count > 0, "the answer has nothing in `{list}`");
+    Ok(())
 }
 
 async fn time_pages(browser: &Browser, held: usize) -> Result<Vec<Timing>> {

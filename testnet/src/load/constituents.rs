@@ -37,13 +37,26 @@ pub(super) fn measure(
 ) -> Result<ConstituentBenchResults> {
     network.stop(other)?;
     let hub = network.hub(at);
-    let file = |name: &str| hub.site.directory.join(name).to_string_lossy().into_owned();
 
     let began = Instant::now();
     import(hub, accounts)?;
     let import_s = began.elapsed().as_secs_f64();
+    let batches = publish_batches(hub, &network.hub(other).site.country, accounts)?;
 
-    // Remember how many constituents each batch concerns, to check the matches.
+    // Restart to clear the caches.
+    network.stop(at)?;
+    network.restart(at)?;
+
+    let (match_s, _) = time_batch_matches(hub, &batches)?;
+    let (again_s, last) = time_batch_matches(hub, &batches)?;
+    let one_ms = time_account_matches(hub, last["constituents"][0]["account"].as_str().context("no account")?)?;
+    let events = accounts * EVENTS_PER_CONSTITUENT;
+    Ok(ConstituentBenchResults { accounts, events, import_s, match_s, again_s, one_ms })
+}
+
+/// Publishes events about all constituents. Returns each batch's UUID, and how many constituents it concerns.
+fn publish_batches(hub: Hub<'_>, recipient: &str, accounts: usize) -> Result<Vec<(String, usize)>> {
+    let file = hub.site.directory.join("batch.json").to_string_lossy().into_owned();
     let events = accounts * EVENTS_PER_CONSTITUENT;
     let mut batches = Vec::new();
     for first in (0..events).step_by(EVENTS_PER_BATCH) {
@@ -52,41 +65,40 @@ pub(super) fn measure(
         let concerned = numbers.len().min(accounts);
         let events: Vec<Value> = numbers.map(|number| build_event(number, accounts)).collect();
         let batch = json!({ "__type": "Batch", "uuid": uuid, "timestamp": 1_790_000_000, "events": events });
-        std::fs::write(file("batch.json"), batch.to_string())?;
+        std::fs::write(&file, batch.to_string())?;
+
         // TLP:AMBER needs an addressee, which gets none of the victims.
-        hub.run(&["publish", &file("batch.json"), "--to", &network.hub(other).site.country], &[0])?;
+        hub.run(&["publish", &file, "--to", recipient], &[0])?;
         batches.push((uuid, concerned));
     }
+    Ok(batches)
+}
 
-    // Restart to clear the caches.
-    network.stop(at)?;
-    network.restart(at)?;
-    let hub = network.hub(at);
+/// Runs `cresset concerns`, and parses its output.
+fn query_concerns(hub: Hub<'_>, arguments: &[&str]) -> Result<Value> {
+    Ok(serde_json::from_slice(&hub.run(&[["--json", "concerns"].as_slice(), arguments].concat(), &[0])?.stdout)?)
+}
 
-    let query_concerns = |arguments: &[&str]| -> Result<Value> {
-        Ok(serde_json::from_slice(&hub.run(&[["--json", "concerns"].as_slice(), arguments].concat(), &[0])?.stdout)?)
-    };
-    let match_all = || -> Result<(f64, Value)> {
-        let began = Instant::now();
-        let mut last = Value::Null;
-        for (uuid, concerned) in &batches {
-            last = query_concerns(&[uuid, "--limit", "1"])?;
-            ensure!(last["total"] == *concerned && last["excluded"] == 0, "{concerned} should be concerned: {last}");
-        }
-        Ok((began.elapsed().as_secs_f64(), last))
-    };
-
-    let (match_s, _) = match_all()?;
-    let (again_s, last) = match_all()?;
-
+/// Asks whom each batch concerns. Returns the seconds for all, and the last answer.
+fn time_batch_matches(hub: Hub<'_>, batches: &[(String, usize)]) -> Result<(f64, Value)> {
     let began = Instant::now();
-    let matches_of_one =
-        query_concerns(&["--account", last["constituents"][0]["account"].as_str().context("no account")?])?;
+    let mut last = Value::Null;
+    for (uuid, concerned) in batches {
+        last = query_concerns(hub, &[uuid, "--limit", "1"])?;
+        ensure!(last["total"] == *concerned && last["excluded"] == 0, "{concerned} should be concerned: {last}");
+    }
+    Ok((began.elapsed().as_secs_f64(), last))
+}
+
+/// Asks what concerns one constituent, and returns the milliseconds for it.
+fn time_account_matches(hub: Hub<'_>, account: &str) -> Result<f64> {
+    let began = Instant::now();
+    let matches_of_one = query_concerns(hub, &["--account", account])?;
     let one_ms = began.elapsed().as_secs_f64() * 1e3;
     let reasons =
         matches_of_one["items"].as_array().into_iter().flatten().filter_map(|item| item["reasons"].as_array());
     ensure!(reasons.flatten().count() == EVENTS_PER_CONSTITUENT, "a constituent lacks its events: {matches_of_one}");
-    Ok(ConstituentBenchResults { accounts, events, import_s, match_s, again_s, one_ms })
+    Ok(one_ms)
 }
 
 /// Registers constituents with their assets, and returns their API keys.

@@ -39,17 +39,15 @@ pub(super) fn measure(
     directory: &Path,
     count: usize,
 ) -> Result<HistoryBenchResults> {
+    // Found the consortium without the newcomer.
     let topology = Topology::create(&directory.join("history"), 3, 1)?;
     let founders = Topology { hubs: topology.hubs[..NEWCOMER].to_vec(), ..topology.clone() };
     let consortium = founding::found_consortium(&StepReporter::silent(), programs, &founders, None)?.consortium;
-    let mut network = Network::start(programs, &founders, DaemonLifetime::Story)?;
-    network.wait_until_connected()?;
+    let mut network = Network::start_connected(programs, &founders)?;
 
-    let began = Instant::now();
-    let event = |number| events::build_event(number, events::KILOBYTE_ATTRIBUTES, None);
-    runtime.block_on(events::publish(&topology.hubs[ORIGIN], 0..count, event))?;
-    let published_per_s = rate_of_arrival(&topology.hubs[MEMBER], count, began)?;
+    let published_per_s = measure_live_delivery(runtime, &topology, count)?;
 
+    // Roster version 2, the next list of members, admits it with a right to all earlier events.
     let office = TestPkiAdmin { programs, topology: &topology };
     let roster =
         founding::admit_hub(&office, &topology.hubs[NEWCOMER], &consortium, 2, &["--history-from=2020-01-01"])?;
@@ -62,10 +60,23 @@ pub(super) fn measure(
     let mut network = Network::start(programs, &topology, DaemonLifetime::Story)?;
     let history_per_s = rate_of_arrival(&topology.hubs[NEWCOMER], count, began)?;
 
-    let peak = |hub| network.pid(hub).and_then(figures::peak_mib).context("cannot read the memory of a hub");
-    let peak_mib = [peak(ORIGIN)?, peak(MEMBER)?, peak(NEWCOMER)?];
+    let peak_mib = read_peak_mib(&network)?;
     network.stop_all()?;
     Ok(HistoryBenchResults { events: count, published_per_s, history_per_s, peak_mib })
+}
+
+/// Publishes `count` events, and returns the rate at which they reach the founding member.
+fn measure_live_delivery(runtime: &Runtime, topology: &Topology, count: usize) -> Result<f64> {
+    let began = Instant::now();
+    let event = |number| events::build_event(number, events::KILOBYTE_ATTRIBUTES, None);
+    runtime.block_on(events::publish(&topology.hubs[ORIGIN], 0..count, event))?;
+    rate_of_arrival(&topology.hubs[MEMBER], count, began)
+}
+
+/// Reads the peak memory of origin, member and newcomer.
+fn read_peak_mib(network: &Network<'_>) -> Result<[u64; 3]> {
+    let peak = |hub| network.pid(hub).and_then(figures::peak_mib).context("cannot read the memory of a hub");
+    Ok([peak(ORIGIN)?, peak(MEMBER)?, peak(NEWCOMER)?])
 }
 
 /// Waits until a hub has received `count` objects, and returns the objects per second.

@@ -4,7 +4,7 @@ use anyhow::Result;
 
 use crate::founding;
 use crate::network::Network;
-use crate::process::{DaemonLifetime, Programs};
+use crate::process::Programs;
 use crate::story::StepReporter;
 use crate::topology::Topology;
 
@@ -15,7 +15,5 @@ pub(super) const READER: usize = 2;
 
 pub(super) fn start<'a>(story: &StepReporter, programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
     founding::found_consortium(story, programs, topology, None)?;
-    let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
-    network.wait_until_connected()?;
-    Ok(network)
+    Network::start_connected(programs, topology)
 }

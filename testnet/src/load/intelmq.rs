@@ -55,44 +55,19 @@ pub(super) async fn measure(hub: &Hub<'_>, events: usize) -> Result<IntelMqBench
     let client = Client::create_account(hub, "intelmq.example", "--kind organisation --publishes")?;
     let events = events.next_multiple_of(10_000);
     let objects_before = hub.status()?.objects;
-    let lines = |first: usize| (first..first + EVENTS_PER_REQUEST).map(|n| build_event(n).to_string() + "\n").collect();
-    let bodies: Vec<String> = (0..events).step_by(EVENTS_PER_REQUEST).map(lines).collect();
+    let bodies = build_request_bodies(events);
 
+    // The hub acknowledges events first, and publishes them later. Both rates count from the first request.
     let began = Instant::now();
-    let requests = stream::iter(bodies).map(|body| client.post(EVENTS, body)).buffer_unordered(REQUESTS_AT_A_TIME);
-    for receipt in requests.try_collect::<Vec<_>>().await? {
-        let receipt: Value = serde_json::from_slice(&receipt)?;
-        ensure!(receipt["accepted"] == EVENTS_PER_REQUEST, "not all events were accepted: {receipt}");
-    }
+    submit_batches(&client, bodies).await?;
     let acknowledged_per_s = per_second(events, began);
-
-    // Any of the requests that were under way together may be in the last batch.
-    for request in 0..REQUESTS_AT_A_TIME {
-        let last = build_event(events - 1 - request * EVENTS_PER_REQUEST);
-        let search = ["search", last["source.ip"].as_str().context("no address")?];
-        while !String::from_utf8(hub.run(&search, &[0, 5])?.stdout)?.contains(FEED) {
-            ensure!(began.elapsed() < DEADLINE, "the events are not published");
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
-    }
+    wait_until_published(hub, events, began).await?;
     let published_per_s = per_second(events, began);
 
-    let began = Instant::now();
-    let mut collected = 0;
-    while collected < events {
-        let page = client.get(&format!("{EVENTS}?consumer=bench")).await?;
-        ensure!(!page.is_empty(), "{collected} of {events} events were collected");
-        collected += String::from_utf8(page)?.matches(FEED).count();
-    }
-    ensure!(collected == events, "{collected} of {events} events were collected");
-    let collected_per_s = per_second(events, began);
+    // Objects are counted before the single events add more.
+    let collected_per_s = measure_collection(&client, events).await?;
     let objects = hub.status()?.objects - objects_before;
-
-    let began = Instant::now();
-    for n in 0..SINGLE_EVENTS {
-        client.post(EVENTS, build_event(n).to_string()).await?;
-    }
-    let single_per_s = per_second(SINGLE_EVENTS, began);
+    let single_per_s = measure_single_submissions(&client).await?;
 
     let peer_per_s = measure_intelmq_baseline()?;
     Ok(IntelMqBenchResults {
@@ -104,6 +79,58 @@ pub(super) async fn measure(hub: &Hub<'_>, events: usize) -> Result<IntelMqBench
         single_per_s,
         peer_per_s,
     })
+}
+
+/// Builds the bodies that submit `events` events, one event on each line.
+fn build_request_bodies(events: usize) -> Vec<String> {
+    let lines = |first: usize| (first..first + EVENTS_PER_REQUEST).map(|n| build_event(n).to_string() + "\n").collect();
+    (0..events).step_by(EVENTS_PER_REQUEST).map(lines).collect()
+}
+
+/// Posts the bodies, a few at a time, and checks that every event is accepted.
+async fn submit_batches(client: &Client, bodies: Vec<String>) -> Result<()> {
+    let requests = stream::iter(bodies).map(|body| client.post(EVENTS, body)).buffer_unordered(REQUESTS_AT_A_TIME);
+    for receipt in requests.try_collect::<Vec<_>>().await? {
+        let receipt: Value = serde_json::from_slice(&receipt)?;
+        ensure!(receipt["accepted"] == EVENTS_PER_REQUEST, "not all events were accepted: {receipt}");
+    }
+    Ok(())
+}
+
+/// Waits until a search finds the last of the submitted events.
+async fn wait_until_published(hub: &Hub<'_>, events: usize, began: Instant) -> Result<()> {
+    // Any of the requests that were under way together may be in the last batch.
+    for request in 0..REQUESTS_AT_A_TIME {
+        let last = build_event(events - 1 - request * EVENTS_PER_REQUEST);
+        let search = ["search", last["source.ip"].as_str().context("no address")?];
+        while !String::from_utf8(hub.run(&search, &[0, 5])?.stdout)?.contains(FEED) {
+            ensure!(began.elapsed() < DEADLINE, "the events are not published");
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    }
+    Ok(())
+}
+
+/// Collects all events page by page, and returns the events per second.
+async fn measure_collection(client: &Client, events: usize) -> Result<f64> {
+    let began = Instant::now();
+    let mut collected = 0;
+    while collected < events {
+        let page = client.get(&format!("{EVENTS}?consumer=bench")).await?;
+        ensure!(!page.is_empty(), "{collected} of {events} events were collected");
+        collected += String::from_utf8(page)?.matches(FEED).count();
+    }
+    ensure!(collected == events, "{collected} of {events} events were collected");
+    Ok(per_second(events, began))
+}
+
+/// Submits events one by one, and returns the events per second.
+async fn measure_single_submissions(client: &Client) -> Result<f64> {
+    let began = Instant::now();
+    for n in 0..SINGLE_EVENTS {
+        client.post(EVENTS, build_event(n).to_string()).await?;
+    }
+    Ok(per_second(SINGLE_EVENTS, began))
 }
 
 /// Events per second of a minimal IntelMQ bot, or `None` if IntelMQ is not installed.

@@ -1,5 +1,6 @@
 //! Exports to a lake at two sizes, each by a hub that has just started and so has verified nothing yet.
 
+use std::ops::Range;
 use std::path::Path;
 use std::time::Instant;
 
@@ -55,15 +56,11 @@ pub(super) fn measure(
         let end = size + measured.len();
         network.stop(peer)?;
         story.run_step(&format!("Publish events until the hub holds {} observables", size * ATTRIBUTES), || {
-            let site = network.hub(hub).site;
-            let event = |n| events::build_event(n, ATTRIBUTES, None);
-            for first in (published..end).step_by(EVENTS_AT_A_TIME) {
-                runtime.block_on(events::publish(site, first..end.min(first + EVENTS_AT_A_TIME), event))?;
-            }
-            Ok(())
+            publish_events(runtime, network, hub, published..end)
         })?;
         published = end;
 
+        // The restart empties the hub's caches.
         let tables = directory.join(format!("tables-{size}"));
         let mut figures = story.run_step("Restart it and export", || {
             network.stop(hub)?;
@@ -75,13 +72,31 @@ pub(super) fn measure(
         network.restart(peer)?;
         network.wait_until_connected()?;
 
-        let event: Value = serde_json::from_str(&events::build_event(end - 1, 0, None))?;
-        let uuid = event["Event"]["uuid"].as_str().context("no UUID")?;
-        network.hub(hub).run(&["withdraw", uuid, "--class", "error", "--reason", "benchmark"], &[0])?;
+        // A second export must drop the rows of a withdrawn event.
+        withdraw_event(network, hub, end - 1)?;
         figures.withdrawal_s = timed_export(network, hub, &tables, (size - 1) * ATTRIBUTES)?;
         measured.push(figures);
     }
     Ok(measured)
+}
+
+/// Publishes the events with these numbers, in batches.
+fn publish_events(runtime: &Runtime, network: &Network<'_>, hub: usize, numbers: Range<usize>) -> Result<()> {
+    let site = network.hub(hub).site;
+    let event = |n| events::build_event(n, ATTRIBUTES, None);
+    let end = numbers.end;
+    for first in numbers.step_by(EVENTS_AT_A_TIME) {
+        runtime.block_on(events::publish(site, first..end.min(first + EVENTS_AT_A_TIME), event))?;
+    }
+    Ok(())
+}
+
+/// Withdraws the event with this number.
+fn withdraw_event(network: &Network<'_>, hub: usize, number: usize) -> Result<()> {
+    let event: Value = serde_json::from_str(&events::build_event(number, 0, None))?;
+    let uuid = event["Event"]["uuid"].as_str().context("no UUID")?;
+    network.hub(hub).run(&["withdraw", uuid, "--class", "error", "--reason", "benchmark"], &[0])?;
+    Ok(())
 }
 
 /// Exports into `tables`, and measures rate, memory and file sizes. The caller fills in `withdrawal_s`.
@@ -99,11 +114,7 @@ fn measure_export(
     let sizes = files.collect::<Result<Vec<u64>>>()?;
 
     // The baseline: the same attributes through the MISP API.
-    let limit = observables.min(SEARCHED_MAX);
-    let began = Instant::now();
-    let found = runtime.block_on(client.post("attributes/restSearch", json!({ "limit": limit }).to_string()))?;
-    let searched_per_s = limit as f64 / began.elapsed().as_secs_f64();
-    ensure!(String::from_utf8(found)?.matches(".example.org").count() == limit, "the search is incomplete");
+    let searched_per_s = measure_search_rate(runtime, client, observables.min(SEARCHED_MAX))?;
 
     let bytes_per_row = sizes.iter().sum::<u64>() as f64 / observables as f64;
     Ok(LakeBenchResults {
@@ -115,6 +126,15 @@ fn measure_export(
         withdrawal_s: 0.0,
         searched_per_s,
     })
+}
+
+/// Fetches `limit` attributes with one search, and returns the attributes per second.
+fn measure_search_rate(runtime: &Runtime, client: &Client, limit: usize) -> Result<f64> {
+    let began = Instant::now();
+    let found = runtime.block_on(client.post("attributes/restSearch", json!({ "limit": limit }).to_string()))?;
+    let searched_per_s = limit as f64 / began.elapsed().as_secs_f64();
+    ensure!(String::from_utf8(found)?.matches(".example.org").count() == limit, "the search is incomplete");
+    Ok(searched_per_s)
 }
 
 fn timed_export(network: &Network<'_>, hub: usize, tables: &Path, observables: usize) -> Result<f64> {

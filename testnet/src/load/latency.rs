@@ -35,59 +35,92 @@ pub(crate) struct Latency {
 /// Publishes `count` urgent objects one by one, and times the acknowledgement and the arrival at every other hub.
 pub(crate) fn measure(runtime: &Runtime, network: &Network<'_>, publisher: usize, count: usize) -> Result<Latency> {
     runtime.block_on(async {
-        let others = network.hubs().enumerate().filter(|(n, _)| *n != publisher).map(|(_, hub)| hub.site);
-        let mut clients = Vec::new();
-        for site in others {
-            clients.push(ControlConnection::connect(site).await?);
-        }
+        let mut receivers = connect_to_receivers(network, publisher).await?;
         let site = network.hub(publisher).site;
         let mut client = ControlConnection::connect(site).await?;
 
-        let mut acknowledged = Vec::new();
-        let mut stored = Vec::new();
-        let mut signed = Vec::new();
+        let mut samples = LatencySamples::default();
         let mut ticks = tokio::time::interval(INTERVAL);
         for n in 0..WARM_UP + count {
             ticks.tick().await;
-            let (uuid, event) = fixture::small(&format!("urgent {n}"));
-            let body = serde_json::to_vec(&event)?;
-            let target = format!("/v1/objects/{uuid}?wait_s=60");
-
-            // The other hubs are asked first. Each responds once it has stored the object.
-            let began = Instant::now();
-            let mut waiting = Vec::new();
-            for mut receiver in clients.drain(..) {
-                let target = target.clone();
-                waiting.push(tokio::spawn(async move {
-                    let _: Value = receiver.get(&target).await?;
-                    anyhow::Ok((receiver, began.elapsed()))
-                }));
-            }
-
-            let _: PublishOutput = client.post("/v1/publish?lane=urgent", body).await?;
-            let answered = began.elapsed();
-            for waiter in waiting {
-                let (receiver, arrived) = waiter.await??;
-                clients.push(receiver);
-                if n >= WARM_UP {
-                    stored.push(arrived);
-                }
-            }
-
+            let (acknowledged, stored) = time_publish(&mut client, &mut receivers, n).await?;
             if n >= WARM_UP {
-                acknowledged.push(answered);
-                signed.extend(figures::sign_ms(site)?.map(|ms| Duration::from_secs_f64(ms / 1_000.0)));
+                samples.acknowledged.push(acknowledged);
+                samples.stored.extend(stored);
+                samples.signed.extend(figures::sign_ms(site)?.map(|ms| Duration::from_secs_f64(ms / 1_000.0)));
             }
         }
-
-        Ok(Latency {
-            samples: stored.len(),
-            acknowledged_p50_ms: percentile(&mut acknowledged, 50)?,
-            stored_p50_ms: percentile(&mut stored, 50)?,
-            stored_p99_ms: percentile(&mut stored, 99)?,
-            sign_p50_ms: percentile(&mut signed, 50)?,
-        })
+        samples.into_percentiles()
     })
+}
+
+/// The times of all publishes after the warm-up.
+#[derive(Default)]
+struct LatencySamples {
+    acknowledged: Vec<Duration>,
+    stored: Vec<Duration>,
+    signed: Vec<Duration>,
+}
+
+impl LatencySamples {
+    fn into_percentiles(mut self) -> Result<Latency> {
+        Ok(Latency {
+            samples: self.stored.len(),
+            acknowledged_p50_ms: percentile(&mut self.acknowledged, 50)?,
+            stored_p50_ms: percentile(&mut self.stored, 50)?,
+            stored_p99_ms: percentile(&mut self.stored, 99)?,
+            sign_p50_ms: percentile(&mut self.signed, 50)?,
+        })
+    }
+}
+
+/// Connects to every hub but the publisher.
+async fn connect_to_receivers(network: &Network<'_>, publisher: usize) -> Result<Vec<ControlConnection>> {
+    let mut receivers = Vec::new();
+    for (_, hub) in network.hubs().enumerate().filter(|(n, _)| *n != publisher) {
+        receivers.push(ControlConnection::connect(hub.site).await?);
+    }
+    Ok(receivers)
+}
+
+/// Publishes the `n`th urgent object. Returns the time until it was acknowledged, and until each receiver had it.
+async fn time_publish(
+    publisher: &mut ControlConnection,
+    receivers: &mut Vec<ControlConnection>,
+    n: usize,
+) -> Result<(Duration, Vec<Duration>)> {
+    let (uuid, event) = fixture::small(&format!("urgent {n}"));
+    let body = serde_json::to_vec(&event)?;
+    let target = format!("/v1/objects/{uuid}?wait_s=60");
+
+    // The receivers are asked first. Each responds once it has stored the object.
+    let began = Instant::now();
+    let mut waiting = Vec::new();
+    for receiver in receivers.drain(..) {
+        waiting.push(tokio::spawn(time_arrival(receiver, target.clone(), began)));
+    }
+
+    let _: PublishOutput = publisher.post("/v1/publish?lane=urgent", body).await?;
+    let acknowledged = began.elapsed();
+
+    // Each task hands its connection back for the next object.
+    let mut stored = Vec::new();
+    for waiter in waiting {
+        let (receiver, arrived) = waiter.await??;
+        receivers.push(receiver);
+        stored.push(arrived);
+    }
+    Ok((acknowledged, stored))
+}
+
+/// Waits for the response to `target`, and returns the connection with the time since `began`.
+async fn time_arrival(
+    mut receiver: ControlConnection,
+    target: String,
+    began: Instant,
+) -> Result<(ControlConnection, Duration)> {
+    let _: Value = receiver.get(&target).await?;
+    Ok((receiver, began.elapsed()))
 }
 
 /// Returns a percentile in milliseconds.

@@ -38,8 +38,9 @@ pub(crate) struct MatchingBenchResults {
     pub(super) answered_ms: [f64; 2],
 }
 
-/// Measures what an offer of `offered` values, rounded up to whole objects, costs its holder, and times a query to
-/// all holders.
+/// Benchmarks private matching, in which an asker learns which of its values other hubs (the holders) have.
+/// Measures what offering `offered` values, rounded up to whole objects, costs one holder, and times a query to
+/// all.
 pub(super) fn measure(
     story: &StepReporter,
     programs: &Programs,
@@ -55,45 +56,59 @@ pub(super) fn measure(
         story.run_step(&format!("Start {HOLDERS} holders and an asker, and publish {offered} values"), || {
             let mut hubs = Consortium::start("matching", programs, &topology)?;
             matching::give_roles(&mut hubs, countries.len())?;
-            for holder in 1..=HOLDERS {
-                let count = if holder == LARGE { offered } else { PER_OBJECT };
-                for first in (0..count).step_by(PER_OBJECT) {
-                    matching::publish_matchable(
-                        hubs.hub(holder),
-                        &file,
-                        &generate_values(holder, first..first + PER_OBJECT),
-                    )?;
-                }
-            }
+            publish_values(&hubs, &file, offered)?;
             Ok(hubs)
         })?;
 
-    let consent = format!("[matching]\nper_day = {}", ASKED * ROUNDS);
-    let (offer_cpu_s, offer_more_mib) = story.run_step("Restart a holder without and with an offer", || {
-        hubs.reconfigure(LARGE)?;
-        let (cpu_before, mib_before) = read_resource_usage(&hubs)?;
-
-        hubs.hub(LARGE).site.append_config(&consent)?;
-        hubs.reconfigure(LARGE)?;
-        wait_for_offers(&mut hubs, 1)?;
-        let (cpu, mib) = read_resource_usage(&hubs)?;
-
-        let list: Value = hubs.hub(LARGE).run_json(&["match", "list"])?;
-        ensure!(list["offer"]["values"] == offered, "the offer of {offered} values is {}", list["offer"]);
-        Ok((cpu - cpu_before, mib.saturating_sub(mib_before)))
-    })?;
+    let (offer_cpu_s, offer_more_mib) =
+        story.run_step("Restart a holder without and with an offer", || measure_offer_cost(&mut hubs, offered))?;
 
     let answered_ms = story.run_step(&format!("Ask all for {ASKED} values"), || {
-        for holder in LARGE + 1..=HOLDERS {
-            hubs.hub(holder).site.append_config(&consent)?;
-            hubs.reconfigure(holder)?;
-        }
-        wait_for_offers(&mut hubs, HOLDERS)?;
+        enable_remaining_offers(&mut hubs)?;
         time_queries(&hubs, &file)
     })?;
 
     hubs.network.stop_all()?;
     Ok(MatchingBenchResults { offered, offer_cpu_s, offer_more_mib, answered_ms })
+}
+
+/// Publishes `offered` values at the large holder, and one object at each other.
+fn publish_values(hubs: &Consortium<'_>, file: &Path, offered: usize) -> Result<()> {
+    for holder in 1..=HOLDERS {
+        let count = if holder == LARGE { offered } else { PER_OBJECT };
+        for first in (0..count).step_by(PER_OBJECT) {
+            matching::publish_matchable(hubs.hub(holder), file, &generate_values(holder, first..first + PER_OBJECT))?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the processor seconds and the MiB that an offer adds to a start of the large holder.
+fn measure_offer_cost(hubs: &mut Consortium<'_>, offered: usize) -> Result<(f64, u64)> {
+    hubs.reconfigure(LARGE)?;
+    let (cpu_before, mib_before) = read_resource_usage(hubs)?;
+
+    enable_offer(hubs, LARGE)?;
+    wait_for_offers(hubs, 1)?;
+    let (cpu, mib) = read_resource_usage(hubs)?;
+
+    let list: Value = hubs.hub(LARGE).run_json(&["match", "list"])?;
+    ensure!(list["offer"]["values"] == offered, "the offer of {offered} values is {}", list["offer"]);
+    Ok((cpu - cpu_before, mib.saturating_sub(mib_before)))
+}
+
+/// Has the small holders make their offers too, and waits for all.
+fn enable_remaining_offers(hubs: &mut Consortium<'_>) -> Result<()> {
+    for holder in LARGE + 1..=HOLDERS {
+        enable_offer(hubs, holder)?;
+    }
+    wait_for_offers(hubs, HOLDERS)
+}
+
+/// Restarts a holder with a quota that suffices for all queries.
+fn enable_offer(hubs: &mut Consortium<'_>, holder: usize) -> Result<()> {
+    hubs.hub(holder).site.append_config(&format!("[matching]\nper_day = {}", ASKED * ROUNDS))?;
+    hubs.reconfigure(holder)
 }
 
 /// Asks all holders for values of which each has [`MATCHES`]. Returns the median and maximum milliseconds.

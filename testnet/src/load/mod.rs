@@ -45,7 +45,7 @@ pub(crate) use self::results::BenchmarkResults;
 use crate::founding;
 use crate::misp::client::Client;
 use crate::network::Network;
-use crate::process::{DaemonLifetime, Programs};
+use crate::process::Programs;
 use crate::story::StepReporter;
 use crate::topology::Topology;
 
@@ -94,41 +94,60 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<BenchmarkResult
     let limits = story.run_step("Measure this machine's limits", || limits::measure(directory))?;
     let mut figures = empty_results(limits);
 
-    // A whole run takes hours, so a failed part does not stop the others.
-    let mut failures = Vec::new();
-    let mut run_part = |is_wanted: bool, measure: &mut dyn FnMut() -> Result<()>| {
-        if is_wanted && let Err(error) = measure() {
-            story.print_text(&format!("This part failed: {error:#}"));
-            failures.push(format!("{error:#}"));
-        }
-    };
-
-    for (number, parts) in WRITES.into_iter().enumerate() {
-        let only = Vec::from_iter(parts.iter().copied().filter(|part| options.is_selected(*part)));
-        let options = Options { only, ..options.clone() };
-        run_part(!options.only.is_empty(), &mut || {
-            // The first group uses the network in `directory` itself. Each later one gets empty hubs.
-            let own = match number {
-                0 => None,
-                _ => Some(Topology::create(&directory.join(format!("writes-{number}")), 3, OFFICERS)?),
-            };
-            let mut programs = programs.clone();
-            programs.reports_allocations = true;
-            let mut network = start(&story, &programs, own.as_ref().unwrap_or(&topology))?;
-            measure_writes(&story, &runtime, &mut network, directory, &options, &mut figures)?;
-            network.stop_all()
-        });
-    }
-
     let context = BenchContext { story: &story, runtime: &runtime, programs: &programs, directory, options };
-    for (kind, measure) in STANDALONE {
-        run_part(options.is_selected(*kind), &mut || measure(&context, &mut figures));
-    }
+    let failures = run_selected_parts(&context, &topology, &mut figures);
 
     println!("\nResults");
     story.print_table(&table::build_rows(&figures));
     ensure!(failures.is_empty(), "{}", failures.join("\n"));
     Ok(figures)
+}
+
+/// Runs the selected benchmarks, and returns their errors. A whole run takes hours, so none stops the others.
+fn run_selected_parts(context: &BenchContext<'_>, topology: &Topology, figures: &mut BenchmarkResults) -> Vec<String> {
+    let mut failures = Vec::new();
+    let mut record_outcome = |outcome: Result<()>| {
+        if let Err(error) = outcome {
+            context.story.print_text(&format!("This part failed: {error:#}"));
+            failures.push(format!("{error:#}"));
+        }
+    };
+
+    for number in 0..WRITES.len() {
+        record_outcome(measure_write_group(context, topology, number, figures));
+    }
+    for (kind, measure) in STANDALONE {
+        if context.options.is_selected(*kind) {
+            record_outcome(measure(context, figures));
+        }
+    }
+    failures
+}
+
+/// Runs the selected benchmarks of one group of [`WRITES`], if there are any, on a network that they share.
+fn measure_write_group(
+    context: &BenchContext<'_>,
+    first_topology: &Topology,
+    number: usize,
+    figures: &mut BenchmarkResults,
+) -> Result<()> {
+    let only = Vec::from_iter(WRITES[number].iter().copied().filter(|part| context.options.is_selected(*part)));
+    if only.is_empty() {
+        return Ok(());
+    }
+    let options = Options { only, ..context.options.clone() };
+
+    // The first group uses the network in the run's directory itself. Each later one gets empty hubs.
+    let topology = match number {
+        0 => first_topology,
+        _ => &Topology::create(&context.directory.join(format!("writes-{number}")), 3, OFFICERS)?,
+    };
+    let mut programs = context.programs.clone();
+    programs.reports_allocations = true;
+
+    let mut network = start(context.story, &programs, topology)?;
+    measure_writes(context.story, context.runtime, &mut network, context.directory, &options, figures)?;
+    network.stop_all()
 }
 
 /// The results before any benchmark has run: only the machine's signature rates.
@@ -220,8 +239,7 @@ fn measure_alerts(context: &BenchContext<'_>, figures: &mut BenchmarkResults) ->
     let topology = Topology::create(&directory.join("alerts"), alerts::HUBS, OFFICERS)?;
     founding::found_consortium(story, programs, &topology, None)?;
     let webhooks = alerts::configure(runtime, &topology, directory)?;
-    let mut network = Network::start(programs, &topology, DaemonLifetime::Story)?;
-    network.wait_until_connected()?;
+    let mut network = Network::start_connected(programs, &topology)?;
     let measure = || alerts::measure(runtime, &network, webhooks, options.urgent, options.bulk);
     figures.alerts = Some(story.run_step("Send alerts one by one, then during an import", measure)?);
     network.stop_all()
@@ -232,8 +250,7 @@ fn measure_attachments(context: &BenchContext<'_>, figures: &mut BenchmarkResult
     let topology = Topology::create(&directory.join("attachments"), attachments::HUBS, OFFICERS)?;
     founding::found_consortium(story, programs, &topology, None)?;
     let webhook = alerts::configure(runtime, &topology, directory)?.pop().context("there is no receiver")?;
-    let mut network = Network::start(programs, &topology, DaemonLifetime::Story)?;
-    network.wait_until_connected()?;
+    let mut network = Network::start_connected(programs, &topology)?;
     let load = (options.mib, options.urgent);
     let measure = || attachments::measure(runtime, &mut network, webhook, directory, load);
     figures.attachments = Some(story.run_step("Add, fetch and save an attachment, and send alerts", measure)?);
@@ -315,21 +332,40 @@ fn measure_writes(
         figures.throughput = Some(story.run_step(&title, measure)?);
     }
 
+    // These two come last, because they stop the recipients.
     if options.is_selected(BenchmarkKind::Large) {
-        // Stop the recipients, which in production would not share the publisher's CPUs.
-        [AWAY, READER].into_iter().try_for_each(|hub| network.stop(hub))?;
-        let client =
-            Client::create_account(&network.hub(PUBLISHER), "large.example", "--kind organisation --publishes")?;
-        let title = format!("Submit events of {} attributes", options.large);
-        figures.large = Some(story.run_step(&title, || runtime.block_on(large::measure(&client, options.large)))?);
+        figures.large = Some(measure_large_events(story, runtime, network, options.large)?);
     }
-
     if options.is_selected(BenchmarkKind::Intelmq) {
-        let recipients: Vec<usize> = network.running_hubs().into_iter().filter(|hub| *hub != PUBLISHER).collect();
-        recipients.into_iter().try_for_each(|hub| network.stop(hub))?;
-        let measure = || runtime.block_on(intelmq::measure(&network.hub(PUBLISHER), options.intelmq));
-        figures.intelmq =
-            Some(story.run_step(&format!("Send and collect {} IntelMQ events", options.intelmq), measure)?);
+        figures.intelmq = Some(measure_intelmq(story, runtime, network, options.intelmq)?);
     }
     Ok(())
+}
+
+/// Times large events without the recipients, which in production would not share the publisher's CPUs.
+fn measure_large_events(
+    story: &StepReporter,
+    runtime: &Runtime,
+    network: &mut Network<'_>,
+    attributes: usize,
+) -> Result<large::LargeEventBenchResults> {
+    network.stop(AWAY)?;
+    network.stop(READER)?;
+    let client = Client::create_account(&network.hub(PUBLISHER), "large.example", "--kind organisation --publishes")?;
+    let title = format!("Submit events of {attributes} attributes");
+    story.run_step(&title, || runtime.block_on(large::measure(&client, attributes)))
+}
+
+/// Times IntelMQ events with only the publisher running.
+fn measure_intelmq(
+    story: &StepReporter,
+    runtime: &Runtime,
+    network: &mut Network<'_>,
+    events: usize,
+) -> Result<intelmq::IntelMqBenchResults> {
+    for recipient in network.running_hubs().into_iter().filter(|hub| *hub != PUBLISHER) {
+        network.stop(recipient)?;
+    }
+    let title = format!("Send and collect {events} IntelMQ events");
+    story.run_step(&title, || runtime.block_on(intelmq::measure(&network.hub(PUBLISHER), events)))
 }

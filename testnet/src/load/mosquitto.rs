@@ -28,28 +28,12 @@ pub(super) fn measure(directory: &Path, messages: &[String]) -> Result<Option<f6
     };
 
     let port = ports::take()?;
-    let [certificate, key, config, input, log] =
-        ["pem", "key", "conf", "txt", "log"].map(|extension| directory.join(format!("mosquitto.{extension}")));
-    let certified = generate_simple_self_signed(["127.0.0.1".to_owned()])?;
-    std::fs::write(&certificate, certified.cert.pem())?;
-    std::fs::write(&key, certified.signing_key.serialize_pem())?;
+    let [certificate, input, log] =
+        ["pem", "txt", "log"].map(|extension| directory.join(format!("mosquitto.{extension}")));
+    let config = write_broker_config(port, &certificate)?;
     std::fs::write(&input, messages.join("\n") + "\n")?;
-
-    // `user root` keeps a broker that root started from switching to a user who cannot read this directory.
-    let settings = format!(
-        "user root\nmax_queued_messages 0\nset_tcp_nodelay true\nlistener {port} 127.0.0.1\nallow_anonymous true\ncertfile {}\nkeyfile {}\n",
-        certificate.display(),
-        key.display()
-    );
-    std::fs::write(&config, settings)?;
     let _broker = Daemon::start(command_killed_with_parent(&broker).arg("-c").arg(&config), &log)?;
-
-    let client = |program: &Path| {
-        let mut command = command_killed_with_parent(program);
-        command.args(["-h", "127.0.0.1", "-p", &port.to_string(), "-t", TOPIC, "-q", "1", "--nodelay"]);
-        command.arg("--cafile").arg(&certificate);
-        command
-    };
+    let client = |program: &Path| build_client_command(program, port, &certificate);
 
     // A subscriber gets the retained message as soon as it is subscribed.
     eventually("mosquitto", DEADLINE, || run(client(&publisher).args(["-r", "-m", "ready"]), &[0]).map(Some))?;
@@ -67,6 +51,32 @@ pub(super) fn measure(directory: &Path, messages: &[String]) -> Result<Option<f6
     let _publisher = Daemon::start(client(&publisher).arg("-l").stdin(File::open(&input)?), &log)?;
     wait().context("mosquitto does not deliver every message")?;
     Ok(Some(messages.len() as f64 / began.elapsed().as_secs_f64()))
+}
+
+/// Writes a self-signed certificate, and beside it the broker's key and configuration. Returns the latter's path.
+fn write_broker_config(port: u16, certificate: &Path) -> Result<PathBuf> {
+    let key = certificate.with_extension("key");
+    let certified = generate_simple_self_signed(["127.0.0.1".to_owned()])?;
+    std::fs::write(certificate, certified.cert.pem())?;
+    std::fs::write(&key, certified.signing_key.serialize_pem())?;
+
+    // `user root` keeps a broker that root started from switching to a user who cannot read this directory.
+    let settings = format!(
+        "user root\nmax_queued_messages 0\nset_tcp_nodelay true\nlistener {port} 127.0.0.1\nallow_anonymous true\ncertfile {}\nkeyfile {}\n",
+        certificate.display(),
+        key.display()
+    );
+    let config = certificate.with_extension("conf");
+    std::fs::write(&config, settings)?;
+    Ok(config)
+}
+
+/// Builds the command of a publisher or subscriber that uses TLS and QoS 1.
+fn build_client_command(program: &Path, port: u16, certificate: &Path) -> Command {
+    let mut command = command_killed_with_parent(program);
+    command.args(["-h", "127.0.0.1", "-p", &port.to_string(), "-t", TOPIC, "-q", "1", "--nodelay"]);
+    command.arg("--cafile").arg(certificate);
+    command
 }
 
 /// Reports when it is subscribed, and again after `count` further messages.

@@ -67,58 +67,95 @@ pub(super) fn measure(
     let objects_before = network.hub(reader).status()?.objects as usize;
 
     runtime.block_on(async {
-        writer_client.push(build_event("national warm-up", 1).to_string()).await?;
-
-        // Stop the recipients, which in production would not share the publisher's CPUs.
-        let others: Vec<usize> = network.running_hubs().into_iter().filter(|hub| *hub != writer).collect();
-        others.iter().try_for_each(|hub| network.stop(*hub))?;
-
-        let large_ms_per_mib = measure_large_event(&writer_client, options.large).await?;
-        let mut added_per_s = Vec::new();
-        for pattern in WAYS_IN {
-            added_per_s.push((pattern, measure_submissions(&writer_client, pattern).await?));
-        }
-        others.iter().try_for_each(|hub| network.restart(*hub))?;
-        network.wait_until_connected()?;
-
+        let (large_ms_per_mib, added_per_s) =
+            measure_writer_alone(network, writer, &writer_client, options.large).await?;
         publish_feed(network, writer, options.pulled).await?;
 
         // The two others are the warm-up and the large event.
         let event_count = options.pulled + WAYS_IN.iter().map(|pattern| pattern.events).sum::<usize>() + 2;
-        #[allow(clippy::disallowed_methods, reason = "the only call in this program")]
-        tokio::task::block_in_place(|| {
-            eventually("every event", ARRIVAL_DEADLINE, || {
-                Ok((network.hub(reader).status()?.objects >= (objects_before + event_count) as u64).then_some(()))
-            })
-        })?;
+        wait_for_objects(network, reader, objects_before + event_count)?;
 
-        let began = Instant::now();
-        let pulled = pull_all(&reader_client).await?;
-        let pull_s = began.elapsed().as_secs_f64();
-        ensure!(pulled >= event_count, "{pulled} of {event_count} events were pulled");
-
-        let began = Instant::now();
-        let found = reader_client.post("attributes/restSearch", json!({ "type": "domain" }).to_string()).await?;
-        let search_s = began.elapsed().as_secs_f64();
-
-        // The baseline: parsing and serialising the same response in this process.
-        let began = Instant::now();
-        let answer: Value = serde_json::from_slice(&found)?;
-        let written = answer.to_string().len();
-        let json_s = began.elapsed().as_secs_f64();
-        let attributes = answer["response"]["Attribute"].as_array().map_or(0, Vec::len);
-        ensure!(attributes >= options.pulled * ATTRIBUTES && written > 0, "{attributes} attributes were found");
+        let (pulled, pull_s) = time_pull(&reader_client, event_count).await?;
+        let search = measure_search(&reader_client, options.pulled * ATTRIBUTES).await?;
 
         Ok(MispBenchResults {
             added_per_s,
             pulled,
             pull_s,
-            searched_per_s: attributes as f64 / search_s,
-            json_per_s: attributes as f64 / json_s,
-            json_ms_per_mib: ms_per_mib(json_s, found.len()),
+            searched_per_s: search.searched_per_s,
+            json_per_s: search.json_per_s,
+            json_ms_per_mib: search.json_ms_per_mib,
             refused_ms_per_mib: slowest_refusal(&writer_client).await?,
             large_ms_per_mib,
         })
+    })
+}
+
+/// Returns the milliseconds per MiB of a large event, and the rate of each pattern of submissions.
+async fn measure_writer_alone(
+    network: &mut Network<'_>,
+    writer: usize,
+    client: &Client,
+    large_attributes: usize,
+) -> Result<(f64, Vec<(SubmissionPattern, f64)>)> {
+    client.push(build_event("national warm-up", 1).to_string()).await?;
+
+    // Stop the recipients, which in production would not share the publisher's CPUs.
+    let others: Vec<usize> = network.running_hubs().into_iter().filter(|hub| *hub != writer).collect();
+    others.iter().try_for_each(|hub| network.stop(*hub))?;
+
+    let large_ms_per_mib = measure_large_event(client, large_attributes).await?;
+    let mut added_per_s = Vec::new();
+    for pattern in WAYS_IN {
+        added_per_s.push((pattern, measure_submissions(client, pattern).await?));
+    }
+
+    others.iter().try_for_each(|hub| network.restart(*hub))?;
+    network.wait_until_connected()?;
+    Ok((large_ms_per_mib, added_per_s))
+}
+
+/// Blocks until a hub holds `count` objects.
+fn wait_for_objects(network: &Network<'_>, hub: usize, count: usize) -> Result<()> {
+    let has_all = || Ok((network.hub(hub).status()?.objects >= count as u64).then_some(()));
+    #[allow(clippy::disallowed_methods, reason = "the only call in this program")]
+    tokio::task::block_in_place(|| eventually("every event", ARRIVAL_DEADLINE, has_all))
+}
+
+/// Pulls all events, which must be `event_count` or more. Returns their number and the seconds.
+async fn time_pull(client: &Client, event_count: usize) -> Result<(usize, f64)> {
+    let began = Instant::now();
+    let pulled = pull_all(client).await?;
+    let pull_s = began.elapsed().as_secs_f64();
+    ensure!(pulled >= event_count, "{pulled} of {event_count} events were pulled");
+    Ok((pulled, pull_s))
+}
+
+/// The speed of a search, and of its baseline.
+struct SearchRates {
+    searched_per_s: f64,
+    json_per_s: f64,
+    json_ms_per_mib: f64,
+}
+
+/// Times a search for all domains, which must find `attributes_min` or more.
+async fn measure_search(client: &Client, attributes_min: usize) -> Result<SearchRates> {
+    let began = Instant::now();
+    let found = client.post("attributes/restSearch", json!({ "type": "domain" }).to_string()).await?;
+    let search_s = began.elapsed().as_secs_f64();
+
+    // The baseline: parsing and serialising the same response in this process.
+    let began = Instant::now();
+    let answer: Value = serde_json::from_slice(&found)?;
+    let written = answer.to_string().len();
+    let json_s = began.elapsed().as_secs_f64();
+
+    let attributes = answer["response"]["Attribute"].as_array().map_or(0, Vec::len);
+    ensure!(attributes >= attributes_min && written > 0, "{attributes} attributes were found");
+    Ok(SearchRates {
+        searched_per_s: attributes as f64 / search_s,
+        json_per_s: attributes as f64 / json_s,
+        json_ms_per_mib: ms_per_mib(json_s, found.len()),
     })
 }
 

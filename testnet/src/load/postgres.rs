@@ -8,6 +8,7 @@ use tokio::runtime::Runtime;
 
 use super::reads::{self, SearchBenchResults};
 use super::{AWAY, OFFICERS, Options, PUBLISHER, start, throughput};
+use crate::network::Network;
 use crate::process::Programs;
 use crate::story::StepReporter;
 use crate::topology::Topology;
@@ -38,23 +39,33 @@ pub(super) fn measure(
         let mut topology = Topology::create(&directory.join(name), 2, OFFICERS)?;
         topology.hubs[PUBLISHER].postgres = hosts.to_vec();
         let mut network = start(story, programs, &topology)?;
-
-        let load = ([options.baseline, options.events], usize::from(options.attributes));
-        let reads = reads::measure(story, runtime, &mut network, (PUBLISHER, AWAY), load)?.pop();
-
-        // A restarted hub cannot sign until a peer has confirmed its log.
-        network.restart(AWAY)?;
-        network.wait_until_connected()?;
-        network.stop(AWAY)?;
-
-        let title = format!("Publish {} objects in bulk ({name})", options.bulk);
-        let spent = story.run_step(&title, || throughput::publish(runtime, &network, PUBLISHER, options.bulk))?;
-        network.stop_all()?;
-        Ok(BackendBenchResults { reads, published_per_s: options.bulk as f64 / spent.as_secs_f64() })
+        measure_started_backend(story, runtime, &mut network, name, options)
     };
 
     Ok(BackendComparison {
         embedded: measure_backend("embedded", &[])?,
         postgres: measure_backend("postgres", &options.postgres)?,
     })
+}
+
+/// Times searches and a bulk publish on the backend `name`, and stops its hubs.
+fn measure_started_backend(
+    story: &StepReporter,
+    runtime: &Runtime,
+    network: &mut Network<'_>,
+    name: &str,
+    options: &Options,
+) -> Result<BackendBenchResults> {
+    let load = ([options.baseline, options.events], usize::from(options.attributes));
+    let reads = reads::measure(story, runtime, network, (PUBLISHER, AWAY), load)?.pop();
+
+    // A restarted hub cannot sign until a peer has confirmed its log.
+    network.restart(AWAY)?;
+    network.wait_until_connected()?;
+    network.stop(AWAY)?;
+
+    let title = format!("Publish {} objects in bulk ({name})", options.bulk);
+    let spent = story.run_step(&title, || throughput::publish(runtime, network, PUBLISHER, options.bulk))?;
+    network.stop_all()?;
+    Ok(BackendBenchResults { reads, published_per_s: options.bulk as f64 / spent.as_secs_f64() })
 }

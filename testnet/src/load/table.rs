@@ -281,28 +281,33 @@ fn console_rows(measured: &ConsoleBenchResults) -> Vec<Row> {
 /// The delivery rate compared with mosquitto's, then what one event costs the publisher and a recipient.
 fn delivery_rows(measured: &DeliveryBenchResults) -> Vec<Row> {
     let what = format!("{} events, stored at two hubs", measured.events);
-    let event = measured.bytes_per_event as f64;
     let mut rows = vec![match measured.mosquitto_per_s {
         Some(peer) => comparison_row(&what, measured.stored_per_s, "/s", peer, "mosquitto, TLS, QoS 1"),
         None => plain_row(&what, measured.stored_per_s, "/s", "mosquitto is not installed"),
     }];
 
-    for (side, hub) in ["publisher", "recipient"].into_iter().enumerate() {
-        let bytes = |what: &str, bytes: [f64; 2]| comparison_row(what, bytes[side], " B", event, "the event");
-        rows.extend([
-            plain_row(&format!("  processor time, {hub}"), measured.cpu_us[side], " us", "per event"),
-            plain_row("    rows written", measured.rows_written[side], "", "per event"),
-            plain_row("    lookups and scans", measured.reads[side], "", "per event"),
-        ]);
-        rows.extend(measured.allocations[side].map(|count| plain_row("    allocations", count, "", "per event")));
+    rows.extend(event_cost_rows(measured, 0, "publisher"));
+    rows.extend(event_cost_rows(measured, 1, "recipient"));
+    rows
+}
 
-        rows.extend([
-            bytes("    bytes written", measured.bytes_written),
-            bytes("    JSON parsed", measured.parsed_bytes),
-            bytes(&format!("  disk, {hub}"), measured.disk_bytes),
-            bytes("    of that, envelopes and opening backups", measured.envelope_bytes),
-        ]);
-    }
+/// What one event costs `hub`, whose figures are at index `side`.
+fn event_cost_rows(measured: &DeliveryBenchResults, side: usize, hub: &str) -> Vec<Row> {
+    let event = measured.bytes_per_event as f64;
+    let bytes = |what: &str, bytes: [f64; 2]| comparison_row(what, bytes[side], " B", event, "the event");
+    let mut rows = vec![
+        plain_row(&format!("  processor time, {hub}"), measured.cpu_us[side], " us", "per event"),
+        plain_row("    rows written", measured.rows_written[side], "", "per event"),
+        plain_row("    lookups and scans", measured.reads[side], "", "per event"),
+    ];
+    rows.extend(measured.allocations[side].map(|count| plain_row("    allocations", count, "", "per event")));
+
+    rows.extend([
+        bytes("    bytes written", measured.bytes_written),
+        bytes("    JSON parsed", measured.parsed_bytes),
+        bytes(&format!("  disk, {hub}"), measured.disk_bytes),
+        bytes("    of that, envelopes and opening backups", measured.envelope_bytes),
+    ]);
     rows
 }
 
@@ -357,46 +362,27 @@ fn lake_rows(measured: &LakeBenchResults) -> [Row; 4] {
     ]
 }
 
+/// The times of block list downloads, each beside the baseline that fits it.
 fn block_list_rows(measured: &BlockListBenchResults) -> Vec<Row> {
     let timed = |what: &str, ms: f64| comparison_row(what, ms, " ms", measured.sort_ms, "to sort and join the values");
     let changed = |what: &str, ms: f64| comparison_row(what, ms, " ms", measured.changed_ms, "changed");
+    let cached = |what: &str, ms: f64| comparison_row(what, ms, " ms", measured.round_trip_ms, "an empty request");
+    let rest_ms = measured.first_ms - measured.guard_ms;
+    let more_mib = measured.more_mib as f64;
+
     vec![
         timed(&format!("block list of {} values, first after a start", measured.values), measured.first_ms),
-        comparison_row(
-            "  of that, the guard",
-            measured.guard_ms,
-            " ms",
-            measured.first_ms - measured.guard_ms,
-            "the rest",
-        ),
+        comparison_row("  of that, the guard", measured.guard_ms, " ms", rest_ms, "the rest"),
         timed("  changed", measured.changed_ms),
         changed("  changed, with min_score", measured.scored_ms),
         changed("  changed, as a zone", measured.zone_ms),
         changed(&format!("  changed, as {} MiB of rules", measured.rules_mib), measured.rules_ms),
-        comparison_row(
-            "  unchanged, status 304",
-            measured.not_modified_ms,
-            " ms",
-            measured.round_trip_ms,
-            "an empty request",
-        ),
-        comparison_row(
-            "  unchanged, first byte",
-            measured.first_byte_ms,
-            " ms",
-            measured.round_trip_ms,
-            "an empty request",
-        ),
+        cached("  unchanged, status 304", measured.not_modified_ms),
+        cached("  unchanged, first byte", measured.first_byte_ms),
         changed("  unchanged, last byte", measured.unchanged_ms),
         changed("  withdrawal, until it shows", measured.withdrawal_ms),
         changed("  false positive, until it shows", measured.false_positive_ms),
-        comparison_row(
-            "  more memory, at the peak",
-            measured.more_mib as f64,
-            " MiB",
-            measured.text_mib,
-            "the list as text",
-        ),
+        comparison_row("  more memory, at the peak", more_mib, " MiB", measured.text_mib, "the list as text"),
     ]
 }
 

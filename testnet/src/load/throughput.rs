@@ -13,6 +13,7 @@ use crate::eventually::eventually;
 use crate::figures;
 use crate::fixture;
 use crate::network::Network;
+use crate::topology::HubSite;
 
 /// Objects in one document, as a feed brings them.
 const PER_DOCUMENT: usize = 10_000;
@@ -42,8 +43,17 @@ pub(crate) fn measure(
     network.stop(away)?;
     let publish_time = publish(runtime, network, publisher, count)?;
     network.restart(away)?;
-    let site = network.hub(away).site;
 
+    Ok(Throughput {
+        objects: count,
+        published_per_s: count as f64 / publish_time.as_secs_f64(),
+        received_per_s: measure_catch_up(network.hub(away).site, count)?,
+        resident_mib: network.pid(away).and_then(figures::resident_mib).unwrap_or(0),
+    })
+}
+
+/// Waits until a hub has received `count` objects, and returns the objects per second.
+fn measure_catch_up(site: &HubSite, count: usize) -> Result<f64> {
     // Start timing at the first object, to exclude start-up and connection time.
     let received = || figures::objects_received(site);
     let (first_count, began) = eventually("the first objects", DEADLINE, || match received()? {
@@ -56,14 +66,7 @@ pub(crate) fn measure(
         Some(received) => bail!("{received} of {count} objects came"),
         None => Ok(None),
     })?;
-    let seconds = began.elapsed().as_secs_f64();
-
-    Ok(Throughput {
-        objects: count,
-        published_per_s: count as f64 / publish_time.as_secs_f64(),
-        received_per_s: (final_count - first_count) as f64 / seconds,
-        resident_mib: network.pid(away).and_then(figures::resident_mib).unwrap_or(0),
-    })
+    Ok((final_count - first_count) as f64 / began.elapsed().as_secs_f64())
 }
 
 /// Publishes `count` objects, and returns the time that the hub took.

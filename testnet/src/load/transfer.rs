@@ -59,22 +59,17 @@ pub(super) fn measure(
     (publisher, recipient): (usize, usize),
     count: usize,
 ) -> Result<DeliveryBenchResults> {
+    // The baseline is a plain message broker that passes on the same events.
     let messages: Vec<String> = (0..count).map(|n| events::build_event(n, KILOBYTE_ATTRIBUTES, None)).collect();
     let mosquitto_per_s = mosquitto::measure(directory, &messages)?;
 
+    // Each cost is the difference between a reading before the delivery and one after it.
     let pair = [publisher, recipient];
     let (disk_before, envelopes_before) = measure_disk_usage(network, pair)?;
     let counters_before = read_counters(network, pair)?;
     let cpu_before = cpu_seconds(network, pair)?;
 
-    let began = Instant::now();
-    runtime.block_on(events::publish(network.hub(publisher).site, 0..count, |n| messages[n].clone()))?;
-    for n in network.running_hubs().into_iter().filter(|n| *n != publisher) {
-        network.wait_for(n, "every event", DEADLINE, |hub| {
-            Ok((figures::objects_received(hub.site)? >= Some(count as u64)).then_some(()))
-        })?;
-    }
-    let stored_per_s = count as f64 / began.elapsed().as_secs_f64();
+    let stored_per_s = measure_delivery_rate(runtime, network, publisher, &messages)?;
 
     let per_event = |before: [f64; 2], after: [f64; 2]| [0, 1].map(|n| (after[n] - before[n]) / count as f64);
     let cpu_us = per_event(cpu_before, cpu_seconds(network, pair)?).map(|seconds| seconds * 1e6);
@@ -99,6 +94,24 @@ pub(super) fn measure(
         parsed_bytes,
         allocations: pair.map(|n| Some(most_allocations(&network.hub(n).site.log_file())? as f64 / count as f64)),
     })
+}
+
+/// Publishes `messages`, and returns the events per second until every other hub has them all.
+fn measure_delivery_rate(
+    runtime: &Runtime,
+    network: &mut Network<'_>,
+    publisher: usize,
+    messages: &[String],
+) -> Result<f64> {
+    let count = messages.len();
+    let began = Instant::now();
+    runtime.block_on(events::publish(network.hub(publisher).site, 0..count, |n| messages[n].clone()))?;
+    for n in network.running_hubs().into_iter().filter(|n| *n != publisher) {
+        network.wait_for(n, "every event", DEADLINE, |hub| {
+            Ok((figures::objects_received(hub.site)? >= Some(count as u64)).then_some(()))
+        })?;
+    }
+    Ok(count as f64 / began.elapsed().as_secs_f64())
 }
 
 /// The allocations of the busiest run in a hub's log: the column `nrequests` of jemalloc's totals.

@@ -38,11 +38,13 @@ pub(super) async fn measure(network: &Network<'_>, count: usize) -> Result<Withd
         let (uuid, event) = fixture::small(&format!("withdrawn {n}"));
         let target = format!("/v1/objects/{uuid}");
 
+        // A publish is complete once every other hub serves the object.
         let began = Instant::now();
         owner.post::<Value>("/v1/publish?lane=urgent", serde_json::to_vec(&event)?).await?;
         try_join_all(others.iter_mut().map(|hub| wait_for_served_state(hub, &target, true))).await?;
         stored.push(began.elapsed());
 
+        // A withdrawal is complete once none of them does.
         let withdrawal = json!({ "object": uuid, "class": "personal-data", "reason": "a benchmark" });
         let began = Instant::now();
         owner.post::<Value>("/v1/withdraw", serde_json::to_vec(&withdrawal)?).await?;

@@ -20,7 +20,7 @@ use axum_server::tls_rustls::RustlsConfig;
 use rcgen::{CertifiedKey, generate_simple_self_signed};
 use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs::default_provider;
-use rustls::pki_types::PrivateKeyDer;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
@@ -81,11 +81,7 @@ impl MockMispServer {
         let key_of = |caller: &str| uuid_of(&format!("{caller} at {name}")).replace('-', "");
         std::fs::write(&key_file, key_of(HUB))?;
 
-        let tls =
-            ServerConfig::builder_with_provider(default_provider().into()).with_safe_default_protocol_versions()?;
-        let key = PrivateKeyDer::try_from(signing_key.serialize_der()).map_err(anyhow::Error::msg)?;
-        let tls = tls.with_no_client_auth().with_single_cert(vec![cert.der().clone()], key)?;
-
+        let tls = build_tls_config(cert.der().clone(), signing_key.serialize_der())?;
         let socket = TcpListener::bind("127.0.0.1:0")?;
         socket.set_nonblocking(true)?;
         let misp = Arc::new(Self {
@@ -97,13 +93,18 @@ impl MockMispServer {
             store: Mutex::new(MockMispStore::new(name)),
             calls: Mutex::default(),
         });
+        misp.clone().spawn_listener(runtime, socket, tls)?;
+        Ok(misp)
+    }
 
+    /// Serves the routes on `socket` in a task of `runtime`.
+    fn spawn_listener(self: Arc<Self>, runtime: &Runtime, socket: TcpListener, tls: ServerConfig) -> Result<()> {
         // The listener registers with the runtime that it is made in.
         let _inside = runtime.enter();
         let server = axum_server::from_tcp_rustls(socket, RustlsConfig::from_config(tls.into()))?;
-        let routes = routes::routes(misp.clone()).layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
+        let routes = routes::routes(self).layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
         runtime.spawn(server.serve(routes.into_make_service()));
-        Ok(misp)
+        Ok(())
     }
 
     /// Puts this server into a hub's configuration as `national`, to be called `every` so often.
@@ -143,4 +144,11 @@ impl MockMispServer {
     pub(crate) fn calls(&self) -> BTreeMap<(&'static str, String), usize> {
         self.calls.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
+}
+
+/// Configures a TLS server with one certificate and its DER-encoded key.
+fn build_tls_config(certificate: CertificateDer<'static>, key: Vec<u8>) -> Result<ServerConfig> {
+    let tls = ServerConfig::builder_with_provider(default_provider().into()).with_safe_default_protocol_versions()?;
+    let key = PrivateKeyDer::try_from(key).map_err(anyhow::Error::msg)?;
+    Ok(tls.with_no_client_auth().with_single_cert(vec![certificate], key)?)
 }

@@ -138,7 +138,7 @@ async fn supports_reports(remote: &MispSyncPeer) -> Result<bool> {
 /// Removes elements restricted to the server's own organisation.
 fn remove_private_elements(mut element: Value) -> Option<Value> {
     for members in element.as_object_mut()?.values_mut().filter_map(Value::as_array_mut) {
-        *members = std::mem::take(members).into_iter().filter_map(for_other_organisations).collect();
+        *members = std::mem::take(members).into_iter().filter_map(remove_private_elements).collect();
     }
     (element["distribution"] != "0").then_some(element)
 }

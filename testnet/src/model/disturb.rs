@@ -159,6 +159,13 @@ fn restore(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
 
     let mut restore = hub.command(&["restore", "--consortium", hubs.officers.consortium]);
     run(restore.arg(hub.site.directory.join("backup")), &[0])?;
+    recover_from_peers(hubs, member)?;
+    hubs.network.restart(member as usize)
+}
+
+/// Runs `cresset recover` at a restored hub, and keeps its output in a log file.
+fn recover_from_peers(hubs: &Hubs<'_>, member: Member) -> Result<()> {
+    let hub = hubs.hub(member);
 
     // Each key rotation has left a supplement to the recovery key.
     let mut recover = hub.command(&["recover", "--recovery-key"]);
@@ -171,6 +178,5 @@ fn restore(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
     }
     let output = run(&mut recover, &[0, PENDING])?;
     std::fs::write(hub.site.directory.join("recover.log"), [output.stderr, output.stdout].concat())?;
-
-    hubs.network.restart(member as usize)
+    Ok(())
 }

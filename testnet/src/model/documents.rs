@@ -61,35 +61,19 @@ fn generate_padding(object: Object) -> impl Iterator<Item = (String, String)> {
 /// Writes a version as a MISP event, with its values as attributes or inside MISP objects, as the object's format
 /// says.
 fn build_misp_event(object: Object, version: &Version) -> Result<Value> {
-    let mut attributes = Vec::new();
-    let mut objects = Vec::new();
-    for (marker, indicator) in &version.values {
-        let (mut element, siblings) = if object.format == Format::MispObjects {
-            (build_misp_object(*marker, indicator.modified), &mut objects)
-        } else {
-            (build_misp_attribute(&marker.to_domain(), indicator.modified), &mut attributes)
-        };
-
-        // Without a tag of its own, an element has the event's label.
-        if indicator.label > version.label {
-            element["Tag"] = json!([build_tlp_tag(indicator.label)]);
-        }
-        siblings.push(element);
-    }
-
-    for (domain, comment) in generate_padding(object) {
-        let mut attribute = build_misp_attribute(&domain, CREATED);
-        attribute["comment"] = json!(comment);
-        attributes.push(attribute);
-    }
+    let elements = Vec::from_iter(
+        version
+            .values
+            .iter()
+            .map(|(marker, indicator)| build_misp_element(object.format, *marker, indicator, version.label)),
+    );
+    let (mut attributes, objects) =
+        if object.format == Format::MispObjects { (Vec::new(), elements) } else { (elements, Vec::new()) };
+    attributes.extend(generate_padding(object).map(build_padding_attribute));
 
     // MISP's API keeps what an edit omits.
     if object.channel == Channel::Api {
-        for marker in version.dropped.keys() {
-            let mut attribute = build_misp_attribute(&marker.to_domain(), version.time);
-            attribute["deleted"] = json!(true);
-            attributes.push(attribute);
-        }
+        attributes.extend(version.dropped.keys().map(|marker| build_deleted_attribute(*marker, version.time)));
     }
 
     let mut tags = vec![build_tlp_tag(version.label)];
@@ -98,6 +82,31 @@ fn build_misp_event(object: Object, version: &Version) -> Result<Value> {
         "uuid": uuid_of(&title(object)), "info": title(object), "timestamp": version.time.to_string(),
         "distribution": "3", "published": true, "Tag": tags, "Attribute": attributes, "Object": objects,
     }}))
+}
+
+/// Writes one value as a MISP object or an attribute. It needs a tag only if it is stricter than its event.
+fn build_misp_element(format: Format, marker: Marker, indicator: &Indicator, event_label: Label) -> Value {
+    let mut element = if format == Format::MispObjects {
+        build_misp_object(marker, indicator.modified)
+    } else {
+        build_misp_attribute(&marker.to_domain(), indicator.modified)
+    };
+    if indicator.label > event_label {
+        element["Tag"] = json!([build_tlp_tag(indicator.label)]);
+    }
+    element
+}
+
+fn build_padding_attribute((domain, comment): (String, String)) -> Value {
+    let mut attribute = build_misp_attribute(&domain, CREATED);
+    attribute["comment"] = json!(comment);
+    attribute
+}
+
+fn build_deleted_attribute(marker: Marker, time: i64) -> Value {
+    let mut attribute = build_misp_attribute(&marker.to_domain(), time);
+    attribute["deleted"] = json!(true);
+    attribute
 }
 
 fn build_tlp_tag(label: Label) -> Value {

@@ -52,25 +52,7 @@ impl Generator {
     ///
     /// Returns a random `percent` of the triples, merged into at most two sequences.
     pub(super) fn generate_triples(&mut self, disturbance: Disturbance, percent: usize) -> Result<Vec<Vec<Step>>> {
-        use Phase::{After, Before, During};
-        // The disturbance comes last, second or first. If it lasts, it covers the actions next to it.
-        let placements = if disturbance.is_lasting() {
-            [[Before, During], [During, After], [During, During]]
-        } else {
-            [[Before, Before], [Before, After], [After, After]]
-        };
-
-        let mut triples = Vec::new();
-        for change in Action::CHANGES {
-            for restriction in Action::RESTRICTIONS {
-                for actions in [[change, restriction], [restriction, change]] {
-                    for phases in placements {
-                        triples.extend(self.draw_triple(triples.len() as u32, disturbance, phases, actions)?);
-                    }
-                }
-            }
-        }
-
+        let triples = self.draw_all_triples(disturbance)?;
         let mut triples = self.draw(Just(triples).prop_shuffle())?;
         triples.truncate((triples.len() * percent).div_ceil(100));
 
@@ -81,6 +63,17 @@ impl Generator {
         let (erasures, others): (Vec<_>, Vec<_>) = triples.into_iter().partition(needs_own_consortium);
         let parts = [others, erasures].into_iter().filter(|part| !part.is_empty());
         Ok(parts.map(|part| arrange_around(disturbance, &part.concat())).collect())
+    }
+
+    /// Draws a triple for each change, restriction, order and placement that is possible.
+    fn draw_all_triples(&mut self, disturbance: Disturbance) -> Result<Vec<Vec<PlacedAction>>> {
+        let mut triples = Vec::new();
+        for actions in list_action_pairs() {
+            for phases in list_placements(disturbance) {
+                triples.extend(self.draw_triple(triples.len() as u32, disturbance, phases, actions)?);
+            }
+        }
+        Ok(triples)
     }
 
     /// Draws objects until both actions are possible with one.
@@ -113,33 +106,47 @@ impl Generator {
         disturbances: &[Disturbance],
         wanted_steps: usize,
     ) -> Result<Vec<Step>> {
-        let steps_per_object = ROUNDS_PER_PHASE * (RANDOM_DISTURBANCES + 1);
-        let count = wanted_steps.div_ceil(steps_per_object).clamp(*RANDOM_OBJECTS.start(), *RANDOM_OBJECTS.end());
-        let mut objects = Vec::new();
-        for number in 0..count as u32 {
-            let can_be_published = |object: &Object| Model::default().apply(*object, Action::Publish).is_some();
-            objects.push(self.draw(any_object(number).prop_filter("impossible", can_be_published))?);
-        }
+        let objects = self.draw_objects(wanted_steps)?;
 
         // The model runs along, so that only possible actions are drawn.
         let mut model = Model::default();
         let mut steps = Vec::new();
         for _ in 0..RANDOM_DISTURBANCES {
             steps.extend(self.draw_phase(&objects, &mut model)?);
-
             let disturbance = self.draw(select(disturbances.to_vec()))?;
-            model.advance_to(0);
-            model.begin_disturbance(disturbance);
-            steps.push(Step::Begin(disturbance));
-            if disturbance.is_lasting() {
-                steps.extend(self.draw_phase(&objects, &mut model)?);
-            }
-            model.end_disturbance();
-            steps.push(Step::End);
+            steps.extend(self.draw_disturbed_phase(disturbance, &objects, &mut model)?);
         }
 
         steps.extend(self.draw_phase(&objects, &mut model)?);
         Ok(filter_possible_steps(&steps))
+    }
+
+    /// Draws enough publishable objects for about `wanted_steps` steps.
+    fn draw_objects(&mut self, wanted_steps: usize) -> Result<Vec<Object>> {
+        let steps_per_object = ROUNDS_PER_PHASE * (RANDOM_DISTURBANCES + 1);
+        let count = wanted_steps.div_ceil(steps_per_object).clamp(*RANDOM_OBJECTS.start(), *RANDOM_OBJECTS.end());
+        let can_be_published = |object: &Object| Model::default().apply(*object, Action::Publish).is_some();
+        (0..count as u32)
+            .map(|number| self.draw(any_object(number).prop_filter("impossible", can_be_published)))
+            .collect()
+    }
+
+    /// Begins and ends a disturbance, with random actions in between if it lasts.
+    fn draw_disturbed_phase(
+        &mut self,
+        disturbance: Disturbance,
+        objects: &[Object],
+        model: &mut Model,
+    ) -> Result<Vec<Step>> {
+        model.advance_to(0);
+        model.begin_disturbance(disturbance);
+        let mut steps = vec![Step::Begin(disturbance)];
+        if disturbance.is_lasting() {
+            steps.extend(self.draw_phase(objects, model)?);
+        }
+        model.end_disturbance();
+        steps.push(Step::End);
+        Ok(steps)
     }
 
     /// Random actions that are possible in the model's state. Some objects wait, so that they are new during a disturbance.
@@ -163,6 +170,27 @@ impl Generator {
             }
         }
         Ok(steps)
+    }
+}
+
+/// Pairs each change with each restriction, in both orders.
+fn list_action_pairs() -> Vec<[Action; 2]> {
+    let mut pairs = Vec::new();
+    for change in Action::CHANGES {
+        for restriction in Action::RESTRICTIONS {
+            pairs.extend([[change, restriction], [restriction, change]]);
+        }
+    }
+    pairs
+}
+
+/// The phases of two actions if the disturbance comes last, second or first. If it lasts, it covers those next to it.
+fn list_placements(disturbance: Disturbance) -> [[Phase; 2]; 3] {
+    use Phase::{After, Before, During};
+    if disturbance.is_lasting() {
+        [[Before, During], [During, After], [During, During]]
+    } else {
+        [[Before, Before], [Before, After], [After, After]]
     }
 }
 

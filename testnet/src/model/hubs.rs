@@ -68,7 +68,12 @@ impl<'a> Hubs<'a> {
         std::fs::write(hub.site.config_file(), config.replace("[log]\n", &log_section))?;
         hub.site.add_console()?;
         self.network.restart(member as usize)?;
+        self.add_accounts(member)
+    }
 
+    /// Adds one account of each kind to a running hub, and keeps its client.
+    fn add_accounts(&mut self, member: Member) -> Result<()> {
+        let hub = self.hub(member);
         for account in Account::value_variants() {
             let options = match account {
                 Account::Person => "--kind person --cleared --publishes",

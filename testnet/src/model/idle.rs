@@ -33,23 +33,31 @@ impl IdleDetector {
         let mut descendants = Vec::new();
         let mut pending = vec![own_process];
         while let Some(process) = pending.pop() {
-            // A process that has just ended wakes its parent, so an error counts as busy.
-            for (position, thread) in std::fs::read_dir(format!("/proc/{process}/task")).ok()?.enumerate() {
-                let thread = thread.ok()?.path();
-                if thread != self.own_thread && is_busy(&thread) {
-                    self.last_busy = Some(thread);
-                    return None;
-                }
-
-                // Among the descendants, only PostgreSQL starts processes, and it has one thread.
-                if process == own_process || position == 0 {
-                    let children = read_child_ids(&thread)?;
-                    descendants.extend(&children);
-                    pending.extend(children);
-                }
-            }
+            let children = self.list_children_if_idle(process, own_process)?;
+            descendants.extend(&children);
+            pending.extend(children);
         }
         Some(descendants)
+    }
+
+    /// The ids of the children of `process` if all its threads are idle, else `None`.
+    fn list_children_if_idle(&mut self, process: u32, own_process: u32) -> Option<Vec<u32>> {
+        let mut children = Vec::new();
+
+        // A process that has just ended wakes its parent, so an error counts as busy.
+        for (position, thread) in std::fs::read_dir(format!("/proc/{process}/task")).ok()?.enumerate() {
+            let thread = thread.ok()?.path();
+            if thread != self.own_thread && is_busy(&thread) {
+                self.last_busy = Some(thread);
+                return None;
+            }
+
+            // Among the descendants, only PostgreSQL starts processes, and it has one thread.
+            if process == own_process || position == 0 {
+                children.extend(read_child_ids(&thread)?);
+            }
+        }
+        Some(children)
     }
 }
 

@@ -125,31 +125,41 @@ fn generate_sequences(options: &ModelOptions) -> Result<Vec<Sequence>> {
 
     let disturbances = if options.only.is_empty() { Disturbance::value_variants() } else { &options.only };
     if let Some(percent) = options.triples {
-        for disturbance in disturbances {
-            let name = to_word(disturbance);
-            let parts = Generator::new(options.seed, &name).generate_triples(*disturbance, percent.into())?;
-            for (part, steps) in (1..).zip(parts) {
-                sequences.push(Sequence { name: format!("{name}-{part}"), steps });
-            }
-        }
+        sequences.extend(generate_triple_sequences(options.seed, disturbances, percent)?);
     }
-
-    let mut missing_steps = options.random.unwrap_or_default();
-    for part in 1.. {
-        if missing_steps == 0 {
-            break;
-        }
-        let name = format!("random-{part}");
-        let steps = Generator::new(options.seed, &name).generate_random_steps(disturbances, missing_steps)?;
-        missing_steps = missing_steps.saturating_sub(steps.len());
-        sequences.push(Sequence { name, steps });
-    }
+    sequences.extend(generate_random_sequences(options.seed, disturbances, options.random.unwrap_or_default())?);
 
     // A misspelt name must fail, or the test would pass without running anything.
     for name in &options.sequence {
         ensure!(sequences.iter().any(|sequence| sequence.name == *name), "these options give no sequence `{name}`");
     }
     sequences.retain(|sequence| options.sequence.is_empty() || options.sequence.contains(&sequence.name));
+    Ok(sequences)
+}
+
+/// Generates the sequences that cover `percent` of the triples of each disturbance.
+fn generate_triple_sequences(seed: u64, disturbances: &[Disturbance], percent: u8) -> Result<Vec<Sequence>> {
+    let mut sequences = Vec::new();
+    for disturbance in disturbances {
+        let name = to_word(disturbance);
+        let parts = Generator::new(seed, &name).generate_triples(*disturbance, percent.into())?;
+        for (part, steps) in (1..).zip(parts) {
+            sequences.push(Sequence { name: format!("{name}-{part}"), steps });
+        }
+    }
+    Ok(sequences)
+}
+
+/// Generates random sequences until they have `wanted_steps` steps together.
+fn generate_random_sequences(seed: u64, disturbances: &[Disturbance], wanted_steps: usize) -> Result<Vec<Sequence>> {
+    let mut sequences = Vec::new();
+    let mut missing_steps = wanted_steps;
+    while missing_steps > 0 {
+        let name = format!("random-{}", sequences.len() + 1);
+        let steps = Generator::new(seed, &name).generate_random_steps(disturbances, missing_steps)?;
+        missing_steps = missing_steps.saturating_sub(steps.len());
+        sequences.push(Sequence { name, steps });
+    }
     Ok(sequences)
 }
 

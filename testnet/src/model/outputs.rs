@@ -114,12 +114,7 @@ impl View {
             Output::Rpz => get("feeds/blocklist/rpz")?,
             Output::Notes => self.read_notes(hubs, client, model, uuids)?,
             Output::Cases => self.read_cases(hubs, client, uuids)?,
-            Output::ReportDraft => {
-                let account =
-                    if self.account == Account::Person { DUTY_OFFICER.to_owned() } else { to_word(&self.account) };
-                let request = json!({ "report": { "days": REPORT_DAYS, "draft": true }, "account": account });
-                hubs.read_report(self.member, &request)?.to_string()
-            }
+            Output::ReportDraft => self.read_report_draft(hubs)?,
             Output::MispEvents => post("events/restSearch", json!({ "returnFormat": "json" }))?,
             Output::MispGreenCsv => post(
                 "attributes/restSearch",
@@ -132,6 +127,12 @@ impl View {
 
         // Markers are unique words, so no format has to be parsed.
         Ok(Marker::find_all(&text))
+    }
+
+    fn read_report_draft(self, hubs: &Hubs<'_>) -> Result<String> {
+        let account = if self.account == Account::Person { DUTY_OFFICER.to_owned() } else { to_word(&self.account) };
+        let request = json!({ "report": { "days": REPORT_DAYS, "draft": true }, "account": account });
+        Ok(hubs.read_report(self.member, &request)?.to_string())
     }
 
     fn read_notes(

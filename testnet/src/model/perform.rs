@@ -1,5 +1,7 @@
 //! Carries out the model's operations at the hubs.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
@@ -26,37 +28,16 @@ pub(super) struct Performer<'a> {
 impl Performer<'_> {
     /// Carries out one operation of the model at the real hubs, and remembers the UUIDs that they assign.
     pub(super) fn perform(&mut self, operation: &Operation) -> Result<()> {
-        let partner = self.object.partner;
-
         match operation {
             Operation::Publish(version) => self.uuids.object = Some(self.publish(version)?),
 
             // The hub may refuse a stale file. The later comparison shows whether it changed anything.
             Operation::PublishStale(version) => drop(self.publish(version)),
             Operation::Correct(version) => self.correct_in_console(version)?,
-
-            Operation::Share(values) => {
-                let options = format!("feed=shared-{}&label=green&pap=green", self.object.number);
-                let list = String::from_iter(values.iter().map(|marker| marker.to_domain() + "\n"));
-                self.hubs.publish(self.object.bystander(), &options, list)?;
-            }
-
-            Operation::Note(text) => {
-                self.hubs.control_post(partner, "/v1/notes", json!({ "about": self.uuid()?, "text": text }))?;
-            }
-            Operation::Comment(text) => {
-                let entry = json!({ "id": self.uuid()?, "state": "pinned", "comment": text });
-                let change = json!({ "change": { "report": { "days": REPORT_DAYS }, "entry": entry } });
-                self.hubs.control_post(partner, "/v1/report/draft", change)?;
-            }
-            Operation::CaseEntry { text, new_case } => {
-                if let Some((name, plain_text)) = new_case {
-                    self.open_case(*name, plain_text)?;
-                }
-                let entry = json!({ "about": self.uuids.case, "object": self.uuid()?, "text": text });
-                self.hubs.control_post(partner, "/v1/notes", entry)?;
-            }
-
+            Operation::Share(values) => self.share_values(values)?,
+            Operation::Note(text) => self.add_note(text)?,
+            Operation::Comment(text) => self.add_report_comment(text)?,
+            Operation::CaseEntry { text, new_case } => self.add_case_entry(text, new_case.as_ref())?,
             Operation::FalsePositive(marker) => self.report_false_positive(*marker)?,
             Operation::Withdraw { class } => self.withdraw(class)?,
             Operation::Erase(member, marker) => {
@@ -64,6 +45,35 @@ impl Performer<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Has another hub publish `values` in a list of its own.
+    fn share_values(&self, values: &BTreeSet<Marker>) -> Result<()> {
+        let options = format!("feed=shared-{}&label=green&pap=green", self.object.number);
+        let list = String::from_iter(values.iter().map(|marker| marker.to_domain() + "\n"));
+        self.hubs.publish(self.object.bystander(), &options, list).map(drop)
+    }
+
+    /// Writes a note about the object at the partner.
+    fn add_note(&self, text: &str) -> Result<()> {
+        let note = json!({ "about": self.uuid()?, "text": text });
+        self.hubs.control_post(self.object.partner, "/v1/notes", note).map(drop)
+    }
+
+    /// Pins the object to the partner's draft report, with a comment.
+    fn add_report_comment(&self, text: &str) -> Result<()> {
+        let entry = json!({ "id": self.uuid()?, "state": "pinned", "comment": text });
+        let change = json!({ "change": { "report": { "days": REPORT_DAYS }, "entry": entry } });
+        self.hubs.control_post(self.object.partner, "/v1/report/draft", change).map(drop)
+    }
+
+    /// Adds the object to the partner's case, which is opened first if `new_case` gives its name and first entry.
+    fn add_case_entry(&mut self, text: &str, new_case: Option<&(Marker, String)>) -> Result<()> {
+        if let Some((name, first_entry)) = new_case {
+            self.open_case(*name, first_entry)?;
+        }
+        let entry = json!({ "about": self.uuids.case, "object": self.uuid()?, "text": text });
+        self.hubs.control_post(self.object.partner, "/v1/notes", entry).map(drop)
     }
 
     fn uuid(&self) -> Result<String> {
@@ -79,22 +89,33 @@ impl Performer<'_> {
     /// Publishes a version at the origin, through the HTTPS API or as `cresset publish` does. Returns the object's
     /// UUID.
     fn publish(&self, version: &Version) -> Result<String> {
-        let Object { number, format, channel, .. } = self.object;
         let document = documents::render(self.object, version)?;
         let list_labels = format!("label={}&pap=green", to_word(&version.label));
+        if self.object.channel == Channel::Api {
+            self.publish_through_api(document, &list_labels)
+        } else {
+            self.publish_through_socket(version, document, &list_labels)
+        }
+    }
 
-        if channel == Channel::Api && format == Format::List {
+    /// Submits a list or a MISP event over HTTPS, and returns its UUID.
+    fn publish_through_api(&self, document: String, list_labels: &str) -> Result<String> {
+        let Object { number, format, .. } = self.object;
+        if format == Format::List {
             let target = format!("feeds/lists/feed-{number}?{list_labels}");
             return text_at(&self.api_post(Member::At, &target, document)?, "/uuid");
         }
-        if channel == Channel::Api {
-            let target = match &self.uuids.object {
-                Some(uuid) => format!("events/edit/{uuid}"),
-                None => "events/add".to_owned(),
-            };
-            return text_at(&self.api_post(Member::At, &target, document)?, "/Event/uuid");
-        }
 
+        let target = match &self.uuids.object {
+            Some(uuid) => format!("events/edit/{uuid}"),
+            None => "events/add".to_owned(),
+        };
+        text_at(&self.api_post(Member::At, &target, document)?, "/Event/uuid")
+    }
+
+    /// Publishes a document through the control socket, and returns its UUID.
+    fn publish_through_socket(&self, version: &Version, document: String, list_labels: &str) -> Result<String> {
+        let Object { number, format, .. } = self.object;
         let recipients = Vec::from_iter(version.to.iter().map(to_word)).join(",");
         let mut options = format!("to={recipients}&only={}", version.only);
         if format == Format::List {
@@ -133,12 +154,15 @@ impl Performer<'_> {
             fields.extend([("row", row.as_str()), ("remove", row)]);
         }
         let (plan_path, _) = self.submit_form("/write", &fields)?;
+        self.release_plan(&plan_path)
+    }
 
-        // The release names the digest of the plan that was shown.
-        let (_, plan) = self.submit_form(&plan_path, &[("open", "yes")])?;
+    /// Opens a plan in the console, and releases it under the digest that the page shows.
+    fn release_plan(&self, plan_path: &str) -> Result<()> {
+        let (_, plan) = self.submit_form(plan_path, &[("open", "yes")])?;
         ensure!(plan.contains(r#"name="action" value="release""#), "the plan has no Release button");
         self.submit_form(
-            &plan_path,
+            plan_path,
             &[("open", "yes"), ("action", "release"), ("digest", find_input_value(&plan, "digest")?)],
         )?;
         Ok(())

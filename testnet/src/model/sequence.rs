@@ -47,18 +47,14 @@ pub(super) type Finding = (Fault, usize);
 
 /// Runs possible steps in a new directory. An error is a fault of no single object.
 pub(super) fn run(directory: &Path, platform: &Platform, steps: &[Step]) -> Result<Vec<Finding>> {
-    let mut topology = Topology::create_for_countries(directory, &["AT", "LU", "EE", "PT"], 1)?;
-    for site in &mut topology.hubs {
-        site.postgres = Vec::from_iter(platform.postgres.clone());
-    }
+    let topology = create_topology(directory, platform)?;
     std::fs::write(directory.join("steps"), String::from_iter(steps.iter().map(|step| format!("{step}\n"))))?;
 
     let clock = TestClock::start(directory)?;
-    let [programs, recipient] = [&platform.programs, &platform.recipient].map(|programs| {
-        let mut programs = programs.clone();
-        programs.clock = Some(clock.shifted.clone());
-        programs
-    });
+    let programs = attach_clock(&platform.programs, &clock);
+    let recipient = attach_clock(&platform.recipient, &clock);
+
+    // Portugal is no founder: a step may admit it later.
     let founders = Topology { hubs: topology.hubs[..Member::Pt as usize].to_vec(), ..topology.clone() };
     let consortium = founding::found_consortium(&StepReporter::silent(), &programs, &founders, None)?.consortium;
 
@@ -66,15 +62,47 @@ pub(super) fn run(directory: &Path, platform: &Platform, steps: &[Step]) -> Resu
     network.set_programs(Member::Lu as usize, &recipient);
     let officers = Officers { programs: &programs, topology: &topology, consortium: &consortium, version: 1 };
     let mut hubs = Hubs::new(network, officers, &clock)?;
-    for member in [Member::At, Member::Lu, Member::Ee] {
-        hubs.start(member)?;
-    }
-    hubs.network.wait_until_connected()?;
+    start_founders(&mut hubs)?;
 
     let mut run = Run { hubs, model: Model::default(), uuids: BTreeMap::new(), findings: BTreeMap::new(), begun: 0 };
     run.take_steps(steps)?;
     run.finish(steps)?;
     Ok(run.findings.into_values().collect())
+}
+
+/// Lays out the four hubs, with the platform's database.
+fn create_topology(directory: &Path, platform: &Platform) -> Result<Topology> {
+    let mut topology = Topology::create_for_countries(directory, &["AT", "LU", "EE", "PT"], 1)?;
+    for site in &mut topology.hubs {
+        site.postgres = Vec::from_iter(platform.postgres.clone());
+    }
+    Ok(topology)
+}
+
+/// Returns the same programs, running on `clock`.
+fn attach_clock(programs: &Programs, clock: &TestClock) -> Programs {
+    let mut programs = programs.clone();
+    programs.clock = Some(clock.shifted.clone());
+    programs
+}
+
+/// Starts the three founding hubs, and waits until they are connected.
+fn start_founders(hubs: &mut Hubs<'_>) -> Result<()> {
+    for member in [Member::At, Member::Lu, Member::Ee] {
+        hubs.start(member)?;
+    }
+    hubs.network.wait_until_connected()
+}
+
+/// Lists each object's actions, in the order of `steps`.
+fn group_actions_by_object(steps: &[Step]) -> BTreeMap<Object, Vec<Action>> {
+    let mut by_object = BTreeMap::<Object, Vec<Action>>::new();
+    for step in steps {
+        if let Step::Act(object, action) = step {
+            by_object.entry(*object).or_default().push(*action);
+        }
+    }
+    by_object
 }
 
 struct Run<'a> {
@@ -100,12 +128,7 @@ impl Run<'_> {
     /// Performs actions in rounds, each with at most one action for an object.
     fn act(&mut self, steps: &[Step]) -> Result<()> {
         self.begun += steps.len();
-        let mut by_object = BTreeMap::<Object, Vec<Action>>::new();
-        for step in steps {
-            if let Step::Act(object, action) = step {
-                by_object.entry(*object).or_default().push(*action);
-            }
-        }
+        let by_object = group_actions_by_object(steps);
 
         let uses_console = by_object.keys().any(|object| object.channel == Channel::Console);
         let sign_in = || self.hubs.runtime.block_on(Browser::sign_in(self.hubs.hub(Member::At)));
@@ -113,20 +136,25 @@ impl Run<'_> {
 
         for round in 0..by_object.values().map(Vec::len).max().unwrap_or_default() {
             self.settle(ACTION_TIME)?;
-            let mut jobs = Vec::new();
-            for (&object, actions) in by_object.iter().filter(|(object, _)| !self.findings.contains_key(&object.number))
-            {
-                let Some(&action) = actions.get(round) else { continue };
-                let operation = self.model.apply(object, action);
-                jobs.push((
-                    object,
-                    action,
-                    operation.with_context(|| format!("{action:?} of {object} is impossible"))?,
-                ));
-            }
+            let jobs = self.plan_round(&by_object, round)?;
             self.perform(&jobs, browser.as_ref());
         }
         Ok(())
+    }
+
+    /// Applies one round to the model, and returns what to do at the hubs. Objects with a fault take no further part.
+    fn plan_round(
+        &mut self,
+        by_object: &BTreeMap<Object, Vec<Action>>,
+        round: usize,
+    ) -> Result<Vec<(Object, Action, Operation)>> {
+        let mut jobs = Vec::new();
+        for (&object, actions) in by_object.iter().filter(|(object, _)| !self.findings.contains_key(&object.number)) {
+            let Some(&action) = actions.get(round) else { continue };
+            let operation = self.model.apply(object, action);
+            jobs.push((object, action, operation.with_context(|| format!("{action:?} of {object} is impossible"))?));
+        }
+        Ok(jobs)
     }
 
     fn perform(&mut self, jobs: &[(Object, Action, Operation)], browser: Option<&Browser>) {

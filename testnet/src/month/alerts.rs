@@ -65,36 +65,34 @@ pub(super) struct SentDemoAlerts(Vec<(&'static DemoAlert, String)>);
 impl SentDemoAlerts {
     /// Sends, acknowledges and clears what belongs to a day. The last alert of the month refers to `related`.
     pub(super) fn play_day(&mut self, day: u64, network: &mut Network<'_>, related: &[String]) -> Result<()> {
-        let hubs = network.hubs().count();
+        self.clear_old_alerts(day, network)?;
 
+        for (number, planned) in PLAN.iter().enumerate().filter(|(_, planned)| planned.day == day) {
+            let related = if number + 1 == PLAN.len() { related } else { &[] };
+            self.0.push((planned, send_and_acknowledge(network, planned, related)?));
+        }
+
+        if day == LAST_DAY {
+            self.ask_open_question(network)?;
+        }
+        Ok(())
+    }
+
+    /// Clears the alerts that are three days old, except those that stay open.
+    fn clear_old_alerts(&self, day: u64, network: &Network<'_>) -> Result<()> {
+        let hubs = network.hubs().count();
         for (planned, id) in &self.0 {
             if planned.day < OPEN_FROM && planned.day + 3 == day {
                 let sender = network.hub(planned.hub % hubs);
                 sender.run(&["alert", "clear", id, "--note", "No new cases for two days."], &[0])?;
             }
         }
+        Ok(())
+    }
 
-        for (number, planned) in PLAN.iter().enumerate().filter(|(_, planned)| planned.day == day) {
-            let related = if number + 1 == PLAN.len() { related } else { &[] };
-            let id = send(&network.hub(planned.hub % hubs), planned, related)?;
-
-            // Leave the last day's alerts unacknowledged at the first hub, whose console the demo shows.
-            let first_hub = if day == LAST_DAY { 1 } else { 0 };
-            for n in (first_hub..hubs).filter(|n| *n != planned.hub % hubs) {
-                network.wait_for(n, "an alert to arrive", ARRIVAL_DEADLINE, |hub| {
-                    hub.run(&["alert", "ack", &id], &[0]).map(Some)
-                })?;
-            }
-
-            if day == LAST_DAY && planned.position.is_some() {
-                attach_recording(&network.hub(planned.hub % hubs), &network.hub(0).site.country, &id)?;
-            }
-            self.0.push((planned, id));
-        }
-
-        // The month ends with an unanswered question about the oldest open alert.
-        if day == LAST_DAY
-            && hubs > 1
+    /// Leaves an unanswered question about the oldest open alert.
+    fn ask_open_question(&self, network: &Network<'_>) -> Result<()> {
+        if network.hubs().count() > 1
             && let Some((_, id)) = self.0.iter().find(|(planned, _)| planned.day == OPEN_FROM)
         {
             let question = "Which firmware versions did the scans look for?";
@@ -102,6 +100,26 @@ impl SentDemoAlerts {
         }
         Ok(())
     }
+}
+
+/// Sends an alert, has the other hubs acknowledge it, and returns its id.
+fn send_and_acknowledge(network: &mut Network<'_>, planned: &DemoAlert, related: &[String]) -> Result<String> {
+    let hubs = network.hubs().count();
+    let sender = planned.hub % hubs;
+    let id = send(&network.hub(sender), planned, related)?;
+
+    // Leave the last day's alerts unacknowledged at the first hub, whose console the demo shows.
+    let first_hub = if planned.day == LAST_DAY { 1 } else { 0 };
+    for n in (first_hub..hubs).filter(|n| *n != sender) {
+        network.wait_for(n, "an alert to arrive", ARRIVAL_DEADLINE, |hub| {
+            hub.run(&["alert", "ack", &id], &[0]).map(Some)
+        })?;
+    }
+
+    if planned.day == LAST_DAY && planned.position.is_some() {
+        attach_recording(&network.hub(sender), &network.hub(0).site.country, &id)?;
+    }
+    Ok(id)
 }
 
 /// Attaches a recording to the sensor alert that the hub has just sent.

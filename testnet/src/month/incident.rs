@@ -25,6 +25,14 @@ const CONSTITUENTS: [(&str, &str, &str, &str); 3] = [
 
 /// Publishes what the hubs found on the last day. Returns the UUIDs of the objects that the critical alert refers to.
 pub(super) fn publish(hubs: &[Hub<'_>], author: &mut DemoDataGenerator<'_>) -> Result<Vec<String>> {
+    let related = publish_findings(hubs, author)?;
+    publish_infection(&hubs[0], author.now)?;
+    hubs.iter().try_for_each(|hub| add_constituents_and_catalogue(hub, author.now))?;
+    Ok(related)
+}
+
+/// Publishes the advisory and two events about the web shell, and returns their UUIDs.
+fn publish_findings(hubs: &[Hub<'_>], author: &mut DemoDataGenerator<'_>) -> Result<Vec<String>> {
     let hub = |n: usize| &hubs[n % hubs.len()];
     let web_shell = [
         ("ip-dst", "Network activity", COMMAND_SERVER, "Command server of the web shell"),
@@ -44,14 +52,15 @@ pub(super) fn publish(hubs: &[Hub<'_>], author: &mut DemoDataGenerator<'_>) -> R
         let published = hub(n).publish(&write_hub_file(hub(n), "incident.json", &document)?, &[])?;
         related.push(published.objects.first().context("nothing was published")?.uuid.clone());
     }
-
-    // A sinkhole shows that one of the constituents is infected too.
-    let infection = json!({ "feed.name": "Sinkhole", "tlp": "GREEN", "classification.type": "infected-system", "malware.name": "coldspark",
-        "source.ip": VICTIM, "destination.ip": COMMAND_SERVER, "time.source": invented::format_time(author.now - 3_600) });
-    hub(0).publish(&write_hub_file(hub(0), "Sinkhole.ndjson", &format!("{infection}\n"))?, &[])?;
-
-    hubs.iter().try_for_each(|hub| add_constituents_and_catalogue(hub, author.now))?;
     Ok(related)
+}
+
+/// Publishes a sinkhole's report that one of the constituents is infected too.
+fn publish_infection(hub: &Hub<'_>, now: i64) -> Result<()> {
+    let infection = json!({ "feed.name": "Sinkhole", "tlp": "GREEN", "classification.type": "infected-system", "malware.name": "coldspark",
+        "source.ip": VICTIM, "destination.ip": COMMAND_SERVER, "time.source": invented::format_time(now - 3_600) });
+    hub.publish(&write_hub_file(hub, "Sinkhole.ndjson", &format!("{infection}\n"))?, &[])?;
+    Ok(())
 }
 
 /// Gives a hub its constituents and a catalogue of exploited vulnerabilities.

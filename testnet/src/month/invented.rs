@@ -89,6 +89,22 @@ impl DemoDataGenerator<'_> {
 
     /// A MISP event about `campaign`, from an organisation in `country`.
     pub(super) fn generate_campaign_event(&mut self, campaign: &Campaign, country: &str, tlp: &str) -> Value {
+        let tags = self.generate_tags(campaign, tlp);
+        let attributes = self.generate_attributes(campaign);
+        let creator = format!("{} {country}", campaign.reporter);
+
+        json!({ "Event": {
+            "uuid": self.random_uuid(), "info": format!("{}: {}", campaign.name, self.random.pick(&campaign.titles)),
+            "timestamp": self.now.to_string(), "date": &format_time(self.now)[..10], "published": true, "threat_level_id": "2", "analysis": "1",
+            "distribution": "3",
+            "Orgc": { "name": creator, "uuid": uuid_of(&creator) },
+            "Tag": tags,
+            "Attribute": attributes,
+        }})
+    }
+
+    /// The labels and galaxy tags of an event. Most events name their sector.
+    fn generate_tags(&mut self, campaign: &Campaign, tlp: &str) -> Vec<Value> {
         let mut tags = vec![format!("tlp:{tlp}"), "PAP:GREEN".to_owned()];
         tags.push(format!("misp-galaxy:threat-actor=\"{}\"", campaign.actor));
         tags.push(format!("misp-galaxy:malpedia=\"{}\"", campaign.name));
@@ -96,8 +112,11 @@ impl DemoDataGenerator<'_> {
         if self.random.chance(850) {
             tags.push(format!("misp-galaxy:sector=\"{}\"", campaign.sector));
         }
+        tags.iter().map(|name| json!({ "name": name })).collect()
+    }
 
-        let creator = format!("{} {country}", campaign.reporter);
+    /// Up to eleven distinct indicators of a campaign, as MISP attributes.
+    fn generate_attributes(&mut self, campaign: &Campaign) -> Vec<Value> {
         let first_seen = self.random_recent_time();
 
         // Keyed by value, so that a value that is drawn twice appears once.
@@ -116,15 +135,7 @@ impl DemoDataGenerator<'_> {
                 json!({ "type": kind, "category": category, "value": value, "to_ids": true, "first_seen": first_seen });
             attributes.insert(value, attribute);
         }
-
-        json!({ "Event": {
-            "uuid": self.random_uuid(), "info": format!("{}: {}", campaign.name, self.random.pick(&campaign.titles)),
-            "timestamp": self.now.to_string(), "date": &format_time(self.now)[..10], "published": true, "threat_level_id": "2", "analysis": "1",
-            "distribution": "3",
-            "Orgc": { "name": creator, "uuid": uuid_of(&creator) },
-            "Tag": tags.iter().map(|name| json!({ "name": name })).collect::<Vec<_>>(),
-            "Attribute": attributes.into_values().collect::<Vec<_>>(),
-        }})
+        attributes.into_values().collect()
     }
 
     /// A document in another format, with the ending of its file name.

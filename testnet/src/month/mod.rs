@@ -11,6 +11,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use cresset_sim::random::SeededRandom;
 use serde_json::{Value, json};
+use tokio::runtime::Runtime;
 
 use self::invented::{DAY_S, DAYS, DemoDataGenerator, write_hub_file};
 use crate::hub::Hub;
@@ -31,13 +32,13 @@ pub(crate) fn create_clock(root: &Path) -> Result<ShiftedClock> {
 
 /// Generates the month's traffic, ending at the present time.
 pub(crate) fn generate_traffic(network: &mut Network<'_>, clock: &ShiftedClock, group: &str) -> Result<()> {
-    let runtime = tokio::runtime::Runtime::new()?;
+    let runtime = Runtime::new()?;
     let hubs: Vec<Hub<'_>> = network.hubs().collect();
-    let sensors = hubs.iter().map(|hub| Client::create_account(hub, "sensors", "--kind organisation --publishes"));
-    let sensors: Vec<Client> = sensors.collect::<Result<_>>()?;
+    let sensors = create_sensor_accounts(&hubs)?;
     let mut random = SeededRandom::new(SEED);
     let mut sent_alerts = alerts::SentDemoAlerts::default();
 
+    // The hubs' clock starts in the past, and reaches the present on the last day.
     for day in 1..=DAYS {
         clock.set_ahead(day.cast_signed() - DAYS.cast_signed())?;
         let now = clock.now()?;
@@ -45,9 +46,7 @@ pub(crate) fn generate_traffic(network: &mut Network<'_>, clock: &ShiftedClock, 
         for (n, (hub, sensor)) in hubs.iter().zip(&sensors).enumerate() {
             let mut author = DemoDataGenerator { random: &mut random, country: &hub.site.name, day, now };
             publish_day(hub, n, &mut author, group)?;
-            let sighted: Vec<String> = (0..2).map(|_| author.pick_known_domain()).collect();
-            // The hub refuses a sighting of a value that nobody has reported yet.
-            let _ = runtime.block_on(sensor.post("sightings/add", json!({ "values": sighted }).to_string()));
+            report_sightings(&runtime, sensor, &mut author);
         }
 
         // The month ends with an incident, to which the last alert refers.
@@ -61,11 +60,28 @@ pub(crate) fn generate_traffic(network: &mut Network<'_>, clock: &ShiftedClock, 
     for hub in &hubs {
         let mut author =
             DemoDataGenerator { random: &mut random, country: &hub.site.name, day: DAYS, now: clock.now()? };
-        let constituent = Client::create_account(hub, "soc.grid.example", "--kind constituent --contributes")?;
-        runtime.block_on(constituent.post("events/add", author.generate_event("green").to_string()))?;
+        submit_contribution(&runtime, hub, &mut author)?;
         add_operator_tasks(hub, &mut author)?;
     }
     network.wait_until_equal()
+}
+
+/// Adds an account to each hub that reports its sightings.
+fn create_sensor_accounts(hubs: &[Hub<'_>]) -> Result<Vec<Client>> {
+    hubs.iter().map(|hub| Client::create_account(hub, "sensors", "--kind organisation --publishes")).collect()
+}
+
+/// Reports sightings of two domains. The hub may refuse them, if nobody has published these yet.
+fn report_sightings(runtime: &Runtime, sensor: &Client, author: &mut DemoDataGenerator<'_>) {
+    let sighted = [author.pick_known_domain(), author.pick_known_domain()];
+    let _ = runtime.block_on(sensor.post("sightings/add", json!({ "values": sighted }).to_string()));
+}
+
+/// Has a new constituent contribute an event.
+fn submit_contribution(runtime: &Runtime, hub: &Hub<'_>, author: &mut DemoDataGenerator<'_>) -> Result<()> {
+    let constituent = Client::create_account(hub, "soc.grid.example", "--kind constituent --contributes")?;
+    runtime.block_on(constituent.post("events/add", author.generate_event("green").to_string()))?;
+    Ok(())
 }
 
 /// Publishes one day's documents at hub number `n`. Weekends are quiet.
@@ -73,24 +89,11 @@ fn publish_day(hub: &Hub<'_>, n: usize, author: &mut DemoDataGenerator<'_>, grou
     // 1 January 1970 was a Thursday.
     let is_weekend = (author.now / DAY_S + 3) % 7 >= 5;
     let most = if is_weekend { 1 } else { EVENTS_A_DAY[n % EVENTS_A_DAY.len()] + author.day / 10 };
-
-    let events = (0..author.random.next_in_range(most / 2..most + 1))
-        .map(|n| author.generate_event(if n == 2 { "clear" } else { "green" }));
-    let events: Vec<Value> = events.collect();
-    if !events.is_empty() {
-        hub.publish(&write_hub_file(hub, "events.json", &json!(events).to_string())?, &[])?;
-    }
+    let events = publish_open_events(hub, author, most)?;
 
     let turn = author.day + n as u64 * 2;
-    if !is_weekend && turn.is_multiple_of(2) {
-        hub.publish(
-            &write_hub_file(hub, "events.json", &author.generate_event("amber").to_string())?,
-            &["--group", group],
-        )?;
-    }
     if !is_weekend {
-        let (ending, document) = author.generate_other_document(turn);
-        hub.publish(&write_hub_file(hub, &format!("Indicators from {}.{ending}", hub.site.name), &document)?, &[])?;
+        publish_weekday_documents(hub, author, turn, group)?;
     }
 
     // Every thirteenth day, the hub withdraws an event.
@@ -100,6 +103,28 @@ fn publish_day(hub: &Hub<'_>, n: usize, author: &mut DemoDataGenerator<'_>, grou
         let uuid = mistake["Event"]["uuid"].as_str().context("an event has no UUID")?;
         hub.run(&["withdraw", uuid, "--class", "error", "--reason", "lists a sinkhole as a command server"], &[0])?;
     }
+    Ok(())
+}
+
+/// Publishes and returns up to `most` events for everybody. The third is TLP:CLEAR, the others TLP:GREEN.
+fn publish_open_events(hub: &Hub<'_>, author: &mut DemoDataGenerator<'_>, most: u64) -> Result<Vec<Value>> {
+    let count = author.random.next_in_range(most / 2..most + 1);
+    let events = Vec::from_iter((0..count).map(|n| author.generate_event(if n == 2 { "clear" } else { "green" })));
+    if !events.is_empty() {
+        hub.publish(&write_hub_file(hub, "events.json", &json!(events).to_string())?, &[])?;
+    }
+    Ok(events)
+}
+
+/// Publishes a TLP:AMBER event for the group on every second turn, and a document in another format on each.
+fn publish_weekday_documents(hub: &Hub<'_>, author: &mut DemoDataGenerator<'_>, turn: u64, group: &str) -> Result<()> {
+    if turn.is_multiple_of(2) {
+        let file = write_hub_file(hub, "events.json", &author.generate_event("amber").to_string())?;
+        hub.publish(&file, &["--group", group])?;
+    }
+
+    let (ending, document) = author.generate_other_document(turn);
+    hub.publish(&write_hub_file(hub, &format!("Indicators from {}.{ending}", hub.site.name), &document)?, &[])?;
     Ok(())
 }
 

@@ -31,8 +31,14 @@ pub(super) fn run(workspace: &mut Workspace, line: &str) -> Result<Facts> {
     let words: Vec<&str> = call.split_whitespace().collect();
     let pinned: Vec<&str> = pinned.split_whitespace().collect();
 
+    run_call(workspace, call, &words, &pinned)
+}
+
+/// Runs a transcript's `call`, which is split into `words`, and returns the facts about its response: the types of
+/// its fields, and the values of the `pinned` ones.
+fn run_call(workspace: &mut Workspace, call: &str, words: &[&str], pinned: &[&str]) -> Result<Facts> {
     let no_facts = |()| Facts::new();
-    match words.as_slice() {
+    match words {
         // Controlling the hub and the mock servers around it.
         ["start"] => workspace.start(false).map(no_facts),
         ["start", "signing"] => workspace.start(true).map(no_facts),
@@ -41,44 +47,52 @@ pub(super) fn run(workspace: &mut Workspace, line: &str) -> Result<Facts> {
             workspace.site.append_config(&std::fs::read_to_string(workspace.root.join(file))?).map(no_facts)
         }
         ["postgres", dump] => workspace.move_to_postgres(Some(dump)).map(no_facts),
-        ["lake", directory] => lake::collect_facts(&workspace.root.join(directory), &pinned),
-        ["seen", target] => Ok(facts::from_json(&workspace.partners()?.find_requests(target), &pinned)),
+        ["lake", directory] => lake::collect_facts(&workspace.root.join(directory), pinned),
+        ["seen", target] => Ok(facts::from_json(&workspace.partners()?.find_requests(target), pinned)),
         ["misp-publish", file] => workspace.partners()?.publish_at_misp(&workspace.root.join(file)).map(no_facts),
 
         // Querying the hub's interfaces.
         ["signin", account] => sign_in(workspace, account).map(no_facts),
-        ["console", method, path, form @ ..] => {
-            let session = workspace.session.as_ref().context("`signin` must come first")?;
-            Ok(session.call(&format!("{method} {path}"), &form.join(" "))?.to_facts(&pinned))
-        }
+        ["console", method, path, form @ ..] => call_console(workspace, &format!("{method} {path}"), form, pinned),
         ["help", program] => collect_help_facts(workspace, &[program]),
-        ["openapi"] => {
-            let printed = run_program(workspace.command("cresset").arg("openapi"), &[0])?;
-            Ok(facts::from_openapi(&serde_json::from_slice(&printed.stdout)?))
-        }
-        ["metrics"] => {
-            let response = send_request(connect(workspace.site.metrics_port)?, "GET /metrics", "", "")?;
-            Ok(facts::from_metrics(&response.body))
-        }
+        ["openapi"] => collect_openapi_facts(workspace),
+        ["metrics"] => collect_metrics_facts(workspace),
         ["metrics", file] => Ok(facts::from_metrics(&std::fs::read_to_string(workspace.root.join(file))?)),
         ["route", path] => list_allowed_methods(workspace, path),
-        ["control", method, path] => {
-            let stream = UnixStream::connect(workspace.site.socket())?;
-            Ok(send_request(stream, &format!("{method} {path}"), "", "")?.to_facts(&pinned))
-        }
+        ["control", method, path] => call_control_socket(workspace, &format!("{method} {path}"), pinned),
         ["https", key, method, path, body @ ..] => {
-            call_https(workspace, key, &format!("{method} {path}"), body, &pinned)
+            call_https(workspace, key, &format!("{method} {path}"), body, pinned)
         }
 
         // Running programs and changing files.
         [program @ ("cresset" | "cresset-pki" | "cresset-audit"), arguments @ ..] => {
-            facts_of_command(&mut build_json_command(workspace, program, arguments), call, &pinned)
+            facts_of_command(&mut build_json_command(workspace, program, arguments), call, pinned)
         }
         ["in", directory, "cresset-pki", arguments @ ..] => {
-            facts_of_command(&mut build_confirmed_command(workspace, directory, arguments)?, call, &pinned)
+            facts_of_command(&mut build_confirmed_command(workspace, directory, arguments)?, call, pinned)
         }
         other => files::run_file_call(&workspace.root, other).map(no_facts),
     }
+}
+
+fn call_console(workspace: &Workspace, request: &str, form: &[&str], pinned: &[&str]) -> Result<Facts> {
+    let session = workspace.session.as_ref().context("`signin` must come first")?;
+    Ok(session.call(request, &form.join(" "))?.to_facts(pinned))
+}
+
+fn call_control_socket(workspace: &Workspace, request: &str, pinned: &[&str]) -> Result<Facts> {
+    let stream = UnixStream::connect(workspace.site.socket())?;
+    Ok(send_request(stream, request, "", "")?.to_facts(pinned))
+}
+
+fn collect_openapi_facts(workspace: &Workspace) -> Result<Facts> {
+    let printed = run_program(workspace.command("cresset").arg("openapi"), &[0])?;
+    Ok(facts::from_openapi(&serde_json::from_slice(&printed.stdout)?))
+}
+
+fn collect_metrics_facts(workspace: &Workspace) -> Result<Facts> {
+    let response = send_request(connect(workspace.site.metrics_port)?, "GET /metrics", "", "")?;
+    Ok(facts::from_metrics(&response.body))
 }
 
 /// Replaces each `{name}` with the release's variable, and `{https}` with the hub's URL.

@@ -39,15 +39,7 @@ fn collect_json_facts(value: &Value, path: &str, exact: bool, pinned: &[&str], f
             return;
         }
         Value::Array(items) => {
-            for (position, item) in items.iter().enumerate() {
-                let path = if exact { format!("{path}[{position}]") } else { format!("{path}[]") };
-                collect_json_facts(item, &path, exact, pinned, facts);
-            }
-
-            // The pin `PATH#` asks for the length of the array.
-            if pinned.iter().any(|pin| pin.strip_suffix('#') == Some(path)) {
-                facts.insert(format!("{path}# = {}", items.len()));
-            }
+            collect_array_facts(items, path, exact, pinned, facts);
             format!("{path} array")
         }
         scalar if exact => format!("{path} = {scalar}"),
@@ -58,6 +50,17 @@ fn collect_json_facts(value: &Value, path: &str, exact: bool, pinned: &[&str], f
     };
 
     facts.insert(fact.trim_start().to_owned());
+}
+
+/// Adds the facts about an array's items, and its length if `PATH#` is pinned.
+fn collect_array_facts(items: &[Value], path: &str, exact: bool, pinned: &[&str], facts: &mut Facts) {
+    for (position, item) in items.iter().enumerate() {
+        let path = if exact { format!("{path}[{position}]") } else { format!("{path}[]") };
+        collect_json_facts(item, &path, exact, pinned, facts);
+    }
+    if pinned.iter().any(|pin| pin.strip_suffix('#') == Some(path)) {
+        facts.insert(format!("{path}# = {}", items.len()));
+    }
 }
 
 /// The subcommands that a `--help` text lists.
@@ -80,24 +83,34 @@ pub(super) fn from_help(command: &str, help: &str) -> Facts {
     // Allowed values belong to the option that was named last.
     let mut option = "";
     for line in help.lines() {
-        let text = line.trim_start();
-        if is_entry(line) && text.starts_with('-') {
-            let usage = text.split("  ").next().unwrap_or_default();
-            let operand = if usage.contains('<') { " VALUE" } else { "" };
-            for flag in usage.split([' ', ',', '.']).filter(|word| word.starts_with('-')) {
-                facts.insert(format!("{command} {flag}{operand}"));
-                option = flag;
-            }
+        for (flag, operand) in parse_flags(line) {
+            facts.insert(format!("{command} {flag}{operand}"));
+            option = flag;
         }
-
-        // Values are listed in one line, or one a line with their descriptions.
-        let inline = text.split_once("[possible values: ").and_then(|(_, rest)| rest.split(']').next());
-        let listed = text.strip_prefix("- ").and_then(|rest| rest.split(':').next());
-        for value in inline.into_iter().flat_map(|values| values.split(", ")).chain(listed) {
+        for value in parse_allowed_values(line.trim_start()) {
             facts.insert(format!("{command} {option}={value}"));
         }
     }
     facts
+}
+
+/// The flags that a line of help introduces, each with ` VALUE` if it takes one.
+fn parse_flags(line: &str) -> Vec<(&str, &'static str)> {
+    let text = line.trim_start();
+    if !is_entry(line) || !text.starts_with('-') {
+        return Vec::new();
+    }
+
+    let usage = text.split("  ").next().unwrap_or_default();
+    let operand = if usage.contains('<') { " VALUE" } else { "" };
+    usage.split([' ', ',', '.']).filter(|word| word.starts_with('-')).map(|flag| (flag, operand)).collect()
+}
+
+/// The allowed values in a line of help. They are listed in one line, or one a line with their descriptions.
+fn parse_allowed_values(text: &str) -> impl Iterator<Item = &str> {
+    let inline = text.split_once("[possible values: ").and_then(|(_, rest)| rest.split(']').next());
+    let listed = text.strip_prefix("- ").and_then(|rest| rest.split(':').next());
+    inline.into_iter().flat_map(|values| values.split(", ")).chain(listed)
 }
 
 /// Descriptions are indented further than what they describe.

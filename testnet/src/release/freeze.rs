@@ -1,7 +1,7 @@
 //! Runs a small consortium with a release's programs, and archives the files that its users would keep.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -69,10 +69,7 @@ pub(super) fn create_archive(programs: &Programs, recipe: &Path, release: &Path,
     let founded = founding::found_consortium(&story, &programs, &topology, Some(GROUP))?;
     let group = founded.group.context("the roster has no group")?;
 
-    run(Command::new("cp").arg("-R").arg(recipe.join("inputs")).arg(root), &[0])?;
-    let inputs = root.join("inputs");
-    copy_samples(&recipe.join("../../samples"), &inputs)?;
-    large::write_events(&inputs)?;
+    let inputs = prepare_inputs(recipe, root)?;
     let authority = OpensslAuthority::create(&scratch.join("authority"), P384).context("openssl is missing")?;
     std::fs::copy(authority.root_certificate(), root.join("time-stamp-authority.pem"))?;
 
@@ -92,27 +89,22 @@ pub(super) fn create_archive(programs: &Programs, recipe: &Path, release: &Path,
 
     // Austria's hub, which the transcripts call, gets its connectors with a restart.
     let site = &topology.hubs[AUSTRIA];
-    network.stop(AUSTRIA)?;
-    let partners = MockConnectorServers::connect(root, site, Some(authority))?;
-    network.restart(AUSTRIA)?;
-    network.wait_until_connected()?;
+    let partners = restart_with_connectors(&mut network, root, authority)?;
 
+    // The recipe's calls give the hubs the rest of their state.
     let frozen = FrozenReleaseManifest { time: jiff::Timestamp::now().as_second(), variables };
     let mut workspace = Workspace::new(programs.clone(), root, site.clone(), frozen, Some(partners));
     let sites = [topology.hubs.as_slice(), &partner_topology.hubs].concat();
     story.run_step("Run the history", || history::run(&mut workspace, &sites, &recipe.join("history.calls")))?;
 
+    // Export what an auditor would keep.
     increments::export_next(&mut network, AUSTRIA, root, "watched")?;
     let until = story.run_step("Export the bundles", || {
         export_bundles(&programs, &mut network, &clock, root, &founded.consortium)
     })?;
     increments::export_next(&mut network, AUSTRIA, root, "unwatched")?;
 
-    ensure!(!Path::new(BACKUP).exists(), "`{BACKUP}` exists: remove it");
-    network.hub(AUSTRIA).backup(Path::new(BACKUP))?;
-    run(Command::new("mv").arg(BACKUP).arg(root.join("backup")), &[0])?;
-    // Writes after the backup stay in the database's write-ahead log.
-    network.hub(AUSTRIA).publish(&fixture::write_small(&inputs, "after-backup")?.1, &[])?;
+    back_up_and_publish(network.hub(AUSTRIA), root, &inputs)?;
 
     // What Estonia misses now, it must read with a later release.
     network.stop(ESTONIA)?;
@@ -124,16 +116,57 @@ pub(super) fn create_archive(programs: &Programs, recipe: &Path, release: &Path,
     workspace.frozen.variables.insert("undelivered".to_owned(), bridge::leave_undelivered(&mut north, root)?);
     founding::revoke(&programs, &topology, &founded.consortium, founding::newest_roster(&topology)?, "EE")?;
 
+    // The manifest tells later checks the time and the ids of this run.
     workspace.frozen.variables.insert("consortium".to_owned(), founded.consortium);
     workspace.frozen.variables.insert("until".to_owned(), until.to_string());
     workspace.frozen.time = clock.now()?;
     std::fs::write(root.join(MANIFEST), serde_json::to_vec_pretty(&workspace.frozen)?)?;
+    pack_with_dump(&story, &programs, release, root, scratch)
+}
 
-    // The dump is made from an unpacked copy, so the archive is packed twice: without and with the dump.
+/// Copies the recipe's input files and the samples into `root`, adds the large events, and returns their folder.
+fn prepare_inputs(recipe: &Path, root: &Path) -> Result<PathBuf> {
+    run(Command::new("cp").arg("-R").arg(recipe.join("inputs")).arg(root), &[0])?;
+    let inputs = root.join("inputs");
+    copy_samples(&recipe.join("../../samples"), &inputs)?;
+    large::write_events(&inputs)?;
+    Ok(inputs)
+}
+
+/// Starts the mock servers, and restarts Austria with connectors to them.
+fn restart_with_connectors(
+    network: &mut Network<'_>,
+    root: &Path,
+    authority: OpensslAuthority,
+) -> Result<MockConnectorServers> {
+    network.stop(AUSTRIA)?;
+    let partners = MockConnectorServers::connect(root, network.hub(AUSTRIA).site, Some(authority))?;
+    network.restart(AUSTRIA)?;
+    network.wait_until_connected()?;
+    Ok(partners)
+}
+
+/// Backs up a hub into `root`, then publishes an event, which stays in the database's write-ahead log.
+fn back_up_and_publish(hub: Hub<'_>, root: &Path, inputs: &Path) -> Result<()> {
+    ensure!(!Path::new(BACKUP).exists(), "`{BACKUP}` exists: remove it");
+    hub.backup(Path::new(BACKUP))?;
+    run(Command::new("mv").arg(BACKUP).arg(root.join("backup")), &[0])?;
+    hub.publish(&fixture::write_small(inputs, "after-backup")?.1, &[])?;
+    Ok(())
+}
+
+/// Packs `root` with a PostgreSQL dump. That is made from an unpacked copy, so the archive is packed twice.
+fn pack_with_dump(
+    story: &StepReporter,
+    programs: &Programs,
+    release: &Path,
+    root: &Path,
+    scratch: &Path,
+) -> Result<()> {
     let archive = release.join(ARCHIVE);
     pack_archive(root, &archive)?;
     story.run_step("Move a copy of the hub to PostgreSQL, and dump it", || {
-        write_postgres_dump(&programs, release, &scratch.join("copy"), &root.join(DUMP))
+        write_postgres_dump(programs, release, &scratch.join("copy"), &root.join(DUMP))
     })?;
     pack_archive(root, &archive)
 }
@@ -196,19 +229,8 @@ fn publish(network: &mut Network<'_>, inputs: &Path, group: &str) -> Result<()> 
         hub.run(&["contacts", "state", &input("contacts.toml")], &[0])?;
     }
 
-    // Austria's own objects: two versions of an event, one without a label, and one on hold.
-    let addressing = ["--to", "EE", "--group", GROUP.name];
-    austria.publish(&fixture::write_beacon(inputs, group)?, &addressing)?;
-    austria.publish(&fixture::write_beacon_update(inputs, group)?, &addressing)?;
-    austria.run(&["publish", &input("unlabelled.json")], &[0, 4])?;
-    austria
-        .run(&["publish", &fixture::write_small(inputs, "on-hold")?.1.to_string_lossy(), "--hold", "24h"], &[0, 3])?;
-
-    // Objects that Austria receives.
-    std::fs::write(input("layers.json"), fixture::layers(group)?.to_string())?;
-    luxembourg.publish(Path::new(&input("layers.json")), &["--to", "AT", "--group", GROUP.name])?;
-    luxembourg.publish(&fixture::write_small(inputs, "received")?.1, &[])?;
-    network.hub(ESTONIA).publish(&fixture::write_small(inputs, "in-review")?.1, &[])?;
+    publish_own_objects(austria, inputs, group)?;
+    publish_received_objects(network, inputs, group)?;
 
     // Files that later calls publish.
     for name in ["new", "kept", "destroyed", "mistake", "at-misp", "after-cursors", "by-misp", "imported"] {
@@ -218,6 +240,28 @@ fn publish(network: &mut Network<'_>, inputs: &Path, group: &str) -> Result<()> 
     network.wait_until_equal()?;
     let red = fixture::layer_value("red");
     network.wait_for(AUSTRIA, "the TLP:RED value", DEADLINE, |hub| Ok((hub.count_search_hits(&red)? > 0).then_some(())))
+}
+
+/// Publishes two versions of an event, one without a label, and one on hold.
+fn publish_own_objects(austria: Hub<'_>, inputs: &Path, group: &str) -> Result<()> {
+    let addressing = ["--to", "EE", "--group", GROUP.name];
+    austria.publish(&fixture::write_beacon(inputs, group)?, &addressing)?;
+    austria.publish(&fixture::write_beacon_update(inputs, group)?, &addressing)?;
+    austria.run(&["publish", &inputs.join("unlabelled.json").to_string_lossy()], &[0, 4])?;
+
+    let (_, on_hold) = fixture::write_small(inputs, "on-hold")?;
+    austria.run(&["publish", &on_hold.to_string_lossy(), "--hold", "24h"], &[0, 3])?;
+    Ok(())
+}
+
+/// Has the other hubs publish the objects that Austria receives.
+fn publish_received_objects(network: &Network<'_>, inputs: &Path, group: &str) -> Result<()> {
+    let layers = inputs.join("layers.json");
+    std::fs::write(&layers, fixture::layers(group)?.to_string())?;
+    network.hub(LUXEMBOURG).publish(&layers, &["--to", "AT", "--group", GROUP.name])?;
+    network.hub(LUXEMBOURG).publish(&fixture::write_small(inputs, "received")?.1, &[])?;
+    network.hub(ESTONIA).publish(&fixture::write_small(inputs, "in-review")?.1, &[])?;
+    Ok(())
 }
 
 /// Creates the accounts and submits data through them. Returns their keys and ids by name.
@@ -233,7 +277,12 @@ fn add_accounts(hub: &Hub<'_>) -> Result<BTreeMap<String, String>> {
     }
     hub.run(&["account", "disable", &variables["former-id"]], &[0])?;
 
-    // A draft, a constituent's contribution and a sighting.
+    submit_through_accounts(hub, &variables)?;
+    Ok(variables)
+}
+
+/// Submits a draft, a constituent's contribution and a sighting, with the keys in `variables`.
+fn submit_through_accounts(hub: &Hub<'_>, variables: &BTreeMap<String, String>) -> Result<()> {
     let mut draft = fixture::small("draft").1;
     draft["Event"]["published"] = json!(false);
     let now = jiff::Timestamp::now().as_second();
@@ -245,7 +294,7 @@ fn add_accounts(hub: &Hub<'_>) -> Result<BTreeMap<String, String>> {
         let response = send_https_request(hub.site, now, &variables[account], request, &body.to_string())?;
         ensure!(response.status == 200, "{request}: {} {}", response.status, response.body);
     }
-    Ok(variables)
+    Ok(())
 }
 
 fn pack_archive(root: &Path, archive: &Path) -> Result<()> {

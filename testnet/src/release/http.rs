@@ -60,20 +60,7 @@ impl Response {
 
 /// Calls a hub's HTTPS API with an account key, judging its certificate at the given POSIX time. Waits out the rate limit.
 pub(super) fn send_https_request(site: &HubSite, time: i64, key: &str, request: &str, body: &str) -> Result<Response> {
-    #[derive(Debug)]
-    struct FixedTime(u64);
-    impl TimeProvider for FixedTime {
-        fn current_time(&self) -> Option<UnixTime> {
-            Some(UnixTime::since_unix_epoch(Duration::from_secs(self.0)))
-        }
-    }
-
-    let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_file(site.certificate())?)?;
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let tls = ClientConfig::builder_with_details(provider, Arc::new(FixedTime(time.unsigned_abs())));
-    let tls = Arc::new(tls.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth());
-
+    let tls = Arc::new(build_tls_config(site, time)?);
     let media_type =
         if request.contains(" /taxii2/") { "application/taxii+json;version=2.1" } else { "application/json" };
     let headers = format!("Authorization: {key}\r\nAccept: {media_type}\r\nContent-Type: {media_type}\r\n");
@@ -89,6 +76,24 @@ pub(super) fn send_https_request(site: &HubSite, time: i64, key: &str, request: 
             outcome => Ok(Some(outcome)),
         }
     })?
+}
+
+/// Configures a TLS client that trusts only the hub's certificate, and judges it at the given POSIX time.
+fn build_tls_config(site: &HubSite, time: i64) -> Result<ClientConfig> {
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_file(site.certificate())?)?;
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let tls = ClientConfig::builder_with_details(provider, Arc::new(FixedTime(time.unsigned_abs())));
+    Ok(tls.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth())
+}
+
+#[derive(Debug)]
+struct FixedTime(u64);
+
+impl TimeProvider for FixedTime {
+    fn current_time(&self) -> Option<UnixTime> {
+        Some(UnixTime::since_unix_epoch(Duration::from_secs(self.0)))
+    }
 }
 
 /// A session of a hub's console.

@@ -114,16 +114,8 @@ fn check_release(release: &Path, only: Option<&str>, killed: bool, scratch: &Pat
     // Corrections name facts that were dropped on purpose, and facts that must hold instead.
     let corrections = std::fs::read_to_string(release.join(CORRECTIONS)).unwrap_or_default();
     let corrections: BTreeSet<&str> = corrections.lines().collect();
-    let mut selected = load_transcripts(release)?;
-    for replacement in corrections.iter().filter_map(|line| line.strip_prefix(INSTEAD)) {
-        let is_used = selected.iter_mut().any(|(_, recorded)| recorded.add_required_fact(replacement));
-        ensure!(is_used, "{CORRECTIONS}: no transcript has the call of `{replacement}`");
-    }
 
-    selected.retain(|(name, _)| only.is_none_or(|only| only == name));
-    ensure!(!selected.is_empty(), "`{}` has no such transcript", release.display());
-
-    for (name, recorded) in selected {
+    for (name, recorded) in select_transcripts(release, only, &corrections)? {
         let needs_postgres = recorded.steps.iter().any(|(call, _)| call.starts_with("postgres "));
         if needs_postgres && crate::postgres::find_programs().is_none() {
             crate::skip::report_skipped(&format!("the transcript `{name}`"), "PostgreSQL", "postgres")?;
@@ -133,16 +125,39 @@ fn check_release(release: &Path, only: Option<&str>, killed: bool, scratch: &Pat
         let replayed = replay(&recorded, &programs, release, &scratch.join(&name), killed)?;
         let mut missing = recorded.list_missing_facts(&replayed);
         missing.retain(|fact| !corrections.contains(fact.as_str()));
-        ensure!(
-            missing.is_empty(),
-            "{name}: {} facts of the release no longer hold:\n{}\n\
-             hint: if the release's answer was wrong, copy the line into {} under a comment that says why",
-            missing.len(),
-            missing[..missing.len().min(MISSING_SHOWN)].join("\n"),
-            release.join(CORRECTIONS).display(),
-        );
+        check_nothing_is_missing(release, &name, &missing)?;
         println!("{name}: {} facts of {} calls checked", recorded.fact_count(), recorded.steps.len());
     }
+    Ok(())
+}
+
+/// Loads a release's transcripts, or `only` one, with the facts that `corrections` require instead of dropped ones.
+fn select_transcripts(
+    release: &Path,
+    only: Option<&str>,
+    corrections: &BTreeSet<&str>,
+) -> Result<Vec<(String, Transcript)>> {
+    let mut selected = load_transcripts(release)?;
+    for replacement in corrections.iter().filter_map(|line| line.strip_prefix(INSTEAD)) {
+        let is_used = selected.iter_mut().any(|(_, recorded)| recorded.add_required_fact(replacement));
+        ensure!(is_used, "{CORRECTIONS}: no transcript has the call of `{replacement}`");
+    }
+
+    selected.retain(|(name, _)| only.is_none_or(|only| only == name));
+    ensure!(!selected.is_empty(), "`{}` has no such transcript", release.display());
+    Ok(selected)
+}
+
+/// Fails with the first of the `missing` facts of the transcript `name`, if there are any.
+fn check_nothing_is_missing(release: &Path, name: &str, missing: &[String]) -> Result<()> {
+    ensure!(
+        missing.is_empty(),
+        "{name}: {} facts of the release no longer hold:\n{}\n\
+             hint: if the release's answer was wrong, copy the line into {} under a comment that says why",
+        missing.len(),
+        missing[..missing.len().min(MISSING_SHOWN)].join("\n"),
+        release.join(CORRECTIONS).display(),
+    );
     Ok(())
 }
 

@@ -4,7 +4,7 @@
 //! proxy that answers every request itself: with a file of the archive, as a webhook, or as a search engine.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -50,24 +50,12 @@ impl MockConnectorServers {
         let directory = root.with_extension("partners");
         std::fs::create_dir(&directory)?;
 
-        let CertifiedKey { cert, signing_key } = generate_simple_self_signed(["127.0.0.1".to_owned()])?;
         let certificate = directory.join("certificate.pem");
-        std::fs::write(&certificate, cert.pem())?;
-        let key = PrivateKeyDer::try_from(signing_key.serialize_der()).map_err(anyhow::Error::msg)?;
-        let tls =
-            ServerConfig::builder_with_provider(default_provider().into()).with_safe_default_protocol_versions()?;
-        let tls = Arc::new(tls.with_no_client_auth().with_single_cert(vec![cert.der().clone()], key)?);
+        let tls = Arc::new(create_tls_identity(&certificate)?);
         let listener = TcpListener::bind("127.0.0.1:0")?;
 
         // The hub's connectors reach every URL through this listener, as their proxy.
-        let address = listener.local_addr()?;
-        let egress = format!("proxy = \"http://{address}\"\nca = {certificate:?}\nnetworks = [\"127.0.0.1\"]");
-        let mut sections = std::fs::read_to_string(root.join(CONNECTORS))?;
-        if authority.is_some() {
-            sections.push_str("\n[timestamps]\nurl = \"https://127.0.0.1/tsa\"\nevery = \"10s\"\n@EGRESS@\n");
-        }
-        let sections = sections.replace(ROOT_PLACEHOLDER, &root.to_string_lossy()).replace("@EGRESS@", &egress);
-        site.append_config(&sections)?;
+        site.append_config(&build_connector_config(root, listener.local_addr()?, &certificate, authority.as_ref())?)?;
         site.add_console()?;
 
         let misp = MockMispServers::start(&directory, &["national".to_owned()])?;
@@ -76,14 +64,7 @@ impl MockConnectorServers {
         site.append_config("withdraw = false")?;
 
         let server = Arc::new(Server { files: root.join(FILES), tls, authority, requests: Mutex::default() });
-        let accepting = server.clone();
-        std::thread::spawn(move || {
-            for stream in listener.incoming().flatten() {
-                let server = accepting.clone();
-                // The hub reports a connection that fails.
-                std::thread::spawn(move || server.serve(stream));
-            }
-        });
+        server.clone().spawn_listener(listener);
         Ok(Self { server, misp })
     }
 
@@ -101,7 +82,42 @@ impl MockConnectorServers {
     }
 }
 
+/// Configures a TLS server with a new self-signed certificate, which is written to the file `certificate`.
+fn create_tls_identity(certificate: &Path) -> Result<ServerConfig> {
+    let CertifiedKey { cert, signing_key } = generate_simple_self_signed(["127.0.0.1".to_owned()])?;
+    std::fs::write(certificate, cert.pem())?;
+    let key = PrivateKeyDer::try_from(signing_key.serialize_der()).map_err(anyhow::Error::msg)?;
+    let tls = ServerConfig::builder_with_provider(default_provider().into()).with_safe_default_protocol_versions()?;
+    Ok(tls.with_no_client_auth().with_single_cert(vec![cert.der().clone()], key)?)
+}
+
+/// Fills in the archive's connector settings, and adds time stamps if there is an authority.
+fn build_connector_config(
+    root: &Path,
+    proxy: SocketAddr,
+    certificate: &Path,
+    authority: Option<&OpensslAuthority>,
+) -> Result<String> {
+    let egress = format!("proxy = \"http://{proxy}\"\nca = {certificate:?}\nnetworks = [\"127.0.0.1\"]");
+    let mut sections = std::fs::read_to_string(root.join(CONNECTORS))?;
+    if authority.is_some() {
+        sections.push_str("\n[timestamps]\nurl = \"https://127.0.0.1/tsa\"\nevery = \"10s\"\n@EGRESS@\n");
+    }
+    Ok(sections.replace(ROOT_PLACEHOLDER, &root.to_string_lossy()).replace("@EGRESS@", &egress))
+}
+
 impl Server {
+    /// Accepts connections in the background, and serves each in a thread of its own.
+    fn spawn_listener(self: Arc<Self>, listener: TcpListener) {
+        std::thread::spawn(move || {
+            for stream in listener.incoming().flatten() {
+                let server = self.clone();
+                // The hub reports a connection that fails.
+                std::thread::spawn(move || server.serve(stream));
+            }
+        });
+    }
+
     fn serve(&self, mut stream: TcpStream) -> Result<()> {
         read_request(&mut BufReader::new(&stream))?;
         stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n")?;

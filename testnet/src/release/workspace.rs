@@ -67,10 +67,16 @@ impl UnpackedRelease {
         let mut programs = programs.clone();
         programs.clock = Some(clock);
 
-        // A new topology provides free ports. Its directories are then replaced by the unpacked ones.
+        let topology = Self::create_topology(root, &frozen)?;
+        Ok(Self { topology, programs, frozen })
+    }
+
+    /// Creates a topology for its free ports, and replaces its directories by those unpacked in `root`.
+    fn create_topology(root: &Path, frozen: &FrozenReleaseManifest) -> Result<Topology> {
         let has_data = |(country, _): &&(&str, &str)| root.join(country.to_lowercase()).join("data").exists();
         let mut topology =
             Topology::create(&root.join("site"), COUNTRIES.iter().take_while(has_data).count(), OFFICERS)?;
+
         let point_into_archive = |folder: &mut PathBuf| *folder = root.join(folder.file_name().unwrap_or_default());
         root.clone_into(&mut topology.root);
         topology.consortium = frozen.variables.get("consortium").cloned();
@@ -80,21 +86,26 @@ impl UnpackedRelease {
 
         for site in &mut topology.hubs {
             point_into_archive(&mut site.directory);
-            "unpacked".clone_into(&mut site.network);
-            site.postgres.clear();
-            site.write_config(&None)?;
-
-            // No peer is reachable, so do not wait for one at start-up.
-            let config = std::fs::read_to_string(site.config_file())?.replace("gate_wait_s = 20", "gate_wait_s = 0");
-            std::fs::write(site.config_file(), config + "\n[withdrawal]\nstart_wait = \"0s\"\n")?;
+            configure_isolated_hub(site)?;
         }
-        Ok(Self { topology, programs, frozen })
+        Ok(topology)
     }
 
     /// What `{name}` stands for in calls, if the release has that variable.
     pub(crate) fn variable(&self, name: &str) -> Option<&str> {
         self.frozen.variables.get(name).map(String::as_str)
     }
+}
+
+/// Writes the configuration of an unpacked hub. No peer is reachable, so it waits for none at start-up.
+fn configure_isolated_hub(site: &mut HubSite) -> Result<()> {
+    "unpacked".clone_into(&mut site.network);
+    site.postgres.clear();
+    site.write_config(&None)?;
+
+    let config = std::fs::read_to_string(site.config_file())?.replace("gate_wait_s = 20", "gate_wait_s = 0");
+    std::fs::write(site.config_file(), config + "\n[withdrawal]\nstart_wait = \"0s\"\n")?;
+    Ok(())
 }
 
 /// The environment in which transcript calls run.

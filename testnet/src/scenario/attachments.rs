@@ -14,7 +14,7 @@ use crate::eventually::eventually;
 use crate::hub::NOT_FOUND;
 use crate::misp::client::Client;
 use crate::network::Network;
-use crate::process::{DaemonLifetime, Programs, run as run_program};
+use crate::process::{Programs, run as run_program};
 use crate::skip::report_skipped;
 use crate::story::StepReporter;
 use crate::topology::Topology;
@@ -44,23 +44,35 @@ pub(crate) fn run(directory: &Path, mib: u64) -> Result<()> {
     let story = StepReporter::new();
     let consortium = founding::found_consortium(&story, &programs, &topology, None)?.consortium;
 
-    // Throttle the hubs, so that a transfer lasts long enough to be interrupted.
-    let settings = format!("[attachments]\nfree_bytes_min = \"256MiB\"\nbytes_per_s = {}", mib * MIB / TRANSFER_S);
-    for site in &topology.hubs {
-        site.append_config(&settings)?;
-    }
-    let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
-    network.wait_until_connected()?;
+    throttle_transfers(&topology, mib)?;
+    let mut network = Network::start_connected(&programs, &topology)?;
 
     let recording = SparseTestFile::write(directory.join("recording.h5"), mib)?;
     let id = story.run_step(&format!("Austria adds a recording of {mib} MiB for Estonia"), || {
-        let id = recording.publish(network.hub(ORIGIN), &topology.hubs[RECEIVER].country)?;
-        let manifest = wait_for_manifest(&mut network, RECEIVER, &id)?;
-        ensure!(manifest["state"] == "absent" && manifest["size"] == recording.bytes, "unexpected: {manifest}");
-        Ok(id)
+        publish_recording(&mut network, &recording)
     })?;
 
     let mut scenario = AttachmentScenario { story: &story, network, directory, consortium, recording, id };
+    run_steps(&story, &programs, &mut scenario)?;
+    scenario.network.stop_all()
+}
+
+/// Slows the hubs down, so that a transfer of `mib` MiB lasts long enough to be interrupted.
+fn throttle_transfers(topology: &Topology, mib: u64) -> Result<()> {
+    let settings = format!("[attachments]\nfree_bytes_min = \"256MiB\"\nbytes_per_s = {}", mib * MIB / TRANSFER_S);
+    topology.hubs.iter().try_for_each(|site| site.append_config(&settings))
+}
+
+/// Publishes the recording, checks that the receiver gets only its manifest, and returns its id.
+fn publish_recording(network: &mut Network<'_>, recording: &SparseTestFile) -> Result<String> {
+    let id = recording.publish(network.hub(ORIGIN), &network.hub(RECEIVER).site.country)?;
+    let manifest = wait_for_manifest(network, RECEIVER, &id)?;
+    ensure!(manifest["state"] == "absent" && manifest["size"] == recording.bytes, "unexpected: {manifest}");
+    Ok(id)
+}
+
+/// Follows the published recording from its first fetch to its withdrawal.
+fn run_steps(story: &StepReporter, programs: &Programs, scenario: &mut AttachmentScenario<'_>) -> Result<()> {
     story.run_step("Austria is killed while Estonia fetches it", || scenario.check_transfer_survives_kill(ORIGIN))?;
     story.run_step("Estonia saves it, beginning with a part from an earlier attempt", || {
         scenario.check_save_and_drop()
@@ -68,15 +80,14 @@ pub(crate) fn run(directory: &Path, mib: u64) -> Result<()> {
     story
         .run_step("Estonia is killed while it fetches it again", || scenario.check_transfer_survives_kill(RECEIVER))?;
     story.run_step("curl resumes a download", || scenario.check_curl_resumes_download())?;
+
     story.run_step("Luxembourg gets nothing, and no hub keeps plaintext", || scenario.check_secrecy())?;
-    story.run_step("The auditor sees the fetch", || scenario.check_audit_shows_fetch(&programs))?;
+    story.run_step("The auditor sees the fetch", || scenario.check_audit_shows_fetch(programs))?;
     story.run_step("Both make a backup, and Austria withdraws it", || scenario.check_withdrawal_deletes_content())?;
     story.run_step("A tus client resumes an upload after Austria is killed", || scenario.check_tus_resumes_upload())?;
     story.run_step("Austria's earlier backup does not bring the recording back", || {
         scenario.check_restore_keeps_withdrawal()
-    })?;
-
-    scenario.network.stop_all()
+    })
 }
 
 struct AttachmentScenario<'a> {
@@ -104,21 +115,31 @@ impl AttachmentScenario<'_> {
         ensure!(bytes_at_kill < size, "the transfer had ended before the kill");
 
         self.network.restart(victim)?;
+        self.wait_for_content()?;
+
+        let repeated = bytes_transferred()?.checked_sub(size).context("less than the content has passed")?;
+        self.check_repeated_bytes(bytes_at_kill, repeated)?;
+        self.network.wait_until_connected()
+    }
+
+    /// Waits until the receiver has the whole content.
+    fn wait_for_content(&mut self) -> Result<()> {
         self.network.wait_for(RECEIVER, "the fetch to go on by itself", DEADLINE, |hub| {
             let entry = find_list_entry(hub, &self.id)?.context("the manifest is gone")?;
             ensure!(entry["state"] == "here", "it is {entry}");
             Ok(Some(()))
-        })?;
+        })
+    }
 
-        // A transfer that began again from zero would have sent much of the content twice.
-        let repeated = bytes_transferred()?.checked_sub(size).context("less than the content has passed")?;
+    /// Prints and limits the bytes that passed twice. A transfer that began again from zero would repeat many.
+    fn check_repeated_bytes(&self, bytes_at_kill: u64, repeated: u64) -> Result<()> {
         self.story.print_text(&format!(
             "Killed after {} MiB; {} KiB passed in addition to the content.",
             bytes_at_kill / MIB,
             repeated >> 10
         ));
         ensure!(repeated <= REPEATED_BYTES_MAX, "more than {} MiB were repeated", REPEATED_BYTES_MAX / MIB);
-        self.network.wait_until_connected()
+        Ok(())
     }
 
     fn check_save_and_drop(&self) -> Result<()> {
@@ -218,21 +239,12 @@ impl AttachmentScenario<'_> {
         };
 
         let origin = self.network.hub(ORIGIN);
-        let receiver = self.network.hub(RECEIVER);
         // Of another length, because the hub refuses the content that it has withdrawn.
         let recording = SparseTestFile::write(self.directory.join("uplink.pcap"), self.recording.bytes / MIB + 1)?;
         let client = Client::create_default_account(&origin)?;
-        let path = &recording.path;
 
-        let upload = |resume_arguments: &[&str]| {
-            let mut command = Command::new(&python);
-            command.args(["-c", TUS_CLIENT, &format!("{}/attachments/uploads", client.url)]).arg(path);
-            command.arg(&receiver.site.country).args(resume_arguments).env("CRESSET_KEY", &client.key);
-            command.env("REQUESTS_CA_BUNDLE", origin.site.certificate()).env("no_proxy", "*");
-            anyhow::Ok(String::from_utf8_lossy(&run_program(&mut command, &[0])?.stdout).into_owned())
-        };
-
-        let progress = upload(&[])?;
+        // Without a URL to resume, the client stops halfway and prints where.
+        let progress = self.run_tus_client(&python, &client, &recording.path, &[])?;
         let (url, offset) = progress.trim().split_once(' ').context("the client printed no offset")?;
         let files = find_files_with_canary(&origin.site.directory)?;
         ensure!(files.is_empty(), "plaintext of an unfinished upload is in {files}");
@@ -240,10 +252,25 @@ impl AttachmentScenario<'_> {
         self.network.kill(ORIGIN)?;
         self.network.restart(ORIGIN)?;
         self.network.wait_until_connected()?;
-        upload(&[url, offset])?;
+        self.run_tus_client(&python, &client, &recording.path, &[url, offset])?;
         self.story.print_text(&format!("It went on at byte {offset}."));
 
         let id = url.rsplit('/').next().unwrap_or_default();
+        self.check_received_copy(id, &recording)
+    }
+
+    /// Uploads `file` at the origin for the receiver, and returns what the client printed.
+    fn run_tus_client(&self, python: &Path, client: &Client, file: &Path, resume_arguments: &[&str]) -> Result<String> {
+        let mut command = Command::new(python);
+        command.args(["-c", TUS_CLIENT, &format!("{}/attachments/uploads", client.url)]).arg(file);
+        command.arg(&self.network.hub(RECEIVER).site.country).args(resume_arguments).env("CRESSET_KEY", &client.key);
+        command.env("REQUESTS_CA_BUNDLE", self.network.hub(ORIGIN).site.certificate()).env("no_proxy", "*");
+        Ok(String::from_utf8_lossy(&run_program(&mut command, &[0])?.stdout).into_owned())
+    }
+
+    /// Downloads an attachment at the receiver, and compares it with `recording`.
+    fn check_received_copy(&mut self, id: &str, recording: &SparseTestFile) -> Result<()> {
+        let receiver = self.network.hub(RECEIVER);
         wait_for_manifest(&mut self.network, RECEIVER, id)?;
         run_program(receiver.command(&["attachment", "get", id, "--out"]).arg(self.download_path()), &[0])?;
         recording.check_copy(&self.download_path())

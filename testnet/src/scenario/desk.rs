@@ -14,7 +14,7 @@ use crate::fixture;
 use crate::founding;
 use crate::hub::{Hub, PENDING};
 use crate::network::Network;
-use crate::process::{DaemonLifetime, Programs, capture_output, run as run_program};
+use crate::process::{Programs, capture_output, run as run_program};
 use crate::story::StepReporter;
 use crate::topology::Topology;
 
@@ -27,6 +27,7 @@ const DEADLINE: Duration = Duration::from_secs(60);
 /// An arbitrary user id other than the one that runs the scenario.
 const SECOND_USER: u32 = 65_534;
 
+/// Takes two hubs through an operator's daily tasks.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
@@ -34,10 +35,10 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     println!("Operator workflows at two hubs: delayed publishes, plans, missing labels and the review queue.");
     founding::found_consortium(&story, &programs, &topology, None)?;
 
+    // With this limit on size, Luxembourg holds the events that it receives for review.
     let config = std::fs::OpenOptions::new().append(true).open(topology.hubs[LUXEMBOURG].config_file());
     config.and_then(|mut config| config.write_all(b"\n[review]\nunits_max = 1\n")).context("no configuration")?;
-    let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
-    network.wait_until_connected()?;
+    let mut network = Network::start_connected(&programs, &topology)?;
 
     story.run_step("A delayed publish survives a restart and is cancelled", || {
         check_cancelled_publish(&mut network, directory)
@@ -93,29 +94,33 @@ fn check_cancelled_publish(network: &mut Network<'_>, directory: &Path) -> Resul
 
 /// Checks that Luxembourg serves a received event only if an operator releases it from the review queue.
 fn check_review_queue(network: &mut Network<'_>, directory: &Path) -> Result<()> {
-    for (name, decision) in [("released", "release"), ("dropped", "drop")] {
-        let (uuid, file) = fixture::write_small(directory, name)?;
-        run_json(network.hub(AUSTRIA), &["publish", path_to_str(&file)?, "--hold", "1s"], PENDING)?;
+    check_review_decision(network, directory, "released", "release")?;
+    check_review_decision(network, directory, "dropped", "drop")
+}
 
-        let id = network.wait_for(LUXEMBOURG, "an event in the review queue", DEADLINE, |hub| {
-            let cases = run_json(hub, &["review", "list"], 0)?;
-            let cases = cases["cases"].as_array().context("no list")?.clone();
-            Ok(cases.iter().find(|case| case["uuid"] == uuid.as_str()).map(|case| case["id"].to_string()))
-        })?;
+/// Sends the event `name` into Luxembourg's review queue, and checks the effect of `decision` on it.
+fn check_review_decision(network: &mut Network<'_>, directory: &Path, name: &str, decision: &str) -> Result<()> {
+    let (uuid, file) = fixture::write_small(directory, name)?;
+    run_json(network.hub(AUSTRIA), &["publish", path_to_str(&file)?, "--hold", "1s"], PENDING)?;
+    let id = wait_for_review_case(network, &uuid)?;
 
-        let case = run_json(network.hub(LUXEMBOURG), &["review", "show", &id], 0)?;
-        ensure!(
-            case["summary"]["reason"] == "size" && case["native"]["Event"].is_object(),
-            "unexpected output: {case}"
-        );
-        ensure!(network.hub(LUXEMBOURG).show(&uuid)?.is_none(), "it is served before anybody has looked");
+    let case = run_json(network.hub(LUXEMBOURG), &["review", "show", &id], 0)?;
+    ensure!(case["summary"]["reason"] == "size" && case["native"]["Event"].is_object(), "unexpected output: {case}");
+    ensure!(network.hub(LUXEMBOURG).show(&uuid)?.is_none(), "it is served before anybody has looked");
 
-        run_json(network.hub(LUXEMBOURG), &["review", decision, &id, "--reason", "read it"], 0)?;
-        let is_served = network.hub(LUXEMBOURG).show(&uuid)?.is_some();
-        ensure!(is_served == (decision == "release"), "after `{decision}` it is served: {is_served}");
-        check_no_plaintext(network.hub(LUXEMBOURG), name)?;
-    }
-    Ok(())
+    run_json(network.hub(LUXEMBOURG), &["review", decision, &id, "--reason", "read it"], 0)?;
+    let is_served = network.hub(LUXEMBOURG).show(&uuid)?.is_some();
+    ensure!(is_served == (decision == "release"), "after `{decision}` it is served: {is_served}");
+    check_no_plaintext(network.hub(LUXEMBOURG), name)
+}
+
+/// Waits until an event is in Luxembourg's review queue, and returns the id of its case.
+fn wait_for_review_case(network: &mut Network<'_>, uuid: &str) -> Result<String> {
+    network.wait_for(LUXEMBOURG, "an event in the review queue", DEADLINE, |hub| {
+        let list = run_json(hub, &["review", "list"], 0)?;
+        let cases = list["cases"].as_array().context("no list")?;
+        Ok(cases.iter().find(|case| case["uuid"] == uuid).map(|case| case["id"].to_string()))
+    })
 }
 
 /// Checks that a second user can approve a plan, and that the plan publishes only the file that it was made for.
@@ -135,15 +140,20 @@ fn check_approved_plan(hub: Hub<'_>, directory: &Path) -> Result<()> {
         crate::skip::report_skipped("scenario desk", "root, to approve as a second user", "root")?;
     }
 
-    let refused = capture_output(&mut hub.command(&["publish", "--plan", plan, path_to_str(&other_file)?]))?;
+    check_plan_refuses_file(hub, plan, &other_file)?;
+    run_json(hub, &["publish", "--plan", plan, path_to_str(&file)?], 0)?;
+    ensure!(hub.show(&uuid)?.is_some(), "the planned event did not go out");
+    Ok(())
+}
+
+/// Checks that a plan does not publish a file that it was not made for.
+fn check_plan_refuses_file(hub: Hub<'_>, plan: &str, other_file: &Path) -> Result<()> {
+    let refused = capture_output(&mut hub.command(&["publish", "--plan", plan, path_to_str(other_file)?]))?;
     let stderr = String::from_utf8_lossy(&refused.stderr).into_owned();
     ensure!(
         !refused.status.success() && stderr.contains("not the one that the plan was made for"),
         "unexpected output: {stderr}"
     );
-
-    run_json(hub, &["publish", "--plan", plan, path_to_str(&file)?], 0)?;
-    ensure!(hub.show(&uuid)?.is_some(), "the planned event did not go out");
     Ok(())
 }
 

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use crate::founding;
 use crate::network::Network;
 use crate::preload::ShiftedClock;
-use crate::process::{DaemonLifetime, Programs};
+use crate::process::Programs;
 use crate::story::StepReporter;
 use crate::topology::Topology;
 
@@ -32,51 +32,64 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
 
     let story = StepReporter::new();
     let consortium = founding::found_consortium(&story, &programs, &topology, None)?.consortium;
-    let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
-    network.wait_until_connected()?;
+    let mut network = Network::start_connected(&programs, &topology)?;
 
     story.run_step("Releases to Luxembourg are queued until it returns", || {
         check_queued_releases(&mut network, directory)
     })?;
-
     story.run_step("Estonia's clock is 20 minutes ahead, and only Estonia fails", || {
-        network.stop(ESTONIA)?;
-        clock.set_to(clock.now()? + 20 * 60)?;
-        network.set_programs(ESTONIA, &shifted_programs);
-        network.restart(ESTONIA)?;
-
-        wait_for_text(&mut network, ESTONIA, "doctor", 1, "this hub's clock is 20 min ahead")?;
-        wait_for_text(&mut network, AUSTRIA, "doctor", 0, "the clock of EE is 20 min ahead; this hub agrees")?;
-        wait_for_text(&mut network, AUSTRIA, "peers", 0, "the clock of EE is 20 min ahead")?;
-
-        // With only one peer left, Estonia cannot tell whose clock is wrong.
-        network.stop(LUXEMBOURG)?;
-        wait_for_text(&mut network, ESTONIA, "doctor", 0, "either clock may be wrong")
+        check_wrong_clock(&mut network, &clock, &shifted_programs)
     })?;
-
-    story.run_step("Estonia reaches nobody, and says why", || {
-        network.stop(AUSTRIA)?;
-        wait_for_text(&mut network, ESTONIA, "doctor", 1, "no other hub is connected")?;
-        let attempt = format!(":{}, last tried", topology.hubs[AUSTRIA].port);
-        wait_for_text(&mut network, ESTONIA, "doctor", 1, &attempt)?;
-        wait_for_text(&mut network, ESTONIA, "peers", 0, &attempt)
-    })?;
-
+    story.run_step("Estonia reaches nobody, and says why", || check_isolation(&mut network))?;
     story.run_step("A roster of five days expires", || {
         let roster = founding::change_roster(&programs, &topology, &consortium, 2, &["--renew", "--days", "5"])?;
-        network.hub(ESTONIA).import_roster(&roster)?;
-        wait_for_text(&mut network, ESTONIA, "status", 0, "the roster expires on")?;
-        wait_for_log(&mut network, "the roster expires on")?;
-
-        network.stop(ESTONIA)?;
-        clock.set_ahead(25)?;
-        wait_for_text(&mut network, ESTONIA, "doctor", 1, "the roster expired on")?;
-        network.restart(ESTONIA)?;
-        wait_for_text(&mut network, ESTONIA, "status", 0, "the roster expired on")?;
-        wait_for_log(&mut network, "the roster expired on")
+        check_roster_expiry(&mut network, &clock, &roster)
     })?;
 
     network.stop_all()
+}
+
+/// Restarts Estonia with a clock that is ahead, and checks whom each hub blames.
+fn check_wrong_clock<'a>(
+    network: &mut Network<'a>,
+    clock: &ShiftedClock,
+    shifted_programs: &'a Programs,
+) -> Result<()> {
+    network.stop(ESTONIA)?;
+    clock.set_to(clock.now()? + 20 * 60)?;
+    network.set_programs(ESTONIA, shifted_programs);
+    network.restart(ESTONIA)?;
+
+    wait_for_text(network, ESTONIA, "doctor", 1, "this hub's clock is 20 min ahead")?;
+    wait_for_text(network, AUSTRIA, "doctor", 0, "the clock of EE is 20 min ahead; this hub agrees")?;
+    wait_for_text(network, AUSTRIA, "peers", 0, "the clock of EE is 20 min ahead")?;
+
+    // With only one peer left, Estonia cannot tell whose clock is wrong.
+    network.stop(LUXEMBOURG)?;
+    wait_for_text(network, ESTONIA, "doctor", 0, "either clock may be wrong")
+}
+
+/// Stops Estonia's last peer, and checks that Estonia names the address that it cannot reach.
+fn check_isolation(network: &mut Network<'_>) -> Result<()> {
+    network.stop(AUSTRIA)?;
+    wait_for_text(network, ESTONIA, "doctor", 1, "no other hub is connected")?;
+    let attempt = format!(":{}, last tried", network.hub(AUSTRIA).site.port);
+    wait_for_text(network, ESTONIA, "doctor", 1, &attempt)?;
+    wait_for_text(network, ESTONIA, "peers", 0, &attempt)
+}
+
+/// Gives Estonia a short-lived roster, and checks the warnings before and after its expiry.
+fn check_roster_expiry(network: &mut Network<'_>, clock: &ShiftedClock, roster: &Path) -> Result<()> {
+    network.hub(ESTONIA).import_roster(roster)?;
+    wait_for_text(network, ESTONIA, "status", 0, "the roster expires on")?;
+    wait_for_log(network, "the roster expires on")?;
+
+    network.stop(ESTONIA)?;
+    clock.set_ahead(25)?;
+    wait_for_text(network, ESTONIA, "doctor", 1, "the roster expired on")?;
+    network.restart(ESTONIA)?;
+    wait_for_text(network, ESTONIA, "status", 0, "the roster expired on")?;
+    wait_for_log(network, "the roster expired on")
 }
 
 fn check_queued_releases(network: &mut Network<'_>, directory: &Path) -> Result<()> {

@@ -13,7 +13,7 @@ use crate::founding;
 use crate::hub::{Hub, INTEGRITY, PENDING};
 use crate::network::Network;
 use crate::preload::ShiftedClock;
-use crate::process::{DaemonLifetime, Programs};
+use crate::process::Programs;
 use crate::story::StepReporter;
 use crate::topology::{HubSite, Topology};
 use holdings::{AUSTRIA, DEADLINE, HubStateSnapshot, LUXEMBOURG, path_to_str, run_json};
@@ -48,9 +48,9 @@ fn run_on_token(story: &StepReporter, mut programs: Programs, directory: &Path) 
 
     let consortium = founding::found_consortium(story, &programs, &topology, None)?.consortium;
     move_software_keys_into_data_dir(&topology.hubs[AUSTRIA])?;
-    let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
-    network.wait_until_connected()?;
+    let mut network = Network::start_connected(&programs, &topology)?;
 
+    // The drills compare Austria with this snapshot of its state.
     let holdings = story.run_step("Austria gets objects, an account, a draft, a policy and contacts", || {
         HubStateSnapshot::create(&mut network, directory)
     })?;
@@ -115,16 +115,7 @@ impl<'a> DiskLossScenario<'a> {
         self.austria().renew("log,encryption,authentication", &request)?;
         let chain = founding::add_renewed_keys(programs, topology, &self.consortium, 2, &request, "5s")?;
         self.austria().import_roster(&chain)?;
-
-        let mut round = 0;
-        self.network.wait_for(AUSTRIA, "the former keys to be destroyed", DEADLINE, |hub| {
-            // The log key rotates at the first signature after the changeover time.
-            round += 1;
-            hub.publish(&fixture::write_small(&topology.root, &format!("renewing {round}"))?.1, &[])?;
-            let log = std::fs::read_to_string(site.log_file())?;
-            let messages = ["old log keys are destroyed", "the former authentication key is destroyed"];
-            Ok(messages.iter().all(|message| log.contains(message)).then_some(()))
-        })?;
+        self.wait_until_old_keys_are_destroyed()?;
 
         let received = self.publish(LUXEMBOURG, "to the new encryption key")?;
         self.network.wait_until_equal()?;
@@ -139,6 +130,18 @@ impl<'a> DiskLossScenario<'a> {
         self.holdings.check_unchanged(self.austria())?;
         self.wait_for_event(AUSTRIA, &received)?;
         self.exchange_events("renewed")
+    }
+
+    /// Publishes until Austria has destroyed its old keys: the log key rotates only with a signature.
+    fn wait_until_old_keys_are_destroyed(&mut self) -> Result<()> {
+        let mut round = 0;
+        self.network.wait_for(AUSTRIA, "the former keys to be destroyed", DEADLINE, |hub| {
+            round += 1;
+            hub.publish(&fixture::write_small(&self.topology.root, &format!("renewing {round}"))?.1, &[])?;
+            let log = std::fs::read_to_string(hub.site.log_file())?;
+            let messages = ["old log keys are destroyed", "the former authentication key is destroyed"];
+            Ok(messages.iter().all(|message| log.contains(message)).then_some(()))
+        })
     }
 
     fn check_recovery_without_backup(&mut self) -> Result<()> {
@@ -187,7 +190,15 @@ impl<'a> DiskLossScenario<'a> {
         disk::remove(&hub.site.data_directory().join("erase"))?;
         self.start()?;
 
-        // `status`, `search` and `doctor` must each report the loss.
+        let lost = self.check_key_loss_is_reported(value)?;
+        self.repair_unreadable_objects(lost)?;
+        ensure!(hub.count_search_hits(value)? == 1, "the object is not found");
+        Ok(())
+    }
+
+    /// Checks that `status`, a search for `value` and `doctor` report the loss. Returns the count of lost objects.
+    fn check_key_loss_is_reported(&self, value: &str) -> Result<Option<u64>> {
+        let hub = self.austria();
         let lost = run_json(hub, &["status"], 0)?["unreadable_objects"].as_u64();
         ensure!(lost == Some(hub.status()?.objects), "status counts {lost:?} unreadable objects");
         ensure!(
@@ -201,19 +212,23 @@ impl<'a> DiskLossScenario<'a> {
             doctor["checks"].as_array().is_some_and(|checks| checks.iter().any(is_key_failure)),
             "doctor says {doctor}"
         );
+        Ok(lost)
+    }
 
+    /// Runs a repair, which must count `lost` objects too, and waits until all are readable again.
+    fn repair_unreadable_objects(&mut self, lost: Option<u64>) -> Result<()> {
+        let hub = self.austria();
         self.network.stop(AUSTRIA)?;
         let repair = run_json(hub, &["log", "fsck", "--repair"], INTEGRITY)?;
         ensure!(repair["unreadable_objects"].as_u64() == lost, "the repair says {repair}");
         self.start()?;
+
         // Its audience key has expired, so the grant is opened again.
         self.network.wait_for(AUSTRIA, "every object to be readable again", DEADLINE, |hub| {
             let unreadable = run_json(hub, &["status"], 0)?["unreadable_objects"].as_u64();
             ensure!(unreadable == Some(0), "{unreadable:?} objects are still unreadable");
             Ok(Some(()))
-        })?;
-        ensure!(hub.count_search_hits(value)? == 1, "the object is not found");
-        Ok(())
+        })
     }
 
     fn austria(&self) -> Hub<'a> {

@@ -1,6 +1,6 @@
 //! An alert from Estonia is delivered in Austria, acknowledged, and forwarded to the CSIRTs network.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -11,7 +11,7 @@ use tokio::runtime::Runtime;
 use crate::eventually::eventually;
 use crate::hub::Hub;
 use crate::network::Network;
-use crate::process::{DaemonLifetime, Programs};
+use crate::process::Programs;
 use crate::story::StepReporter;
 use crate::topology::Topology;
 use crate::webhook::Webhook;
@@ -45,20 +45,11 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     println!("An alert from Estonia is delivered in Austria, acknowledged, and forwarded to the CSIRTs network.");
     let consortium = founding::found_consortium(&story, &programs, &topology, None)?.consortium;
 
+    // Local servers stand in for the mail and chat systems. The hubs must know them before they start.
     let chat = runtime.block_on(Webhook::start(directory))?;
     let sender_chat = runtime.block_on(Webhook::start(directory))?;
-
-    // Austria's channels announce alerts; Estonia's announces acknowledgements that are overdue.
-    let server = mail.settings();
-    let austria = &topology.hubs[AUSTRIA];
-    austria.add_channel("duty", &format!("{server}to = [{DUTY:?}]\nceiling = \"amber\""))?;
-    austria.add_channel("chat", &chat.settings())?;
-    austria.add_channel("csirts-network", &format!("{server}to = [{CSIRTS:?}]\nsubscribe = [\"early-warning\"]"))?;
-    let overdue = format!("{}subscribe = [\"overdue\"]\nceiling = \"amber\"", sender_chat.settings());
-    topology.hubs[ESTONIA].add_channel("chat", &overdue)?;
-
-    let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
-    network.wait_until_connected()?;
+    add_channels(&topology, &mail, &chat, &sender_chat)?;
+    let network = Network::start_connected(&programs, &topology)?;
 
     let mut scenario = EarlyWarningScenario {
         story: &story,
@@ -70,6 +61,25 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         directory,
         alert: String::new(),
     };
+    run_steps(&mut scenario, &programs, &consortium)?;
+    scenario.network.stop_all()
+}
+
+/// Gives Austria channels that announce alerts, and Estonia one that announces overdue acknowledgements.
+fn add_channels(topology: &Topology, mail: &SmtpServer, chat: &Webhook, sender_chat: &Webhook) -> Result<()> {
+    let server = mail.settings();
+    let austria = &topology.hubs[AUSTRIA];
+    austria.add_channel("duty", &format!("{server}to = [{DUTY:?}]\nceiling = \"amber\""))?;
+    austria.add_channel("chat", &chat.settings())?;
+    austria.add_channel("csirts-network", &format!("{server}to = [{CSIRTS:?}]\nsubscribe = [\"early-warning\"]"))?;
+
+    let overdue = format!("{}subscribe = [\"overdue\"]\nceiling = \"amber\"", sender_chat.settings());
+    topology.hubs[ESTONIA].add_channel("chat", &overdue)
+}
+
+/// Follows the alert from its sending to the audit.
+fn run_steps(scenario: &mut EarlyWarningScenario<'_>, programs: &Programs, consortium: &str) -> Result<()> {
+    let story = scenario.story;
     story.run_step("Austria tests its channels, and Luxembourg states its duty contact", || {
         scenario.prepare_channels_and_contact()
     })?;
@@ -77,14 +87,13 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         .run_step("Estonia sends an alert; Austria is notified by mail and chat", || scenario.check_alert_notifies())?;
     story.run_step("Austria acknowledges, and Estonia sees it", || scenario.check_acknowledgement())?;
     story.run_step("Luxembourg does not: Estonia is told whom to call", || scenario.check_escalation())?;
+
     story.run_step("Austria warns the CSIRTs network while its mail server is down", || {
         scenario.check_mail_outage_is_reported()
     })?;
     story
         .run_step("The warning survives a crash of the hub, and arrives", || scenario.check_warning_survives_crash())?;
-    story.run_step("The audit report shows the times", || scenario.check_audit_timeline(&programs, &consortium))?;
-
-    scenario.network.stop_all()
+    story.run_step("The audit report shows the times", || scenario.check_audit_timeline(programs, consortium))
 }
 
 struct EarlyWarningScenario<'a> {
@@ -188,39 +197,53 @@ impl EarlyWarningScenario<'_> {
 
     /// Checks that the audit report has each step of the alert with its time since awareness, and prints the steps.
     fn check_audit_timeline(&self, programs: &Programs, consortium: &str) -> Result<()> {
-        let expected = [("sent", ESTONIA), ("acknowledged", AUSTRIA), ("sent", AUSTRIA), ("delivered", AUSTRIA)];
         let mut round = 0;
 
         // The hubs log the steps in the background.
         let steps = eventually("the steps to be signed", DEADLINE, || {
             round += 1;
-            let mut bundles = Vec::new();
-            for hub in self.network.hubs() {
-                let bundle = self.directory.join(format!("bundle-{round}-{}", hub.site.country));
-                hub.export(&bundle)?;
-                bundles.push(bundle);
-            }
+            let bundles = self.export_bundles(round)?;
             let replay = audit::replay(programs, &bundles, consortium, None)?;
             ensure!(replay.code < INCOMPLETE, "the verdict is {}:{}", replay.verdict, replay.format_findings());
 
-            // The alert says that Estonia became aware 20 minutes before it was sent.
             let steps = replay.section("alerts")["timelines"][0]["steps"].as_array().cloned().unwrap_or_default();
-            for (step, hub) in expected {
-                let domain = self.network.hub(hub).site.domain.as_str();
-                let entry = steps.iter().find(|entry| entry["step"] == step && entry["by"] == domain);
-                let elapsed = entry.and_then(|entry| entry["elapsed_s"].as_u64());
-                ensure!(elapsed >= Some(20 * 60), "no step `{step}` after awareness in {steps:?}");
-            }
+            self.check_timeline_steps(&steps)?;
             Ok(Some(steps))
         })?;
 
+        self.print_timeline(&steps);
+        Ok(())
+    }
+
+    /// Exports every hub's bundle into a directory named after `round`.
+    fn export_bundles(&self, round: usize) -> Result<Vec<PathBuf>> {
+        let mut bundles = Vec::new();
+        for hub in self.network.hubs() {
+            let bundle = self.directory.join(format!("bundle-{round}-{}", hub.site.country));
+            hub.export(&bundle)?;
+            bundles.push(bundle);
+        }
+        Ok(bundles)
+    }
+
+    /// Checks that each step is listed, and counts from Estonia's awareness 20 minutes before the alert.
+    fn check_timeline_steps(&self, steps: &[Value]) -> Result<()> {
+        for (step, hub) in [("sent", ESTONIA), ("acknowledged", AUSTRIA), ("sent", AUSTRIA), ("delivered", AUSTRIA)] {
+            let domain = self.network.hub(hub).site.domain.as_str();
+            let entry = steps.iter().find(|entry| entry["step"] == step && entry["by"] == domain);
+            let elapsed = entry.and_then(|entry| entry["elapsed_s"].as_u64());
+            ensure!(elapsed >= Some(20 * 60), "no step `{step}` after awareness in {steps:?}");
+        }
+        Ok(())
+    }
+
+    fn print_timeline(&self, steps: &[Value]) {
         let mut rows = Vec::new();
-        for step in &steps {
+        for step in steps {
             let description = step["what"].as_str().unwrap_or_default().to_owned();
             rows.push(vec![format!("{} s after awareness", step["elapsed_s"]), description]);
         }
         self.story.print_table(&rows);
-        Ok(())
     }
 
     /// Waits for a mail, shows it, and returns its body.

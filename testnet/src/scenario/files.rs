@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::hub::Hub;
 use crate::network::Network;
-use crate::process::{DaemonLifetime, Programs};
+use crate::process::Programs;
 use crate::story::StepReporter;
 use crate::topology::Topology;
 use crate::{audit, fixture, founding};
@@ -30,8 +30,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     println!("Ordinary files at two hubs.");
 
     let founded = founding::found_consortium(&story, &programs, &topology, None)?;
-    let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
-    network.wait_until_connected()?;
+    let mut network = Network::start_connected(&programs, &topology)?;
 
     story.run_step("A feed folder goes out whole or not at all", || check_feed_folder(&mut network, directory))?;
     story.run_step("The suggested command releases an unlabelled event", || {
@@ -40,18 +39,27 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     story.run_step("An event turns TLP:RED, and the other hub stops serving it", || {
         check_event_turns_red(&mut network, directory)
     })?;
-
     story.run_step("The auditor sees what the operator overrode", || {
-        let bundle = directory.join("bundle");
-        network.hub(PUBLISHER).export(&bundle)?;
-        let replay = audit::replay(&programs, &[bundle], &founded.consortium, None)?;
-        ensure!(!["INVALID", "INCOMPLETE"].contains(&replay.verdict.as_str()), "{}", replay.format_findings());
-        let recorded = "labelled it TLP:GREEN and raised its MISP distribution from 0 to 2";
-        ensure!(replay.mentions(recorded), "the report does not show the overrides");
-        Ok(())
+        check_audit_shows_overrides(&programs, &network, directory, &founded.consortium)
     })?;
 
     network.stop_all()
+}
+
+/// Checks that the publisher's bundle is valid, and shows the label that the operator gave.
+fn check_audit_shows_overrides(
+    programs: &Programs,
+    network: &Network<'_>,
+    directory: &Path,
+    consortium: &str,
+) -> Result<()> {
+    let bundle = directory.join("bundle");
+    network.hub(PUBLISHER).export(&bundle)?;
+    let replay = audit::replay(programs, &[bundle], consortium, None)?;
+    ensure!(!["INVALID", "INCOMPLETE"].contains(&replay.verdict.as_str()), "{}", replay.format_findings());
+    let recorded = "labelled it TLP:GREEN and raised its MISP distribution from 0 to 2";
+    ensure!(replay.mentions(recorded), "the report does not show the overrides");
+    Ok(())
 }
 
 fn check_feed_folder(network: &mut Network<'_>, directory: &Path) -> Result<()> {
@@ -92,6 +100,7 @@ fn check_suggested_label(network: &mut Network<'_>, directory: &Path) -> Result<
     wait_for_event(network, &uuid)
 }
 
+/// Raises a shared event to TLP:RED, and checks that the recipient stops serving it until it is named.
 fn check_event_turns_red(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     let (uuid, mut event) = fixture::small("plain");
     let value = event["Event"]["Attribute"][0]["value"].as_str().context("no value")?.to_owned();
@@ -107,15 +116,17 @@ fn check_event_turns_red(network: &mut Network<'_>, directory: &Path) -> Result<
         output.contains("stored at this hub only") && output.contains("(TLP:GREEN) is at LU: told"),
         "unexpected output: {output}"
     );
-    network
-        .wait_for(RECIPIENT, "the notice", DEADLINE, |hub| Ok((hub.count_search_hits(&value)? == 0).then_some(())))?;
+    wait_for_search_hits(network, "the notice", &value, 0)?;
 
     // The restriction notice must not block a later delivery of the TLP:RED version.
     publish(network.hub(PUBLISHER), &file, "--to LU", 0)?;
-    network.wait_for(RECIPIENT, "the TLP:RED version", DEADLINE, |hub| {
-        Ok((hub.count_search_hits(&value)? == 1).then_some(()))
-    })?;
+    wait_for_search_hits(network, "the TLP:RED version", &value, 1)?;
     wait_for_event(network, &uuid)
+}
+
+/// Waits until the recipient finds `value` exactly `hits` times.
+fn wait_for_search_hits(network: &mut Network<'_>, what: &str, value: &str, hits: usize) -> Result<()> {
+    network.wait_for(RECIPIENT, what, DEADLINE, |hub| Ok((hub.count_search_hits(value)? == hits).then_some(())))
 }
 
 fn wait_for_event(network: &mut Network<'_>, uuid: &str) -> Result<()> {

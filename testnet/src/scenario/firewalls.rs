@@ -1,7 +1,7 @@
 //! Two hubs that only dial, one of them through Squid, exchange TLP:RED and attachments through a carrier.
 
 use std::net::TcpStream;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -28,7 +28,7 @@ const DEADLINE: Duration = Duration::from_secs(120);
 const SQUID: &str = "/usr/sbin/squid";
 
 /// Runs two hubs that accept no connections, Austria behind Squid, and checks that they exchange data through a
-/// carrier.
+/// carrier: a third hub that relays for them.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     if !Path::new(SQUID).is_file() {
         return report_skipped("scenario firewalls", "Squid", "squid");
@@ -39,23 +39,13 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let story = StepReporter::new();
     let consortium = founding::found_consortium(&story, &programs, &topology, None)?.consortium;
 
-    let austria = &topology.hubs[AUSTRIA];
-    let luxembourg = &topology.hubs[LUXEMBOURG];
+    // Squid tunnels only to the carrier and to the service that issues certificates.
     let carrier = &topology.hubs[CARRIER];
     let proxy_port = ports::take()?;
     let desk_port = ports::take()?;
     let squid = start_squid(directory, proxy_port, carrier.port, desk_port)?;
     let desk = founding::start_issuing_service(&programs, &topology, &consortium, desk_port, DaemonLifetime::Story)?;
-    austria.append_config(&format!("[certificate]\ndesk = \"127.0.0.1:{desk_port}\""))?;
-
-    // Austria begins with a wrong proxy password.
-    let credentials = austria.directory.join("proxy.credentials");
-    std::fs::write(&credentials, "hub:wrong\n")?;
-    remove_listener(
-        austria,
-        &format!("proxy = \"http://127.0.0.1:{proxy_port}\"\nproxy_credentials_file = \"proxy.credentials\""),
-    )?;
-    remove_listener(luxembourg, "")?;
+    let credentials = configure_firewalled_hubs(&topology, proxy_port, desk_port)?;
     let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
 
     story.run_step("Squid rejects Austria's password, then allows only Estonia and the issuing service", || {
@@ -65,25 +55,46 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
 
     story.run_step("The officers make Estonia a carrier, and the alert arrives", || {
         let roster = founding::give_role(&programs, &topology, &consortium, 2, (carrier, "carrier"))?;
-        network.hub(CARRIER).import_roster(&roster)?;
-        network.wait_until_connected()?;
-        wait_for_text(&mut network, AUSTRIA, "peers", 0, "connected through EE")?;
-        check_alert_arrives(&mut network, &alert)
+        check_carrier_delivers(&mut network, &roster, &alert)
     })?;
-    story.run_step("A TLP:RED event reaches Luxembourg alone", || check_carried_event(&mut network, directory))?;
-    story.run_step("Luxembourg fetches an attachment from Austria", || {
-        check_carried_attachment(&mut network, directory)
-    })?;
-    story.run_step("An alert that is sent while the carrier is down arrives after its restart", || {
-        network.kill(CARRIER)?;
-        let alert = send_alert(&network)?;
-        network.restart(CARRIER)?;
-        check_alert_arrives(&mut network, &alert)
-    })?;
+    run_carried_steps(&story, &mut network, directory)?;
 
     network.stop_all()?;
     desk.stop()?;
     squid.stop()
+}
+
+/// Removes both hubs' listeners, and puts Austria behind the proxy. Returns the file with its password, still wrong.
+fn configure_firewalled_hubs(topology: &Topology, proxy_port: u16, desk_port: u16) -> Result<PathBuf> {
+    let austria = &topology.hubs[AUSTRIA];
+    austria.append_config(&format!("[certificate]\ndesk = \"127.0.0.1:{desk_port}\""))?;
+
+    let credentials = austria.directory.join("proxy.credentials");
+    std::fs::write(&credentials, "hub:wrong\n")?;
+    let proxy = format!("proxy = \"http://127.0.0.1:{proxy_port}\"\nproxy_credentials_file = \"proxy.credentials\"");
+    remove_listener(austria, &proxy)?;
+    remove_listener(&topology.hubs[LUXEMBOURG], "")?;
+    Ok(credentials)
+}
+
+/// Imports the roster that appoints the carrier, and checks that the queued alert passes through it.
+fn check_carrier_delivers(network: &mut Network<'_>, roster: &Path, alert: &str) -> Result<()> {
+    network.hub(CARRIER).import_roster(roster)?;
+    network.wait_until_connected()?;
+    wait_for_text(network, AUSTRIA, "peers", 0, "connected through EE")?;
+    check_alert_arrives(network, alert)
+}
+
+/// Sends an event, an attachment and an alert through the carrier.
+fn run_carried_steps(story: &StepReporter, network: &mut Network<'_>, directory: &Path) -> Result<()> {
+    story.run_step("A TLP:RED event reaches Luxembourg alone", || check_carried_event(network, directory))?;
+    story.run_step("Luxembourg fetches an attachment from Austria", || check_carried_attachment(network, directory))?;
+    story.run_step("An alert that is sent while the carrier is down arrives after its restart", || {
+        network.kill(CARRIER)?;
+        let alert = send_alert(network)?;
+        network.restart(CARRIER)?;
+        check_alert_arrives(network, &alert)
+    })
 }
 
 /// Checks that Austria stays offline while the proxy rejects its password, and comes online once the file has the right one.

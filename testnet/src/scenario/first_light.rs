@@ -17,7 +17,7 @@ use crate::figures;
 use crate::fixture::{self, BEACON_UUID, GREEN_VALUE, GROUP_VALUE, RED_VALUE, UPDATE_VALUE, VICTIM_VALUE};
 use crate::founding::{self, FoundedConsortiumIds, GroupPlan};
 use crate::network::Network;
-use crate::process::{DaemonLifetime, Programs};
+use crate::process::Programs;
 use crate::story::StepReporter;
 use crate::topology::Topology;
 use crate::withdrawal;
@@ -61,12 +61,17 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
     let summary = demo.run_steps(&programs)?;
     drop(network);
 
+    print_conclusion(&story, &summary, &programs, directory);
+    Ok(())
+}
+
+/// Prints the summary, and what the reader can try next.
+fn print_conclusion(story: &StepReporter, summary: &DemoSummary, programs: &Programs, directory: &Path) {
     println!("\nSummary");
-    summary.print(&story);
+    summary.print(story);
     println!("\nOpen the auditor's report in a browser:\n    {}", report_file(directory).display());
     println!("\nNext: start three hubs with sample accounts and this event, and get commands to try:");
     println!("    {} up --samples", programs.directory().join("cresset-testnet").display());
-    Ok(())
 }
 
 /// The report is written next to the network's directory, because that is removed at the end.
@@ -75,8 +80,7 @@ fn report_file(directory: &Path) -> PathBuf {
 }
 
 fn start_hubs<'a>(story: &StepReporter, programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
-    let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
-    network.wait_until_connected()?;
+    let network = Network::start_connected(programs, topology)?;
 
     let mut rows = Vec::new();
     for (n, hub) in network.hubs().enumerate() {
@@ -111,6 +115,7 @@ struct FirstLightDemo<'t, 'a> {
 }
 
 impl FirstLightDemo<'_, '_> {
+    /// Runs the demo's steps on the started hubs, and returns their measurements.
     fn run_steps(&mut self, programs: &Programs) -> Result<DemoSummary> {
         let mut summary = DemoSummary::default();
         let event = fixture::write_beacon(self.directory, self.group()?)?;
@@ -123,6 +128,8 @@ impl FirstLightDemo<'_, '_> {
         self.run_step("Austria withdraws an event that it published by mistake", |demo| {
             withdrawal::demonstrate(demo.story, demo.network, demo.directory)
         })?;
+
+        // Neither an outage nor a crash may lose anything.
         self.run_step("Luxembourg is offline while Austria publishes an update", |demo| {
             demo.check_catch_up(&mut summary)
         })?;
@@ -130,6 +137,7 @@ impl FirstLightDemo<'_, '_> {
             demo.check_crash_recovery(&mut summary)
         })?;
 
+        // The hubs are stopped before the audit, to show that it needs only their exports.
         let bundles =
             self.run_step("Each hub exports its log for its auditor", |demo| demo.export_bundles(&mut summary))?;
         summary.sign_ms = figures::sign_ms(self.network.hub(ESTONIA).site)?;
@@ -228,25 +236,35 @@ impl FirstLightDemo<'_, '_> {
         let mut rows = vec![header];
 
         for (kind, value, expected_by_hub) in expected {
-            let mut row = vec![value.to_owned(), kind.to_owned()];
-            for (hub, is_expected) in self.network.hubs().zip(expected_by_hub) {
-                let is_found = hub.count_search_hits(value)? > 0;
-                if is_found != is_expected {
-                    let verb = if is_expected { "misses" } else { "holds" };
-                    bail!("{} {verb} `{value}` ({kind})", hub.site.name);
-                }
-                row.push(if is_found { "found" } else { "-" }.to_owned());
-            }
-            row.push(String::new());
-            rows.push(row);
+            rows.push(self.check_search_row(kind, value, expected_by_hub)?);
         }
-
         self.story.print_table(&rows);
         Ok(())
     }
 
+    /// Checks that exactly the expected hubs find `value`, and returns its row of the table.
+    fn check_search_row(&self, kind: &str, value: &str, expected_by_hub: [bool; HUBS]) -> Result<Vec<String>> {
+        let mut row = vec![value.to_owned(), kind.to_owned()];
+        for (hub, is_expected) in self.network.hubs().zip(expected_by_hub) {
+            let is_found = hub.count_search_hits(value)? > 0;
+            if is_found != is_expected {
+                let verb = if is_expected { "misses" } else { "holds" };
+                bail!("{} {verb} `{value}` ({kind})", hub.site.name);
+            }
+            row.push(if is_found { "found" } else { "-" }.to_owned());
+        }
+        row.push(String::new());
+        Ok(row)
+    }
+
     /// Publishes an update while Luxembourg is stopped, and checks that it catches up after its restart.
     fn check_catch_up(&mut self, summary: &mut DemoSummary) -> Result<()> {
+        let object = self.publish_update_during_outage()?;
+        self.check_return_from_outage(&object, summary)
+    }
+
+    /// Stops Luxembourg, and publishes an update that Estonia receives.
+    fn publish_update_during_outage(&mut self) -> Result<PublishedObject> {
         let update = fixture::write_beacon_update(self.directory, self.group()?)?;
         self.network.stop(LUXEMBOURG)?;
         self.story.print_text("Luxembourg stops (SIGTERM).");
@@ -257,10 +275,14 @@ impl FirstLightDemo<'_, '_> {
             "Austria publishes version {} with one more domain under TLP:GREEN. Estonia has it.",
             object.version
         ));
+        Ok(object)
+    }
 
+    /// Restarts Luxembourg, and times how long it takes to get the update that it missed.
+    fn check_return_from_outage(&mut self, object: &PublishedObject, summary: &mut DemoSummary) -> Result<()> {
         let began = Instant::now();
         self.network.restart(LUXEMBOURG)?;
-        self.wait_for_version(&[LUXEMBOURG], &object)?;
+        self.wait_for_version(&[LUXEMBOURG], object)?;
         self.network.wait_until_equal()?;
         // More leaves may follow within this second, so use the previous one.
         self.agreed_at = jiff::Timestamp::now().as_second().unsigned_abs().saturating_sub(1);
@@ -294,6 +316,7 @@ impl FirstLightDemo<'_, '_> {
         self.network.wait_until_connected()?;
         summary.restart_time = began.elapsed();
 
+        // Each acknowledgement was a promise that the event reaches every hub.
         self.network.wait_until_equal()?;
         crash::check_promises(self.network, AUSTRIA, &promises)?;
         self.story.print_text(&format!(
@@ -363,16 +386,26 @@ impl FirstLightDemo<'_, '_> {
         }
         audit::write_report(programs, bundles, &self.founded.consortium, self.agreed_at, &report_file(self.directory))?;
 
+        summary.flipped_verdict = self.check_flipped_bit(programs, bundles, &untouched)?;
+        Ok(())
+    }
+
+    /// Audits the bundles with one bit flipped, and returns the verdict, which must differ from that of `untouched`.
+    fn check_flipped_bit(
+        &mut self,
+        programs: &Programs,
+        bundles: &[PathBuf],
+        untouched: &audit::AuditRunResult,
+    ) -> Result<String> {
         // The flip is undone at once, so that the bundle stays as it was exported.
         let flip = audit::flip_random_bit(&bundles[AUSTRIA], &mut self.random)?;
         let flipped = audit::replay(programs, bundles, &self.founded.consortium, Some(self.agreed_at))?;
         flip.undo()?;
-        summary.flipped_verdict = flipped.verdict.clone();
 
         let row = |label: &str, replay: &audit::AuditRunResult| {
             vec![label.to_owned(), replay.verdict.clone(), format!("exit {}", replay.code)]
         };
-        self.story.print_table(&[row("as exported", &untouched), row("one bit flipped", &flipped)]);
+        self.story.print_table(&[row("as exported", untouched), row("one bit flipped", &flipped)]);
         let position = flip.position;
         let name = shorten_log_id(&flip.name);
         self.story.print_text(&format!(
@@ -383,7 +416,7 @@ impl FirstLightDemo<'_, '_> {
         if flipped.verdict == untouched.verdict {
             bail!("a flipped bit did not change the verdict: {} at {}", flip.name, flip.position);
         }
-        Ok(())
+        Ok(flipped.verdict)
     }
 
     /// Publishes a document with one object.

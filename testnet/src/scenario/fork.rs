@@ -34,6 +34,8 @@ const EVIDENCE_TARGET_S: u64 = 10;
 /// How long the whole may take, with the restart of a hub in it.
 const MEET_DEADLINE: Duration = Duration::from_secs(60);
 
+/// Has one hub sign two different histories of its log (a fork), and checks that the others prove it, freeze that
+/// log, and let the hub back in with a new one.
 pub(crate) fn run(directory: &Path, hubs: usize) -> Result<()> {
     ensure!(hubs >= HUBS_MIN, "the fork scenario needs at least {HUBS_MIN} hubs");
 
@@ -43,6 +45,7 @@ pub(crate) fn run(directory: &Path, hubs: usize) -> Result<()> {
     let story = StepReporter::new();
     println!("A fork: Austria's hub runs twice with one key, in the two halves of a divided network of {hubs} hubs.");
 
+    // Cause the fork: two copies of one hub publish where they cannot see each other.
     let founded = founding::found_consortium(&story, &programs, &topology, None)?;
     story.run_step("Austria opens its log; then somebody copies its machine", || {
         open_log_and_clone_hub(&programs, &mut topology)
@@ -50,6 +53,8 @@ pub(crate) fn run(directory: &Path, hubs: usize) -> Result<()> {
     let mut network =
         story.run_step("Each half runs, with an Austria of its own", || start_halves(&programs, &topology))?;
     story.run_step("Both Austrias publish", || publish_twice(&story, &mut network, directory))?;
+
+    // Detect it, and recover from it.
     let evidence = story
         .run_step("Luxembourg connects the halves", || connect_halves(&story, &programs, &topology, &mut network))?;
     story.run_step("Anybody can verify the proof", || {
@@ -77,8 +82,7 @@ fn divide_network(topology: &mut Topology) -> Result<()> {
 /// Lets Austria open its log, then adds a copy of its machine, keys included, to the other half of the network.
 fn open_log_and_clone_hub(programs: &Programs, topology: &mut Topology) -> Result<()> {
     let alone = Topology { hubs: vec![topology.hubs[AUSTRIA].clone()], ..topology.clone() };
-    let mut network = Network::start(programs, &alone, DaemonLifetime::Story)?;
-    network.wait_until_connected()?;
+    let mut network = Network::start_connected(programs, &alone)?;
     network.stop_all()?;
 
     let austria = &topology.hubs[AUSTRIA];
@@ -150,14 +154,7 @@ fn connect_halves(
     network.restart(LUXEMBOURG)?;
 
     let common = wait_for_same_evidence(network)?;
-
-    // Measure from Luxembourg's first connection, the earliest time at which it could have both checkpoints.
-    let connected_at = find_log_time(&topology.hubs[LUXEMBOURG], &["peer connected"], restarted)?;
-    let mut slowest = Duration::ZERO;
-    for n in honest_hubs(network) {
-        let proven_at = find_log_time(&topology.hubs[n], &["signed two histories"], restarted)?;
-        slowest = slowest.max(Duration::try_from(proven_at.duration_since(connected_at)).unwrap_or_default());
-    }
+    let slowest = measure_slowest_proof(topology, network, restarted)?;
 
     let evidence = common.context("there is no honest hub")?;
     let leaves = evidence.first().and_then(|item| item.common).unwrap_or_default();
@@ -168,6 +165,18 @@ fn connect_halves(
         honest_hubs(network).count(),
     ));
     Ok(evidence)
+}
+
+/// Reads from the service logs how long the last honest hub took to have the proof.
+fn measure_slowest_proof(topology: &Topology, network: &Network<'_>, restarted: Timestamp) -> Result<Duration> {
+    // Measure from Luxembourg's first connection, the earliest time at which it could have both checkpoints.
+    let connected_at = find_log_time(&topology.hubs[LUXEMBOURG], &["peer connected"], restarted)?;
+    let mut slowest = Duration::ZERO;
+    for n in honest_hubs(network) {
+        let proven_at = find_log_time(&topology.hubs[n], &["signed two histories"], restarted)?;
+        slowest = slowest.max(Duration::try_from(proven_at.duration_since(connected_at)).unwrap_or_default());
+    }
+    Ok(slowest)
 }
 
 /// Waits until every honest hub has proof of the fork, and fails unless all have the same.

@@ -11,11 +11,11 @@ use anyhow::{Context, Result, ensure};
 
 use crate::founding;
 use crate::network::Network;
-use crate::process::{DaemonLifetime, Programs};
+use crate::process::Programs;
 use crate::story::StepReporter;
 use crate::topology::Topology;
 use publishing::{
-    ARRIVAL_DEADLINE, CSAF, Object, PUBLISHER, RECIPIENT, SAMPLES, SIGMA, STIX, Sample, YARA, publish,
+    ARRIVAL_DEADLINE, CSAF, Object, PUBLISHER, RECIPIENT, Report, SAMPLES, SIGMA, STIX, Sample, YARA, publish,
     wait_for_delivery,
 };
 
@@ -25,8 +25,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let story = StepReporter::new();
     println!("Every format at two hubs.");
     founding::found_consortium(&story, &programs, &topology, None)?;
-    let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
-    network.wait_until_connected()?;
+    let mut network = Network::start_connected(&programs, &topology)?;
 
     let uuids = story.run_step("One command publishes a sample of each format", || {
         share_samples(&story, &mut network, directory, &SAMPLES)
@@ -66,38 +65,41 @@ fn share_samples(
 
     let mut rows = Vec::new();
     for (sample, path) in samples.iter().zip(&files) {
-        let file = report.files.iter().find(|file| file.path == *path).context("a file is not in the report")?;
-        ensure!(
-            file.format.as_deref() == Some(sample.format),
-            "{} is {:?}: {:?}",
-            sample.name,
-            file.format,
-            file.error
-        );
-
-        let object = report.objects.iter().find(|object| file.objects.contains(&object.uuid)).context("no object")?;
-        let received = network.wait_for(RECIPIENT, sample.name, ARRIVAL_DEADLINE, |hub| hub.show(&object.uuid))?;
-        ensure!(
-            received.units.len() == object.released_unit_count() && received.units.len() > 1,
-            "{} is not as released",
-            sample.name
-        );
-        ensure!(
-            received.units.iter().all(|unit| !unit.tlp.contains("RED")),
-            "{} arrives with its TLP:RED part",
-            sample.name
-        );
-
-        let held: usize = object.hubs.first().map_or(0, |hub| hub.held.len());
-        rows.push(vec![
-            sample.name.to_owned(),
-            sample.format.to_owned(),
-            format!("{} units sent, {held} held back", received.units.len()),
-        ]);
+        let object = find_sample_object(&report, sample, path)?;
+        rows.push(check_sample_arrives(network, sample, object)?);
     }
 
     story.print_table(&rows);
     Ok(report.objects.into_iter().map(|object| object.uuid).collect())
+}
+
+/// Finds the object that the sample at `path` became, and checks that its format was recognised.
+fn find_sample_object<'r>(report: &'r Report, sample: &Sample, path: &Path) -> Result<&'r Object> {
+    let file = report.files.iter().find(|file| file.path == *path).context("a file is not in the report")?;
+    ensure!(file.format.as_deref() == Some(sample.format), "{} is {:?}: {:?}", sample.name, file.format, file.error);
+    report.objects.iter().find(|object| file.objects.contains(&object.uuid)).context("no object")
+}
+
+/// Checks that the recipient gets the released units of a sample and no TLP:RED one. Returns its row of the table.
+fn check_sample_arrives(network: &mut Network<'_>, sample: &Sample, object: &Object) -> Result<Vec<String>> {
+    let received = network.wait_for(RECIPIENT, sample.name, ARRIVAL_DEADLINE, |hub| hub.show(&object.uuid))?;
+    ensure!(
+        received.units.len() == object.released_unit_count() && received.units.len() > 1,
+        "{} is not as released",
+        sample.name
+    );
+    ensure!(
+        received.units.iter().all(|unit| !unit.tlp.contains("RED")),
+        "{} arrives with its TLP:RED part",
+        sample.name
+    );
+
+    let held: usize = object.hubs.first().map_or(0, |hub| hub.held.len());
+    Ok(vec![
+        sample.name.to_owned(),
+        sample.format.to_owned(),
+        format!("{} units sent, {held} held back", received.units.len()),
+    ])
 }
 
 fn check_opaque_file(network: &mut Network<'_>, directory: &Path) -> Result<()> {

@@ -12,7 +12,7 @@ use crate::consortium::Consortium;
 use crate::founding::{self, GroupPlan, TestPkiAdmin};
 use crate::hub::Hub;
 use crate::network::Network;
-use crate::process::{DaemonLifetime, Programs};
+use crate::process::Programs;
 use crate::story::StepReporter;
 use crate::topology::Topology;
 use crate::webhook::Webhook;
@@ -36,8 +36,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
 
     let group = GroupPlan { name: "demo", members: &["AT", "LU"] };
     let id = founding::found_consortium(&story, &programs, &founders, Some(group))?.consortium;
-    let mut network = Network::start(&programs, &founders, DaemonLifetime::Story)?;
-    network.wait_until_connected()?;
+    let mut network = Network::start_connected(&programs, &founders)?;
     story.run_step("Austria publishes", || publish_all(network.hub(AT), directory))?;
 
     // The last step restores this backup, which knows nothing of the new hubs.
@@ -46,11 +45,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
 
     story.run_step("The officers admit both hubs, with history", || {
         let office = TestPkiAdmin { programs: &programs, topology: &topology };
-        let into_group = ["--group=demo=AT,LU,PT", "--history-from=demo=2020-01-01"];
-        founding::admit_hub(&office, &topology.hubs[PT], &id, 2, &into_group)?;
-        let roster = founding::admit_hub(&office, &topology.hubs[FI], &id, 3, &["--history-from=2020-01-01"])?;
-        network.hubs().try_for_each(|hub| hub.import_roster(&roster))?;
-        network.stop_all()
+        admit_late_members(&office, &mut network, &id)
     })?;
 
     // Portugal watches the events' domains, to show that history triggers no notification.
@@ -59,30 +54,50 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let channel = "[[notify]]\nname = 'watch'\nsubscribe = ['watch']\nwatch = ['*.example.org']";
     topology.hubs[PT].append_config(&format!("{channel}\n{}", webhook.settings()))?;
     let mut consortium = Consortium::start_founded("history", id, &programs, &topology)?;
+    run_history_steps(&story, &mut consortium, &runtime, &mut webhook, directory)?;
 
-    story.run_step("TLP:GREEN arrives without a command", || {
-        check_received_history(&mut consortium, PT, GROUP_EVENTS + 1, &["group-only"])?;
-        check_received_history(&mut consortium, FI, GROUP_EVENTS + 1, &["everybody"])
-    })?;
-    story.run_step("The group's TLP:AMBER arrives after one approval", || {
-        check_amber_needs_approval(&story, &mut consortium)
-    })?;
-    story.run_step("Portugal is notified of a new event, but was not of history", || {
-        check_first_notification(consortium.hub(AT), &runtime, &mut webhook, directory)
-    })?;
-    story.run_step("A withdrawal reaches the new holders", || {
-        let uuid = fixture::uuid_of("group-0");
-        withdrawal::withdraw(consortium.hub(AT), &uuid, "personal-data", "names a person")?;
-        consortium.wait_for_withdrawal(&uuid)
-    })?;
     story.run_step("The auditor replays and lists the history", || {
         check_audit_lists_history(&programs, &mut consortium)
     })?;
     story.run_step("After a restore, a stricter version still withdraws the history", || {
         check_restriction_after_restore(&mut consortium, &backup, directory)
     })?;
-
     consortium.network.stop_all()
+}
+
+/// Admits Portugal with the group's history and Finland with the consortium's, then stops the founders.
+fn admit_late_members(office: &TestPkiAdmin<'_>, founders: &mut Network<'_>, consortium: &str) -> Result<()> {
+    let sites = &office.topology.hubs;
+    let into_group = ["--group=demo=AT,LU,PT", "--history-from=demo=2020-01-01"];
+    founding::admit_hub(office, &sites[PT], consortium, 2, &into_group)?;
+    let roster = founding::admit_hub(office, &sites[FI], consortium, 3, &["--history-from=2020-01-01"])?;
+    founders.hubs().try_for_each(|hub| hub.import_roster(&roster))?;
+    founders.stop_all()
+}
+
+/// Checks what the new hubs receive, what they are notified of, and that a withdrawal reaches them.
+fn run_history_steps(
+    story: &StepReporter,
+    consortium: &mut Consortium<'_>,
+    runtime: &Runtime,
+    webhook: &mut Webhook,
+    directory: &Path,
+) -> Result<()> {
+    story.run_step("TLP:GREEN arrives without a command", || {
+        check_received_history(consortium, PT, GROUP_EVENTS + 1, &["group-only"])?;
+        check_received_history(consortium, FI, GROUP_EVENTS + 1, &["everybody"])
+    })?;
+    story.run_step("The group's TLP:AMBER arrives after one approval", || {
+        check_amber_needs_approval(story, consortium)
+    })?;
+    story.run_step("Portugal is notified of a new event, but was not of history", || {
+        check_first_notification(consortium.hub(AT), runtime, webhook, directory)
+    })?;
+    story.run_step("A withdrawal reaches the new holders", || {
+        let uuid = fixture::uuid_of("group-0");
+        withdrawal::withdraw(consortium.hub(AT), &uuid, "personal-data", "names a person")?;
+        consortium.wait_for_withdrawal(&uuid)
+    })
 }
 
 fn check_amber_needs_approval(story: &StepReporter, consortium: &mut Consortium<'_>) -> Result<()> {
@@ -123,14 +138,7 @@ fn check_audit_lists_history(programs: &Programs, consortium: &mut Consortium<'_
 /// The backup has neither the approval nor the record that Portugal got the event.
 fn check_restriction_after_restore(consortium: &mut Consortium<'_>, backup: &Path, directory: &Path) -> Result<()> {
     let origin = consortium.hub(AT);
-    consortium.network.stop(AT)?;
-    std::fs::remove_dir_all(origin.site.directory.join("data/db"))?;
-    origin.restore(backup)?;
-    consortium.network.restart(AT)?;
-    consortium.network.wait_for(AT, "the end of its history", DEADLINE, |hub| {
-        let progress: Value = hub.run_json(&["history"])?;
-        Ok((progress["running"].as_bool() == Some(false)).then_some(()))
-    })?;
+    restore_origin(consortium, backup)?;
 
     let (uuid, mut event) = fixture::small("amber");
     event["Event"]["timestamp"] = json!("1790000100");
@@ -145,6 +153,19 @@ fn check_restriction_after_restore(consortium: &mut Consortium<'_>, backup: &Pat
         let withdrawals: Value = hub.run_json(&["withdrawals", &uuid])?;
         let is_withdrawn = withdrawals["received"][0]["class"] == "source-protection";
         Ok((is_withdrawn && hub.count_search_hits(value)? == 0).then_some(()))
+    })
+}
+
+/// Restores Austria from `backup`, and waits until it has finished sending history.
+fn restore_origin(consortium: &mut Consortium<'_>, backup: &Path) -> Result<()> {
+    let origin = consortium.hub(AT);
+    consortium.network.stop(AT)?;
+    std::fs::remove_dir_all(origin.site.directory.join("data/db"))?;
+    origin.restore(backup)?;
+    consortium.network.restart(AT)?;
+    consortium.network.wait_for(AT, "the end of its history", DEADLINE, |hub| {
+        let progress: Value = hub.run_json(&["history"])?;
+        Ok((progress["running"].as_bool() == Some(false)).then_some(()))
     })
 }
 

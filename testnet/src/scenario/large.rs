@@ -44,34 +44,51 @@ pub(crate) fn run(directory: &Path, attributes: usize) -> Result<()> {
     let end_clients =
         (Client::create_default_account(&network.hub(0))?, Client::create_default_account(&network.hub(HUBS - 1))?);
     let runtime = Runtime::new().context("cannot start the async runtime")?;
+    let ends = LineEnds { servers: &servers, clients: &end_clients, runtime: &runtime };
 
+    let is_unoptimised = programs.directory().ends_with(UNOPTIMISED_DIRECTORY);
     let mut code_mib = [0; HUBS];
     record_code_size(&network, &mut code_mib);
     for (count, event) in (1..).zip([LargeEventCase::Fetched, LargeEventCase::Whole, LargeEventCase::Redacted]) {
         story.run_step(&format!("{attributes} attributes, {}", event.name()), || {
-            let received = match event {
-                LargeEventCase::Fetched => {
-                    sync_between_misp_servers(&story, &mut network, &servers, event, attributes)?
-                }
-                LargeEventCase::Whole | LargeEventCase::Redacted => {
-                    runtime.block_on(push_and_pull(&story, &end_clients, event, attributes))?
-                }
-            };
-            story.print_text(&format!(
-                "{} attributes came out as they went in.",
-                event.check_response(attributes, &received)?
-            ));
+            ends.check_passage(&story, &mut network, event, attributes)?;
 
-            for n in 1..HUBS {
-                wait_for_events(&mut network, n, count)?;
-            }
+            // Memory is judged once the hubs in between have stored the event too.
+            (1..HUBS).try_for_each(|n| wait_for_events(&mut network, n, count))?;
             record_code_size(&network, &mut code_mib);
-            let is_unoptimised = programs.directory().ends_with(UNOPTIMISED_DIRECTORY);
             check_memory(&story, &network, code_mib, is_unoptimised)
         })?;
     }
 
     network.stop_all()
+}
+
+/// The ways into the first hub of the line and out of the last.
+struct LineEnds<'a> {
+    servers: &'a MockMispServers,
+    clients: &'a (Client, Client),
+    runtime: &'a Runtime,
+}
+
+impl LineEnds<'_> {
+    /// Sends an event in at one end, and checks what comes out at the other.
+    fn check_passage(
+        &self,
+        story: &StepReporter,
+        network: &mut Network<'_>,
+        event: LargeEventCase,
+        attributes: usize,
+    ) -> Result<()> {
+        let received = match event {
+            LargeEventCase::Fetched => sync_between_misp_servers(story, network, self.servers, event, attributes)?,
+            LargeEventCase::Whole | LargeEventCase::Redacted => {
+                self.runtime.block_on(push_and_pull(story, self.clients, event, attributes))?
+            }
+        };
+        let intact = event.check_response(attributes, &received)?;
+        story.print_text(&format!("{intact} attributes came out as they went in."));
+        Ok(())
+    }
 }
 
 /// Each hub is on a network of its own, and has an endpoint on that of the next.

@@ -12,7 +12,7 @@ use crate::founding::{self, TestPkiAdmin, keyholder_file};
 use crate::hub::Hub;
 use crate::network::Network;
 use crate::preload::ShiftedClock;
-use crate::process::{DaemonLifetime, Programs, run as run_program};
+use crate::process::{Programs, run as run_program};
 use crate::story::StepReporter;
 use crate::topology::{HubSite, Topology};
 
@@ -40,11 +40,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     );
 
     let founded = founding::found_consortium(&story, &programs, &topology, None)?;
-    let mut network = story.run_step("Start the hubs", || {
-        let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
-        network.wait_until_connected()?;
-        Ok(network)
-    })?;
+    let mut network = story.run_step("Start the hubs", || Network::start_connected(&programs, &topology))?;
 
     let office = TestPkiAdmin { programs: &programs, topology: &topology };
     let mut scenario = MembersScenario {
@@ -191,34 +187,9 @@ impl MembersScenario<'_, '_> {
         }
         let arguments: Vec<&str> = roster_arguments.iter().map(String::as_str).collect();
         self.issue_next_roster(&arguments)?;
+        self.wait_for_current_roster()?;
 
-        let version = self.version;
-        for n in 0..HUBS {
-            self.network.wait_for(n, "the roster with both", CARD_DEADLINE, |hub| {
-                let status = hub.run(&["--json", "status"], &[0])?;
-                let current = format!("\"roster_version\": {version}");
-                Ok(String::from_utf8_lossy(&status.stdout).contains(&current).then_some(()))
-            })?;
-        }
-
-        // A hub writes a copy for the coordinator ("office"), but not for the auditor ("court").
-        let copy = self.topology.root.join("contacts.copy");
-        let hub = self.network.hub(2);
-        run_program(hub.command(&["contacts", "copy", "--to", "office", "-o"]).arg(&copy), &[0])?;
-        let refused = run_program(hub.command(&["contacts", "copy", "--to", "court", "-o"]).arg(&copy), &[1])?;
-        let refusal = String::from_utf8_lossy(&refused.stderr).into_owned();
-        ensure!(refusal.contains("may not read contacts"), "another refusal: {refusal}");
-
-        // The coordinator's own key opens the copy.
-        let mut open = self.office.programs.command("cresset-pki");
-        open.args(["associate", "open"])
-            .arg(&copy)
-            .arg("--member")
-            .arg(keyholder_file(&self.member_directory("office")));
-        let opened = run_program(self.office.add_roster_arguments(&mut open, version, self.consortium), &[0])?;
-        let opened = String::from_utf8_lossy(&opened.stdout).into_owned();
-        ensure!(opened.contains(&canary_name(&self.topology.hubs[0], 3)), "the coordinator reads {opened}");
-
+        self.check_contacts_copy()?;
         story.print_text(
             "Officers approved both like a hub. A hub copies the contacts for the coordinator, and refuses to do so for the auditor: \
              its role does not say so.",
@@ -226,8 +197,53 @@ impl MembersScenario<'_, '_> {
         Ok(())
     }
 
+    /// Waits until every hub has the newest roster.
+    fn wait_for_current_roster(&mut self) -> Result<()> {
+        let version = self.version;
+        let current = format!("\"roster_version\": {version}");
+        for n in 0..HUBS {
+            self.network.wait_for(n, "the roster with both", CARD_DEADLINE, |hub| {
+                let status = hub.run(&["--json", "status"], &[0])?;
+                Ok(String::from_utf8_lossy(&status.stdout).contains(&current).then_some(()))
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Checks that a hub copies the contacts for the coordinator ("office"), but not for the auditor ("court").
+    fn check_contacts_copy(&self) -> Result<()> {
+        let copy = self.topology.root.join("contacts.copy");
+        let hub = self.network.hub(2);
+        run_program(hub.command(&["contacts", "copy", "--to", "office", "-o"]).arg(&copy), &[0])?;
+        let refused = run_program(hub.command(&["contacts", "copy", "--to", "court", "-o"]).arg(&copy), &[1])?;
+        let refusal = String::from_utf8_lossy(&refused.stderr);
+        ensure!(refusal.contains("may not read contacts"), "another refusal: {refusal}");
+
+        // The coordinator's own key opens the copy.
+        let mut open = self.office.programs.command("cresset-pki");
+        open.args(["associate", "open"]).arg(&copy);
+        open.arg("--member").arg(keyholder_file(&self.member_directory("office")));
+        let output = run_program(self.office.add_roster_arguments(&mut open, self.version, self.consortium), &[0])?;
+        let opened = String::from_utf8_lossy(&output.stdout);
+        ensure!(opened.contains(&canary_name(&self.topology.hubs[0], 3)), "the coordinator reads {opened}");
+        Ok(())
+    }
+
     /// Generates a member's keys, request and approvals. Returns the arguments that add it to the roster.
     fn prepare_admission(&self, name: &str, role: &str) -> Result<Vec<String>> {
+        let request = self.create_member_request(name, role)?;
+
+        let mut arguments = vec!["--request".to_owned(), request.display().to_string()];
+        for (n, officer) in self.topology.officers.iter().take(QUORUM).enumerate() {
+            let approval = self.member_directory(name).join(format!("approval-{n}.cbor"));
+            self.approve_request(officer, &request, &approval)?;
+            arguments.extend(["--approval".to_owned(), approval.display().to_string()]);
+        }
+        Ok(arguments)
+    }
+
+    /// Generates a member's keys, and returns the file with its request to join.
+    fn create_member_request(&self, name: &str, role: &str) -> Result<PathBuf> {
         let directory = self.member_directory(name);
         std::fs::create_dir(&directory)?;
         let config = format!("role = \"{name}\"\n\n[keystore]\nkind = \"file\"\ndirectory = \"keys\"\n");
@@ -246,23 +262,15 @@ impl MembersScenario<'_, '_> {
             .arg("--out")
             .arg(&request);
         run_program(&mut command, &[0])?;
+        Ok(request)
+    }
 
-        let mut arguments = vec!["--request".to_owned(), request.display().to_string()];
-        for (n, officer) in self.topology.officers.iter().take(QUORUM).enumerate() {
-            let approval = directory.join(format!("approval-{n}.cbor"));
-            let mut approve = self.office.programs.command("cresset-pki");
-            approve
-                .arg("approve")
-                .arg(&request)
-                .arg("--officer")
-                .arg(keyholder_file(officer))
-                .arg("--out")
-                .arg(&approval);
-            self.office
-                .run_as(officer, self.office.add_roster_arguments(&mut approve, self.version, self.consortium))?;
-            arguments.extend(["--approval".to_owned(), approval.display().to_string()]);
-        }
-        Ok(arguments)
+    /// Has an officer sign `request` into the file `approval`.
+    fn approve_request(&self, officer: &Path, request: &Path, approval: &Path) -> Result<()> {
+        let mut approve = self.office.programs.command("cresset-pki");
+        approve.arg("approve").arg(request).arg("--officer").arg(keyholder_file(officer)).arg("--out").arg(approval);
+        self.office.run_as(officer, self.office.add_roster_arguments(&mut approve, self.version, self.consortium))?;
+        Ok(())
     }
 
     fn check_removal_deletes_contacts(&mut self, story: &StepReporter) -> Result<()> {
@@ -290,25 +298,8 @@ impl MembersScenario<'_, '_> {
     fn check_audit_through_peer(&mut self, story: &StepReporter, clock: &ShiftedClock) -> Result<()> {
         let (uuid, file) = fixture::write_small(&self.topology.root, "event-for-the-auditor")?;
         self.network.hub(0).publish(&file, &[])?;
-
-        // A hub backs up the private openings of its log entries when a time slot ends.
-        let size = self.network.hub(0).status()?.size;
-        clock.skip_a_slot()?;
-        self.network.wait_for(0, "a backup of its openings", BACKUP_DEADLINE, |hub| {
-            Ok((hub.status()?.backed_up >= size).then_some(()))
-        })?;
-        // The removed hub receives no more leaves, so it would never converge.
-        self.network.stop(3)?;
-        self.network.wait_until_equal()?;
-
-        // The auditor decrypts that backup from the peer's bundle.
-        let peer_bundle = self.topology.root.join("kept");
-        let opened_bundle = self.topology.root.join("opened");
-        self.network.hub(1).export(&peer_bundle)?;
-        let mut open = self.office.programs.command("cresset-pki");
-        open.args(["associate", "openings", "--hub", &self.topology.hubs[0].country]).arg(&peer_bundle);
-        open.arg("--member").arg(keyholder_file(&self.member_directory("court"))).arg("--out").arg(&opened_bundle);
-        run_program(self.office.add_roster_arguments(&mut open, self.version, self.consortium), &[0])?;
+        self.wait_for_backup_at_peers(clock)?;
+        let opened_bundle = self.open_peer_bundle()?;
 
         let replay = audit::replay(self.office.programs, &[opened_bundle], self.consortium, None)?;
         ensure!(replay.code < FAULT_MIN, "the audit verdict is {}:{}", replay.verdict, replay.format_findings());
@@ -319,6 +310,32 @@ impl MembersScenario<'_, '_> {
             replay.format_findings()
         ));
         Ok(())
+    }
+
+    /// Ends the time slot, at which the first hub backs up the private openings of its log entries at its peers.
+    fn wait_for_backup_at_peers(&mut self, clock: &ShiftedClock) -> Result<()> {
+        let size = self.network.hub(0).status()?.size;
+        clock.skip_a_slot()?;
+        self.network.wait_for(0, "a backup of its openings", BACKUP_DEADLINE, |hub| {
+            Ok((hub.status()?.backed_up >= size).then_some(()))
+        })?;
+
+        // The removed hub receives no more leaves, so it would never converge.
+        self.network.stop(3)?;
+        self.network.wait_until_equal()
+    }
+
+    /// Has the auditor decrypt the first hub's backup from the second hub's bundle. Returns the resulting bundle.
+    fn open_peer_bundle(&self) -> Result<PathBuf> {
+        let peer_bundle = self.topology.root.join("kept");
+        let opened_bundle = self.topology.root.join("opened");
+        self.network.hub(1).export(&peer_bundle)?;
+
+        let mut open = self.office.programs.command("cresset-pki");
+        open.args(["associate", "openings", "--hub", &self.topology.hubs[0].country]).arg(&peer_bundle);
+        open.arg("--member").arg(keyholder_file(&self.member_directory("court"))).arg("--out").arg(&opened_bundle);
+        run_program(self.office.add_roster_arguments(&mut open, self.version, self.consortium), &[0])?;
+        Ok(opened_bundle)
     }
 }
 

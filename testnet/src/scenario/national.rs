@@ -21,7 +21,7 @@ use crate::fixture;
 use crate::founding;
 use crate::hub::Hub;
 use crate::network::Network;
-use crate::process::{DaemonLifetime, Programs};
+use crate::process::Programs;
 use crate::story::StepReporter;
 use crate::topology::Topology;
 use clients::{
@@ -65,11 +65,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     println!("The national side: MISP's own client reads a hub.");
 
     let founded = founding::found_consortium(&story, &programs, &topology, Some(GROUP))?;
-    let mut network = story.run_step("Start the hubs", || {
-        let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
-        network.wait_until_connected()?;
-        Ok(network)
-    })?;
+    let mut network = story.run_step("Start the hubs", || Network::start_connected(&programs, &topology))?;
 
     let group = founded.group.context("the group was not founded")?;
     let events = story
@@ -83,26 +79,30 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         }
         None => skip_check("PyMISP from PyPI", "pymisp")?,
     }
+    run_optional_clients(&story, &network, directory, &events)?;
+    network.stop_all()
+}
 
-    // The remaining clients are optional, so their absence does not count as a skipped check.
+/// Runs the clients whose absence does not count as a skipped check.
+fn run_optional_clients(story: &StepReporter, network: &Network<'_>, directory: &Path, events: &Events) -> Result<()> {
+    let luxembourg = network.hub(LUXEMBOURG);
     if let Some(python) = find_python(INTELMQ) {
         let client = PythonClientRunner { python, hub: luxembourg, directory };
-        story.run_step("IntelMQ collects events", || intelmq::check_collector(&story, &client, &events))?;
+        story.run_step("IntelMQ collects events", || intelmq::check_collector(story, &client, events))?;
         story.run_step("IntelMQ sends events, and collects them at Austria's hub", || {
-            intelmq::check_exchange(&story, &client, &network.hub(AUSTRIA))
+            intelmq::check_exchange(story, &client, &network.hub(AUSTRIA))
         })?;
     }
     if let Some(python) = find_python(STIX) {
         let client = PythonClientRunner { python, hub: luxembourg, directory };
-        story.run_step("Programs of OASIS read STIX bundles", || stix::check_stix_bundles(&story, &client, &events))?;
+        story.run_step("Programs of OASIS read STIX bundles", || stix::check_stix_bundles(story, &client, events))?;
     }
     if let Some(python) = find_python(SCHEMATHESIS) {
         story.run_step("Schemathesis tests the API against its OpenAPI description", || {
-            schemathesis::run_schemathesis(&story, &python, &luxembourg, directory)
+            schemathesis::run_schemathesis(story, &python, &luxembourg, directory)
         })?;
     }
-
-    network.stop_all()
+    Ok(())
 }
 
 fn run_pymisp_steps(

@@ -12,7 +12,7 @@ use crate::fixture;
 use crate::founding::{self, TestPkiAdmin, roster_file};
 use crate::hub::PublishOutcome;
 use crate::network::Network;
-use crate::process::{DaemonLifetime, Programs, run as run_program};
+use crate::process::{Programs, run as run_program};
 use crate::story::StepReporter;
 use crate::topology::Topology;
 
@@ -55,34 +55,13 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     println!("Policy: officers and a hub change what may leave, while the hubs run.");
 
     let founded = founding::found_consortium(&story, &programs, &topology, None)?;
-    let mut network = story.run_step("Start the hubs", || {
-        let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
-        network.wait_until_connected()?;
-        Ok(network)
-    })?;
+    let mut network = story.run_step("Start the hubs", || Network::start_connected(&programs, &topology))?;
 
     let mut scenario = PolicyScenario { programs: &programs, topology: &topology, network: &mut network, events: 0 };
     story
         .run_step("The consortium agrees on a policy", || scenario.check_agreed_policy(&story, &founded.consortium))?;
     story.run_step("Austria adopts a national policy, and takes it back", || scenario.check_national_policy(&story))?;
-
-    story.run_step("The audit", || {
-        let bundle = directory.join("bundle-at");
-        scenario.network.wait_until_equal()?;
-        scenario.network.hub(AUSTRIA).export(&bundle)?;
-        let replay = audit::replay(&programs, &[bundle], &founded.consortium, None)?;
-        ensure!(
-            replay.code < FAULT_MIN && replay.format_findings().is_empty(),
-            "{}:{}",
-            replay.verdict,
-            replay.format_findings()
-        );
-        story.print_text(&format!(
-            "{}: every decision comes out as logged, under the policy of its time.",
-            replay.verdict
-        ));
-        Ok(())
-    })?;
+    story.run_step("The audit", || scenario.check_audit(&story, directory, &founded.consortium))?;
 
     let mut scenario =
         PolicyScenario { programs: &programs, topology: &topology, network: &mut network, events: AFTER_THE_AUDIT };
@@ -100,6 +79,22 @@ struct PolicyScenario<'t, 'a> {
 }
 
 impl PolicyScenario<'_, '_> {
+    /// Checks that the auditor finds no fault in Austria's decisions.
+    fn check_audit(&mut self, story: &StepReporter, directory: &Path, consortium: &str) -> Result<()> {
+        let bundle = directory.join("bundle-at");
+        self.network.wait_until_equal()?;
+        self.network.hub(AUSTRIA).export(&bundle)?;
+
+        let replay = audit::replay(self.programs, &[bundle], consortium, None)?;
+        let findings = replay.format_findings();
+        ensure!(replay.code < FAULT_MIN && findings.is_empty(), "{}:{}", replay.verdict, findings);
+        story.print_text(&format!(
+            "{}: every decision comes out as logged, under the policy of its time.",
+            replay.verdict
+        ));
+        Ok(())
+    }
+
     /// Puts a policy that excludes Estonia into the roster, and checks that Austria releases nothing until it has
     /// that policy.
     fn check_agreed_policy(&mut self, story: &StepReporter, consortium: &str) -> Result<()> {
@@ -107,20 +102,7 @@ impl PolicyScenario<'_, '_> {
             self.publish_and_list_recipients()? == ["EE", "FR", "LU"],
             "before any agreement a GREEN event goes to everybody"
         );
-
-        // The officers bundle the policy, and sign a roster that names the bundle.
-        let policies = self.write_file("agreement.cedar", AGREED)?;
-        let bundle = self.topology.root.join("agreement.cbor");
-        let mut make = self.programs.command("cresset-pki");
-        make.args(["policy", "bundle", "--version", "1"]).arg(&policies).arg("--out").arg(&bundle);
-        run_program(&mut make, &[0])?;
-
-        let office = TestPkiAdmin { programs: self.programs, topology: self.topology };
-        let body = self.topology.root.join("roster-2.body.cbor");
-        let mut next = self.programs.command("cresset-pki");
-        next.args(["roster", "next", "--policy"]).arg(&bundle).arg("--out").arg(&body);
-        run_program(office.add_roster_arguments(&mut next, 1, consortium), &[0])?;
-        office.sign_and_assemble(&body, 2, consortium)?;
+        let bundle = self.sign_agreed_policy(consortium)?;
 
         // Austria gets the roster, but not the bundle.
         self.network.hub(AUSTRIA).import_roster(&roster_file(self.topology, 2))?;
@@ -135,6 +117,23 @@ impl PolicyScenario<'_, '_> {
             "Nothing is released without the policy bundle that the new roster names. One hub imported it, and the others fetched it.",
         );
         Ok(())
+    }
+
+    /// Has the officers bundle the policy, and sign roster version 2, which names it. Returns the bundle's file.
+    fn sign_agreed_policy(&self, consortium: &str) -> Result<PathBuf> {
+        let policies = self.write_file("agreement.cedar", AGREED)?;
+        let bundle = self.topology.root.join("agreement.cbor");
+        let mut make = self.programs.command("cresset-pki");
+        make.args(["policy", "bundle", "--version", "1"]).arg(&policies).arg("--out").arg(&bundle);
+        run_program(&mut make, &[0])?;
+
+        let office = TestPkiAdmin { programs: self.programs, topology: self.topology };
+        let body = self.topology.root.join("roster-2.body.cbor");
+        let mut next = self.programs.command("cresset-pki");
+        next.args(["roster", "next", "--policy"]).arg(&bundle).arg("--out").arg(&body);
+        run_program(office.add_roster_arguments(&mut next, 1, consortium), &[0])?;
+        office.sign_and_assemble(&body, 2, consortium)?;
+        Ok(bundle)
     }
 
     fn check_national_policy(&mut self, story: &StepReporter) -> Result<()> {
@@ -167,30 +166,20 @@ impl PolicyScenario<'_, '_> {
 
         // A publish accepted before the log is recovered is first evaluated under the old policy.
         let (early, file) = self.write_next_event()?;
-        let was_accepted = matches!(
-            self.network.hub(AUSTRIA).try_publish(&file, &["--lane", "urgent"])?,
-            PublishOutcome::Acknowledged(_)
-        );
+        let outcome = self.network.hub(AUSTRIA).try_publish(&file, &["--lane", "urgent"])?;
+        let was_accepted = matches!(outcome, PublishOutcome::Acknowledged(_));
 
         // The recovered log names the lost policy, so from then on the hub must refuse.
-        let (late, file) = self.write_next_event()?;
-        self.network.wait_for(AUSTRIA, "a refusal for lack of the national policy", DEADLINE, |hub| {
-            let outcome = hub.try_publish(&file, &["--lane", "urgent"])?;
-            Ok(matches!(outcome, PublishOutcome::Refused).then_some(()))
-        })?;
+        let late = self.publish_until_refused()?;
 
+        // Once the policy is adopted again, France gets events and Luxembourg does not.
         self.network.wait_until_connected()?;
         self.run_policy_command("adopt", Some(&national), &[0])?;
         self.wait_for_release_to(&["FR"])?;
         if was_accepted {
             self.network.wait_for(FRANCE, "what was taken early", DEADLINE, |hub| Ok(hub.show(&early)?.map(drop)))?;
         }
-
-        self.network.wait_until_equal()?;
-        for uuid in [early, late] {
-            let copy = self.network.hub(LUXEMBOURG).show(&uuid)?;
-            ensure!(copy.is_none(), "Luxembourg has what the national policy holds");
-        }
+        self.check_withheld_from_luxembourg(&[early, late])?;
 
         story.print_text(
             "The recovered log names a policy whose text is lost, so nothing is released until it is adopted again.",
@@ -200,6 +189,26 @@ impl PolicyScenario<'_, '_> {
         } else {
             "No event was accepted during recovery."
         });
+        Ok(())
+    }
+
+    /// Publishes a new event again and again until Austria refuses it, and returns its UUID.
+    fn publish_until_refused(&mut self) -> Result<String> {
+        let (uuid, file) = self.write_next_event()?;
+        self.network.wait_for(AUSTRIA, "a refusal for lack of the national policy", DEADLINE, |hub| {
+            let outcome = hub.try_publish(&file, &["--lane", "urgent"])?;
+            Ok(matches!(outcome, PublishOutcome::Refused).then_some(()))
+        })?;
+        Ok(uuid)
+    }
+
+    /// Checks that Luxembourg has none of these events once everything is delivered.
+    fn check_withheld_from_luxembourg(&mut self, uuids: &[String]) -> Result<()> {
+        self.network.wait_until_equal()?;
+        for uuid in uuids {
+            let copy = self.network.hub(LUXEMBOURG).show(uuid)?;
+            ensure!(copy.is_none(), "Luxembourg has what the national policy holds");
+        }
         Ok(())
     }
 

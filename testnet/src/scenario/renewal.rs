@@ -63,13 +63,10 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
 
     let founded = founding::found_consortium(&story, &programs, &topology, None)?;
     let mut scenario = RenewalScenario::open(&programs, &topology, &founded)?;
-    let mut network = story.run_step("Start the hubs", || {
-        let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
-        network.wait_until_connected()?;
-        Ok(network)
-    })?;
+    let mut network = story.run_step("Start the hubs", || Network::start_connected(&programs, &topology))?;
     let runtime = tokio::runtime::Runtime::new().context("cannot start the async runtime")?;
 
+    // Clients publish throughout these three steps, and record what the hub acknowledged.
     let mut observations = story.run_step("Austria publishes, and its keys change", || {
         scenario.rotate_all_keys(&story, &mut network, &runtime)
     })?;
@@ -77,11 +74,8 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         scenario.move_to_another_token(&story, &mut network, &runtime)
     })?;
     observations.merge(during_move);
-
     let during_outage = story.run_step("The issuing CA is away for 8 days, and certificates are due", || {
-        let clients = Clients::start(runtime.handle(), &topology.hubs[AUSTRIA], "away", Box::new(|| 0));
-        scenario.check_ca_outage(&mut network, &clock, &clients)?;
-        check_uninterrupted(&story, clients.stop(runtime.handle())?)
+        scenario.publish_through_ca_outage(&story, &mut network, &runtime, &clock)
     })?;
     observations.merge(during_outage);
 
@@ -215,6 +209,19 @@ impl<'a> RenewalScenario<'a> {
         (0..HUBS).try_for_each(|n| wait_for_log_count(network, n, NEW_CERTIFICATE, known[n] + 1))?;
         wait_for_more_objects(clients)
     }
+
+    /// Takes the issuing CA away while clients publish, and checks that they do not notice.
+    fn publish_through_ca_outage(
+        &mut self,
+        story: &StepReporter,
+        network: &mut Network<'_>,
+        runtime: &tokio::runtime::Runtime,
+        clock: &ShiftedClock,
+    ) -> Result<ClientObservations> {
+        let clients = Clients::start(runtime.handle(), &self.topology.hubs[AUSTRIA], "away", Box::new(|| 0));
+        self.check_ca_outage(network, clock, &clients)?;
+        check_uninterrupted(story, clients.stop(runtime.handle())?)
+    }
 }
 
 fn configure_desk(site: &HubSite, port: u16) -> Result<()> {
@@ -266,25 +273,28 @@ pub(super) fn check_nothing_lost(
 ) -> Result<()> {
     network.wait_until_equal()?;
     for hub in network.hubs() {
-        let held: BTreeSet<String> = hub.leaves("AT")?.into_iter().map(|leaf| leaf.leaf_hash).collect();
-        for promise in &observations.promises {
-            let hashes = promise.leaves.iter().filter_map(|leaf| leaf.hash.as_ref());
-            let lost = hashes.filter(|hash| !held.contains(*hash)).count();
-            ensure!(lost == 0, "{} lacks {lost} leaves of an acknowledged object", hub.site.name);
-        }
-        // From before, during and after the changes.
-        for promise in observations.promises.iter().step_by(observations.promises.len() / SEARCHES + 1) {
-            ensure!(
-                hub.count_search_hits(&promise.value)? > 0,
-                "{} does not find an acknowledged object",
-                hub.site.name
-            );
-        }
+        check_hub_has_everything(hub, observations)?;
     }
     story.print_text(&format!(
         "Every leaf of all {} objects is in all {HUBS} copies of the log.",
         observations.promises.len()
     ));
+    Ok(())
+}
+
+/// Checks that a hub has every acknowledged leaf, and finds a sample of the objects.
+fn check_hub_has_everything(hub: Hub<'_>, observations: &ClientObservations) -> Result<()> {
+    let held: BTreeSet<String> = hub.leaves("AT")?.into_iter().map(|leaf| leaf.leaf_hash).collect();
+    for promise in &observations.promises {
+        let hashes = promise.leaves.iter().filter_map(|leaf| leaf.hash.as_ref());
+        let lost = hashes.filter(|hash| !held.contains(*hash)).count();
+        ensure!(lost == 0, "{} lacks {lost} leaves of an acknowledged object", hub.site.name);
+    }
+
+    // From before, during and after the changes.
+    for promise in observations.promises.iter().step_by(observations.promises.len() / SEARCHES + 1) {
+        ensure!(hub.count_search_hits(&promise.value)? > 0, "{} does not find an acknowledged object", hub.site.name);
+    }
     Ok(())
 }
 

@@ -15,7 +15,7 @@ use crate::founding;
 use crate::hub::Hub;
 use crate::misp::{MockMispServer, MockMispServers};
 use crate::network::Network;
-use crate::process::{DaemonLifetime, Programs};
+use crate::process::Programs;
 use crate::story::StepReporter;
 use crate::topology::Topology;
 use clients::{ARRIVAL_DEADLINE, merge_fields};
@@ -39,53 +39,70 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
 
     founding::found_consortium(&story, &programs, &topology, None)?;
     let countries: Vec<String> = topology.hubs.iter().map(|site| site.country.clone()).collect();
-    let servers = story.run_step("Start the MISP servers", || {
-        let servers = MockMispServers::start(directory, &countries)?;
-        topology.hubs.iter().zip(&servers.all).try_for_each(|(site, misp)| misp.add_to_hub_config(site, "1s"))?;
-        Ok(servers)
-    })?;
-    let mut network = story.run_step("Start the hubs", || {
-        let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
-        network.wait_until_connected()?;
-        Ok(network)
-    })?;
+    let servers = story.run_step("Start the MISP servers", || start_misp_servers(directory, &topology, &countries))?;
+    let mut network = story.run_step("Start the hubs", || Network::start_connected(&programs, &topology))?;
 
+    run_unlinked_steps(&story, &network, &servers)?;
+    run_linked_steps(&story, &mut network, &servers, &countries, directory)?;
+    story.run_step("A MISP pushes to one hub, another pulls from the next, and follows each later version", || {
+        clients::check_push_and_pull(directory, &network.hub(0), &network.hub(1))
+    })?;
+    network.stop_all()
+}
+
+/// Starts a MISP server for each hub, and has the hub poll it every second.
+fn start_misp_servers(directory: &Path, topology: &Topology, countries: &[String]) -> Result<MockMispServers> {
+    let servers = MockMispServers::start(directory, countries)?;
+    for (site, misp) in topology.hubs.iter().zip(&servers.all) {
+        misp.add_to_hub_config(site, "1s")?;
+    }
+    Ok(servers)
+}
+
+/// Runs the steps in which the hubs are the only way from one server to another.
+fn run_unlinked_steps(story: &StepReporter, network: &Network<'_>, servers: &MockMispServers) -> Result<()> {
     story.run_step("One event crosses from MISP to MISP through the hubs alone", || {
         let (uuid, event) = build_event("AT", "first");
         servers.all[0].publish(event)?;
         network.hub(0).run(&["misp", "test", "national"], &[0])?;
         servers.all.iter().try_for_each(|misp| wait_for_event(misp, &uuid))
     })?;
-    story.run_step("What becomes TLP:RED, or is deleted, leaves the other MISPs", || {
-        check_attributes_disappear(&servers)
-    })?;
+    story
+        .run_step("What becomes TLP:RED, or is deleted, leaves the other MISPs", || check_attributes_disappear(servers))
+}
 
-    // From here on an event can take two ways, through the hubs and round the ring, so it could loop.
+/// Links the MISP servers in a ring, and checks that everything still arrives once.
+///
+/// An event can then take two ways, through the hubs and round the ring, so it could loop.
+fn run_linked_steps(
+    story: &StepReporter,
+    network: &mut Network<'_>,
+    servers: &MockMispServers,
+    countries: &[String],
+    directory: &Path,
+) -> Result<()> {
     story.run_step("Link the MISPs in a ring, and publish everywhere", || {
-        check_ring_delivery(&countries, &network, &servers)
+        check_ring_delivery(countries, network, servers)
     })?;
-    story.run_step("A next version replaces the one before everywhere", || check_next_version(&servers))?;
+    story.run_step("A next version replaces the one before everywhere", || check_next_version(servers))?;
     let addressed = story.run_step("Austria sends an event under TLP:AMBER+STRICT to Luxembourg alone", || {
-        send_addressed_event(&network, &servers, directory)
+        send_addressed_event(network, servers, directory)
     })?;
 
-    story.run_step("Silence", || check_no_duplicates(&story, &network, &servers))?;
+    // A loop would show as traffic that never ends, or as a second copy.
+    story.run_step("Silence", || check_no_duplicates(story, network, servers))?;
     story.run_step("Austria's hub restarts without sending anything twice", || {
         network.stop(0)?;
         network.restart(0)?;
         network.wait_until_connected()?;
-        check_no_duplicates(&story, &network, &servers)
+        check_no_duplicates(story, network, servers)
     })?;
 
+    // Only now that all traffic has ended does the absence of an event prove something.
     story.run_step("Events restricted to one organisation stayed there", || {
-        check_restricted_events(&countries, &servers, &addressed)
+        check_restricted_events(countries, servers, &addressed)
     })?;
-    story.run_step("A sighting from Luxembourg arrives everywhere once", || check_sighting(&network, &servers))?;
-    story.run_step("A MISP pushes to one hub, another pulls from the next, and follows each later version", || {
-        clients::check_push_and_pull(directory, &network.hub(0), &network.hub(1))
-    })?;
-
-    network.stop_all()
+    story.run_step("A sighting from Luxembourg arrives everywhere once", || check_sighting(network, servers))
 }
 
 /// Makes one attribute TLP:RED and deletes the other, then checks that both disappear from the other servers.
@@ -102,11 +119,7 @@ fn check_attributes_disappear(servers: &MockMispServers) -> Result<()> {
 
     // The second attribute must be everywhere before its removal can prove anything.
     publish_version("1790000100", [&first, &second])?;
-    for misp in &servers.all[1..] {
-        eventually("the second attribute", ARRIVAL_DEADLINE, || {
-            Ok(misp.event(&uuid).filter(|event| event.to_string().contains("second.example.org")).map(drop))
-        })?;
-    }
+    wait_for_second_attribute(servers, &uuid)?;
 
     let red = merge_fields(second.clone(), json!({ "Tag": [{ "name": "tlp:red" }] }));
     publish_version("1790000200", [&first, &red])?;
@@ -115,6 +128,15 @@ fn check_attributes_disappear(servers: &MockMispServers) -> Result<()> {
     let deleted = merge_fields(first.clone(), json!({ "deleted": true, "timestamp": "1790000300" }));
     publish_version("1790000300", [&deleted, &red])?;
     wait_for_deletion(servers, &uuid, &first)
+}
+
+/// Waits until every other server's copy of the event has the second attribute.
+fn wait_for_second_attribute(servers: &MockMispServers, uuid: &str) -> Result<()> {
+    let has_attribute = |event: &Value| event.to_string().contains("second.example.org");
+    for misp in &servers.all[1..] {
+        eventually("the second attribute", ARRIVAL_DEADLINE, || Ok(misp.event(uuid).filter(has_attribute)))?;
+    }
+    Ok(())
 }
 
 /// Waits until all servers but the first mark `attribute` as deleted, and have its value nowhere in the event.
@@ -306,15 +328,20 @@ fn check_no_duplicates(story: &StepReporter, network: &Network<'_>, servers: &Mo
         let expected = total + 1 + usize::from(n < 2);
         ensure!(misp.len() == expected, "{} events at {}, not {expected}", misp.len(), misp.url);
     }
+    check_sample_is_stored_once(network)?;
 
+    story.print_text(&format!(
+        "{total} events at each of {HUBS} MISPs and hubs, each published by one hub, and {QUIET_ROUNDS} rounds of every hub without a change."
+    ));
+    Ok(())
+}
+
+/// Checks that each hub finds the value of one event exactly once.
+fn check_sample_is_stored_once(network: &Network<'_>) -> Result<()> {
     let (_, sample) = build_event("AT", "0");
     let value = sample["Event"]["Attribute"][0]["value"].as_str().unwrap_or_default();
     for hub in network.hubs() {
         ensure!(hub.count_search_hits(value)? == 1, "{} has an event twice, or not at all", hub.site.name);
     }
-
-    story.print_text(&format!(
-        "{total} events at each of {HUBS} MISPs and hubs, each published by one hub, and {QUIET_ROUNDS} rounds of every hub without a change."
-    ));
     Ok(())
 }

@@ -12,7 +12,7 @@ use super::renewal;
 use crate::eventually::eventually;
 use crate::founding;
 use crate::network::Network;
-use crate::process::{DaemonLifetime, Programs, run as run_program};
+use crate::process::{Programs, run as run_program};
 use crate::story::StepReporter;
 use crate::topology::{HubSite, Topology};
 use crate::torture::clients::{ClientObservations, Clients};
@@ -59,25 +59,27 @@ pub(crate) fn run(directory: &Path, rounds: usize) -> Result<()> {
 
     let founded = founding::found_consortium(&story, &programs, &topology, None)?;
     let token = FailingToken::install(&topology.hubs[AUSTRIA], &programs)?;
-    let mut network = story.run_step("Start the hubs", || {
-        let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
-        network.wait_until_connected()?;
-        Ok(network)
-    })?;
+    let mut network = story.run_step("Start the hubs", || Network::start_connected(&programs, &topology))?;
 
     let title = format!("Austria publishes, and its token fails {} times", rounds * FAULTS.len());
     let observations = story.run_step(&title, || publish_through_faults(&story, &mut network, &token, rounds))?;
 
     story.run_step("Nothing is lost", || renewal::check_nothing_lost(&story, &mut network, &observations))?;
     story.run_step("Nothing wrong has left the hub", || {
-        for hub in network.hubs() {
-            let log = std::fs::read_to_string(hub.site.log_file())?;
-            ensure!(!log.contains(ACCUSATION), "{} was sent something that does not verify", hub.site.name);
-        }
+        check_nobody_is_accused(&network)?;
         renewal::check_audit(&story, &programs, directory, &founded, &mut network)
     })?;
 
     network.stop_all()
+}
+
+/// Checks that no hub has logged a breach of the protocol.
+fn check_nobody_is_accused(network: &Network<'_>) -> Result<()> {
+    for hub in network.hubs() {
+        let log = std::fs::read_to_string(hub.site.log_file())?;
+        ensure!(!log.contains(ACCUSATION), "{} was sent something that does not verify", hub.site.name);
+    }
+    Ok(())
 }
 
 /// Injects each fault `rounds` times while clients publish, and checks that none of their calls is refused or unanswered.
@@ -91,6 +93,17 @@ fn publish_through_faults(
     let clients = Clients::start(runtime.handle(), network.hub(AUSTRIA).site, "faults", Box::new(|| 0));
     clients.wait_until("the first objects", PATIENCE, |observations| observations.promises.len() >= OBJECTS_BESIDE)?;
 
+    let rows = inject_all_faults(network, token, rounds)?;
+    wait_for_later_objects(&clients)?;
+    let observations = clients.stop(runtime.handle())?;
+
+    story.print_table(&rows);
+    check_uninterrupted(story, &observations)?;
+    Ok(observations)
+}
+
+/// Injects each fault `rounds` times, and returns a table of the times to recover.
+fn inject_all_faults(network: &mut Network<'_>, token: &FailingToken, rounds: usize) -> Result<Vec<Vec<String>>> {
     let mut rows = vec![["fault", "lasted", "signs again after"].map(str::to_owned).to_vec()];
     for _ in 0..rounds {
         for fault in &FAULTS {
@@ -102,11 +115,11 @@ fn publish_through_faults(
             ]);
         }
     }
+    Ok(rows)
+}
 
-    wait_for_later_objects(&clients)?;
-    let observations = clients.stop(runtime.handle())?;
-
-    story.print_table(&rows);
+/// Prints what the clients saw, and checks that every call was acknowledged.
+fn check_uninterrupted(story: &StepReporter, observations: &ClientObservations) -> Result<()> {
     story.print_text(&format!(
         "Meanwhile {} objects were acknowledged, {} refused, and {} calls stayed without an answer.",
         observations.promises.len(),
@@ -115,7 +128,7 @@ fn publish_through_faults(
     ));
     let is_uninterrupted = observations.refused == 0 && observations.unanswered == 0;
     ensure!(is_uninterrupted, "publishing was interrupted: {:?}", observations.refusal);
-    Ok(observations)
+    Ok(())
 }
 
 /// Waits until the hub has acknowledged [`OBJECTS_BESIDE`] more objects than now.
@@ -162,22 +175,7 @@ impl FailingToken {
     /// Injects a failure, and returns the time from its end until the hub signs again.
     fn inject_fault(&self, fault: &InjectedTokenFault, network: &mut Network<'_>) -> Result<Duration> {
         let peers = network.hub(AUSTRIA).status()?.peers;
-        let began = Instant::now();
-
-        // Rename atomically, so that the shim never reads a partial keyword.
-        let draft = self.fault_file.with_extension("draft");
-        std::fs::write(&draft, fault.keyword)?;
-        std::fs::rename(&draft, &self.fault_file)?;
-
-        // The shim deletes the file of an instantaneous fault; any other fault lasts until the file is deleted
-        // below.
-        if fault.duration.is_zero() {
-            eventually("the fault to happen", PATIENCE, || Ok((!self.fault_file.exists()).then_some(())))?;
-        } else {
-            eventually("the fault to pass", fault.duration + PATIENCE, || {
-                Ok((began.elapsed() >= fault.duration).then_some(()))
-            })?;
-        }
+        self.start_fault_and_wait(fault)?;
 
         // The hub must keep answering, and keep its connections, while its token fails.
         let status = network.hub(AUSTRIA).status().context("the hub does not answer meanwhile")?;
@@ -193,5 +191,24 @@ impl FailingToken {
             Ok((hub.status()?.signed_size > status.signed_size).then_some(()))
         })?;
         Ok(ended.elapsed())
+    }
+
+    /// Writes the file that makes the token fail, and waits until the fault has happened or has lasted its time.
+    fn start_fault_and_wait(&self, fault: &InjectedTokenFault) -> Result<()> {
+        let began = Instant::now();
+
+        // Rename atomically, so that the shim never reads a partial keyword.
+        let draft = self.fault_file.with_extension("draft");
+        std::fs::write(&draft, fault.keyword)?;
+        std::fs::rename(&draft, &self.fault_file)?;
+
+        // The shim deletes the file of an instantaneous fault; any other lasts until the caller deletes it.
+        if fault.duration.is_zero() {
+            eventually("the fault to happen", PATIENCE, || Ok((!self.fault_file.exists()).then_some(())))
+        } else {
+            eventually("the fault to pass", fault.duration + PATIENCE, || {
+                Ok((began.elapsed() >= fault.duration).then_some(()))
+            })
+        }
     }
 }

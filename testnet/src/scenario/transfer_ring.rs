@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use crate::consortium::{self, BRIDGE, Consortium, DEADLINE, MEMBER};
 use crate::eventually::eventually;
+use crate::hub::Hub;
 use crate::process::Programs;
 use crate::story::StepReporter;
 use crate::{fixture, withdrawal};
@@ -32,21 +33,25 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         SIDES.into_iter().zip(&topologies).map(start).collect::<Result<Vec<_>>>()
     })?;
     story.run_step("Each lists the others, and sends to both", || connect(&mut sides))?;
+    run_steps(&story, &mut sides, directory)?;
 
+    sides.iter_mut().try_for_each(|side| side.network.stop_all())
+}
+
+/// Publishes an event on each side and withdraws the first, checking for loops after both.
+fn run_steps(story: &StepReporter, sides: &mut [Consortium<'_>], directory: &Path) -> Result<()> {
     let uuids = story.run_step("Each publishes an event", || {
-        let uuids = publish_on_each_side(&mut sides, directory)?;
-        check_no_loop(&story, &sides, &uuids, None)?;
+        let uuids = publish_on_each_side(sides, directory)?;
+        check_no_loop(story, sides, &uuids, None)?;
         Ok(uuids)
     })?;
     story.run_step("The west withdraws its event", || {
         withdrawal::withdraw(sides[0].hub(MEMBER), &uuids[0], "error", "a false positive")?;
-        for side in &mut sides {
+        for side in sides.iter_mut() {
             side.wait_for_withdrawal(&uuids[0])?;
         }
-        check_no_loop(&story, &sides, &uuids[1..], Some(sides[0].name))
-    })?;
-
-    sides.iter_mut().try_for_each(|side| side.network.stop_all())
+        check_no_loop(story, sides, &uuids[1..], Some(sides[0].name))
+    })
 }
 
 /// Publishes one event in each consortium, waits until all have all of them, and returns their UUIDs.
@@ -92,18 +97,8 @@ fn check_no_loop(
     std::thread::sleep(SILENCE);
     ensure!(check_links(sides, withdrawing_side)? == last_files, "the bridges go on writing files");
 
-    let mut expected = uuids.to_vec();
-    expected.sort();
     for hub in sides.iter().flat_map(|side| side.network.hubs()) {
-        let mut listed = Vec::from_iter(hub.list()?.into_iter().map(|object| object.uuid));
-        listed.sort();
-        ensure!(listed == expected, "{} lists {listed:?}, and not {expected:?}", hub.site.name);
-
-        for uuid in uuids {
-            let value = hub.show(uuid)?.map(|shown| shown.native["Event"]["Attribute"][0]["value"].clone());
-            let copies = hub.count_search_hits(value.as_ref().and_then(Value::as_str).unwrap_or(uuid))?;
-            ensure!(copies == 1, "{} finds {copies} copies of {uuid}", hub.site.name);
-        }
+        check_one_copy_of_each(hub, uuids)?;
     }
 
     story.print_text(&format!(
@@ -112,6 +107,22 @@ fn check_no_loop(
         SILENCE.as_secs(),
         uuids.len()
     ));
+    Ok(())
+}
+
+/// Checks that a hub lists exactly these events, and finds the value of each once.
+fn check_one_copy_of_each(hub: Hub<'_>, uuids: &[String]) -> Result<()> {
+    let mut expected = uuids.to_vec();
+    expected.sort();
+    let mut listed = Vec::from_iter(hub.list()?.into_iter().map(|object| object.uuid));
+    listed.sort();
+    ensure!(listed == expected, "{} lists {listed:?}, and not {expected:?}", hub.site.name);
+
+    for uuid in uuids {
+        let value = hub.show(uuid)?.map(|shown| shown.native["Event"]["Attribute"][0]["value"].clone());
+        let copies = hub.count_search_hits(value.as_ref().and_then(Value::as_str).unwrap_or(uuid))?;
+        ensure!(copies == 1, "{} finds {copies} copies of {uuid}", hub.site.name);
+    }
     Ok(())
 }
 

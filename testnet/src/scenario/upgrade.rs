@@ -59,18 +59,7 @@ pub(crate) fn run(directory: &Path, from: &[PathBuf], releases: Option<&Path>) -
     // The oldest programs make the files, because the newer ones can read them.
     let oldest = old.first().unwrap_or(&current);
     let consortium = founding::found_consortium(&story, oldest, &topology, None)?.consortium;
-    let mut network = Network::start(oldest, &topology, DaemonLifetime::Story)?;
-    for (n, programs) in old.iter().cycle().take(HUBS).enumerate() {
-        if programs.directory() != oldest.directory() {
-            replace_programs(&mut network, n, programs)?;
-        }
-        story.print_text(&format!(
-            "{} runs the programs in {}.",
-            topology.hubs[n].name,
-            programs.directory().display()
-        ));
-    }
-    network.wait_until_connected()?;
+    let mut network = start_old_hubs(&story, &topology, oldest, &old)?;
 
     let office = TestPkiAdmin { programs: &current, topology: &topology };
     if old.is_empty() {
@@ -79,28 +68,11 @@ pub(crate) fn run(directory: &Path, from: &[PathBuf], releases: Option<&Path>) -
     }
 
     let recording = SparseTestFile::write(directory.join("recording.h5"), 2)?;
-    let (loads, attachment) = story.run_step("Replace each hub's program while all publish", || {
-        upgrade_under_load(&story, &mut network, &current, directory, &recording)
-    })?;
-    story.run_step("The others fetch the attachment whose manifest they got before their upgrade", || {
-        check_attachment_is_fetched(&mut network, &attachment, &recording, directory)
-    })?;
-    story.run_step("The officers raise the wire version", || {
-        raise_wire_version(&story, &mut network, &office, &consortium)
-    })?;
-    story.run_step("Nothing acknowledged is lost", || check_nothing_lost(&story, &mut network, &loads))?;
+    run_rolling_upgrade(&story, &mut network, &office, &consortium, &recording)?;
 
     let until = jiff::Timestamp::now().as_second().unsigned_abs();
     // Run these steps during the minute that the upgraded hubs need to confirm each other's logs.
-    for release in &releases {
-        let name = release.file_name().unwrap_or_default();
-        story.run_step(&format!("The current programs run on the data of release {}", name.display()), || {
-            stored::check_release_data(&story, &current, release, &directory.join(name))
-        })?;
-    }
-    story.run_step("Hubs that are not upgraded, beside a bridge and private matching", || {
-        partners::check_old_hubs_keep_working(&story, &current, &old, &directory.join("partners"))
-    })?;
+    check_earlier_releases(&story, &current, &old, &releases, directory)?;
 
     story.run_step("An auditor replays the logs of the rolling upgrade from their first leaf", || {
         audit::wait_until_witnessed(&current, &network, &directory.join("bundles"), &consortium, until, None)?;
@@ -108,6 +80,63 @@ pub(crate) fn run(directory: &Path, from: &[PathBuf], releases: Option<&Path>) -
         Ok(())
     })?;
     network.stop_all()
+}
+
+/// Starts all hubs with the `oldest` programs, then gives them those of `old` in turn.
+fn start_old_hubs<'a>(
+    story: &StepReporter,
+    topology: &'a Topology,
+    oldest: &'a Programs,
+    old: &'a [Programs],
+) -> Result<Network<'a>> {
+    let mut network = Network::start(oldest, topology, DaemonLifetime::Story)?;
+    for (n, programs) in old.iter().cycle().take(HUBS).enumerate() {
+        if programs.directory() != oldest.directory() {
+            replace_programs(&mut network, n, programs)?;
+        }
+        let name = &topology.hubs[n].name;
+        story.print_text(&format!("{name} runs the programs in {}.", programs.directory().display()));
+    }
+    network.wait_until_connected()?;
+    Ok(network)
+}
+
+/// Upgrades the hubs to the programs of `office`, raises the wire version, and checks that nothing was lost.
+fn run_rolling_upgrade<'a>(
+    story: &StepReporter,
+    network: &mut Network<'a>,
+    office: &TestPkiAdmin<'a>,
+    consortium: &str,
+    recording: &SparseTestFile,
+) -> Result<()> {
+    let directory = &office.topology.root;
+    let (loads, attachment) = story.run_step("Replace each hub's program while all publish", || {
+        upgrade_under_load(story, network, office.programs, directory, recording)
+    })?;
+    story.run_step("The others fetch the attachment whose manifest they got before their upgrade", || {
+        check_attachment_is_fetched(network, &attachment, recording, directory)
+    })?;
+    story.run_step("The officers raise the wire version", || raise_wire_version(story, network, office, consortium))?;
+    story.run_step("Nothing acknowledged is lost", || check_nothing_lost(story, network, &loads))
+}
+
+/// Runs the current programs on the data of the frozen `releases`, and beside hubs with the `old` programs.
+fn check_earlier_releases(
+    story: &StepReporter,
+    current: &Programs,
+    old: &[Programs],
+    releases: &[PathBuf],
+    directory: &Path,
+) -> Result<()> {
+    for release in releases {
+        let name = release.file_name().unwrap_or_default();
+        story.run_step(&format!("The current programs run on the data of release {}", name.display()), || {
+            stored::check_release_data(story, current, release, &directory.join(name))
+        })?;
+    }
+    story.run_step("Hubs that are not upgraded, beside a bridge and private matching", || {
+        partners::check_old_hubs_keep_working(story, current, old, &directory.join("partners"))
+    })
 }
 
 fn check_attachment_is_fetched(
@@ -243,13 +272,7 @@ fn publish_until_done(
             break;
         }
 
-        let name = format!("upgrade {} {attempt}", hub.site.country);
-        let mut event = fixture::small(&name).1;
-        let other = fixture::small(&format!("red {name}")).1;
-        let green = event["Event"]["Attribute"][0].take();
-        let mut red = other["Event"]["Attribute"][0].clone();
-        red["Tag"] = json!([{ "name": "tlp:red" }]);
-        event["Event"]["Attribute"] = json!([green, red]);
+        let (event, red) = build_mixed_event(&format!("upgrade {} {attempt}", hub.site.country));
         std::fs::write(&file, event.to_string())?;
 
         match hub.try_publish(&file, &["--to", recipient])? {
@@ -266,6 +289,17 @@ fn publish_until_done(
         std::thread::sleep(PUBLISH_PAUSE);
     }
     Ok(load)
+}
+
+/// Builds a TLP:GREEN event with one TLP:RED attribute, and returns both.
+fn build_mixed_event(name: &str) -> (Value, Value) {
+    let mut event = fixture::small(name).1;
+    let other = fixture::small(&format!("red {name}")).1;
+    let green = event["Event"]["Attribute"][0].take();
+    let mut red = other["Event"]["Attribute"][0].clone();
+    red["Tag"] = json!([{ "name": "tlp:red" }]);
+    event["Event"]["Attribute"] = json!([green, red]);
+    (event, red)
 }
 
 fn set_wire_version(
@@ -314,27 +348,28 @@ fn raise_wire_version(
 fn check_nothing_lost(story: &StepReporter, network: &mut Network<'_>, loads: &[UpgradePublishes]) -> Result<()> {
     for (n, load) in loads.iter().enumerate() {
         crash::check_promises(network, n, &load.promises)?;
-        let recipient = (n + 1) % HUBS;
-        let other = network.hub((n + 2) % HUBS);
-        for value in &load.red {
-            network.wait_for(
-                recipient,
-                value,
-                DEADLINE,
-                |hub| Ok((hub.count_search_hits(value)? > 0).then_some(())),
-            )?;
-            ensure!(
-                other.count_search_hits(value)? == 0,
-                "{} holds `{value}`, which is TLP:RED for another hub",
-                other.site.name
-            );
-        }
+        check_red_values(network, n, &load.red)?;
         story.print_text(&format!(
             "{}: {} events acknowledged and at every hub, their TLP:RED values at the named hub only; {} refused while it was down.",
             network.hub(n).site.name,
             load.promises.objects.len(),
             load.promises.unanswered
         ));
+    }
+    Ok(())
+}
+
+/// Checks that the TLP:RED `values` of `publisher` are at the next hub, and not at the third.
+fn check_red_values(network: &mut Network<'_>, publisher: usize, values: &[String]) -> Result<()> {
+    let recipient = (publisher + 1) % HUBS;
+    let other = network.hub((publisher + 2) % HUBS);
+    for value in values {
+        network.wait_for(recipient, value, DEADLINE, |hub| Ok((hub.count_search_hits(value)? > 0).then_some(())))?;
+        ensure!(
+            other.count_search_hits(value)? == 0,
+            "{} holds `{value}`, which is TLP:RED for another hub",
+            other.site.name
+        );
     }
     Ok(())
 }

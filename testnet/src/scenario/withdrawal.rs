@@ -14,7 +14,7 @@ use crate::hub::{Hub, NOT_FOUND};
 use crate::misp::client::Client;
 use crate::network::Network;
 use crate::preload::ShiftedClock;
-use crate::process::{DaemonLifetime, Programs};
+use crate::process::Programs;
 use crate::story::StepReporter;
 use crate::topology::Topology;
 use crate::withdrawal::{confirm, print_receipts, wait_for_receipts, withdraw};
@@ -47,8 +47,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     println!("Personal data is withdrawn from three hubs; one is away, and two are restored from older backups.");
 
     let consortium = founding::found_consortium(&story, &programs, &topology, None)?.consortium;
-    let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
-    network.wait_until_connected()?;
+    let network = Network::start_connected(&programs, &topology)?;
 
     let client = |hub| Client::create_account(&hub, "analyst", "--kind person --cleared");
     let clients = network.hubs().map(client).collect::<Result<_>>()?;
@@ -57,22 +56,27 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let mut scenario =
         WithdrawalScenario { network, clients, runtime: Runtime::new()?, directory, consortium, uuid, held_uuid: held };
 
+    run_steps(&story, &programs, &mut scenario)?;
+    scenario.network.stop_all()
+}
+
+/// Publishes and withdraws the event, then restores a recipient and the owner.
+fn run_steps(story: &StepReporter, programs: &Programs, scenario: &mut WithdrawalScenario<'_>) -> Result<()> {
     story.run_step("Every hub serves the event, and makes a backup", || scenario.publish_and_back_up())?;
     story.run_step("Austria withdraws it while Luxembourg is away", || scenario.check_withdrawal())?;
     story.run_step("Luxembourg complies before it serves, and keeps another event on a legal ground", || {
         scenario.check_returning_hub_complies()
     })?;
+
     story
         .run_step("Estonia is restored from its older backup", || scenario.check_restore_keeps_withdrawal(RESTORED))?;
-    story.run_step("The audit is clean, and shows the destruction", || scenario.check_audit(&programs))?;
+    story.run_step("The audit is clean, and shows the destruction", || scenario.check_audit(programs))?;
     story.run_step("Austria, the owner, is restored from its older backup", || {
         scenario.check_restore_keeps_withdrawal(OWNER)
     })?;
     story.run_step("No answer and no file of any hub has the canary", || {
         (0..HUBS).try_for_each(|n| scenario.check_canary_is_gone(n))
-    })?;
-
-    scenario.network.stop_all()
+    })
 }
 
 struct WithdrawalScenario<'a> {
@@ -91,6 +95,19 @@ impl WithdrawalScenario<'_> {
     /// Publishes both events, checks that every hub serves the canary, makes backups, and puts the other event
     /// under a legal hold.
     fn publish_and_back_up(&mut self) -> Result<()> {
+        self.publish_events()?;
+        for n in 0..HUBS {
+            // Otherwise the later searches would prove nothing.
+            ensure!(self.find_canary(n)?.len() >= 5, "hub {n} serves it on too few routes");
+            self.network.hub(n).backup(&self.backup_path(n))?;
+        }
+
+        self.network.hub(AWAY).run(&["legal-hold", "add", &self.held_uuid, "--ground", "court order 12/345"], &[0])?;
+        Ok(())
+    }
+
+    /// Publishes the event with the canary and the one for the legal hold, and waits for their delivery.
+    fn publish_events(&mut self) -> Result<()> {
         let (_, mut event) = fixture::small(CANARY);
         let attribute =
             |value, label| json!({ "type": "domain", "to_ids": true, "value": value, "Tag": [{ "name": label }] });
@@ -106,18 +123,7 @@ impl WithdrawalScenario<'_> {
             self.network
                 .wait_for(n, "the event", DEADLINE, |hub| Ok((hub.count_search_hits(value)? > 0).then_some(())))?;
         }
-
-        self.network.wait_until_equal()?;
-        for n in 0..HUBS {
-            // Otherwise the later searches would prove nothing.
-            ensure!(self.find_canary(n)?.len() >= 5, "hub {n} serves it on too few routes");
-            self.network.hub(n).backup(&self.backup_path(n))?;
-        }
-
-        self.network
-            .hub(AWAY)
-            .run(&["legal-hold", "add", &self.held_uuid, "--ground", "court order 12/345"], &[0])
-            .map(drop)
+        self.network.wait_until_equal()
     }
 
     fn check_withdrawal(&mut self) -> Result<()> {
@@ -195,9 +201,13 @@ impl WithdrawalScenario<'_> {
         }
         let replay = audit::replay(programs, &bundles, &self.consortium, None)?;
         ensure!(replay.code < INCOMPLETE, "the audit verdict is {}:{}", replay.verdict, replay.format_findings());
+        self.check_audit_queries(programs, &bundles)
+    }
 
+    /// Prints and checks the auditor's answers on the event's destruction and its recipients.
+    fn check_audit_queries(&self, programs: &Programs, bundles: &[PathBuf]) -> Result<()> {
         let ask_and_print = |question: &[&str]| {
-            let answer = audit::run_query(programs, &bundles, &self.consortium, question)?;
+            let answer = audit::run_query(programs, bundles, &self.consortium, question)?;
             println!("    $ cresset-audit {} BUNDLES", question.join(" "));
             answer.lines().for_each(|line| println!("{}", format!("    {line}").trim_end()));
             anyhow::Ok(answer)
@@ -253,16 +263,7 @@ impl WithdrawalScenario<'_> {
 
         let mut requests = Vec::new();
         for (path, methods) in description["paths"].as_object().context("no routes")? {
-            // MISP's searches only read, although they are sent with POST.
-            let is_search = path.ends_with("restSearch") || path.ends_with("/index");
-            let method = if is_search && methods.get("post").is_some() {
-                Method::POST
-            } else if methods.get("get").is_some() {
-                Method::GET
-            } else {
-                continue;
-            };
-
+            let Some(method) = find_reading_method(path, methods) else { continue };
             let target = fill_path_parameters(path, &self.uuid);
             requests.push(async move {
                 let answer = fetch_body(&self.clients[n], method, &target).await?;
@@ -276,6 +277,18 @@ impl WithdrawalScenario<'_> {
 
     fn backup_path(&self, n: usize) -> PathBuf {
         self.directory.join(format!("backup-{n}"))
+    }
+}
+
+/// The method with which a route is read, if any. MISP's searches only read, although they are sent with POST.
+fn find_reading_method(path: &str, methods: &Value) -> Option<Method> {
+    let is_search = path.ends_with("restSearch") || path.ends_with("/index");
+    if is_search && methods.get("post").is_some() {
+        Some(Method::POST)
+    } else if methods.get("get").is_some() {
+        Some(Method::GET)
+    } else {
+        None
     }
 }
 

@@ -2,7 +2,7 @@
 //! its peers and, if needed, a backup.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -76,36 +76,15 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     let story = StepReporter::new();
     let subject = HubUnderTest::prepare(&story, plan.directory)?;
     let mut journal = Journal::<Round>::open(&plan.directory.join("bitflip.jsonl"), plan.seed)?;
-
-    // A resumed run keeps the hubs' data. A new one starts from fresh copies.
     let home = plan.directory.join("bitflip");
-    if journal.rounds().is_empty() && home.exists() {
-        std::fs::remove_dir_all(&home)?;
-    }
-    for site in &subject.topology.hubs {
-        let folder = home.join(&site.country);
-        if !folder.exists() {
-            subject.copy_initial_data(site, &folder)?;
-        }
-        subject.link_data_directory(site, &folder)?;
-    }
-    if !journal.rounds().is_empty() {
-        // The interrupted round may have left its damage.
-        subject.hub().repair()?;
-    }
+    prepare_data(&subject, &home, journal.rounds())?;
 
     let network = Network::start(&subject.programs, &subject.topology, DaemonLifetime::Story)?;
     let mut test = BitflipTest { subject: &subject, network, replica: Replica::new(), backups: home.join("backups") };
     test.network.wait_until_connected()?;
 
     story.run_step(&format!("Change {FLIPS} bytes {} times (seed {})", plan.rounds, plan.seed), || {
-        for number in journal.rounds().len() + 1..=plan.rounds {
-            let round = test.run_round(journal.rounds(), number, &mut random_for_round(plan.seed, number));
-            let round = round.with_context(|| format!("round {number}"))?;
-            story.print_table(&[vec![format!("{number:>3}"), round.to_string()]]);
-            journal.add(round)?;
-        }
-        Ok(())
+        test.run_remaining_rounds(&story, plan, &mut journal)
     })?;
 
     let heads = story.run_step("Compare every signed head", || {
@@ -117,6 +96,21 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     Ok(())
 }
 
+/// Puts the hubs' data below `home`. A run that resumes after `finished` rounds keeps it; a new one starts afresh.
+fn prepare_data(subject: &HubUnderTest, home: &Path, finished: &[Round]) -> Result<()> {
+    if finished.is_empty() && home.exists() {
+        std::fs::remove_dir_all(home)?;
+    }
+    for site in &subject.topology.hubs {
+        subject.prepare_data_directory(site, &home.join(&site.country))?;
+    }
+    if !finished.is_empty() {
+        // The interrupted round may have left its damage.
+        subject.hub().repair()?;
+    }
+    Ok(())
+}
+
 struct BitflipTest<'a> {
     subject: &'a HubUnderTest,
     network: Network<'a>,
@@ -125,6 +119,22 @@ struct BitflipTest<'a> {
 }
 
 impl BitflipTest<'_> {
+    /// Runs and records the rounds that the journal lacks.
+    fn run_remaining_rounds(
+        &mut self,
+        story: &StepReporter,
+        plan: &Plan<'_>,
+        journal: &mut Journal<Round>,
+    ) -> Result<()> {
+        for number in journal.rounds().len() + 1..=plan.rounds {
+            let round = self.run_round(journal.rounds(), number, &mut random_for_round(plan.seed, number));
+            let round = round.with_context(|| format!("round {number}"))?;
+            story.print_table(&[vec![format!("{number:>3}"), round.to_string()]]);
+            journal.add(round)?;
+        }
+        Ok(())
+    }
+
     fn run_round(&mut self, before: &[Round], number: usize, random: &mut SeededRandom) -> Result<Round> {
         let own = self.publish(VICTIM, &format!("bitflip {number}"), OBJECTS)?;
         let received = self.publish(NEIGHBOUR, &format!("bitflip {number} elsewhere"), OBJECTS)?;
@@ -173,19 +183,14 @@ impl BitflipTest<'_> {
         let fsck = self.subject.hub().repair()?;
         let repaired = fsck.repair.context("the output has no repair report")?;
 
+        // The repaired hub fetches what it has lost from its peers.
         let began = Instant::now();
         let restored = self.restart_and_catch_up(promises)? == BackupOnlyLoss::Something;
         let back_ms = u64::try_from(began.elapsed().as_millis())?;
 
         // What no peer has can come back only from the backup.
         if restored {
-            self.stop_when_replicated()?;
-            std::fs::remove_dir_all(self.subject.site().data_directory().join("db"))?;
-            self.subject.hub().restore(&self.backups)?;
-            ensure!(
-                self.restart_and_catch_up(promises)? == BackupOnlyLoss::Nothing,
-                "something is missing after the restore"
-            );
+            self.restore_from_backup(promises)?;
         }
 
         // One more publish shows that the hub signs again.
@@ -208,6 +213,16 @@ impl BitflipTest<'_> {
             back_ms,
             restored,
         })
+    }
+
+    /// Replaces the database by the backup, and checks that nothing is missing afterwards.
+    fn restore_from_backup(&mut self, promises: &[AcknowledgedObject]) -> Result<()> {
+        self.stop_when_replicated()?;
+        std::fs::remove_dir_all(self.subject.site().data_directory().join("db"))?;
+        self.subject.hub().restore(&self.backups)?;
+        let loss = self.restart_and_catch_up(promises)?;
+        ensure!(loss == BackupOnlyLoss::Nothing, "something is missing after the restore");
+        Ok(())
     }
 
     /// Starts the hub and waits until its peers have given back what they have.
@@ -245,9 +260,14 @@ impl BitflipTest<'_> {
             return Ok(PreRepairBehaviour::default());
         }
 
-        let mut behaviour = PreRepairBehaviour { started: true, ..PreRepairBehaviour::default() };
+        let behaviour = self.count_unrepaired_answers(promises)?;
+        self.network.stop(VICTIM)?;
+        Ok(behaviour)
+    }
 
-        // Errors are acceptable before the repair. Wrong content is not.
+    /// Fetches every object from the damaged hub. Errors are acceptable before the repair; wrong content is not.
+    fn count_unrepaired_answers(&self, promises: &[AcknowledgedObject]) -> Result<PreRepairBehaviour> {
+        let mut behaviour = PreRepairBehaviour { started: true, ..PreRepairBehaviour::default() };
         self.subject.with_connection(async |client| {
             for promise in promises {
                 match replica::check_object(client, promise).await? {
@@ -260,8 +280,6 @@ impl BitflipTest<'_> {
             }
             Ok(())
         })?;
-
-        self.network.stop(VICTIM)?;
         Ok(behaviour)
     }
 

@@ -1,12 +1,14 @@
 //! Concurrent clients that publish continuously and record the acknowledgements. One sends versions of a large object, the others
 //! small objects.
 
+use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
@@ -170,25 +172,40 @@ impl SharedClientState {
             } else {
                 fixture::small(&format!("{name} object {number}"))
             };
-            let value = event.pointer("/Event/Attribute/0/value").and_then(|value| value.as_str()).unwrap_or_default();
-
-            let request = client.post::<PublishOutput>(&target, event.to_string().into_bytes());
-            match tokio::time::timeout(ANSWER_DEADLINE, request).await {
-                Ok(Ok(published)) => self.record_acknowledgement(&uuid, value, is_edition, &published),
-                Ok(Err(error)) => match error.downcast::<HubErrorResponse>() {
-                    Ok(refusal) => {
-                        self.record_refusal(refusal);
-                        tokio::time::sleep(REFUSED_PAUSE).await;
-                    }
-                    Err(_) => return self.record_no_response(),
-                },
-                Err(_) => return self.record_no_response(),
+            if self.publish_and_record(&mut client, &target, &uuid, &event, is_edition).await.is_break() {
+                return self.record_no_response();
             }
+            self.fetch_and_record_head(&mut client).await;
+        }
+    }
 
-            // A head that a client has seen must never be contradicted, so record it too.
-            let Ok(Ok(log)) = tokio::time::timeout(ANSWER_DEADLINE, client.get::<Log>("/v1/log?limit=0")).await else {
-                continue;
-            };
+    /// Publishes one event, and records the acknowledgement or refusal. Breaks if there is neither.
+    async fn publish_and_record(
+        &self,
+        client: &mut ControlConnection,
+        target: &str,
+        uuid: &str,
+        event: &Value,
+        is_edition: bool,
+    ) -> ControlFlow<()> {
+        let value = event.pointer("/Event/Attribute/0/value").and_then(|value| value.as_str()).unwrap_or_default();
+        let request = client.post::<PublishOutput>(target, event.to_string().into_bytes());
+        let Ok(response) = tokio::time::timeout(ANSWER_DEADLINE, request).await else { return ControlFlow::Break(()) };
+
+        match response {
+            Ok(published) => self.record_acknowledgement(uuid, value, is_edition, &published),
+            Err(error) => {
+                let Ok(refusal) = error.downcast::<HubErrorResponse>() else { return ControlFlow::Break(()) };
+                self.record_refusal(refusal);
+                tokio::time::sleep(REFUSED_PAUSE).await;
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// Records the log's signed head, if the hub answers. A head that a client has seen must never be contradicted.
+    async fn fetch_and_record_head(&self, client: &mut ControlConnection) {
+        if let Ok(Ok(log)) = tokio::time::timeout(ANSWER_DEADLINE, client.get::<Log>("/v1/log?limit=0")).await {
             self.record_head(log.note.as_deref());
         }
     }

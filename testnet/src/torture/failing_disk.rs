@@ -66,11 +66,9 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     if journal.rounds().is_empty() && home.exists() {
         std::fs::remove_dir_all(&home)?;
     }
-    if !home.exists() {
-        subject.copy_initial_data(subject.site(), &home)?;
-    }
-    subject.link_data_directory(subject.site(), &home)?;
+    subject.prepare_data_directory(subject.site(), &home)?;
 
+    // Each round draws its faults from the seed and its number, so a resumed run repeats none.
     let mut replica = Replica::new();
     story.run_step(&format!("Let the disk fail {} times (seed {})", plan.rounds, plan.seed), || {
         for number in journal.rounds().len() + 1..=plan.rounds {
@@ -81,7 +79,12 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
         Ok(())
     })?;
 
-    let rounds = journal.rounds();
+    print_summary(&story, journal.rounds());
+    Ok(())
+}
+
+/// Prints how often each outcome occurred.
+fn print_summary(story: &StepReporter, rounds: &[Round]) {
     let count = |outcome| rounds.iter().filter(|round| round.outcome == outcome).count();
     story.print_text(&format!(
         "{} disks failed: the hub went on by itself {} times, refused publishes on a disk that stayed broken {} times, ended \
@@ -94,7 +97,6 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
         rounds.iter().map(|round| round.promises).sum::<usize>(),
         story.elapsed_seconds()
     ));
-    Ok(())
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -125,16 +127,9 @@ fn run_round(
     faults: &DiskFaultPlan,
 ) -> Result<Round> {
     let log_before = subject.site().log_file().metadata().map_or(0, |log| log.len());
-    let after = faults.after.to_string();
-    let times = faults.times.to_string();
-    subject.launch(&[
-        ("LD_PRELOAD", shim.as_os_str()),
-        ("FAILING_DISK_BELOW", home.as_os_str()),
-        ("FAILING_DISK_CALL", OsStr::new(&faults.call)),
-        ("FAILING_DISK_AFTER", OsStr::new(&after)),
-        ("FAILING_DISK_TIMES", OsStr::new(&times)),
-    ])?;
+    launch_with_faults(subject, shim, home, faults)?;
 
+    // The disk may fail during start-up already.
     let (outcome, observations) = match subject.wait_until_ready_or_exited(|_| true)? {
         true => publish_through_failure(subject, number, faults)?,
         false => (DiskFailureOutcome::Ended, ClientObservations::default()),
@@ -144,15 +139,32 @@ fn run_round(
     // A failure that anybody noticed must be explained in the hub's log.
     let refusal = observations.refusal.as_ref().map(ToString::to_string);
     if outcome != DiskFailureOutcome::Unnoticed {
-        let log = std::fs::read(subject.site().log_file())?;
-        let new_lines = String::from_utf8_lossy(log.get(usize::try_from(log_before)?..).unwrap_or_default());
-        ensure!(new_lines.contains(CAUSE), "the log file does not say what is wrong; the hub said {refusal:?}");
+        check_cause_is_logged(subject, log_before, refusal.as_deref())?;
     }
 
     subject.start().context("with a disk that works again")?;
     subject.check_nothing_lost(replica, &observations, u64::MAX)?;
     subject.kill()?;
     Ok(Round { faults: faults.clone(), outcome, said: refusal, promises: observations.promises.len() })
+}
+
+/// Launches the hub with `shim` preloaded, which injects `faults` into the files below `home`.
+fn launch_with_faults(subject: &mut HubUnderTest, shim: &Path, home: &Path, faults: &DiskFaultPlan) -> Result<()> {
+    subject.launch(&[
+        ("LD_PRELOAD", shim.as_os_str()),
+        ("FAILING_DISK_BELOW", home.as_os_str()),
+        ("FAILING_DISK_CALL", OsStr::new(&faults.call)),
+        ("FAILING_DISK_AFTER", OsStr::new(&faults.after.to_string())),
+        ("FAILING_DISK_TIMES", OsStr::new(&faults.times.to_string())),
+    ])
+}
+
+/// Checks that the hub's log file names the I/O error after byte `offset`.
+fn check_cause_is_logged(subject: &HubUnderTest, offset: u64, refusal: Option<&str>) -> Result<()> {
+    let log = std::fs::read(subject.site().log_file())?;
+    let new_lines = String::from_utf8_lossy(log.get(usize::try_from(offset)?..).unwrap_or_default());
+    ensure!(new_lines.contains(CAUSE), "the log file does not say what is wrong; the hub said {refusal:?}");
+    Ok(())
 }
 
 /// Publishes until the hub refuses, and then until it works again, which it has to unless the disk stays broken.
@@ -168,11 +180,13 @@ fn publish_through_failure(
     });
     let mut observations = clients.stop(subject.runtime.handle())?;
 
+    // A hub that still runs and has refused nothing was not affected, provided that it answered.
     if observations.refused == 0 && subject.exit_status()?.is_none() {
         noticed.context("the hub neither answers nor refuses")?;
         return Ok((DiskFailureOutcome::Unnoticed, observations));
     }
 
+    // Otherwise it must recover or exit. It may go on refusing only if the disk stays broken.
     let is_broken = faults.times == FOR_EVER;
     let deadline = if is_broken { BROKEN_PERIOD } else { RECOVERY_DEADLINE };
     let outcome = match subject.wait_for_recovery(&name, &mut observations, deadline) {

@@ -10,7 +10,7 @@ use cresset_sim::SeededRandom;
 use rustix::fs::statvfs;
 use serde::{Deserialize, Serialize};
 
-use super::clients::{AcknowledgedObject, ClientObservations};
+use super::clients::{AcknowledgedObject, ClientObservations, Clients};
 use super::device::{self, MountedImage};
 use super::journal::Journal;
 use super::replica::{self, Replica};
@@ -54,20 +54,8 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     let story = StepReporter::new();
     let mut subject = HubUnderTest::prepare(&story, plan.directory)?;
     let mut journal = Journal::<Round>::open(&plan.directory.join("full.jsonl"), plan.seed)?;
-
-    // The hub gets a small file system of its own, which a resumed run keeps.
-    let image = plan.directory.join("full.img");
     let home = plan.directory.join("full");
-    let is_new = journal.rounds().is_empty() || !image.exists();
-    if is_new {
-        device::make_file_system(&image, DISK_BYTES)?;
-    }
-    let mounted = MountedImage::new(&image, &home)?;
-    let data = home.join("data");
-    if is_new {
-        subject.copy_initial_data(subject.site(), &data)?;
-    }
-    subject.link_data_directory(subject.site(), &data)?;
+    let mounted = mount_small_disk(&subject, &plan.directory.join("full.img"), &home, journal.rounds())?;
 
     let mut replica = Replica::new();
     story.run_step(&format!("Fill the disk {} times (seed {})", plan.rounds, plan.seed), || {
@@ -83,6 +71,22 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     mounted.unmount()?;
     story.print_text(&format_summary(journal.rounds(), &story));
     Ok(())
+}
+
+/// Gives the hub a small file system of its own at `home`. A run that resumes after `finished` rounds keeps it.
+fn mount_small_disk(subject: &HubUnderTest, image: &Path, home: &Path, finished: &[Round]) -> Result<MountedImage> {
+    let is_new = finished.is_empty() || !image.exists();
+    if is_new {
+        device::make_file_system(image, DISK_BYTES)?;
+    }
+    let mounted = MountedImage::new(image, home)?;
+
+    let data = home.join("data");
+    if is_new {
+        subject.copy_initial_data(subject.site(), &data)?;
+    }
+    subject.link_data_directory(subject.site(), &data)?;
+    Ok(mounted)
 }
 
 /// Lets the disk fill up while clients publish, then frees it. Checks that the hub explains its refusals, keeps
@@ -102,25 +106,12 @@ fn run_round(
     // In some rounds, another process takes even the hub's reserve.
     let sudden = random.chance(SUDDEN_PER_MILLE);
     if sudden {
-        let acknowledged = random.next_below(ACKNOWLEDGED_MAX) as usize;
-        clients.wait_until("the first acknowledgements", DEADLINE, |observations| {
-            observations.promises.len() >= acknowledged || observations.refused > 0
-        })?;
-        // This sleep varies where the fault lands: between writes or within one.
-        std::thread::sleep(Duration::from_micros(random.next_below(THEN_US_MAX)));
-        ballast.grow_until_free(0)?;
+        fill_disk_suddenly(&clients, ballast, random)?;
     }
-
-    let refused = clients.wait_until("the hub to refuse", DEADLINE, |observations| observations.refused >= REFUSED);
-    let mut observations = clients.stop(subject.runtime.handle())?;
-    refused?;
-    let refusal = observations.refusal.clone().context("no error response was recorded")?;
-    ensure!(
-        refusal.code == CODE && refusal.hint.is_some(),
-        "the hub does not say what is wrong and what to do: {refusal}"
-    );
+    let mut observations = wait_for_refusals(subject, clients)?;
     check_signed_objects_served(subject, &observations).context("while the disk is full")?;
 
+    // Once the file that fills the disk is gone, the hub must resume without a restart.
     ballast.remove()?;
     let began = Instant::now();
     ensure!(subject.wait_for_recovery(&name, &mut observations, RECOVERY_DEADLINE)?, "the hub ended");
@@ -133,6 +124,32 @@ fn run_round(
     subject.check_nothing_lost(replica, &observations, u64::MAX)?;
     subject.stop()?;
     Ok(Round { sudden, promises: observations.promises.len(), refused: observations.refused, recovered_ms })
+}
+
+/// Takes all free space at a random moment while the clients publish.
+fn fill_disk_suddenly(clients: &Clients, ballast: &Ballast, random: &mut SeededRandom) -> Result<()> {
+    let acknowledged = random.next_below(ACKNOWLEDGED_MAX) as usize;
+    clients.wait_until("the first acknowledgements", DEADLINE, |observations| {
+        observations.promises.len() >= acknowledged || observations.refused > 0
+    })?;
+
+    // This sleep varies where the fault lands: between writes or within one.
+    std::thread::sleep(Duration::from_micros(random.next_below(THEN_US_MAX)));
+    ballast.grow_until_free(0)
+}
+
+/// Stops the clients once the hub refuses them, and checks that it names the cause and a remedy.
+fn wait_for_refusals(subject: &HubUnderTest, clients: Clients) -> Result<ClientObservations> {
+    let refused = clients.wait_until("the hub to refuse", DEADLINE, |observations| observations.refused >= REFUSED);
+    let observations = clients.stop(subject.runtime.handle())?;
+    refused?;
+
+    let refusal = observations.refusal.as_ref().context("no error response was recorded")?;
+    ensure!(
+        refusal.code == CODE && refusal.hint.is_some(),
+        "the hub does not say what is wrong and what to do: {refusal}"
+    );
+    Ok(observations)
 }
 
 /// Checks that every signed object is served. Queued objects are served only once they are signed.

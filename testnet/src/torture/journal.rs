@@ -22,30 +22,35 @@ struct RoundJournalHeader {
 impl<R: Serialize + DeserializeOwned> Journal<R> {
     /// Opens the journal of a run, or begins one.
     pub(crate) fn open(path: &Path, seed: u64) -> Result<Self> {
-        let name = path.display();
         let text = if path.exists() { std::fs::read_to_string(path)? } else { String::new() };
 
         // An interrupted run may have left half a line.
         let complete_length = text.rfind('\n').map_or(0, |end| end + 1);
-        let mut lines = text[..complete_length].lines();
-
-        let header: Option<RoundJournalHeader> = lines.next().map(serde_json::from_str).transpose()?;
-        if let Some(header) = header.as_ref().filter(|header| header.seed != seed) {
-            bail!("`{name}` belongs to seed {}\nhint: --seed {0}, or another --dir", header.seed);
-        }
-        let rounds = lines.map(serde_json::from_str).collect::<Result<_, _>>();
-        let rounds =
-            rounds.with_context(|| format!("`{name}` was written by another version\nhint: use another --dir"))?;
+        let rounds = Self::parse_rounds(&text[..complete_length], path, seed)?;
 
         // Cut off the incomplete line, and continue from there.
         let mut file = File::options().create(true).write(true).truncate(false).open(path)?;
         file.set_len(complete_length as u64)?;
         file.seek(SeekFrom::End(0))?;
         let mut journal = Self { file, rounds };
-        if header.is_none() {
+        if complete_length == 0 {
             journal.write(&RoundJournalHeader { seed })?;
         }
         Ok(journal)
+    }
+
+    /// Parses the complete lines of the journal at `path`, whose header must name `seed`.
+    fn parse_rounds(text: &str, path: &Path, seed: u64) -> Result<Vec<R>> {
+        let name = path.display();
+        let mut lines = text.lines();
+        let Some(first_line) = lines.next() else { return Ok(Vec::new()) };
+
+        let header: RoundJournalHeader = serde_json::from_str(first_line)?;
+        if header.seed != seed {
+            bail!("`{name}` belongs to seed {}\nhint: --seed {0}, or another --dir", header.seed);
+        }
+        let rounds = lines.map(serde_json::from_str).collect::<Result<_, _>>();
+        rounds.with_context(|| format!("`{name}` was written by another version\nhint: use another --dir"))
     }
 
     pub(crate) fn rounds(&self) -> &[R] {

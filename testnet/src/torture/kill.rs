@@ -56,24 +56,16 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     if journal.rounds().is_empty() && home.exists() {
         std::fs::remove_dir_all(&home)?;
     }
-    if !home.exists() {
-        subject.copy_initial_data(subject.site(), &home)?;
-    }
-    subject.link_data_directory(subject.site(), &home)?;
+    subject.prepare_data_directory(subject.site(), &home)?;
     subject.start()?;
 
+    // The replica is the test's own copy of the log, against which each restart is checked.
     let mut replica = Replica::new();
     story.run_step(&format!("Kill a hub {} times while it publishes (seed {})", plan.rounds, plan.seed), || {
-        for number in journal.rounds().len() + 1..=plan.rounds {
-            let round = run_round(&mut subject, &mut replica, number, random_for_round(plan.seed, number));
-            journal.add(round.with_context(|| format!("round {number}"))?)?;
-            if number % REPORTED == 0 {
-                story.print_text(&format!("{number} kills, {} leaves, nothing lost", replica.size()));
-            }
-        }
-        Ok(())
+        run_remaining_rounds(&story, plan, &mut subject, &mut replica, &mut journal)
     })?;
 
+    // A later kill must not have damaged what an earlier round wrote.
     let heads = story.run_step("Verify all objects and stored checkpoints", || {
         for round in journal.rounds() {
             subject.check_nothing_lost(&mut replica, &round.heard, u64::MAX)?;
@@ -81,6 +73,24 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
         check_stored_heads(&mut subject, &replica, plan.directory)
     })?;
     story.print_text(&format_summary(journal.rounds(), &replica, heads, &story));
+    Ok(())
+}
+
+/// Runs and records the rounds that the journal lacks.
+fn run_remaining_rounds(
+    story: &StepReporter,
+    plan: &Plan<'_>,
+    subject: &mut HubUnderTest,
+    replica: &mut Replica,
+    journal: &mut Journal<Round>,
+) -> Result<()> {
+    for number in journal.rounds().len() + 1..=plan.rounds {
+        let round = run_round(subject, replica, number, random_for_round(plan.seed, number));
+        journal.add(round.with_context(|| format!("round {number}"))?)?;
+        if number % REPORTED == 0 {
+            story.print_text(&format!("{number} kills, {} leaves, nothing lost", replica.size()));
+        }
+    }
     Ok(())
 }
 

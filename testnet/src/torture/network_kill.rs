@@ -7,10 +7,10 @@ use anyhow::{Context, Result, bail};
 use cresset_sim::SeededRandom;
 
 use crate::audit;
-use crate::crash::{self, KillPoint};
+use crate::crash::{self, AcknowledgedPublishes, KillPoint};
 use crate::founding;
 use crate::network::Network;
-use crate::process::{DaemonLifetime, Programs};
+use crate::process::Programs;
 use crate::story::StepReporter;
 use crate::topology::Topology;
 
@@ -26,8 +26,7 @@ pub(super) fn run(directory: &Path, rounds: usize, seed: u64) -> Result<()> {
     let story = StepReporter::new();
     let mut random = SeededRandom::new(seed);
     let founded = founding::found_consortium(&story, &programs, &topology, None)?;
-    let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
-    network.wait_until_connected()?;
+    let mut network = Network::start_connected(&programs, &topology)?;
 
     let mut total = KillTestStats::default();
     story.run_step(&format!("Kill a hub {rounds} times while it publishes (seed {seed})"), || {
@@ -39,18 +38,35 @@ pub(super) fn run(directory: &Path, rounds: usize, seed: u64) -> Result<()> {
         Ok(())
     })?;
 
+    stop_and_audit(&story, &programs, &mut network, directory, &founded.consortium)?;
+    print_summary(&story, &total, rounds);
+    Ok(())
+}
+
+/// Stops the hubs, and checks that no log has forked and that the audit finds no fault.
+fn stop_and_audit(
+    story: &StepReporter,
+    programs: &Programs,
+    network: &mut Network<'_>,
+    directory: &Path,
+    consortium: &str,
+) -> Result<()> {
     let (notes, replay) = story.run_step("Compare every signed head, replay every log", || {
-        let bundles = export_bundles(&network, directory)?;
+        let bundles = export_bundles(network, directory)?;
         network.stop_all()?;
         let notes = check_one_root_per_size(&bundles)?;
-        Ok((notes, audit::replay(&programs, &bundles, &founded.consortium, None)?))
+        Ok((notes, audit::replay(programs, &bundles, consortium, None)?))
     })?;
+
     story.print_text(&format!("{notes} signed heads of {HUBS} logs: one root for every size."));
     story.print_text(&format!("cresset-audit replay of all bundles: {} (exit {}).", replay.verdict, replay.code));
     if replay.code >= DIVERGED_MIN {
         bail!("the audit of what was left is {}:{}", replay.verdict, replay.format_findings());
     }
+    Ok(())
+}
 
+fn print_summary(story: &StepReporter, total: &KillTestStats, rounds: usize) {
     story.print_text(&format!(
         "{rounds} kills: {} objects acknowledged, {} leaves promised, none lost; {} publishes unanswered; restart to \
          answering and connected {:.1} s on average, {:.1} s at worst; {:.0} s in all.",
@@ -61,7 +77,6 @@ pub(super) fn run(directory: &Path, rounds: usize, seed: u64) -> Result<()> {
         total.slowest.as_secs_f64(),
         story.elapsed_seconds()
     ));
-    Ok(())
 }
 
 /// The lowest exit code that means a verification failure (UNANCHORED, DIVERGED, INVALID).
@@ -74,6 +89,16 @@ struct KillTestStats {
     unanswered: usize,
     restarts: Duration,
     slowest: Duration,
+}
+
+impl KillTestStats {
+    fn add_round(&mut self, promises: &AcknowledgedPublishes, restart_time: Duration) {
+        self.objects += promises.objects.len();
+        self.leaves += promises.leaf_hashes().len();
+        self.unanswered += promises.unanswered;
+        self.restarts += restart_time;
+        self.slowest = self.slowest.max(restart_time);
+    }
 }
 
 /// Kills a random hub while it publishes, and checks that all hubs end up with what it acknowledged. Adds to
@@ -98,21 +123,20 @@ fn run_round(
     network.wait_until_equal()?;
     crash::check_promises(network, victim, &promises)?;
 
-    let leaves = promises.leaf_hashes().len();
-    total.objects += promises.objects.len();
-    total.leaves += leaves;
-    total.unanswered += promises.unanswered;
-    total.restarts += restart_time;
-    total.slowest = total.slowest.max(restart_time);
+    total.add_round(&promises, restart_time);
+    let summary = format_round(moment, &promises, restart_time);
+    Ok(vec![format!("{round:>3}"), format!("{:<10}", network.hub(victim).site.name), summary])
+}
 
-    let summary = format!(
+fn format_round(moment: KillPoint, promises: &AcknowledgedPublishes, restart_time: Duration) -> String {
+    let leaves = promises.leaf_hashes().len();
+    format!(
         "killed {:>2} ms after acknowledgement {:>2}: {:>2} objects, {leaves:>2} leaves, all there; back in {:.1} s",
         moment.then_ms,
         moment.acknowledged,
         promises.objects.len(),
         restart_time.as_secs_f64()
-    );
-    Ok(vec![format!("{round:>3}"), format!("{:<10}", network.hub(victim).site.name), summary])
+    )
 }
 
 /// Writes an audit bundle of each hub.

@@ -45,23 +45,38 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     let files = Files::new(&plan.directory.join("powercut"))?;
     subject.link_data_directory(subject.site(), &files.home)?;
 
-    // A resumed run uses the recording that it has already.
+    let recording = load_or_record(&story, &mut subject, &files)?;
+    run_cuts(&story, plan, &mut subject, &files, &recording)
+}
+
+/// Records a hub's disk writes, unless a resumed run has the recording already.
+fn load_or_record(story: &StepReporter, subject: &mut HubUnderTest, files: &Files) -> Result<Recording> {
     if !files.observations.exists() {
         story.run_step("Record a hub that publishes, is killed and starts again", || {
-            record_disk_writes(&mut subject, &files)
+            record_disk_writes(subject, files)
         })?;
     }
-    let recording = Recording::read(&files)?;
+    let recording = Recording::read(files)?;
     story.print_text(&format!(
         "{} writes and flushes, {} objects acknowledged on the way.",
         recording.writes.len(),
         recording.observations.promises.len()
     ));
+    Ok(recording)
+}
 
+/// Runs the rounds that the journal lacks, and prints the summary of all.
+fn run_cuts(
+    story: &StepReporter,
+    plan: &Plan<'_>,
+    subject: &mut HubUnderTest,
+    files: &Files,
+    recording: &Recording,
+) -> Result<()> {
     let mut journal = Journal::<Round>::open(&files.directory.join("cuts.jsonl"), plan.seed)?;
     story.run_step(&format!("Cut the power at {} moments (seed {})", plan.rounds, plan.seed), || {
         for number in journal.rounds().len() + 1..=plan.rounds {
-            let round = run_round(&mut subject, &files, &recording, plan.seed, number);
+            let round = run_round(subject, files, recording, plan.seed, number);
             journal.add(round.with_context(|| format!("round {number}"))?)?;
             if number % REPORTED == 0 {
                 story.print_text(&format!("{number} cuts, nothing lost"));
@@ -70,7 +85,11 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
         Ok(())
     })?;
 
-    let rounds = journal.rounds();
+    print_summary(story, journal.rounds());
+    Ok(())
+}
+
+fn print_summary(story: &StepReporter, rounds: &[Round]) {
     story.print_text(&format!(
         "{} power cuts: all {} checks for acknowledged objects passed; every log root matched its leaves, and no signed \
          head was contradicted; the hub started every time, after {} ms at worst; {:.0} s.",
@@ -79,7 +98,6 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
         rounds.iter().map(|round| round.start_ms).max().unwrap_or(0),
         story.elapsed_seconds()
     ));
-    Ok(())
 }
 
 struct Files {
@@ -123,14 +141,31 @@ impl Recording {
 
 /// Records every disk write of a hub that publishes, is killed and restarts, together with what its clients saw.
 fn record_disk_writes(subject: &mut HubUnderTest, files: &Files) -> Result<()> {
+    let before = create_initial_disk(subject, files)?;
+
+    let recorder = Recorder::start(&files.disk, &files.writes, &files.home)?;
+    let observations = publish_and_kill_repeatedly(subject, &recorder)?;
+    recorder.stop()?;
+    check_recording_is_complete(files, &before)?;
+
+    // Written last: its presence says that the recording is whole.
+    std::fs::write(&files.observations, serde_json::to_vec(&observations)?)?;
+    Ok(())
+}
+
+/// Creates a disk image with the hub's initial data, and a copy to write to. Returns their content.
+fn create_initial_disk(subject: &HubUnderTest, files: &Files) -> Result<Vec<u8>> {
     device::make_file_system(&files.before, DISK_BYTES)?;
     let mounted = MountedImage::new(&files.before, &files.home)?;
     subject.copy_initial_data(subject.site(), &files.home)?;
     mounted.unmount()?;
     let before = std::fs::read(&files.before)?;
     write_sparse(&files.disk, &before.chunks(BLOCK).collect())?;
+    Ok(before)
+}
 
-    let recorder = Recorder::start(&files.disk, &files.writes, &files.home)?;
+/// Starts the hub, lets clients publish and kills it, several times. Returns what the clients saw.
+fn publish_and_kill_repeatedly(subject: &mut HubUnderTest, recorder: &Recorder) -> Result<ClientObservations> {
     let mut observations = ClientObservations::default();
     for life in 1..=LIVES {
         subject.start()?;
@@ -141,17 +176,16 @@ fn record_disk_writes(subject: &mut HubUnderTest, files: &Files) -> Result<()> {
         observations.merge(clients.stop(subject.runtime.handle())?);
         reached?;
     }
-    recorder.stop()?;
+    Ok(observations)
+}
 
-    // Replaying all writes must give exactly the real disk, or the cuts would prove nothing.
+/// Checks that replaying all writes gives exactly the real disk. Otherwise the cuts would prove nothing.
+fn check_recording_is_complete(files: &Files, before: &[u8]) -> Result<()> {
     let writes = WriteLog::read(&files.writes)?;
     let replayed =
-        writes.replay_until(writes.len(), &before, UnflushedWriteOutcome::Kept, &mut random_for_round(0, 0))?;
+        writes.replay_until(writes.len(), before, UnflushedWriteOutcome::Kept, &mut random_for_round(0, 0))?;
     let disk = std::fs::read(&files.disk)?;
     ensure!(disk.chunks(BLOCK).eq(replayed), "the recording does not lead to the disk that was written");
-
-    // Written last: its presence says that the recording is whole.
-    std::fs::write(&files.observations, serde_json::to_vec(&observations)?)?;
     Ok(())
 }
 

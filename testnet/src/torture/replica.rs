@@ -129,13 +129,8 @@ pub(crate) async fn check_object(
         Err(error) => return error.downcast().map(ObjectCheckResult::Refused),
     };
 
-    let value = object.native.pointer("/Event/Attribute/0/value").and_then(|value| value.as_str());
     let version = object.summary.version;
-    let is_whole = match promise.is_edition {
-        true => editions::has_expected_values(&promise.uuid, version, &object.native),
-        false => version == promise.version,
-    };
-    if value != Some(&promise.value) || !is_whole {
+    if !has_published_content(&object, promise) {
         return Ok(ObjectCheckResult::Wrong(object.native));
     }
     if version < promise.version {
@@ -148,6 +143,17 @@ pub(crate) async fn check_object(
     } else {
         Ok(ObjectCheckResult::Unproven)
     }
+}
+
+/// Whether an object has the content that its client sent. Only the large object has other versions.
+fn has_published_content(object: &ShowOutput, promise: &AcknowledgedObject) -> bool {
+    let value = object.native.pointer("/Event/Attribute/0/value").and_then(|value| value.as_str());
+    let version = object.summary.version;
+    let is_whole = match promise.is_edition {
+        true => editions::has_expected_values(&promise.uuid, version, &object.native),
+        false => version == promise.version,
+    };
+    value == Some(&promise.value) && is_whole
 }
 
 /// Checks that the hub shows an acknowledged object as it was published, with a proof that it is in the log.

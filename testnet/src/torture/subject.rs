@@ -82,6 +82,14 @@ impl HubUnderTest {
         copy_directory(&self.initial_data.join(&site.country), folder)
     }
 
+    /// Makes `folder` the hub's data directory, and fills it with the initial data unless it exists.
+    pub(crate) fn prepare_data_directory(&self, site: &HubSite, folder: &Path) -> Result<()> {
+        if !folder.exists() {
+            self.copy_initial_data(site, folder)?;
+        }
+        self.link_data_directory(site, folder)
+    }
+
     /// Starts the process and does not wait for it.
     pub(crate) fn launch(&mut self, environment: &[(&str, &OsStr)]) -> Result<()> {
         ensure!(self.daemon.is_none(), "the hub runs already");
@@ -194,6 +202,7 @@ impl HubUnderTest {
     }
 }
 
+/// Founds a consortium in `root`, and moves the hubs' initial data to `newborn`, from where each test copies it.
 fn create_consortium(
     story: &StepReporter,
     programs: &Programs,
@@ -201,6 +210,7 @@ fn create_consortium(
     root: &Path,
     newborn: &Path,
 ) -> Result<Topology> {
+    // An interrupted founding may have left files behind.
     for leftover in [root, newborn].into_iter().filter(|path| path.exists()) {
         std::fs::remove_dir_all(leftover)?;
     }
@@ -211,9 +221,7 @@ fn create_consortium(
 
     std::fs::create_dir(newborn)?;
     for site in &topology.hubs {
-        let config = std::fs::read_to_string(site.config_file())?;
-        ensure!(config.contains(GATE_WAIT.0), "the configuration of test hubs has changed");
-        std::fs::write(site.config_file(), config.replace(GATE_WAIT.0, GATE_WAIT.1) + NO_WITHDRAWAL_WAIT)?;
+        disable_startup_waits(site)?;
         let home = newborn.join(&site.country);
         std::fs::rename(data_directory(site), &home)?;
         disk::confirm_roster(&home)?;
@@ -222,6 +230,14 @@ fn create_consortium(
     topology.consortium = Some(founded.consortium);
     topology.save()?;
     Ok(topology)
+}
+
+/// Configures a hub to sign and serve without waiting for its peers.
+fn disable_startup_waits(site: &HubSite) -> Result<()> {
+    let config = std::fs::read_to_string(site.config_file())?;
+    ensure!(config.contains(GATE_WAIT.0), "the configuration of test hubs has changed");
+    std::fs::write(site.config_file(), config.replace(GATE_WAIT.0, GATE_WAIT.1) + NO_WITHDRAWAL_WAIT)?;
+    Ok(())
 }
 
 fn data_directory(site: &HubSite) -> PathBuf {

@@ -38,6 +38,17 @@ pub(super) enum UnflushedWriteOutcome {
     Scattered,
 }
 
+impl UnflushedWriteOutcome {
+    /// Decides whether one unflushed block reaches the disk.
+    fn keeps_block(self, random: &mut SeededRandom) -> bool {
+        match self {
+            Self::Kept => true,
+            Self::Lost => false,
+            Self::Scattered => random.chance(500),
+        }
+    }
+}
+
 pub(super) struct WriteLog {
     bytes: Vec<u8>,
     entries: Vec<Entry>,
@@ -103,13 +114,7 @@ impl WriteLog {
             let target = disk.get_mut(entry.at / BLOCK..entry.at / BLOCK + written.len());
 
             for (to, from) in target.context("a write beyond the disk")?.iter_mut().zip(written) {
-                let arrives = is_durable
-                    || match fate {
-                        UnflushedWriteOutcome::Kept => true,
-                        UnflushedWriteOutcome::Lost => false,
-                        UnflushedWriteOutcome::Scattered => random.chance(500),
-                    };
-                if arrives {
+                if is_durable || fate.keeps_block(random) {
                     *to = from;
                 }
             }

@@ -68,8 +68,12 @@ pub fn apply_edit(stored: &mut Value, incoming: &Value, role: Role) -> bool {
             attribute["timestamp"] = json!(NOW);
         }
     }
+    merge_fields(stored, incoming, role);
+    true
+}
 
-    // Elements and tags are merged into the stored lists. Other fields are replaced.
+/// Merges incoming elements and tags into the stored lists, and replaces the other fields.
+fn merge_fields(stored: &mut Value, incoming: &Value, role: Role) {
     for (key, value) in incoming.as_object().into_iter().flatten() {
         let mut merged = stored[key].as_array().cloned().unwrap_or_default();
         stored[key] = match value {
@@ -88,7 +92,6 @@ pub fn apply_edit(stored: &mut Value, incoming: &Value, role: Role) -> bool {
             value => value.clone(),
         };
     }
-    true
 }
 
 /// Replaces the stored tags of the same names, and removes those that are marked as deleted.

@@ -9,7 +9,7 @@ use cresset_protocol::log::heads::LogHead;
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::merkle::NodeSource;
 use cresset_protocol::log::writer::{Head, LogWriterInput as WriterInput, PeerHeadReport};
-use cresset_protocol::sync::comparison::WantedNote;
+use cresset_protocol::sync::comparison::{HeadRangeDigest, HeadsComparison, WantedNote};
 use cresset_protocol::sync::engine::{GossipVerdict, MirrorCommit, StoredLogTrees, SyncEngineInput, SyncEngineOutput};
 
 use super::super::archive::{BranchNo, ReleasedHead};
@@ -28,64 +28,24 @@ impl Hub {
     pub(super) fn receive(&mut self, environment: &SimEnvironment, from: HubNo, body: SimMessage) {
         let peer = from.id();
         match body {
-            SimMessage::Gossip(message) => {
-                if self.card.mark_seen(from, &message) {
-                    self.step_sync_engine(
-                        environment,
-                        message.to_sync_input(from, &environment.directory),
-                        Some(&message),
-                    );
-                }
-            }
+            SimMessage::Gossip(message) => self.handle_gossip(environment, from, &message),
 
             // Comparing the heads of all logs, and fetching the signed notes of those that differ.
-            SimMessage::AskHeads(digest) => {
-                if !self.is_withholding() {
-                    let answer = self.holdings.compare(&digest);
-                    self.send(environment, from, SimMessage::Heads(Box::new(answer)));
-                }
-            }
-            SimMessage::Heads(answer) => {
-                let follow_up = self.holdings.follow_up(*answer);
-                for question in follow_up.questions {
-                    self.send(environment, from, SimMessage::AskHeads(Box::new(question)));
-                }
-                if !follow_up.news.is_empty() {
-                    self.step_sync_engine(
-                        environment,
-                        SyncEngineInput::Heads { from: peer, heads: follow_up.news },
-                        None,
-                    );
-                }
-            }
-            SimMessage::AskNotes(wanted) => {
-                let notes = wanted.iter().filter_map(|wanted| self.find_wanted_note(environment, wanted)).collect();
-                self.send(environment, from, SimMessage::Notes(notes));
-            }
-            SimMessage::Notes(notes) => {
-                let notes = notes.iter().map(|(log, head)| (log.log(), head.note.clone())).collect();
-                self.step_sync_engine(environment, SyncEngineInput::Notes { from: peer, notes }, None);
-            }
+            SimMessage::AskHeads(digest) => self.serve_heads(environment, from, &digest),
+            SimMessage::Heads(answer) => self.handle_heads(environment, from, *answer),
+            SimMessage::AskNotes(wanted) => self.serve_notes(environment, from, &wanted),
+            SimMessage::Notes(notes) => self.handle_notes(environment, from, &notes),
 
             // Finding the leaf at which a forked log diverges.
             SimMessage::AskPath(request) if !self.is_withholding() => self.serve_path(environment, from, &request),
             SimMessage::AskPath(_) => {}
             SimMessage::Path(answer) => {
                 let (log, index, path) = *answer;
-                self.step_sync_engine(
-                    environment,
-                    SyncEngineInput::Path { from: peer, log: log.log(), index, path },
-                    None,
-                );
+                self.notify_sync_engine(environment, SyncEngineInput::Path { from: peer, log: log.log(), index, path });
             }
 
             // The start-up check: before it signs, a hub asks how much of its own log the peers hold.
-            SimMessage::AskCheckpoint => {
-                let mirror = self.disk.mirrors[from.index()];
-                let size = self.liar.as_ref().map_or(mirror.head, |liar| liar.claimed_mirror_size(mirror.head));
-                let head = environment.read_archive(from).head(mirror.branch, size);
-                self.send(environment, from, SimMessage::Checkpoint(head));
-            }
+            SimMessage::AskCheckpoint => self.serve_checkpoint(environment, from),
             SimMessage::Checkpoint(Some(head)) => self.handle_own_head(environment, peer, head.signed.clone()),
             SimMessage::Checkpoint(None) => {
                 self.notify_writers(environment, &WriterInput::PeerHead { hub: peer, view: PeerHeadReport::Nothing });
@@ -93,23 +53,73 @@ impl Hub {
 
             // Fetching entries. A hub fetches its own log only to recover it.
             SimMessage::AskEntries(request) => self.serve_entries(environment, from, &request),
-            SimMessage::Package(package) => {
-                let (log, bytes) = *package;
-                if log == self.no {
-                    self.handle_recovery_package(&bytes);
-                } else {
-                    self.step_sync_engine(
-                        environment,
-                        SyncEngineInput::Package { from: peer, log: log.log(), bytes },
-                        None,
-                    );
-                }
-            }
+            SimMessage::Package(package) => self.handle_package(environment, from, *package),
             SimMessage::EntriesEnd(log) if log == self.no => self.handle_recovery_response_end(environment, from),
             SimMessage::EntriesEnd(log) => {
-                self.step_sync_engine(environment, SyncEngineInput::FetchEnded { from: peer, log: log.log() }, None)
+                self.notify_sync_engine(environment, SyncEngineInput::FetchEnded { from: peer, log: log.log() })
             }
         }
+    }
+
+    /// Passes a gossip message to the sync engine, unless it has arrived before.
+    fn handle_gossip(&mut self, environment: &SimEnvironment, from: HubNo, message: &Arc<Gossip>) {
+        if self.card.mark_seen(from, message) {
+            let input = message.to_sync_input(from, &environment.directory);
+            self.step_sync_engine(environment, input, Some(message));
+        }
+    }
+
+    /// Tells a peer where our heads differ from its digest.
+    fn serve_heads(&mut self, environment: &SimEnvironment, to: HubNo, digest: &HeadRangeDigest) {
+        if !self.is_withholding() {
+            let answer = self.holdings.compare(digest);
+            self.send(environment, to, SimMessage::Heads(Box::new(answer)));
+        }
+    }
+
+    /// Continues a comparison of heads, and passes those that are new to the sync engine.
+    fn handle_heads(&mut self, environment: &SimEnvironment, from: HubNo, answer: HeadsComparison) {
+        let follow_up = self.holdings.follow_up(answer);
+        for question in follow_up.questions {
+            self.send(environment, from, SimMessage::AskHeads(Box::new(question)));
+        }
+        if !follow_up.news.is_empty() {
+            self.notify_sync_engine(environment, SyncEngineInput::Heads { from: from.id(), heads: follow_up.news });
+        }
+    }
+
+    /// Sends those of the wanted signed notes that this hub has.
+    fn serve_notes(&mut self, environment: &SimEnvironment, to: HubNo, wanted: &[WantedNote]) {
+        let notes = wanted.iter().filter_map(|wanted| self.find_wanted_note(environment, wanted)).collect();
+        self.send(environment, to, SimMessage::Notes(notes));
+    }
+
+    /// Passes signed notes to the sync engine.
+    fn handle_notes(&mut self, environment: &SimEnvironment, from: HubNo, notes: &[(HubNo, Arc<ReleasedHead>)]) {
+        let notes = notes.iter().map(|(log, head)| (log.log(), head.note.clone())).collect();
+        self.notify_sync_engine(environment, SyncEngineInput::Notes { from: from.id(), notes });
+    }
+
+    /// Tells a peer the newest head of its own log that this hub holds, or claims to hold.
+    fn serve_checkpoint(&mut self, environment: &SimEnvironment, to: HubNo) {
+        let mirror = self.disk.mirrors[to.index()];
+        let size = self.liar.as_ref().map_or(mirror.head, |liar| liar.claimed_mirror_size(mirror.head));
+        let head = environment.read_archive(to).head(mirror.branch, size);
+        self.send(environment, to, SimMessage::Checkpoint(head));
+    }
+
+    /// Passes entries of the hub's own log to its recovery, and those of any other to the sync engine.
+    fn handle_package(&mut self, environment: &SimEnvironment, from: HubNo, (log, bytes): (HubNo, Vec<u8>)) {
+        if log == self.no {
+            self.handle_recovery_package(&bytes);
+        } else {
+            self.notify_sync_engine(environment, SyncEngineInput::Package { from: from.id(), log: log.log(), bytes });
+        }
+    }
+
+    /// Steps the engine with an input that did not come by gossip.
+    fn notify_sync_engine(&mut self, environment: &SimEnvironment, input: SyncEngineInput) {
+        self.step_sync_engine(environment, input, None);
     }
 
     /// Steps the engine and does what it says. `gossip` is the message that an announcement came in.
@@ -128,39 +138,55 @@ impl Hub {
                 // Power failed while an earlier output was handled.
                 return;
             }
+            self.execute_sync_output(environment, output, gossip);
+        }
+    }
 
-            match output {
-                // Only gossip that the engine has accepted is forwarded.
-                SyncEngineOutput::Report { verdict: GossipVerdict::Accept, from, .. } => {
-                    if let Some(message) = gossip {
-                        self.gossip(environment, Some(HubNo::from_hub_id(&from)), message);
-                    }
+    /// Carries out one command of the sync engine, which replicates other hubs' logs. `gossip` is the message that
+    /// caused it, if any.
+    fn execute_sync_output(
+        &mut self,
+        environment: &SimEnvironment,
+        output: SyncEngineOutput,
+        gossip: Option<&Arc<Gossip>>,
+    ) {
+        match output {
+            // Only gossip that the engine has accepted is forwarded.
+            SyncEngineOutput::Report { verdict: GossipVerdict::Accept, from, .. } => {
+                if let Some(message) = gossip {
+                    self.gossip(environment, Some(HubNo::from_hub_id(&from)), message);
                 }
-                SyncEngineOutput::Report { .. } => {}
-                SyncEngineOutput::AskHeads(peer) => {
-                    self.ask_checkpoint(environment, HubNo::from_hub_id(&peer));
-                    let question = self.holdings.digest();
-                    self.send(environment, HubNo::from_hub_id(&peer), SimMessage::AskHeads(Box::new(question)));
-                }
-                SyncEngineOutput::AskNotes { peer, wanted } => {
-                    self.send(environment, HubNo::from_hub_id(&peer), SimMessage::AskNotes(wanted.into()));
-                }
-                SyncEngineOutput::Fetch { peer, log, from, to, head } => {
-                    let request = EntriesRequest { log: HubNo::from_log_id(&log), from, to, head };
-                    self.send(environment, HubNo::from_hub_id(&peer), SimMessage::AskEntries(Box::new(request)));
-                }
-                SyncEngineOutput::Commit(commit) => self.commit_to_mirror(environment, &commit),
-                SyncEngineOutput::OwnHead { from, head, .. } => self.handle_own_head(environment, from, *head),
-                SyncEngineOutput::Misbehaviour { peer, what } => {
-                    self.report(HubObservation::Accused { peer: HubNo::from_hub_id(&peer), what });
-                }
-                SyncEngineOutput::AskPath { peer, log, index, size, root } => {
-                    let request = PathRequest { log: HubNo::from_log_id(&log), index, size, root };
-                    self.send(environment, HubNo::from_hub_id(&peer), SimMessage::AskPath(Box::new(request)));
-                }
-                SyncEngineOutput::Convicted { at, evidence } => self.store_evidence(at, *evidence),
-                SyncEngineOutput::Testify(evidence) => self.append_evidence(environment, *evidence),
             }
+            SyncEngineOutput::Report { .. } => {}
+
+            // Requests become messages to the peer.
+            SyncEngineOutput::AskHeads(peer) => {
+                self.ask_checkpoint(environment, HubNo::from_hub_id(&peer));
+                let question = self.holdings.digest();
+                self.send(environment, HubNo::from_hub_id(&peer), SimMessage::AskHeads(Box::new(question)));
+            }
+            SyncEngineOutput::AskNotes { peer, wanted } => {
+                self.send(environment, HubNo::from_hub_id(&peer), SimMessage::AskNotes(wanted.into()));
+            }
+            SyncEngineOutput::Fetch { peer, log, from, to, head } => {
+                let request = EntriesRequest { log: HubNo::from_log_id(&log), from, to, head };
+                self.send(environment, HubNo::from_hub_id(&peer), SimMessage::AskEntries(Box::new(request)));
+            }
+
+            // Verified data goes to the mirror, or to the writer if it is about our own log.
+            SyncEngineOutput::Commit(commit) => self.commit_to_mirror(environment, &commit),
+            SyncEngineOutput::OwnHead { from, head, .. } => self.handle_own_head(environment, from, *head),
+
+            // Misbehaviour is reported. A fork is located, and its evidence stored and published.
+            SyncEngineOutput::Misbehaviour { peer, what } => {
+                self.report(HubObservation::Accused { peer: HubNo::from_hub_id(&peer), what });
+            }
+            SyncEngineOutput::AskPath { peer, log, index, size, root } => {
+                let request = PathRequest { log: HubNo::from_log_id(&log), index, size, root };
+                self.send(environment, HubNo::from_hub_id(&peer), SimMessage::AskPath(Box::new(request)));
+            }
+            SyncEngineOutput::Convicted { at, evidence } => self.store_evidence(at, *evidence),
+            SyncEngineOutput::Testify(evidence) => self.append_evidence(environment, *evidence),
         }
     }
 
@@ -179,6 +205,14 @@ impl Hub {
         let Some(branch) = branch else { return self.report(HubObservation::Invented(log)) };
         drop(archive);
 
+        self.advance_mirror(log, branch, commit);
+        self.notify_heartbeat(environment, commit);
+    }
+
+    /// Moves the mirror of `log` to the end of `commit`, and advertises its head.
+    fn advance_mirror(&mut self, log: HubNo, branch: BranchNo, commit: &MirrorCommit) {
+        let previous = self.disk.mirrors[log.index()];
+
         // The mirror's head advances only once all leaves under it have arrived.
         let size = commit.frontier.size().0;
         let checkpoint = &commit.checkpoint.checkpoint;
@@ -189,7 +223,10 @@ impl Hub {
         if let Some(head) = mirror.newest_head(log) {
             self.holdings.advance(head);
         }
+    }
 
+    /// Tells the heartbeat if `commit` has leaves that it must confirm.
+    fn notify_heartbeat(&mut self, environment: &SimEnvironment, commit: &MirrorCommit) {
         // A HEADS leaf must not trigger another one, or hubs would confirm each other for ever.
         let is_noteworthy = |entry: &CheckedEntry| {
             entry.leaf().kind != LeafKind::Heads || environment.injected_bug == Some(InjectedBug::Heads)

@@ -227,6 +227,7 @@ impl Hub {
         work(&mut SimWriterContext { hub, now, own, fence, armed, random: &mut self.random, environment });
     }
 
+    /// Carries out a writer's actions in order, up to a power failure.
     fn perform_actions(
         &mut self,
         environment: &SimEnvironment,
@@ -238,12 +239,7 @@ impl Hub {
                 SimWriterAction::At(at, event) => self.schedule(at, event),
                 SimWriterAction::Announce(announced) => self.announce(environment, &announced),
                 SimWriterAction::Beat { beat, written } => self.handle_heartbeat_outcome(beat, written),
-                SimWriterAction::AskPeers => {
-                    self.asked_at = self.now;
-                    for peer in self.card.peers() {
-                        self.send(environment, peer, SimMessage::AskCheckpoint);
-                    }
-                }
+                SimWriterAction::AskPeers => self.request_checkpoints(environment),
                 SimWriterAction::PullBack { from, head } => self.start_recovery(environment, instance, from, head),
                 SimWriterAction::Die(point) => {
                     self.report(HubObservation::Crashed(point));
@@ -251,6 +247,14 @@ impl Hub {
                 }
                 SimWriterAction::Report(fact) => self.report(fact),
             }
+        }
+    }
+
+    /// Asks every connected peer how much of this hub's log it holds.
+    fn request_checkpoints(&mut self, environment: &SimEnvironment) {
+        self.asked_at = self.now;
+        for peer in self.card.peers() {
+            self.send(environment, peer, SimMessage::AskCheckpoint);
         }
     }
 
@@ -312,7 +316,19 @@ impl Hub {
         let Some(recovery) = self.node.as_mut().and_then(|node| node.recovery.take()) else { return };
         let old_size = self.disk.own.read().signed.map_or(0, |head| head.size.0);
         self.report(HubObservation::PulledBack { from: old_size, to: recovery.size().0 });
+        let signed = self.store_recovered_log(environment, recovery);
 
+        // Heartbeat and writer still have the state of the old log, so both start anew.
+        self.advertise_own_head(signed);
+        let heartbeat = self.resume_heartbeat(environment);
+        if let Some(node) = &mut self.node {
+            node.heartbeat = heartbeat;
+        }
+        self.start_writer(environment);
+    }
+
+    /// Replaces the log on disk by the recovered one, and returns its head.
+    fn store_recovered_log(&mut self, environment: &SimEnvironment, recovery: Recovery) -> Head {
         let recovered_leaves: BTreeSet<NodeHash> = {
             let archive = environment.read_archive(self.no);
             let entries = archive.entries(BranchNo::default()).iter().take(recovery.size().0 as usize);
@@ -329,14 +345,7 @@ impl Hub {
             own.last = None;
         });
         self.disk.own.sync();
-
-        // Heartbeat and writer still have the state of the old log, so both start anew.
-        self.advertise_own_head(signed);
-        let pulse = self.resume_heartbeat(environment);
-        if let Some(node) = &mut self.node {
-            node.heartbeat = pulse;
-        }
-        self.start_writer(environment);
+        signed
     }
 }
 

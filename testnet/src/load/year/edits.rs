@@ -49,24 +49,15 @@ fn publish(pair: &mut HubPair<'_>, event: String) -> Result<f64> {
 /// Publishes an event with `attributes` attributes, and measures edits, new versions, searches and sightings on it.
 fn measure_operations(pair: &mut HubPair<'_>, event: usize, attributes: usize) -> Result<Vec<Figure>> {
     publish(pair, events::build_event(event, attributes, None))?;
+
+    // Edits go into a draft at the publisher, which must not slow down other searches.
     let first_edit_ms = time_ms(|| pair.add_attribute(event, attributes))?;
     let edit_ms = median_ms(|round| pair.add_attribute(event, attributes + 1 + round))?;
     let unrelated_ms = median_ms(|_| pair.check_value_is_found(PUBLISHER, &events::first_attribute_value(UNRELATED)))?;
     pair.deliver(1, |pair| pair.publish_draft(event))?;
     pair.wait_for_extracts()?;
 
-    // What a version with one more attribute costs on the wire and at the recipient.
-    let mut sent = Vec::new();
-    let mut stored = Vec::new();
-    for version in 0..VERSIONS {
-        pair.add_attribute(event, attributes + 1 + ROUNDS + version)?;
-        let sent_before = pair.sent_kb()?;
-        let stored_before = pair.metric(RECIPIENT, WRITTEN_BYTES)?;
-        pair.deliver(1, |pair| pair.publish_draft(event))?;
-        pair.wait_for_extracts()?;
-        sent.push(pair.sent_kb()? - sent_before);
-        stored.push((pair.metric(RECIPIENT, WRITTEN_BYTES)? - stored_before) / 1e3);
-    }
+    let (sent_kb, stored_kb) = measure_version_cost(pair, event, attributes + 1 + ROUNDS)?;
 
     // Each request is for another part of the event, so that no cache of the last one helps.
     let value = |step: usize| events::attribute_value(event, step * attributes / (2 * ROUNDS));
@@ -79,7 +70,24 @@ fn measure_operations(pair: &mut HubPair<'_>, event: usize, attributes: usize) -
         Figure::new("add_attribute", edit_ms, " ms"),
         Figure::new("  the first after publishing", first_edit_ms, " ms"),
         Figure::new("unrelated search beside the draft", unrelated_ms, " ms"),
-        Figure::new("sent for one more attribute", median(sent), " kB"),
-        Figure::new("written by the recipient for it", median(stored), " kB"),
+        Figure::new("sent for one more attribute", sent_kb, " kB"),
+        Figure::new("written by the recipient for it", stored_kb, " kB"),
     ])
+}
+
+/// Returns the median kB that a version with one more attribute costs on the wire and at the recipient.
+fn measure_version_cost(pair: &mut HubPair<'_>, event: usize, next_attribute: usize) -> Result<(f64, f64)> {
+    let mut sent = Vec::new();
+    let mut stored = Vec::new();
+    for version in 0..VERSIONS {
+        pair.add_attribute(event, next_attribute + version)?;
+        let sent_before = pair.sent_kb()?;
+        let stored_before = pair.metric(RECIPIENT, WRITTEN_BYTES)?;
+
+        pair.deliver(1, |pair| pair.publish_draft(event))?;
+        pair.wait_for_extracts()?;
+        sent.push(pair.sent_kb()? - sent_before);
+        stored.push((pair.metric(RECIPIENT, WRITTEN_BYTES)? - stored_before) / 1e3);
+    }
+    Ok((median(sent), median(stored)))
 }

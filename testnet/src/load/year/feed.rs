@@ -1,6 +1,7 @@
 //! A list that is published again and again, with 1 % of its values replaced each time.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use anyhow::{Result, ensure};
 
@@ -17,35 +18,49 @@ const PERIODS: usize = 4;
 
 /// Publishes `editions` editions of a list of `values` values, and compares the cost of later ones with the first.
 pub(super) fn measure(pair: &mut HubPair<'_>, values: usize, editions: usize) -> Result<Vec<Figure>> {
+    // The first edition is the reference for all others.
     let disk_empty = pair.disk_mb()?;
     let cpu_before = pair.cpu_ms(RECIPIENT)?;
     let (_, first_kb) = publish(pair, values, 0)?;
     let receive_ms = pair.cpu_ms(RECIPIENT)? - cpu_before;
     let disk_after_one = pair.disk_mb()?;
 
-    pair.restart(RECIPIENT)?;
-    let list_ms = time_ms(|| pair.get(RECIPIENT, BLOCK_LIST))?;
-    let mut figures = vec![
-        Figure::new("first block list after a start", list_ms, " ms")
-            .with_reference(receive_ms, "of processor time to receive it"),
-    ];
-
+    let mut figures = vec![time_first_block_list(pair, receive_ms)?];
     pair.network.wait_until_connected()?;
-    let later = (1..FIRST_EDITIONS).map(|number| publish(pair, values, number));
-    let (times, sent): (Vec<f64>, Vec<f64>) = later.collect::<Result<_>>()?;
-    figures.push(Figure::new("an edition, until it is stored at the recipient", median(times), " ms"));
-    figures.push(Figure::new("sent for an edition", median(sent), " kB").with_reference(first_kb, "for the first"));
-
-    let disk_after_ten = pair.disk_mb()?;
-    for (hub, role) in ROLES.iter().enumerate() {
-        let figure =
-            Figure::new(format!("disk for ten editions, {role}"), disk_after_ten[hub] - disk_empty[hub], " MB");
-        figures.push(figure.with_reference(disk_after_one[hub] - disk_empty[hub], "for one"));
-    }
+    figures.extend(measure_early_editions(pair, values, first_kb)?);
+    figures.extend(compare_disk_usage(&disk_empty, &disk_after_one, &pair.disk_mb()?));
     check_block_list(pair, values, FIRST_EDITIONS - 1)?;
 
     figures.extend(measure_later_editions(pair, values, editions)?);
     Ok(figures)
+}
+
+/// Restarts the recipient, and compares the time of its first block list with that of receiving the values.
+fn time_first_block_list(pair: &mut HubPair<'_>, receive_ms: f64) -> Result<Figure> {
+    pair.restart(RECIPIENT)?;
+    let list_ms = time_ms(|| pair.get(RECIPIENT, BLOCK_LIST))?;
+    Ok(Figure::new("first block list after a start", list_ms, " ms")
+        .with_reference(receive_ms, "of processor time to receive it"))
+}
+
+/// Publishes the second to the tenth edition, and reports their median time and traffic.
+fn measure_early_editions(pair: &mut HubPair<'_>, values: usize, first_kb: f64) -> Result<[Figure; 2]> {
+    let editions = (1..FIRST_EDITIONS).map(|number| publish(pair, values, number));
+    let (times, sent): (Vec<f64>, Vec<f64>) = editions.collect::<Result<_>>()?;
+    Ok([
+        Figure::new("an edition, until it is stored at the recipient", median(times), " ms"),
+        Figure::new("sent for an edition", median(sent), " kB").with_reference(first_kb, "for the first"),
+    ])
+}
+
+/// Compares the disk space of ten editions with that of one, at each hub.
+fn compare_disk_usage(empty: &[f64], after_one: &[f64], after_ten: &[f64]) -> Vec<Figure> {
+    let mut figures = Vec::new();
+    for (hub, role) in ROLES.iter().enumerate() {
+        let figure = Figure::new(format!("disk for ten editions, {role}"), after_ten[hub] - empty[hub], " MB");
+        figures.push(figure.with_reference(after_one[hub] - empty[hub], "for one"));
+    }
+    figures
 }
 
 /// Publishes the remaining editions, and reports the peaks of disk and memory for each period.
@@ -57,16 +72,7 @@ fn measure_later_editions(pair: &mut HubPair<'_>, values: usize, editions: usize
     let mut figures = Vec::new();
     for first in (FIRST_EDITIONS..editions).step_by(period) {
         let last = editions.min(first + period);
-        let mut disk_max = [0; 2];
-        for number in first..last {
-            publish(pair, values, number)?;
-            check_block_list(pair, values, number)?;
-            for (hub, max) in pair.network.hubs().zip(&mut disk_max) {
-                // A running hub may delete a file while it is being counted.
-                *max = eventually("the disk usage", DEADLINE, || disk::size(&hub.site.data_directory()).map(Some))?
-                    .max(*max);
-            }
-        }
+        let disk_max = publish_and_watch_disk(pair, values, first..last)?;
 
         let disk = Figure::new(
             format!("most disk in editions {} to {last}", first + 1),
@@ -78,6 +84,21 @@ fn measure_later_editions(pair: &mut HubPair<'_>, values: usize, editions: usize
         figures.push(memory.with_reference(pair.peak_mib(PUBLISHER)?, "at the publisher"));
     }
     Ok(figures)
+}
+
+/// Publishes and checks `editions`, and returns the most bytes that each hub had on disk after any of them.
+fn publish_and_watch_disk(pair: &mut HubPair<'_>, values: usize, editions: Range<usize>) -> Result<[u64; 2]> {
+    let mut disk_max = [0; 2];
+    for number in editions {
+        publish(pair, values, number)?;
+        check_block_list(pair, values, number)?;
+        for (hub, max) in pair.network.hubs().zip(&mut disk_max) {
+            // A running hub may delete a file while it is being counted.
+            let size = eventually("the disk usage", DEADLINE, || disk::size(&hub.site.data_directory()).map(Some))?;
+            *max = size.max(*max);
+        }
+    }
+    Ok(disk_max)
 }
 
 /// The values are random and sorted, so the replaced ones are scattered over the list.

@@ -53,6 +53,7 @@ pub(super) fn measure(
         Ok(())
     };
 
+    // A resumed run reuses the hubs of an earlier one, at full size.
     if let Some(earlier_run) = &options.resume {
         return run_stages(&Topology::load(earlier_run)?, &GROUPS.concat(), 1);
     }
@@ -61,18 +62,23 @@ pub(super) fn measure(
     let divisors: &[usize] = if options.skip_tenth { &[1] } else { &[10, 1] };
     for divisor in divisors {
         for group in GROUPS.into_iter().filter(|group| group.iter().any(is_wanted)) {
-            // The last pool stays, for profiling.
-            if directory.exists() {
-                disk::remove(directory)?;
-            }
-
-            let topology = Topology::create(directory, 2, OFFICERS)?;
-            founding::found_consortium(&StepReporter::silent(), programs, &topology, None)?;
-            topology.hubs.iter().try_for_each(|site| site.add_console().map(drop))?;
+            let topology = found_empty_consortium(programs, directory)?;
             run_stages(&topology, group, *divisor)?;
         }
     }
     Ok(())
+}
+
+/// Replaces what `directory` holds by two empty hubs. Cleaning up only here leaves the last pool for profiling.
+fn found_empty_consortium(programs: &Programs, directory: &Path) -> Result<Topology> {
+    if directory.exists() {
+        disk::remove(directory)?;
+    }
+
+    let topology = Topology::create(directory, 2, OFFICERS)?;
+    founding::found_consortium(&StepReporter::silent(), programs, &topology, None)?;
+    topology.hubs.iter().try_for_each(|site| site.add_console().map(drop))?;
+    Ok(topology)
 }
 
 /// Runs one stage, with the sizes of `options` divided by `divisor`.

@@ -13,7 +13,7 @@ use crate::load::events;
 use crate::load::hubs::PUBLISHER;
 use crate::misp::client::Client;
 use crate::network::Network;
-use crate::process::{DaemonLifetime, Programs, run};
+use crate::process::{Programs, run};
 use crate::topology::Topology;
 use crate::{disk, figures};
 
@@ -37,8 +37,7 @@ pub(super) struct HubPair<'a> {
 
 impl<'a> HubPair<'a> {
     pub(super) fn start(runtime: &'a Runtime, programs: &'a Programs, topology: &'a Topology) -> Result<Self> {
-        let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
-        network.wait_until_connected()?;
+        let network = Network::start_connected(programs, topology)?;
         // Resumed hubs still have the account of the earlier run.
         let account = format!("misp-{}.example", jiff::Timestamp::now().as_second());
         let client = |hub| Client::create_account(&network.hub(hub), &account, "--kind organisation --publishes");

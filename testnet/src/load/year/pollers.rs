@@ -17,21 +17,42 @@ const COLD_POLLERS: usize = 4;
 /// Times the block list polls of `count` constituents after a restart, and how much they slow down a search.
 pub(super) fn measure(pair: &mut HubPair<'_>, count: usize) -> Result<Vec<Figure>> {
     ensure!(count >= ROUNDS, "the benchmark needs {} pollers or more", 10 * ROUNDS);
+    let pollers = prepare_pollers(pair, count)?;
+
+    let runtime = pair.runtime;
+    let look_up = || pair.check_value_is_found(RECIPIENT, &events::first_attribute_value(EVENT));
+    let alone_ms = median_ms(|_| look_up())?;
+    let (first_poll_ms, beside_ms) = time_cold_polls(runtime, &pollers[..COLD_POLLERS], &look_up)?;
+
+    // Compare a few pollers with all, to show whether the cost grows with their number.
+    let few_ms = time_warm_polls(runtime, &pollers[..ROUNDS])?;
+    let few_mib = pair.peak_mib(RECIPIENT)?;
+    let all_ms = time_warm_polls(runtime, &pollers)?;
+
+    Ok(vec![
+        Figure::new("first poll after a start", first_poll_ms / 1e3, " s"),
+        Figure::new("look-up beside four first polls, mean", beside_ms, " ms").with_reference(alone_ms, "alone"),
+        Figure::new("a poll, when all poll in turn", all_ms, " ms").with_reference(few_ms, "when 11 do"),
+        Figure::new("peak memory", pair.peak_mib(RECIPIENT)?, " MiB").with_reference(few_mib, "when 11 poll"),
+    ])
+}
+
+/// Delivers an event to look up, adds `count` constituents and restarts their hub. Returns their clients.
+fn prepare_pollers(pair: &mut HubPair<'_>, count: usize) -> Result<Vec<Client>> {
     pair.deliver(1, |pair| pair.runtime.block_on(pair.clients[PUBLISHER].push(events::build_event(EVENT, 1, None))))?;
     let keys = constituents::import(pair.network.hub(RECIPIENT), count)?;
     let pollers = Vec::from_iter(keys.into_iter().map(|key| pair.clients[RECIPIENT].with_key(key)));
     pair.wait_for_extracts()?;
     pair.restart(RECIPIENT)?;
+    Ok(pollers)
+}
 
-    let runtime = pair.runtime;
-    let look_up = || pair.check_value_is_found(RECIPIENT, &events::first_attribute_value(EVENT));
-    let alone_ms = median_ms(|_| look_up())?;
-
-    // Keep searching for as long as the first polls are under way.
+/// Repeats `look_up` while all `pollers` poll for the first time. Returns the milliseconds of a poll and a look-up.
+fn time_cold_polls(runtime: &Runtime, pollers: &[Client], look_up: &dyn Fn() -> Result<()>) -> Result<(f64, f64)> {
     let mut look_ups = Vec::new();
     let cold_polls = std::thread::scope(|scope| -> Result<Vec<f64>> {
         let mut polls = Vec::new();
-        for poller in &pollers[..COLD_POLLERS] {
+        for poller in pollers {
             polls.push(scope.spawn(move || time_first_poll(runtime, poller)));
         }
         while look_ups.is_empty() || !polls.iter().all(std::thread::ScopedJoinHandle::is_finished) {
@@ -40,19 +61,10 @@ pub(super) fn measure(pair: &mut HubPair<'_>, count: usize) -> Result<Vec<Figure
         }
         polls.into_iter().map(|poll| poll.join().map_err(|_| anyhow!("a poller panicked"))?).collect()
     })?;
+
     // The mean, because a median would hide one long stall.
-    let beside_ms = look_ups.iter().sum::<f64>() / look_ups.len() as f64;
-
-    let few_ms = time_warm_polls(runtime, &pollers[..ROUNDS])?;
-    let few_mib = pair.peak_mib(RECIPIENT)?;
-    let all_ms = time_warm_polls(runtime, &pollers)?;
-
-    Ok(vec![
-        Figure::new("first poll after a start", median(cold_polls) / 1e3, " s"),
-        Figure::new("look-up beside four first polls, mean", beside_ms, " ms").with_reference(alone_ms, "alone"),
-        Figure::new("a poll, when all poll in turn", all_ms, " ms").with_reference(few_ms, "when 11 do"),
-        Figure::new("peak memory", pair.peak_mib(RECIPIENT)?, " MiB").with_reference(few_mib, "when 11 poll"),
-    ])
+    let look_up_ms = look_ups.iter().sum::<f64>() / look_ups.len() as f64;
+    Ok((median(cold_polls), look_up_ms))
 }
 
 fn time_poll(runtime: &Runtime, poller: &Client) -> Result<f64> {

@@ -23,37 +23,8 @@ const EDITS: usize = 3;
 pub(super) fn measure(pair: &mut HubPair<'_>, count: usize) -> Result<Vec<Figure>> {
     let disk_before = pair.disk_mb()?;
     let cpu_before = [pair.cpu_ms(PUBLISHER)?, pair.cpu_ms(RECIPIENT)?];
-    let site = pair.network.hub(PUBLISHER).site;
+    let json_mb = fill_pool(pair, count)? as f64 / 1e6;
 
-    let json_bytes = Cell::new(0);
-    let count_bytes = |event: String| {
-        json_bytes.set(json_bytes.get() + event.len());
-        event
-    };
-
-    let reports = count.div_ceil(EVENTS_PER_REPORT);
-    pair.deliver(reports, |pair| {
-        let report = |rank| count_bytes(events::build_event(rank, report_attributes(rank, reports), Some("PAP:GREEN")));
-        for rank in 0..reports {
-            std::thread::sleep(PAUSE);
-            pair.runtime.block_on(pair.clients[PUBLISHER].push(report(rank)))?;
-        }
-        Ok(())
-    })?;
-
-    // Every tenth report gets new versions and sightings.
-    for edit in 0..EDITS {
-        let edited = (0..reports).step_by(10);
-        pair.deliver(edited.len(), |pair| edited.into_iter().try_for_each(|rank| republish(pair, rank, edit)))?;
-    }
-
-    // The rest of the pool comes from machines.
-    telemetry::send(pair, telemetry::BATCH_EVENTS)?;
-    let automated = events::publish(site, reports..count, |number| count_bytes(events::build_related_event(number, 1)));
-    pair.deliver(count - reports, |pair| pair.runtime.block_on(automated))?;
-    pair.wait_for_extracts()?;
-
-    let json_mb = json_bytes.get() as f64 / 1e6;
     let mut figures =
         vec![Figure::new("sent between the hubs", pair.sent_kb()? / 1e3, " MB").with_reference(json_mb, "of JSON")];
     for (hub, role) in ROLES.iter().enumerate() {
@@ -69,6 +40,45 @@ pub(super) fn measure(pair: &mut HubPair<'_>, count: usize) -> Result<Vec<Figure
         );
     }
     Ok(figures)
+}
+
+/// Delivers `count` events: a few reports, and the rest from machines. Returns the bytes of their JSON.
+fn fill_pool(pair: &mut HubPair<'_>, count: usize) -> Result<usize> {
+    let json_bytes = Cell::new(0);
+    let count_bytes = |event: String| {
+        json_bytes.set(json_bytes.get() + event.len());
+        event
+    };
+
+    let reports = count.div_ceil(EVENTS_PER_REPORT);
+    pair.deliver(reports, |pair| push_reports(pair, reports, &count_bytes))?;
+    edit_reports(pair, reports)?;
+
+    telemetry::send(pair, telemetry::BATCH_EVENTS)?;
+    let site = pair.network.hub(PUBLISHER).site;
+    let automated = events::publish(site, reports..count, |number| count_bytes(events::build_related_event(number, 1)));
+    pair.deliver(count - reports, |pair| pair.runtime.block_on(automated))?;
+    pair.wait_for_extracts()?;
+    Ok(json_bytes.get())
+}
+
+/// Submits the reports one by one, passing each through `count_bytes`.
+fn push_reports(pair: &HubPair<'_>, reports: usize, count_bytes: &dyn Fn(String) -> String) -> Result<()> {
+    for rank in 0..reports {
+        std::thread::sleep(PAUSE);
+        let report = events::build_event(rank, report_attributes(rank, reports), Some("PAP:GREEN"));
+        pair.runtime.block_on(pair.clients[PUBLISHER].push(count_bytes(report)))?;
+    }
+    Ok(())
+}
+
+/// Gives every tenth report new versions and sightings.
+fn edit_reports(pair: &mut HubPair<'_>, reports: usize) -> Result<()> {
+    for edit in 0..EDITS {
+        let edited = (0..reports).step_by(10);
+        pair.deliver(edited.len(), |pair| edited.into_iter().try_for_each(|rank| republish(pair, rank, edit)))?;
+    }
+    Ok(())
 }
 
 /// A log-logistic distribution: one report in ten has over nine times the median, and one in a hundred over 99 times.

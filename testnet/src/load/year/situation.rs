@@ -9,6 +9,7 @@ use super::results::{Figure, time_ms};
 use crate::accounts;
 use crate::browser::{Browser, get};
 use crate::eventually::eventually;
+use crate::hub::Hub;
 use crate::load::console::COUNTED;
 use crate::load::hubs::PUBLISHER;
 
@@ -30,20 +31,9 @@ pub(super) fn measure(pair: &mut HubPair<'_>) -> Result<Vec<Figure>> {
     pair.wait_until_idle(PUBLISHER)?;
 
     let start_ms = pair.restart(RECIPIENT)?;
-    let wait_for_page = || {
-        let browser = pair.runtime.block_on(Browser::sign_in(hub))?;
-        let poll_page = || Ok(pair.runtime.block_on(browser.open(get("/")))?.contains(COUNTED).then_some(()));
-        eventually("the situation page", DEADLINE, poll_page)
-    };
-    let after_start_ms = start_ms + time_ms(wait_for_page)?;
-
-    let policies = hub.site.directory.join("benchmark-policies");
-    std::fs::create_dir(&policies)?;
-    std::fs::write(policies.join("benchmark.cedar"), POLICY)?;
-    let adopt = || hub.run(&["policy", "adopt", &policies.to_string_lossy(), "--reason", "benchmark"], &[0]);
-    // A restarted hub refuses the change until a peer has confirmed its log.
-    let adopt_ms = eventually("the change of policy", CONFIRMATION_DEADLINE, || time_ms(adopt).map(Some))?;
-    let after_policy_ms = adopt_ms + time_ms(wait_for_page)?;
+    let after_start_ms = start_ms + time_ms(|| wait_for_situation_page(pair))?;
+    let adopt_ms = time_policy_change(hub)?;
+    let after_policy_ms = adopt_ms + time_ms(|| wait_for_situation_page(pair))?;
     let peak_mib = pair.peak_mib(RECIPIENT)?;
 
     // A large hub responds with 503 until it has counted.
@@ -58,4 +48,22 @@ pub(super) fn measure(pair: &mut HubPair<'_>) -> Result<Vec<Figure>> {
         Figure::new("peak memory for both", peak_mib, " MiB").with_reference(MEMORY_MIB_MAX, "at most"),
         Figure::new("first report", report_ms / 1e3, " s"),
     ])
+}
+
+/// Signs in at the recipient, and waits until the situation page shows its counts.
+fn wait_for_situation_page(pair: &HubPair<'_>) -> Result<()> {
+    let browser = pair.runtime.block_on(Browser::sign_in(pair.network.hub(RECIPIENT)))?;
+    let poll_page = || Ok(pair.runtime.block_on(browser.open(get("/")))?.contains(COUNTED).then_some(()));
+    eventually("the situation page", DEADLINE, poll_page)
+}
+
+/// Has the hub adopt [`POLICY`], and returns the milliseconds for it.
+fn time_policy_change(hub: Hub<'_>) -> Result<f64> {
+    let policies = hub.site.directory.join("benchmark-policies");
+    std::fs::create_dir(&policies)?;
+    std::fs::write(policies.join("benchmark.cedar"), POLICY)?;
+
+    // A restarted hub refuses the change until a peer has confirmed its log.
+    let adopt = || hub.run(&["policy", "adopt", &policies.to_string_lossy(), "--reason", "benchmark"], &[0]);
+    eventually("the change of policy", CONFIRMATION_DEADLINE, || time_ms(adopt).map(Some))
 }

@@ -98,12 +98,7 @@ impl ObjectState {
         match action {
             Action::Publish => Some(self.publish_again(situation)),
             Action::Edit => self.edit(self.current.label, situation),
-            Action::EditWithRed => {
-                require(self.object.format != Format::List && self.object.channel != Channel::Api)?;
-                // A hub that loses or refuses this version cannot tell the new value from a raised one.
-                self.make_dependants_optional();
-                self.edit(Label::Red, situation)
-            }
+            Action::EditWithRed => self.add_red_value(situation),
             Action::Share => self.share(first, situation),
 
             // The remaining actions need an object that is not withdrawn.
@@ -126,6 +121,14 @@ impl ObjectState {
             | Action::Embargo
             | Action::Expire => self.restrict(action, first, situation),
         }
+    }
+
+    /// Makes a version with a new TLP:RED value.
+    fn add_red_value(&mut self, situation: &Situation) -> Option<Operation> {
+        require(self.object.format != Format::List && self.object.channel != Channel::Api)?;
+        // A hub that loses or refuses this version cannot tell the new value from a raised one.
+        self.make_dependants_optional();
+        self.edit(Label::Red, situation)
     }
 
     fn add_value(&mut self, version: &mut Version, label: Label) {
@@ -158,6 +161,20 @@ impl ObjectState {
 
         // LU is the recipient that is disturbed. The policy that it then adopts admits nothing above TLP:GREEN.
         let is_filtered = version.strictest_label_at(Member::Lu) > Some(Label::Green);
+        self.admission = match situation.disturbance {
+            Some(Disturbance::Review) if is_filtered => Admission::Held,
+            Some(Disturbance::Refusal | Disturbance::Rejection) if is_filtered => Admission::Refused,
+            _ => Admission::Admitted,
+        };
+        self.holders = self.find_holders(&version, situation, is_filtered);
+
+        self.current = version;
+        self.sent_at = situation.now;
+        self.is_withdrawn = false;
+    }
+
+    /// The hubs that must get a new version. `is_filtered` says that LU's stricter policy would not admit it.
+    fn find_holders(&self, version: &Version, situation: &Situation, is_filtered: bool) -> BTreeSet<Member> {
         let reaches_lu = match situation.disturbance {
             Some(Disturbance::Review | Disturbance::Refusal | Disturbance::Rejection) => !is_filtered,
             // Only a hub with an earlier version is sent what it has missed, and never TLP:RED.
@@ -169,18 +186,10 @@ impl ObjectState {
             _ => true,
         };
 
-        self.holders = Member::value_variants().iter().copied().collect();
-        self.holders
-            .retain(|member| version.strictest_label_at(*member).is_some() && (reaches_lu || *member != Member::Lu));
-        self.admission = match situation.disturbance {
-            Some(Disturbance::Review) if is_filtered => Admission::Held,
-            Some(Disturbance::Refusal | Disturbance::Rejection) if is_filtered => Admission::Refused,
-            _ => Admission::Admitted,
-        };
-
-        self.current = version;
-        self.sent_at = situation.now;
-        self.is_withdrawn = false;
+        let members = Member::value_variants().iter().copied();
+        members
+            .filter(|member| version.strictest_label_at(*member).is_some() && (reaches_lu || *member != Member::Lu))
+            .collect()
     }
 
     fn publish_again(&mut self, situation: &Situation) -> Operation {
@@ -230,17 +239,46 @@ impl ObjectState {
     /// Makes the stricter version that `action` asks for, or returns `None` if it is not possible. `first` is the
     /// object's first value.
     fn restrict(&mut self, action: Action, first: Marker, situation: &Situation) -> Option<Operation> {
+        let version = self.build_stricter_version(action, first, situation)?;
+
+        // A system's account has no access to TLP:RED.
+        require(self.object.channel != Channel::Api || version.labels().all(|label| label < Label::Red))?;
+
+        if action != Action::RemoveValue {
+            self.make_dependants_optional();
+        }
+        if self.can_correct_in_console(action) {
+            self.deliver(version.clone(), situation);
+            return Some(Operation::Correct(version));
+        }
+        Some(self.publish(version, situation))
+    }
+
+    /// The console's editor makes only some changes, and needs the origin's copy and its record of the recipients.
+    fn can_correct_in_console(&self, action: Action) -> bool {
+        let fits_editor = matches!(action, Action::RaiseObject | Action::RaiseToRed | Action::RemoveValue);
+        let has_origin_copy = !self.is_record_lost && self.holders.contains(&Member::At);
+        self.object.channel == Channel::Console && fits_editor && has_origin_copy
+    }
+
+    /// Copies the current version with one more restriction. Actions on a single value apply to `first`.
+    ///
+    /// Returns `None` if the restriction is in place already, or the object's format or channel cannot express it.
+    fn build_stricter_version(&self, action: Action, first: Marker, situation: &Situation) -> Option<Version> {
         let Object { format, channel, partner, .. } = self.object;
         let is_misp = matches!(format, Format::Misp | Format::MispObjects);
         let mut version = self.next_version(situation);
 
         match action {
+            // A stricter TLP label, for the whole object or for one value.
             Action::RaiseObject => version.raise_label(version.label.next_stricter()?),
             Action::RaiseToRed if version.label != Label::Red => version.raise_label(Label::Red),
             Action::RaiseValue if format != Format::List => {
                 let label = version.values[&first].label.next_stricter()?;
                 version.values.insert(first, Indicator { label, modified: version.time });
             }
+
+            // Fewer readers, or less to read.
             Action::FewerRecipients if !version.only && channel != Channel::Api => {
                 version.only = true;
                 version.to = [partner].into();
@@ -248,6 +286,8 @@ impl ObjectState {
                 version.values.get_mut(&first)?.modified = version.time;
             }
             Action::RemoveValue if version.values.len() > VALUES_MIN => version.drop_value(first),
+
+            // Limits in time.
             Action::Embargo if is_misp && version.embargo_until.is_none() => {
                 version.embargo_until = Some(situation.now + TERM_S);
             }
@@ -256,22 +296,7 @@ impl ObjectState {
             }
             _ => return None,
         }
-
-        // A system's account has no access to TLP:RED.
-        require(channel != Channel::Api || version.labels().all(|label| label < Label::Red))?;
-
-        if action != Action::RemoveValue {
-            self.make_dependants_optional();
-        }
-
-        // The console's editor makes only these changes, and needs the origin's copy and its record of the
-        // recipients.
-        let fits_editor = matches!(action, Action::RaiseObject | Action::RaiseToRed | Action::RemoveValue);
-        if channel == Channel::Console && fits_editor && !self.is_record_lost && self.holders.contains(&Member::At) {
-            self.deliver(version.clone(), situation);
-            return Some(Operation::Correct(version));
-        }
-        Some(self.publish(version, situation))
+        Some(version)
     }
 
     /// After a restriction, texts about the object and reports on its values need not stay.

@@ -30,19 +30,11 @@ impl ObjectState {
         if self.erased.contains(&(reader.member, marker)) {
             return Visibility::MustNot;
         }
-
-        let (content, created_at) = self.markers[&marker];
-
-        // A hub that is cut off may be out of date, but must not have new values from an origin that it has
-        // blocked.
         if !situation.can_hear_origin(reader.member) {
-            let is_from_blocked_hub = situation.disturbance == Some(Disturbance::BlockOrigin)
-                && created_at > situation.since
-                && content == Content::Value
-                && !self.shared.values.contains(&marker);
-            return if is_from_blocked_hub { Visibility::MustNot } else { Visibility::May };
+            return self.cut_off_visibility(marker, situation);
         }
 
+        let (content, _) = self.markers[&marker];
         match content {
             Content::Value => self.value_visibility(marker, reader, situation),
             Content::CaseName if self.erased.contains(&(Member::At, marker)) => Visibility::MustNot,
@@ -51,6 +43,15 @@ impl ObjectState {
                 self.text_visibility(&self.texts[&marker], reader, situation)
             }
         }
+    }
+
+    /// A hub that is cut off may be out of date, but must not have new values from an origin that it has blocked.
+    fn cut_off_visibility(&self, marker: Marker, situation: &Situation) -> Visibility {
+        let (content, created_at) = self.markers[&marker];
+        let is_new_value = content == Content::Value && created_at > situation.since;
+        let is_from_blocked_hub =
+            situation.disturbance == Some(Disturbance::BlockOrigin) && !self.shared.values.contains(&marker);
+        if is_new_value && is_from_blocked_hub { Visibility::MustNot } else { Visibility::May }
     }
 
     fn value_visibility(&self, marker: Marker, reader: Reader, situation: &Situation) -> Visibility {

@@ -40,29 +40,14 @@ pub(super) struct HubStateSnapshot {
 impl HubStateSnapshot {
     /// Gives Austria one of each kind of state, and records how the hub shows it.
     pub(super) fn create(network: &mut Network<'_>, directory: &Path) -> Result<Self> {
-        // Own and received events.
-        let mut objects = Vec::new();
-        for (from, to, country) in [(AUSTRIA, LUXEMBOURG, "LU"), (LUXEMBOURG, AUSTRIA, "AT")] {
-            for label in ["tlp:green", "tlp:red"] {
-                let name = format!("{label} for {country}");
-                let (uuid, file) = write_tagged_event(directory, &name, json!([{ "name": label }]))?;
-                network.hub(from).publish(&file, &["--to", country, "--lane", "urgent"])?;
-                network.wait_for(to, label, DEADLINE, |hub| Ok(hub.show(&uuid)?.map(drop)))?;
-                objects.push(uuid);
-            }
-        }
+        let objects = exchange_events(network, directory)?;
 
         let hub = network.hub(AUSTRIA);
         adopt_policy(hub, directory)?;
         let contacts = directory.join("contacts.toml");
         std::fs::write(&contacts, CONTACTS)?;
         hub.run(&["contacts", "state", path_to_str(&contacts)?], &[0])?;
-
-        // One event that waits for its label, and one that waits for its delay to end.
-        let (_, unlabelled) = write_tagged_event(directory, "unlabelled", json!([]))?;
-        hub.run(&["publish", path_to_str(&unlabelled)?], &[NOTHING_RELEASED])?;
-        let (_, delayed) = fixture::write_small(directory, "on hold")?;
-        hub.run(&["publish", path_to_str(&delayed)?, "--hold", "24h"], &[PENDING])?;
+        queue_unreleased_events(hub, directory)?;
 
         // An API account, and a draft that it owns.
         let client = Client::create_default_account(&hub)?;
@@ -105,6 +90,30 @@ impl HubStateSnapshot {
         state.push(run_json(hub, &["policy", "show"], 0)?);
         Ok(state)
     }
+}
+
+/// Sends a TLP:GREEN and a TLP:RED event in each direction, and returns their UUIDs.
+fn exchange_events(network: &mut Network<'_>, directory: &Path) -> Result<Vec<String>> {
+    let mut objects = Vec::new();
+    for (from, to, country) in [(AUSTRIA, LUXEMBOURG, "LU"), (LUXEMBOURG, AUSTRIA, "AT")] {
+        for label in ["tlp:green", "tlp:red"] {
+            let name = format!("{label} for {country}");
+            let (uuid, file) = write_tagged_event(directory, &name, json!([{ "name": label }]))?;
+            network.hub(from).publish(&file, &["--to", country, "--lane", "urgent"])?;
+            network.wait_for(to, label, DEADLINE, |hub| Ok(hub.show(&uuid)?.map(drop)))?;
+            objects.push(uuid);
+        }
+    }
+    Ok(objects)
+}
+
+/// Leaves one event waiting for its label, and one for its delay to end.
+fn queue_unreleased_events(hub: Hub<'_>, directory: &Path) -> Result<()> {
+    let (_, unlabelled) = write_tagged_event(directory, "unlabelled", json!([]))?;
+    hub.run(&["publish", path_to_str(&unlabelled)?], &[NOTHING_RELEASED])?;
+    let (_, delayed) = fixture::write_small(directory, "on hold")?;
+    hub.run(&["publish", path_to_str(&delayed)?, "--hold", "24h"], &[PENDING])?;
+    Ok(())
 }
 
 /// Writes a small event with `tags` on itself and on its attribute, and returns its UUID and file.

@@ -64,17 +64,27 @@ async fn crawl(client: &Client, uuids: &[String]) -> Result<Vec<(String, String)
         }
         ensure!(visited.len() <= VISITS_MAX, "more than {VISITS_MAX} documents");
 
-        let response = client.request(Method::GET, &target).send().await?;
-        let status = response.status();
-        let text = response.text().await?;
-        // A failed or throttled request could hide a leak.
-        ensure!(!status.is_server_error() && status.as_u16() != 429, "{target}: {status}");
-
+        let text = fetch_text(client, &target).await?;
         targets.extend(extract_links(&target, &text));
         responses.push((target, text));
     }
 
-    // Each export format of a search could leak by itself.
+    responses.extend(search_in_every_format(client).await?);
+    Ok(responses)
+}
+
+/// Fetches a route. A failed or throttled request is an error, because it could hide a leak.
+async fn fetch_text(client: &Client, target: &str) -> Result<String> {
+    let response = client.request(Method::GET, target).send().await?;
+    let status = response.status();
+    let text = response.text().await?;
+    ensure!(!status.is_server_error() && status.as_u16() != 429, "{target}: {status}");
+    Ok(text)
+}
+
+/// Runs both searches in each export format, any of which could leak by itself.
+async fn search_in_every_format(client: &Client) -> Result<Vec<(String, String)>> {
+    let mut responses = Vec::new();
     for route in ["events/restSearch", "attributes/restSearch"] {
         for format in RETURN_FORMATS {
             let response = client.post(route, json!({ "returnFormat": format }).to_string()).await?;
@@ -107,23 +117,26 @@ fn extract_links(target: &str, text: &str) -> Vec<String> {
     }
 
     if let Some(roots) = document["api_roots"].as_array() {
-        for root in roots.iter().filter_map(Value::as_str) {
-            if let Some(path) = root.find("taxii2/").and_then(|start| root.get(start..)) {
-                paths.push(format!("{path}collections/"));
-            }
-        }
+        paths.extend(roots.iter().filter_map(to_collections_path));
     }
 
     // CSAF listings have URLs in many fields, so look at every quoted string.
     if target.contains("csaf") {
-        for quoted in text.split('"') {
-            if let Some(url) = quoted.strip_prefix("https://")
-                && let Some((_host, path)) = url.split_once('/')
-                && (path.starts_with("csaf/") || path.starts_with(".well-known/csaf/"))
-            {
-                paths.push(path.to_owned());
-            }
-        }
+        paths.extend(text.split('"').filter_map(parse_csaf_path));
     }
     paths
+}
+
+/// The path that lists the collections of a TAXII API root.
+fn to_collections_path(root: &Value) -> Option<String> {
+    let url = root.as_str()?;
+    let path = url.get(url.find("taxii2/")?..)?;
+    Some(format!("{path}collections/"))
+}
+
+/// The path of `url`, if it leads to a CSAF document or listing.
+fn parse_csaf_path(url: &str) -> Option<String> {
+    let (_host, path) = url.strip_prefix("https://")?.split_once('/')?;
+    let is_csaf = path.starts_with("csaf/") || path.starts_with(".well-known/csaf/");
+    is_csaf.then(|| path.to_owned())
 }

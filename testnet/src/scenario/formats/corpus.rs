@@ -57,30 +57,8 @@ pub(super) fn check_delivery(story: &StepReporter, network: &mut Network<'_>) ->
             continue;
         }
 
-        let mut files: Vec<PathBuf> = folders.iter().flat_map(|folder| files_under(&corpus.join(folder))).collect();
-        // The CSAF suite has the expected results beside some advisories.
-        files.retain(|file| !file.to_string_lossy().ends_with(".result.json"));
-
-        // Naming the hub releases unlabelled files as they are; `--label` would write into them.
-        let report = publish(network.hub(PUBLISHER), &files, &format!("--to {}", network.hub(RECIPIENT).site.country))?;
-        ensure!(report.files.len() == files.len(), "{} of {} files are in the report", report.files.len(), files.len());
-        wait_for_delivery(network, &report)?;
-
-        // The report lists the objects in the order of their files.
-        let mut outcomes = BTreeMap::<&str, usize>::new();
-        let mut objects = report.objects.iter();
-        for file in &report.files {
-            let file_objects: Vec<&Object> = objects.by_ref().take(file.objects.len()).collect();
-            match check_file(&runtime, network, format, &report, file, &file_objects) {
-                Ok(outcome) => *outcomes.entry(outcome).or_default() += 1,
-                Err(error) => faults.push(format!("{}: {error:#}", file.path.display())),
-            }
-        }
-
-        if !outcomes.contains_key(EQUAL) {
-            faults.push(format!("no file of {format} came out equal"));
-        }
-        for (outcome, count) in outcomes {
+        let report = publish_folders(network, &corpus, folders)?;
+        for (outcome, count) in count_outcomes(&runtime, network, format, &report, &mut faults) {
             rows.push(vec![format.to_owned(), count.to_string(), outcome.to_owned()]);
         }
     }
@@ -88,6 +66,44 @@ pub(super) fn check_delivery(story: &StepReporter, network: &mut Network<'_>) ->
     story.print_table(&rows);
     ensure!(faults.is_empty(), "{}", faults.join("\n"));
     Ok(())
+}
+
+/// Publishes all files in some folders of the corpus, and waits for their delivery.
+fn publish_folders(network: &mut Network<'_>, corpus: &Path, folders: &[&str]) -> Result<Report> {
+    let mut files: Vec<PathBuf> = folders.iter().flat_map(|folder| files_under(&corpus.join(folder))).collect();
+    // The CSAF suite has the expected results beside some advisories.
+    files.retain(|file| !file.to_string_lossy().ends_with(".result.json"));
+
+    // Naming the hub releases unlabelled files as they are; `--label` would write into them.
+    let report = publish(network.hub(PUBLISHER), &files, &format!("--to {}", network.hub(RECIPIENT).site.country))?;
+    ensure!(report.files.len() == files.len(), "{} of {} files are in the report", report.files.len(), files.len());
+    wait_for_delivery(network, &report)?;
+    Ok(report)
+}
+
+/// Counts the files of `report` by accepted outcome, and adds the others to `faults`.
+fn count_outcomes(
+    runtime: &Runtime,
+    network: &Network<'_>,
+    format: &str,
+    report: &Report,
+    faults: &mut Vec<String>,
+) -> BTreeMap<&'static str, usize> {
+    // The report lists the objects in the order of their files.
+    let mut outcomes = BTreeMap::<&str, usize>::new();
+    let mut objects = report.objects.iter();
+    for file in &report.files {
+        let file_objects: Vec<&Object> = objects.by_ref().take(file.objects.len()).collect();
+        match check_file(runtime, network, format, report, file, &file_objects) {
+            Ok(outcome) => *outcomes.entry(outcome).or_default() += 1,
+            Err(error) => faults.push(format!("{}: {error:#}", file.path.display())),
+        }
+    }
+
+    if !outcomes.contains_key(EQUAL) {
+        faults.push(format!("no file of {format} came out equal"));
+    }
+    outcomes
 }
 
 /// Returns what became of a published file with its `objects`, or fails if that is not an accepted outcome.
@@ -99,16 +115,19 @@ fn check_file(
     file: &File,
     objects: &[&Object],
 ) -> Result<&'static str> {
+    // The hub may refuse a file, but only for a listed reason.
     let refusal = objects.first().and_then(|object| object.refused.as_ref());
     if let Some(error) = file.error.as_ref().or(refusal) {
         return find_known_reason(&REFUSALS, error);
     }
 
+    // Any other file must become one object of the expected format.
     let object = match objects {
         [object] if file.format.as_deref() == Some(format) => object,
         _ => bail!("it is {} objects of the format {:?}", objects.len(), file.format),
     };
 
+    // Only the newest version of an object is compared.
     let is_later_version =
         |other: &Object| other.uuid == object.uuid && other.version > object.version && other.refused.is_none();
     if report.objects.iter().any(is_later_version) {
@@ -143,18 +162,21 @@ async fn check_copy(network: &Network<'_>, format: &str, path: &Path, object: &O
         copy = ControlConnection::connect(network.hub(PUBLISHER).site).await?.get(&target).await?;
     }
 
+    ensure!(matches_file(format, &copy["native"], path)?, "it comes out changed");
+    Ok(outcome)
+}
+
+/// Whether a hub's copy of a document has the same content as the file at `path`.
+fn matches_file(format: &str, native: &Value, path: &Path) -> Result<bool> {
     let text = std::fs::read_to_string(path)?;
-    let native = &copy["native"];
     let parse_file = || serde_json::Deserializer::from_str(&text).into_iter().collect::<Result<Vec<Value>, _>>();
-    let is_equal = match format {
+    Ok(match format {
         "sigma" | "yara" => native["text"] == text,
         "csaf" => parse_file()? == [native.clone()],
         "stix" => extract_members(parse_file()?, "objects") == extract_members(vec![native.clone()], "objects"),
         "intelmq" => extract_members(parse_file()?, "events") == extract_members(vec![native.clone()], "events"),
         other => bail!("unknown format {other}"),
-    };
-    ensure!(is_equal, "it comes out changed");
-    Ok(outcome)
+    })
 }
 
 /// Extracts objects or events from their bundle, batch or list, because a hub generates its own wrapper.

@@ -17,6 +17,7 @@ const SCRIPT: &str = include_str!("../../../clients/rule_sets_load.py");
 /// Each set, with the name that the script knows it by.
 const SETS: [(&str, &str); 3] = [("yara", "set.yar"), ("yara?externals=true", "externals.yar"), ("sigma", "set.yml")];
 
+/// Checks that YARA-X and pySigma load the rule sets that the recipient serves.
 pub(super) fn check_rule_sets_load(
     story: &StepReporter,
     network: &Network<'_>,
@@ -27,18 +28,21 @@ pub(super) fn check_rule_sets_load(
     let folder = directory.join("rule-sets");
     std::fs::create_dir(&folder)?;
 
+    // The recipient publishes rules of its own, with the same names as those that it has received.
     let files = [folder.join(YARA.name), folder.join(SIGMA.name)];
     for (path, sample) in files.iter().zip([YARA, SIGMA]) {
         std::fs::write(path, sample.text.replace("beacon.loader", "other.loader").replace("red-canary", "own"))?;
     }
     publish(hub, &files, "")?;
 
+    // Download the merged sets, as a sensor would.
     let client = Client::create_account(&hub, "soc@hub.example", "--kind organisation")?;
     let runtime = tokio::runtime::Runtime::new()?;
     for (target, name) in SETS {
         std::fs::write(folder.join(name), runtime.block_on(client.get(&format!("feeds/rules/{target}")))?)?;
     }
 
+    // The script fails if a tool rejects one of them.
     let output = crate::process::run(Command::new(python).args(["-c", SCRIPT]).current_dir(&folder), &[0])?;
     story.print_text(String::from_utf8_lossy(&output.stdout).trim());
     Ok(())

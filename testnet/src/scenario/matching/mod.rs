@@ -111,13 +111,18 @@ impl MatchingScenario<'_> {
             ensure!(found == expected && result.verdict == verdict, "`{spelling}` is at {expected:?}: {result:?}");
         }
 
+        self.print_match_counts(&query);
+        Ok(query)
+    }
+
+    /// Prints how many of a query's values each hub holds.
+    fn print_match_counts(&self, query: &Query) {
         let nowhere = query.values.iter().filter(|value| value.hubs.is_empty()).count();
         let counts =
             Vec::from_iter(query.hubs.iter().map(|answer| format!("{} at {}", answer.matches, answer.hub.country)));
-        let count = spellings.len();
+        let count = query.values.len();
         let counts = counts.join(", ");
         self.story.print_text(&format!("Of {count} values in three spellings: {counts}, and {nowhere} at neither."));
-        Ok(query)
     }
 
     /// Returns the countries that offer `value`, as an indicator or as the host of a URL.
@@ -140,38 +145,12 @@ impl MatchingScenario<'_> {
         let needles = self.directory.join("needles.txt");
         let spellings = self.indicators.iter().flat_map(|indicator| [0, 1, 2].map(|variant| indicator.spell(variant)));
         std::fs::write(&needles, Vec::from_iter(spellings.chain([REASON.to_owned()])).join("\n"))?;
-
-        // Positive controls: both searches must find the values on the asker's side.
-        ensure!(
-            !find_files_with_any(&needles, &self.directory.join("asked.txt"))?.is_empty(),
-            "the search finds nothing at all"
-        );
-        let unheld = query.values.iter().find(|value| value.hubs.is_empty()).context("every value is held")?;
-        ensure!(
-            count_occurrences(self.hubs.hub(AUSTRIA), &unheld.value)? > 0,
-            "`subject find` misses the asker's own query"
-        );
+        let unheld = self.check_searches_work(query, &needles)?;
 
         let mut elements = BTreeSet::new();
         for hub in self.hubs.network.hubs().skip(1) {
-            let name = &hub.site.name;
-            let files = find_files_with_any(&needles, &hub.site.directory)?;
-            ensure!(files.is_empty(), "{name} has an asked value in {files}");
-            ensure!(count_occurrences(hub, &unheld.value)? == 0, "`subject find` finds an asked value at {name}");
-
-            // The query as the hub decrypts it.
-            let stored = hub.show(&query.id)?.map(|shown| shown.native);
-            ensure!(stored.is_some() == (hub.site.country != "FR"), "{name} has the query: {}", stored.is_some());
-            let Some(stored) = stored else { continue };
-
-            let known = self.directory.join(format!("known-{}.txt", hub.site.country));
-            std::fs::write(&known, stored.to_string() + &hub.run_text(&["match", "list"])?)?;
-            ensure!(
-                find_files_with_any(&needles, &known)?.is_empty(),
-                "{name} can read an asked value: {}",
-                known.display()
-            );
-            elements.extend(stored["elements"].as_array().into_iter().flatten().map(Value::to_string));
+            check_nothing_is_stored(hub, &needles, unheld)?;
+            elements.extend(self.check_decrypted_query(hub, query, &needles)?);
         }
 
         ensure!(elements.len() == 1_024, "the query has {} different elements", elements.len());
@@ -180,6 +159,34 @@ impl MatchingScenario<'_> {
              holders decrypt has 1,024 blinded elements, and France did not get it.",
         );
         Ok(())
+    }
+
+    /// The positive control: both searches must find the values on the asker's side. Returns one that no hub holds.
+    fn check_searches_work<'q>(&self, query: &'q Query, needles: &Path) -> Result<&'q str> {
+        let files = find_files_with_any(needles, &self.directory.join("asked.txt"))?;
+        ensure!(!files.is_empty(), "the search finds nothing at all");
+
+        let unheld = query.values.iter().find(|value| value.hubs.is_empty()).context("every value is held")?;
+        let occurrences = count_occurrences(self.hubs.hub(AUSTRIA), &unheld.value)?;
+        ensure!(occurrences > 0, "`subject find` misses the asker's own query");
+        Ok(&unheld.value)
+    }
+
+    /// Checks that a hub cannot read any of `needles` in its copy of the query. Returns the copy's blinded elements.
+    fn check_decrypted_query(&self, hub: Hub<'_>, query: &Query, needles: &Path) -> Result<Vec<String>> {
+        let name = &hub.site.name;
+        let stored = hub.show(&query.id)?.map(|shown| shown.native);
+        ensure!(stored.is_some() == (hub.site.country != "FR"), "{name} has the query: {}", stored.is_some());
+        let Some(stored) = stored else { return Ok(Vec::new()) };
+
+        let known = self.directory.join(format!("known-{}.txt", hub.site.country));
+        std::fs::write(&known, stored.to_string() + &hub.run_text(&["match", "list"])?)?;
+        ensure!(
+            find_files_with_any(needles, &known)?.is_empty(),
+            "{name} can read an asked value: {}",
+            known.display()
+        );
+        Ok(stored["elements"].as_array().into_iter().flatten().map(Value::to_string).collect())
     }
 
     /// Reveals one of two queried values to Estonia, and checks that Estonia learns only that one, and Luxembourg
@@ -194,6 +201,17 @@ impl MatchingScenario<'_> {
         ensure!(!estonia.run_text(&["match", "list"])?.contains(HELD), "Estonia sees the value before it is revealed");
 
         austria.run(&["match", "reveal", &query.id, HELD, "--to", "EE", "--text", "Since when?"], &[0])?;
+        self.wait_for_revealed_value(object)?;
+        self.story.print_quoted(&estonia.run_text(&["match", "list"])?);
+
+        self.hubs.network.wait_until_equal()?;
+        ensure!(count_occurrences(estonia, UNHELD)? == 0, "Estonia has the other value too");
+        ensure!(count_occurrences(self.hubs.hub(LUXEMBOURG), HELD)? == 0, "Luxembourg has the revealed value");
+        Ok(())
+    }
+
+    /// Waits until Estonia lists the value that Austria revealed, with the `object` that holds it.
+    fn wait_for_revealed_value(&mut self, object: &str) -> Result<()> {
         self.hubs.network.wait_for(ESTONIA, "the revealed value", DEADLINE, |hub| {
             let list: Value = hub.run_json(&["match", "list"])?;
             let revealed = &list["revealed"][0];
@@ -201,13 +219,7 @@ impl MatchingScenario<'_> {
             let is_shown = holding["value"] == HELD && holding["objects"][0]["uuid"] == object;
             ensure!(is_shown && revealed["from"]["country"] == "AT", "its inbox has {revealed}");
             Ok(Some(()))
-        })?;
-        self.story.print_quoted(&estonia.run_text(&["match", "list"])?);
-
-        self.hubs.network.wait_until_equal()?;
-        ensure!(count_occurrences(estonia, UNHELD)? == 0, "Estonia has the other value too");
-        ensure!(count_occurrences(self.hubs.hub(LUXEMBOURG), HELD)? == 0, "Luxembourg has the revealed value");
-        Ok(())
+        })
     }
 
     fn check_withdrawn_value(&mut self, object: &str) -> Result<()> {
@@ -222,42 +234,50 @@ impl MatchingScenario<'_> {
     /// Checks that a result stays unknown while Estonia is stopped, or while its operator has not decided on the
     /// query.
     fn check_delayed_answers(&mut self) -> Result<()> {
-        let austria = self.hubs.hub(AUSTRIA);
-        let estonia = self.hubs.hub(ESTONIA);
         // A value of Estonia alone.
         let value = self.indicators[3].plain.clone();
-        let wait_for_result = |query: &Query| matching::run_query(austria, &["show", &query.id, WAIT]);
+        self.check_answer_after_outage(&value)?;
 
+        // From here on, Estonia's operator decides on each query.
+        self.hubs.hub(ESTONIA).site.append_config("answer = \"ask\"")?;
+        self.hubs.reconfigure(ESTONIA)?;
+        matching::refresh_offer(&mut self.hubs.network, ESTONIA, AUSTRIA)?;
+
+        self.decide_on_query(&value, "approve")?.check_outcome("match", "EE match")?;
+        self.decide_on_query(&value, "refuse")?.check_outcome("unknown", "EE refused declined")?;
+        Ok(())
+    }
+
+    /// Queries `value` while Estonia is stopped, and checks that it answers when it returns.
+    fn check_answer_after_outage(&mut self, value: &str) -> Result<()> {
+        let austria = self.hubs.hub(AUSTRIA);
         self.hubs.network.stop(ESTONIA)?;
-        let query = self.send_query(AUSTRIA, &[&value, "--wait=0"])?;
+        let query = self.send_query(AUSTRIA, &[value, "--wait=0"])?;
         eventually("Luxembourg's answer", DEADLINE, || {
             matching::run_query(austria, &["show", &query.id])?
                 .check_outcome("unknown", "EE waiting, LU no-match")
                 .map(Some)
         })?;
+
         self.hubs.network.restart(ESTONIA)?;
-        wait_for_result(&query)?.check_outcome("match", "EE match, LU no-match")?;
+        matching::run_query(austria, &["show", &query.id, WAIT])?.check_outcome("match", "EE match, LU no-match")?;
         self.story.print_text("While Estonia is stopped the result is unknown; it answers when it returns.");
-
-        // From here on, Estonia's operator decides on each query.
-        estonia.site.append_config("answer = \"ask\"")?;
-        self.hubs.reconfigure(ESTONIA)?;
-        matching::refresh_offer(&mut self.hubs.network, ESTONIA, AUSTRIA)?;
-
-        for (decision, verdict, answers) in
-            [("approve", "match", "EE match"), ("refuse", "unknown", "EE refused declined")]
-        {
-            let query = self.send_query(AUSTRIA, &[&value, "--to=EE", "--wait=0"])?;
-            self.hubs.network.wait_for(ESTONIA, "the query", DEADLINE, |hub| {
-                let first = hub.run_json::<Value>(&["match", "list"])?["received"][0].clone();
-                Ok((first["id"] == query.id && first["state"] == "waiting").then_some(()))
-            })?;
-            matching::run_query(austria, &["show", &query.id])?.check_outcome("unknown", "EE waiting")?;
-
-            self.story.print_quoted(&estonia.run_text(&["match", decision, &query.id])?);
-            wait_for_result(&query)?.check_outcome(verdict, answers)?;
-        }
         Ok(())
+    }
+
+    /// Queries Estonia for `value`, checks that the query waits for its operator's `decision`, and returns the result.
+    fn decide_on_query(&mut self, value: &str, decision: &str) -> Result<Query> {
+        let austria = self.hubs.hub(AUSTRIA);
+        let estonia = self.hubs.hub(ESTONIA);
+        let query = self.send_query(AUSTRIA, &[value, "--to=EE", "--wait=0"])?;
+        self.hubs.network.wait_for(ESTONIA, "the query", DEADLINE, |hub| {
+            let first = hub.run_json::<Value>(&["match", "list"])?["received"][0].clone();
+            Ok((first["id"] == query.id && first["state"] == "waiting").then_some(()))
+        })?;
+        matching::run_query(austria, &["show", &query.id])?.check_outcome("unknown", "EE waiting")?;
+
+        self.story.print_quoted(&estonia.run_text(&["match", decision, &query.id])?);
+        matching::run_query(austria, &["show", &query.id, WAIT])
     }
 
     fn check_quota_survives_crash(&mut self) -> Result<()> {
@@ -290,18 +310,7 @@ impl MatchingScenario<'_> {
 
         let ask = |question: &[&str]| audit::run_query(self.hubs.programs, &bundles, &self.hubs.id, question);
         let listed = ask(&["matches", "--json"])?;
-        let queries = audit::extract_rows(&listed, &["message", "asker", "holder", "size", "object"])?;
-        for holder in ["LU", "EE"] {
-            ensure!(
-                queries.contains(&format!("query AT {holder} 1024 {}", query.id)),
-                "unexpected output: {queries:?}"
-            );
-        }
-
-        let messages = audit::extract_rows(&listed, &["message", "asker", "holder"])?;
-        let count = |message: &str| messages.iter().filter(|listed| *listed == message).count();
-        let counts = ["query EE LU", "answer EE LU", "refusal EE LU", "refusal AT EE"].map(count);
-        ensure!(counts == [3, 1, 2, 1], "unexpected output: {messages:?}");
+        check_listed_messages(&listed, query)?;
 
         let mut values = self.indicators.iter().map(|indicator| indicator.plain.as_str()).chain([HELD, UNHELD, REASON]);
         ensure!(!values.any(|value| listed.contains(value)), "the auditor sees a value");
@@ -310,6 +319,29 @@ impl MatchingScenario<'_> {
         self.story.print_text(&format!("The bundles are {verdict}."));
         Ok(())
     }
+}
+
+/// Checks that the auditor's list has `query` for both holders, and the later queries, answers and refusals.
+fn check_listed_messages(listed: &str, query: &Query) -> Result<()> {
+    let queries = audit::extract_rows(listed, &["message", "asker", "holder", "size", "object"])?;
+    for holder in ["LU", "EE"] {
+        ensure!(queries.contains(&format!("query AT {holder} 1024 {}", query.id)), "unexpected output: {queries:?}");
+    }
+
+    let messages = audit::extract_rows(listed, &["message", "asker", "holder"])?;
+    let count = |message: &str| messages.iter().filter(|listed| *listed == message).count();
+    let counts = ["query EE LU", "answer EE LU", "refusal EE LU", "refusal AT EE"].map(count);
+    ensure!(counts == [3, 1, 2, 1], "unexpected output: {messages:?}");
+    Ok(())
+}
+
+/// Checks that a hub has none of `needles` in its files, and does not know the value `unheld`.
+fn check_nothing_is_stored(hub: Hub<'_>, needles: &Path, unheld: &str) -> Result<()> {
+    let name = &hub.site.name;
+    let files = find_files_with_any(needles, &hub.site.directory)?;
+    ensure!(files.is_empty(), "{name} has an asked value in {files}");
+    ensure!(count_occurrences(hub, unheld)? == 0, "`subject find` finds an asked value at {name}");
+    Ok(())
 }
 
 /// Lists the files under `path` that contain a line of the file `needles`.

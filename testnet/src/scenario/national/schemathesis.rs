@@ -61,29 +61,38 @@ pub(super) fn run_schemathesis(story: &StepReporter, python: &Path, hub: &Hub<'_
 
         // The routes that can revoke the caller's key get a run of their own, after the others.
         for filter in ["--exclude-path-regex", "--include-path-regex"] {
-            let status =
-                runtime.block_on(async { client.request(Method::GET, "accounts/assets").send().await })?.status();
-            let is_valid = status.is_success() || status == StatusCode::TOO_MANY_REQUESTS;
-            ensure!(is_valid, "the key of {name} gets {status}, so the calls with it test little");
-
+            check_key_is_valid(&runtime, &client, name)?;
             let mut command = build_command(python, hub, &client, filter, phases, &report_file);
             command.current_dir(directory).env("SCHEMATHESIS_HOOKS", "hooks");
-            let output = capture_output_within(&mut command, RUN_DEADLINE).context("cannot run Schemathesis")?;
-            ensure!(
-                output.status.success(),
-                "Schemathesis failed with the key of {name}:\n{}{}",
-                String::from_utf8_lossy(&output.stdout),
-                String::from_utf8_lossy(&output.stderr)
-            );
-
-            let report: Value = serde_json::from_slice(&std::fs::read(&report_file)?)?;
-            cases += count_cases(&report).context("the report does not say how many calls there were")?;
+            cases += run_and_count_cases(&mut command, name, &report_file)?;
         }
     }
 
     ensure!(cases >= CASES_MIN, "only {cases} calls");
     story.print_text(&format!("{cases} calls: no failure of the server, and every answer as described."));
     Ok(())
+}
+
+/// Checks that the hub still accepts the key of the account `name`.
+fn check_key_is_valid(runtime: &Runtime, client: &Client, name: &str) -> Result<()> {
+    let status = runtime.block_on(async { client.request(Method::GET, "accounts/assets").send().await })?.status();
+    let is_valid = status.is_success() || status == StatusCode::TOO_MANY_REQUESTS;
+    ensure!(is_valid, "the key of {name} gets {status}, so the calls with it test little");
+    Ok(())
+}
+
+/// Runs Schemathesis once as the account `name`, and returns the number of calls in its report.
+fn run_and_count_cases(command: &mut Command, name: &str, report_file: &Path) -> Result<u64> {
+    let output = capture_output_within(command, RUN_DEADLINE).context("cannot run Schemathesis")?;
+    ensure!(
+        output.status.success(),
+        "Schemathesis failed with the key of {name}:\n{}{}",
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr)
+    );
+
+    let report: Value = serde_json::from_slice(&std::fs::read(report_file)?)?;
+    count_cases(&report).context("the report does not say how many calls there were")
 }
 
 /// Builds the command line of one run. `filter` is the option that includes or excludes [`REVOKING_PATHS`].

@@ -26,15 +26,23 @@ impl RenewalScenario<'_> {
         // Both tokens are attached: the old one as `[former_keys]`, the new one as `[keys]`.
         let old_config = std::fs::read_to_string(site.config_file())?;
         let keys = format!("\n[keys]\n{}", keystore_toml(&new_token, &self.programs.softtoken, TOKEN_LABEL));
-        self.restart_with_config(
-            network,
-            &[&site.directory, &new_token],
-            &(old_config.replace("[keys]", "[former_keys]") + &keys),
-        )?;
+        let both_tokens = old_config.replace("[keys]", "[former_keys]") + &keys;
+        self.restart_with_config(network, &[&site.directory, &new_token], &both_tokens)?;
 
         // Each rotation creates its key on the new token, while clients publish.
         let clients = Clients::start(runtime.handle(), site, "new-token", Box::new(|| 0));
         wait_for_more_objects(&clients)?;
+        self.rotate_until_old_token_is_free(network)?;
+        wait_for_more_objects(&clients)?;
+        let observations = check_uninterrupted(story, clients.stop(runtime.handle())?)?;
+
+        self.restart_with_config(network, &[&new_token], &replace_keys_section(&old_config, &keys)?)?;
+        story.print_text("Without the old token the hub starts, connects and signs.");
+        Ok(observations)
+    }
+
+    /// Rotates each key on the old token, and waits until `doctor` says that nothing on it is needed.
+    fn rotate_until_old_token_is_free(&mut self, network: &mut Network<'_>) -> Result<()> {
         let in_use = count_in_log(&network.hub(AUSTRIA), IN_USE)?;
         for (kind, end_message) in [LOG_KEYS, AUTHENTICATION, ("tls", NEW_CERTIFICATE)] {
             self.rotate_keys(network, kind, end_message)?;
@@ -44,16 +52,7 @@ impl RenewalScenario<'_> {
         network.wait_for(AUSTRIA, "the old token to be free", CHANGE_DEADLINE, |hub| {
             let doctor = hub.run(&["doctor"], &[0, 1])?;
             Ok((doctor.status.success() && String::from_utf8_lossy(&doctor.stdout).contains(NOT_NEEDED)).then_some(()))
-        })?;
-        wait_for_more_objects(&clients)?;
-        let observations = check_uninterrupted(story, clients.stop(runtime.handle())?)?;
-
-        // Cut the old token's section out of the configuration.
-        let (head, rest) = old_config.split_once("[keys]").context("a configuration without keys")?;
-        let rest = rest.split_once("\n[").map_or("", |(_, rest)| rest);
-        self.restart_with_config(network, &[&new_token], &format!("{head}[{rest}{keys}"))?;
-        story.print_text("Without the old token the hub starts, connects and signs.");
-        Ok(observations)
+        })
     }
 
     fn restart_with_config(&self, network: &mut Network<'_>, tokens: &[&Path], config: &str) -> Result<()> {
@@ -64,4 +63,11 @@ impl RenewalScenario<'_> {
         network.restart(AUSTRIA)?;
         network.wait_until_connected()
     }
+}
+
+/// Cuts the section `[keys]` out of a configuration, and appends `keys` instead.
+fn replace_keys_section(config: &str, keys: &str) -> Result<String> {
+    let (head, rest) = config.split_once("[keys]").context("a configuration without keys")?;
+    let rest = rest.split_once("\n[").map_or("", |(_, rest)| rest);
+    Ok(format!("{head}[{rest}{keys}"))
 }

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 
 use crate::founding;
 use crate::network::Network;
-use crate::process::{DaemonLifetime, Programs};
+use crate::process::Programs;
 use crate::story::StepReporter;
 use crate::topology::Topology;
 
@@ -16,8 +16,7 @@ const HEARTBEAT_DEADLINE: Duration = Duration::from_secs(60);
 pub(super) fn run(story: &StepReporter, programs: &Programs, topology: &Topology, rounds: usize) -> Result<()> {
     founding::found_consortium(story, programs, topology, None)?;
     story.run_step("A hub that is alone crashes", || {
-        let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
-        network.wait_until_connected()?;
+        let mut network = Network::start_connected(programs, topology)?;
 
         let hub = network.hub(0);
         for _ in 0..rounds {

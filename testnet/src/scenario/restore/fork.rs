@@ -38,29 +38,32 @@ pub(super) fn run(
             let orphaned = fork_log(topology, network, round)?;
             let recovery = fork_recovery::start_next_generation(programs, topology, network, consortium, VICTIM, round + 1)?;
             wait_until_everywhere(network, &orphaned)?;
-
-            // The new generation must survive the loss of the data directory too.
-            let after = publish(network, VICTIM, &topology.root, &format!("after-fork-{round}"))?;
-            crash::check_promises(network, VICTIM, &after)?;
-            delete_data_and_recover(topology, network)?;
-            crash::check_promises(network, VICTIM, &after)?;
-
-            // Publishing recreates the fence, without which an isolated hub never signs.
-            publish(network, VICTIM, &topology.root, &format!("after-loss-{round}"))?;
-
-            story.print_table(&[vec![
-                format!("{round:>3}"),
-                name.clone(),
-                format!(
-                    "continues as {} after {:.0} s; objects from the forked branch are republished, and a lost directory is \
-                     recovered",
-                    recovery.origin,
-                    recovery.duration.as_secs_f64()
-                ),
-            ]]);
+            check_generation_survives_loss(topology, network, round)?;
+            story.print_table(&[vec![format!("{round:>3}"), name.clone(), format_recovery(&recovery)]]);
         }
         Ok(())
     })
+}
+
+/// Checks that the new generation of the log survives the loss of the data directory too.
+fn check_generation_survives_loss(topology: &Topology, network: &mut Network<'_>, round: u64) -> Result<()> {
+    let after = publish(network, VICTIM, &topology.root, &format!("after-fork-{round}"))?;
+    crash::check_promises(network, VICTIM, &after)?;
+    delete_data_and_recover(topology, network)?;
+    crash::check_promises(network, VICTIM, &after)?;
+
+    // Publishing recreates the fence, without which an isolated hub never signs.
+    publish(network, VICTIM, &topology.root, &format!("after-loss-{round}"))?;
+    Ok(())
+}
+
+fn format_recovery(recovery: &fork_recovery::ForkRecoveryResult) -> String {
+    format!(
+        "continues as {} after {:.0} s; objects from the forked branch are republished, and a lost directory is \
+         recovered",
+        recovery.origin,
+        recovery.duration.as_secs_f64()
+    )
 }
 
 fn wait_until_everywhere(network: &mut Network<'_>, orphaned: &crash::AcknowledgedPublishes) -> Result<()> {
@@ -105,10 +108,15 @@ fn fork_log(topology: &Topology, network: &mut Network<'_>, round: u64) -> Resul
         .wait_for(VICTIM, "a lonely hub to sign", DEADLINE, |hub| Ok((hub.status()?.gate == "open").then_some(())))?;
     let orphaned = publish(network, VICTIM, &topology.root, &format!("on-fork-{round}"))?;
 
+    restart_peers_until_fork_is_noticed(topology, network)?;
+    Ok(orphaned)
+}
+
+/// Restarts the peers, and waits until the forked hub stops signing.
+fn restart_peers_until_fork_is_noticed(topology: &Topology, network: &mut Network<'_>) -> Result<()> {
     (0..topology.hubs.len()).filter(|n| *n != VICTIM).try_for_each(|n| network.restart(n))?;
     network.wait_for(VICTIM, "the contradiction to be noticed", DEADLINE, |hub| {
         ensure!(hub.status()?.gate != "open", "it still signs");
         Ok(Some(()))
-    })?;
-    Ok(orphaned)
+    })
 }

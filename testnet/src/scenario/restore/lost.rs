@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail, ensure};
 
 use super::accidents::RestoreScenario;
+use crate::answers::RecoverOutput;
 use crate::crash::{self, AcknowledgedPublishes};
 use crate::disk;
 use crate::preload::ShiftedClock;
@@ -64,17 +65,21 @@ impl RestoreScenario<'_, '_, '_> {
         self.network.wait_until_connected()?;
         self.check_nothing_lost(victim, &before)?;
         crash::check_promises(self.network, victim, &backed_up.objects)?;
-
-        Ok(format!(
-            "{} leaves, {} of {} private openings from {} backups and {} published views are back after {:.1} s; {} views are \
-             nowhere",
-            recovered.leaves,
-            openings.held,
-            openings.private,
-            openings.backups,
-            recovered.envelopes.back,
-            elapsed.as_secs_f64(),
-            recovered.envelopes.missing
-        ))
+        Ok(format_recovery(&recovered, elapsed))
     }
+}
+
+/// Says what `cresset recover` brought back.
+fn format_recovery(recovered: &RecoverOutput, elapsed: Duration) -> String {
+    format!(
+        "{} leaves, {} of {} private openings from {} backups and {} published views are back after {:.1} s; {} views are \
+         nowhere",
+        recovered.leaves,
+        recovered.openings.held,
+        recovered.openings.private,
+        recovered.openings.backups,
+        recovered.envelopes.back,
+        elapsed.as_secs_f64(),
+        recovered.envelopes.missing
+    )
 }

@@ -17,7 +17,7 @@ use crate::audit;
 use crate::founding;
 use crate::network::Network;
 use crate::preload::ShiftedClock;
-use crate::process::{DaemonLifetime, Programs};
+use crate::process::Programs;
 use crate::story::StepReporter;
 use crate::topology::Topology;
 
@@ -93,36 +93,11 @@ fn run_with_three_hubs(
     let programs = &programs;
 
     let founded = founding::found_consortium(story, programs, topology, None)?;
-    let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
-    network.wait_until_connected()?;
+    let mut network = Network::start_connected(programs, topology)?;
 
     let mut scenario = RestoreScenario::new(story, programs, topology, &mut network, SeededRandom::new(seed));
     for part in parts {
-        match part {
-            RestoreScenarioPart::Database => {
-                scenario.apply_to_random_hubs(OLD_DATABASE, rounds, RestoreScenario::restore_old_database)?
-            }
-            RestoreScenarioPart::Directory => {
-                scenario.apply_to_random_hubs(OLD_DIRECTORY, rounds, RestoreScenario::restore_old_directory)?
-            }
-            RestoreScenarioPart::SecondNode => scenario.apply_to_random_hubs(
-                "A second node has the same keys",
-                rounds,
-                RestoreScenario::check_second_node_takeover,
-            )?,
-            RestoreScenarioPart::Everybody => {
-                scenario.apply_to_random_hubs(EVERYBODY, rounds, RestoreScenario::crash_all_hubs)?
-            }
-            RestoreScenarioPart::Deleted => {
-                // Always the same victim: a hub that loses its disk also loses the backups that it keeps for others.
-                let victims = vec![LOSER; rounds];
-                let backed_up = scenario.wait_for_backup(LOSER, &clock)?;
-                scenario.apply_to_hubs(&victims, "A data directory is deleted", |scenario, victim| {
-                    scenario.check_recovery_of_deleted_directory(victim, &backed_up)
-                })?;
-            }
-            RestoreScenarioPart::Fork | RestoreScenarioPart::TwoHubs | RestoreScenarioPart::OneHub => {}
-        }
+        run_part(&mut scenario, *part, rounds, &clock)?;
     }
 
     // The fork comes after this check, because it signs two roots for one size on purpose.
@@ -133,6 +108,31 @@ fn run_with_three_hubs(
     network.stop_all()
 }
 
+/// Applies one kind of failure `rounds` times. Does nothing for the parts that run separately.
+fn run_part(
+    scenario: &mut RestoreScenario<'_, '_, '_>,
+    part: RestoreScenarioPart,
+    rounds: usize,
+    clock: &ShiftedClock,
+) -> Result<()> {
+    use RestoreScenarioPart::*;
+    match part {
+        Database => scenario.apply_to_random_hubs(OLD_DATABASE, rounds, RestoreScenario::restore_old_database),
+        Directory => scenario.apply_to_random_hubs(OLD_DIRECTORY, rounds, RestoreScenario::restore_old_directory),
+        SecondNode => scenario.apply_to_random_hubs(SECOND_NODE, rounds, RestoreScenario::check_second_node_takeover),
+        Everybody => scenario.apply_to_random_hubs(EVERYBODY, rounds, RestoreScenario::crash_all_hubs),
+        Deleted => {
+            // Always the same victim: a hub that loses its disk also loses the backups that it keeps for others.
+            let victims = vec![LOSER; rounds];
+            let backed_up = scenario.wait_for_backup(LOSER, clock)?;
+            scenario.apply_to_hubs(&victims, "A data directory is deleted", |scenario, victim| {
+                scenario.check_recovery_of_deleted_directory(victim, &backed_up)
+            })
+        }
+        Fork | TwoHubs | OneHub => Ok(()),
+    }
+}
+
 fn run_with_two_hubs(
     story: &StepReporter,
     programs: &Programs,
@@ -141,8 +141,7 @@ fn run_with_two_hubs(
     seed: u64,
 ) -> Result<()> {
     founding::found_consortium(story, programs, topology, None)?;
-    let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
-    network.wait_until_connected()?;
+    let mut network = Network::start_connected(programs, topology)?;
 
     let mut scenario = RestoreScenario::new(story, programs, topology, &mut network, SeededRandom::new(seed));
     scenario.apply_to_random_hubs(OLD_DATABASE, rounds, RestoreScenario::restore_old_database)?;
@@ -155,6 +154,7 @@ fn run_with_two_hubs(
 
 const OLD_DATABASE: &str = "Yesterday's database is restored; the fence is today's";
 const OLD_DIRECTORY: &str = "The whole directory of yesterday is restored, fence included";
+const SECOND_NODE: &str = "A second node has the same keys";
 const EVERYBODY: &str = "All hubs crash at once";
 
 fn check_one_root_per_size(story: &StepReporter, network: &Network<'_>, topology: &Topology) -> Result<()> {

@@ -33,10 +33,13 @@ impl RestoreScenario<'_, '_, '_> {
         let time_to_notice = began.elapsed();
         published.objects.extend(self.publish(victim)?.objects);
 
+        // Once the first node is dead, the second must open its gate, that is, begin to sign.
         self.network.kill(victim)?;
         let began = Instant::now();
         wait_for_gate(&mut second, |gate| gate == "open")?;
         let time_to_take_over = began.elapsed();
+
+        // It publishes, and then disappears with its disk.
         let name = self.next_unique_name("second");
         published.objects.extend(publish(&second, 0, &self.topology.root, &name)?.objects);
         second.stop_all()?;

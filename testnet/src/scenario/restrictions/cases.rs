@@ -103,13 +103,18 @@ pub(super) fn suspension_cases() -> Vec<RestrictionCase> {
 
 /// The cases of commands that withdraw, erase, hold or restrict objects.
 fn object_cases() -> Vec<RestrictionCase> {
+    let logged = logged_object_cases().into_iter().map(|case| case.expect_to_survive(Everything));
+    logged.chain(local_object_cases()).collect()
+}
+
+/// Restrictions that are in the hub's log. Its peers hold that too, so they survive any loss.
+fn logged_object_cases() -> Vec<RestrictionCase> {
     let withdraw = |sample, class: &str| {
         RestrictionCase::new(&format!("withdraw $ID --class {class} --reason test"), Serves(sample))
             .with_published_sample(sample)
     };
 
-    // These are in the hub's log, which its peers hold too, so they survive any loss.
-    let in_the_log = [
+    vec![
         withdraw("unshared-error", "error"),
         withdraw("unshared-personal", "personal-data"),
         withdraw("unshared-source", "source-protection"),
@@ -123,10 +128,12 @@ fn object_cases() -> Vec<RestrictionCase> {
             .with_published_sample("wrong"),
         RestrictionCase::new("alert clear $ID", Prints("alert show $ID", "all-clear"))
             .with_id("alert send --title Outage --severity low --label green", "/id"),
-    ];
+    ]
+}
 
-    // These depend on the hub's own disks.
-    let others = [
+/// Restrictions that depend on the hub's own disks.
+fn local_object_cases() -> Vec<RestrictionCase> {
+    vec![
         RestrictionCase::new("subject erase received.example --reason test --yes", Serves("received"))
             .with_setup("LU publish received.json"),
         RestrictionCase::new("policy adopt national.cedar --reason test", Serves("public"))
@@ -142,9 +149,7 @@ fn object_cases() -> Vec<RestrictionCase> {
         RestrictionCase::new("match refresh", Prints("--json match list", "$ID"))
             .with_id("match refresh", "/id")
             .expect_to_survive(Database),
-    ];
-
-    in_the_log.map(|case| case.expect_to_survive(Everything)).into_iter().chain(others).collect()
+    ]
 }
 
 fn account_cases() -> Vec<RestrictionCase> {

@@ -45,23 +45,30 @@ pub(super) fn check_all_classified<'c>(
     collect_commands(programs, "", &mut commands)?;
     let commands: BTreeSet<&str> = commands.iter().map(String::as_str).collect();
 
-    let command_of = |case: &RestrictionCase| {
-        let line = format!("{} ", case.command);
-        commands.iter().copied().rfind(|command| line.starts_with(&format!("{command} ")))
-    };
-    let tested: BTreeSet<&str> = cases.filter_map(command_of).collect();
-
+    let tested = cases.filter_map(|case| find_command(&commands, &case.command)).collect();
     let tables = TABLES.iter().copied().map(toml::from_str).collect::<Result<Vec<CommandTable>, _>>()?;
-    let mut known = tested.clone();
-    for table in &tables {
-        let covered = table.covered_by.iter().filter(|(_, other)| tested.contains(other.as_str()));
-        known.extend(covered.map(|(command, _)| command).chain(&table.not_restricting).map(String::as_str));
-    }
+    let known = list_classified_commands(&tested, &tables);
 
     let unknown = &commands - &known;
     ensure!(unknown.is_empty(), "give each of {unknown:?} a case, or list it in commands.toml if it restricts nothing");
     ensure!(known == commands, "these commands no longer exist: {:?}", &known - &commands);
     Ok(commands.len())
+}
+
+/// Finds the longest of `commands` with which a command line begins.
+fn find_command<'a>(commands: &BTreeSet<&'a str>, line: &str) -> Option<&'a str> {
+    let line = format!("{line} ");
+    commands.iter().copied().rfind(|command| line.starts_with(&format!("{command} ")))
+}
+
+/// The commands that are tested, are covered by a tested one, or restrict nothing.
+fn list_classified_commands<'a>(tested: &BTreeSet<&'a str>, tables: &'a [CommandTable]) -> BTreeSet<&'a str> {
+    let mut known = tested.clone();
+    for table in tables {
+        let covered = table.covered_by.iter().filter(|(_, other)| tested.contains(other.as_str()));
+        known.extend(covered.map(|(command, _)| command).chain(&table.not_restricting).map(String::as_str));
+    }
+    known
 }
 
 /// Adds a command and all below it, as their help lists them.

@@ -21,7 +21,7 @@ use crate::hub::PENDING;
 use crate::misp::client::Client;
 use crate::network::Network;
 use crate::officers::Officers;
-use crate::process::{self, DaemonLifetime, Programs};
+use crate::process::{self, Programs};
 use crate::story::StepReporter;
 use crate::topology::Topology;
 use crate::{audit, founding};
@@ -40,6 +40,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = &Programs::with_keys_in_files()?;
     let story = StepReporter::new();
 
+    // A new command must not be forgotten, so first compare the cases with the program's commands.
     let connected = cases::connected_cases();
     let suspension = cases::suspension_cases();
     let isolating = cases::isolating_cases();
@@ -49,25 +50,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let topology = &Topology::create_for_countries(directory, &["AT", "LU", "EE"], 3)?;
     let consortium = &founding::found_consortium(&story, programs, topology, None)?.consortium;
     let mut scenario = RestrictionsScenario::start(programs, topology, consortium)?;
-
-    let applied =
-        story.run_step("Back up, then apply the restrictions", || scenario.apply_cases(&connected, "first"))?;
-    let later = scenario.network.hub(AT).publish(&scenario.directory.join("later.json"), &[])?;
-    let served = scenario.fetch_served_samples()?;
-    // A contribution stays visible to the organisation of its author.
-    ensure!(
-        served == ["growth", "later", "released", "submitted", "untouched"].into(),
-        "after the orders, it serves {served:?}"
-    );
-
-    for loss in [DataLossExtent::Database, DataLossExtent::DataDirectory, DataLossExtent::Everything] {
-        story.run_step(&format!("Restore and recover after the loss of: {loss:?}"), || {
-            scenario.check_restore(&applied, &served, loss)
-        })?;
-    }
-    story.run_step("Withdraw an event that came back from other hubs", || {
-        scenario.check_withdrawal_names_recipients(&later.objects[0].uuid)
-    })?;
+    run_connected_cases(&story, &mut scenario, &connected)?;
     story.run_step("Audit the time after the last loss", || scenario.check_audit_after_loss(consortium))?;
 
     // These restrictions cut connections, so each gets a backup and a restore of its own.
@@ -82,6 +65,46 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     })?;
 
     scenario.network.stop_all()
+}
+
+/// Applies the restrictions that leave the hub connected, and checks them after each extent of data loss.
+fn run_connected_cases(
+    story: &StepReporter,
+    scenario: &mut RestrictionsScenario<'_>,
+    cases: &[RestrictionCase],
+) -> Result<()> {
+    let applied = story.run_step("Back up, then apply the restrictions", || scenario.apply_cases(cases, "first"))?;
+    let later = scenario.network.hub(AT).publish(&scenario.directory.join("later.json"), &[])?;
+
+    // A contribution stays visible to the organisation of its author.
+    let expected = ["growth", "later", "released", "submitted", "untouched"];
+    let served = scenario.fetch_served_samples()?;
+    ensure!(served == expected.into(), "after the orders, it serves {served:?}");
+
+    for loss in [DataLossExtent::Database, DataLossExtent::DataDirectory, DataLossExtent::Everything] {
+        let title = format!("Restore and recover after the loss of: {loss:?}");
+        story.run_step(&title, || scenario.check_restore(&applied, &served, loss))?;
+    }
+    story.run_step("Withdraw an event that came back from other hubs", || {
+        scenario.check_withdrawal_names_recipients(&later.objects[0].uuid)
+    })
+}
+
+/// Starts the hubs, and lets Austria and Luxembourg use private matching.
+fn start_hubs_with_matching<'a>(
+    programs: &'a Programs,
+    topology: &'a Topology,
+    consortium: &str,
+) -> Result<Network<'a>> {
+    topology.hubs[AT].append_config("[matching]\nanswer = \"ask\"")?;
+    let network = Network::start_connected(programs, topology)?;
+
+    let roles = ["--roles=AT=matching", "--roles=LU=matching"];
+    let roster = founding::change_roster(programs, topology, consortium, 2, &roles)?;
+    for hub in network.hubs() {
+        hub.import_roster(&roster)?;
+    }
+    Ok(network)
 }
 
 /// A case whose command has been run.
@@ -109,15 +132,7 @@ impl<'a> RestrictionsScenario<'a> {
     /// Starts the hubs, and sets up what no command can: private matching, a contribution, and a block list that is in use.
     fn start(programs: &'a Programs, topology: &'a Topology, consortium: &str) -> Result<Self> {
         files::write_all(&topology.root)?;
-        topology.hubs[AT].append_config("[matching]\nanswer = \"ask\"")?;
-        let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
-        network.wait_until_connected()?;
-
-        let roles = ["--roles=AT=matching", "--roles=LU=matching"];
-        let roster = founding::change_roster(programs, topology, consortium, 2, &roles)?;
-        for hub in network.hubs() {
-            hub.import_roster(&roster)?;
-        }
+        let network = start_hubs_with_matching(programs, topology, consortium)?;
 
         let mut clients = BTreeMap::new();
         for name in ACCOUNTS {

@@ -34,7 +34,6 @@ pub(super) const ARRIVAL_DEADLINE: Duration = Duration::from_secs(180);
 pub(super) fn check_push_and_pull(directory: &Path, first: &Hub<'_>, second: &Hub<'_>) -> Result<()> {
     let servers = MockMispServers::start(directory, &["pushes".to_owned(), "pulls".to_owned()])?;
     let author = &servers.all[0];
-    let reader = &servers.all[1];
     let first = Client::create_default_account(first)?;
     let second = Client::create_default_account(second)?;
 
@@ -45,25 +44,26 @@ pub(super) fn check_push_and_pull(directory: &Path, first: &Hub<'_>, second: &Hu
         author.publish(json!({ "Event": event }))?;
         servers.push(author, &first)?;
 
-        // Each version removes one more of `TEXTS`, from the front.
-        let copy =
-            eventually(&format!("{removed_count} elements gone from the MISP that pulls"), ARRIVAL_DEADLINE, || {
-                servers.pull(reader, &second)?;
-                let is_as_expected = |copy: &Value| {
-                    TEXTS
-                        .iter()
-                        .enumerate()
-                        .all(|(position, text)| copy.to_string().contains(text) == (position >= removed_count))
-                };
-                Ok(reader.event(&uuid).filter(is_as_expected))
-            })?;
-        ensure!(
-            removed_count > 0 || copy["distribution"] == "1",
-            "connected communities became {}",
-            copy["distribution"]
-        );
+        check_pulled_copy(&servers, &second, &uuid, removed_count)?;
     }
     Ok(())
+}
+
+/// Has the second server pull until its copy lacks the first `removed_count` of [`TEXTS`], and has the others.
+fn check_pulled_copy(servers: &MockMispServers, hub: &Client, uuid: &str, removed_count: usize) -> Result<()> {
+    let reader = &servers.all[1];
+    let copy =
+        eventually(&format!("{removed_count} elements gone from the MISP that pulls"), ARRIVAL_DEADLINE, || {
+            servers.pull(reader, hub)?;
+            Ok(reader.event(uuid).filter(|copy| has_only_remaining_texts(copy, removed_count)))
+        })?;
+    ensure!(removed_count > 0 || copy["distribution"] == "1", "connected communities became {}", copy["distribution"]);
+    Ok(())
+}
+
+fn has_only_remaining_texts(event: &Value, removed_count: usize) -> bool {
+    let json = event.to_string();
+    TEXTS.iter().enumerate().all(|(position, text)| json.contains(text) == (position >= removed_count))
 }
 
 /// An event for connected communities.

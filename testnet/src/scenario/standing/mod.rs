@@ -17,7 +17,7 @@ use crate::founding;
 use crate::logged::find_log_time;
 use crate::network::Network;
 use crate::officers::Officers;
-use crate::process::{DaemonLifetime, Programs};
+use crate::process::Programs;
 use crate::story::StepReporter;
 use crate::topology::Topology;
 
@@ -41,11 +41,7 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
     println!("Membership: officers suspend, reinstate and remove some of {HUBS} hubs. Seed {seed}.");
 
     let founded = founding::found_consortium(&story, &programs, &topology, None)?;
-    let mut network = story.run_step("Start the hubs", || {
-        let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
-        network.wait_until_connected()?;
-        Ok(network)
-    })?;
+    let mut network = story.run_step("Start the hubs", || Network::start_connected(&programs, &topology))?;
 
     let officers = Officers { programs: &programs, topology: &topology, consortium: &founded.consortium, version: 1 };
     let ids = fetch_hub_ids(&network)?;
@@ -58,6 +54,7 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
         seed,
     };
 
+    // First the measures that can be undone, timing how soon the other hubs disconnect.
     let mut disconnect_times = DisconnectTimes::default();
     story.run_step("A suspended hub gets nothing, also after restarts", || {
         scenario.check_suspension_survives_restart(&story, &mut disconnect_times)
@@ -67,6 +64,7 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
         emergency_controls::run(&story, &topology, scenario.network)
     })?;
 
+    // Removal is final, so it comes last.
     let removed = story.run_step("A quorum removes hubs", || scenario.remove_hubs(&story))?;
     story.run_step("Logs of removed hubs stay verifiable", || {
         check_audit_of_remaining_hubs(&story, &programs, directory, &founded.consortium, &mut network, &removed)
@@ -114,29 +112,14 @@ impl MembershipScenario<'_, '_> {
         let publisher = 2;
 
         let suspension = self.suspend(victim, 0, disconnect_times)?;
-        let (uuid, file) = fixture::write_small(&self.topology.root, "event-during-a-suspension")?;
-        self.network.hub(publisher).publish(&file, &["--lane", "urgent"])?;
-        for n in self.other_members(victim) {
-            self.network.wait_for(n, "the event", MEET_DEADLINE, |hub| hub.show(&uuid))?;
-        }
+        let uuid = self.publish_during_suspension(publisher, victim)?;
 
         // Both sides restart, so that the suspension must come from disk.
-        for n in [victim, neighbour] {
-            self.network.stop(n)?;
-        }
-        for n in [victim, neighbour] {
-            self.network.restart(n)?;
-        }
-
-        let country = self.topology.hubs[victim].country.clone();
-        self.network.wait_for(neighbour, "the suspended hub to come back", MEET_DEADLINE, |hub| {
-            let peer =
-                hub.peers()?.into_iter().find(|peer| peer.country == country).context("the peer is not listed")?;
-            ensure!(peer.standing == "suspended", "it is {}", peer.standing);
-            ensure!(peer.connection != "connected", "it has a full session");
-            Ok((peer.connection == "limited").then_some(()))
-        })?;
-        ensure!(self.network.hub(victim).status()?.peers == 0, "the suspended hub has full sessions");
+        self.network.stop(victim)?;
+        self.network.stop(neighbour)?;
+        self.network.restart(victim)?;
+        self.network.restart(neighbour)?;
+        self.check_session_is_limited(victim, neighbour)?;
 
         // Once reinstated, it gets the log entries that it missed, but not their content.
         self.reinstate(&suspension)?;
@@ -146,6 +129,30 @@ impl MembershipScenario<'_, '_> {
             "After a restart of it and of a neighbour it has limited sessions only. Reinstated, it catches up with every log, and \
              cannot open what was published meanwhile.",
         );
+        Ok(())
+    }
+
+    /// Publishes an event, waits until every member but `victim` has it, and returns its UUID.
+    fn publish_during_suspension(&mut self, publisher: usize, victim: usize) -> Result<String> {
+        let (uuid, file) = fixture::write_small(&self.topology.root, "event-during-a-suspension")?;
+        self.network.hub(publisher).publish(&file, &["--lane", "urgent"])?;
+        for n in self.other_members(victim) {
+            self.network.wait_for(n, "the event", MEET_DEADLINE, |hub| hub.show(&uuid))?;
+        }
+        Ok(uuid)
+    }
+
+    /// Checks that the suspended `victim` gets a limited session with `neighbour`, and a full one with nobody.
+    fn check_session_is_limited(&mut self, victim: usize, neighbour: usize) -> Result<()> {
+        let country = self.topology.hubs[victim].country.clone();
+        self.network.wait_for(neighbour, "the suspended hub to come back", MEET_DEADLINE, |hub| {
+            let peer =
+                hub.peers()?.into_iter().find(|peer| peer.country == country).context("the peer is not listed")?;
+            ensure!(peer.standing == "suspended", "it is {}", peer.standing);
+            ensure!(peer.connection != "connected", "it has a full session");
+            Ok((peer.connection == "limited").then_some(()))
+        })?;
+        ensure!(self.network.hub(victim).status()?.peers == 0, "the suspended hub has full sessions");
         Ok(())
     }
 
@@ -193,28 +200,13 @@ impl MembershipScenario<'_, '_> {
     /// removed hubs.
     fn remove_hubs(&mut self, story: &StepReporter) -> Result<Vec<usize>> {
         let mut disconnect_times = DisconnectTimes::default();
-        let mut removed = Vec::new();
         let mut events = Vec::new();
 
-        for number in 0..REMOVALS {
-            // Remove from the front, because the last hubs publish and verify.
-            let victim = number;
-            let site = &self.topology.hubs[victim];
-            let chain = self.officers.remove(site)?;
-            let version = format!("\"version\":{}", self.officers.version);
-            self.import_and_time_disconnects(victim, &chain, &["roster accepted", &version], &mut disconnect_times)?;
-            removed.push(victim);
-
-            let (uuid, file) = fixture::write_small(&self.topology.root, &format!("event-after-removal-{number}"))?;
-            let published = self.network.hub(HUBS - 1).publish(&file, &["--lane", "urgent"])?;
-            let released = published.objects.iter().flat_map(|object| &object.hubs);
-            let recipients = released.filter(|hub| !hub.released.is_empty()).count();
-            ensure!(
-                recipients == HUBS - 1 - removed.len(),
-                "{recipients} hubs were given an event after {} removals",
-                removed.len()
-            );
-            events.push(uuid);
+        // Remove from the front, because the last hubs publish and verify.
+        let removed = Vec::from_iter(0..REMOVALS);
+        for &victim in &removed {
+            self.remove_hub(victim, &mut disconnect_times)?;
+            events.push(self.publish_after_removal(victim)?);
 
             // After a restart, the removed hub dials every peer again.
             self.network.stop(victim)?;
@@ -223,17 +215,42 @@ impl MembershipScenario<'_, '_> {
         disconnect_times.print_summary(story)?;
 
         // One event followed each removal, so a hub must lack those from its own position on.
-        for (position, victim) in removed.iter().enumerate() {
-            let hub = self.network.hub(*victim);
-            ensure!(hub.status()?.peers == 0, "{} is connected again", hub.site.name);
-            for uuid in events.iter().skip(position) {
-                ensure!(hub.show(uuid)?.is_none(), "{} opened what was published after its removal", hub.site.name);
-            }
+        for &victim in &removed {
+            self.check_hub_is_excluded(victim, &events[victim..])?;
         }
         story.print_text(
             "Restarted, they stay without a session, and hold nothing that was published after their removal.",
         );
         Ok(removed)
+    }
+
+    /// Has the officers sign a roster without `victim`, and times how soon the others disconnect it.
+    fn remove_hub(&mut self, victim: usize, disconnect_times: &mut DisconnectTimes) -> Result<()> {
+        let chain = self.officers.remove(&self.topology.hubs[victim])?;
+        let version = format!("\"version\":{}", self.officers.version);
+        self.import_and_time_disconnects(victim, &chain, &["roster accepted", &version], disconnect_times)
+    }
+
+    /// Publishes an event once the hubs up to `victim` are removed, checks its recipients, and returns its UUID.
+    fn publish_after_removal(&self, victim: usize) -> Result<String> {
+        let (uuid, file) = fixture::write_small(&self.topology.root, &format!("event-after-removal-{victim}"))?;
+        let published = self.network.hub(HUBS - 1).publish(&file, &["--lane", "urgent"])?;
+
+        let released = published.objects.iter().flat_map(|object| &object.hubs);
+        let recipients = released.filter(|hub| !hub.released.is_empty()).count();
+        let removals = victim + 1;
+        ensure!(recipients == HUBS - 1 - removals, "{recipients} hubs were given an event after {removals} removals");
+        Ok(uuid)
+    }
+
+    /// Checks that a removed hub has no peers, and none of `later_events`.
+    fn check_hub_is_excluded(&self, victim: usize, later_events: &[String]) -> Result<()> {
+        let hub = self.network.hub(victim);
+        ensure!(hub.status()?.peers == 0, "{} is connected again", hub.site.name);
+        for uuid in later_events {
+            ensure!(hub.show(uuid)?.is_none(), "{} opened what was published after its removal", hub.site.name);
+        }
+        Ok(())
     }
 
     /// Imports `file` at one hub, and measures how long each hub takes to log it and disconnect `victim`.
@@ -280,11 +297,13 @@ fn check_audit_of_remaining_hubs(
     network: &mut Network<'_>,
     removed: &[usize],
 ) -> Result<()> {
+    // A removed hub receives nothing, so it would never converge with the others.
     for victim in removed {
         network.stop(*victim)?;
     }
     network.wait_until_equal()?;
 
+    // Each remaining hub exports its copy of all logs, those of the removed hubs included.
     let mut bundles = Vec::new();
     for n in network.running_hubs() {
         let bundle = directory.join(format!("bundle-{n}"));

@@ -5,6 +5,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 
 use super::consortium::{AUSTRIA, Consortium, DEADLINE};
+use crate::preload::ShiftedClock;
 use crate::process::Programs;
 use crate::release::{PARTNER_ROSTER, UnpackedRelease};
 use crate::story::StepReporter;
@@ -30,34 +31,48 @@ pub(crate) fn run(directory: &Path, releases: Option<&Path>) -> Result<()> {
         Consortium::adopt(&programs, &topology, &story, PORTUGAL)
     })?;
     story.run_step("Luxembourg rotates its keys through Austria's hub", || consortium.rotate_keys(&[LUXEMBOURG]))?;
-
-    story.run_step("Portugal joins, and gets history", || {
-        let (uuid, file) = fixture::write_small(directory, "before Portugal")?;
-        consortium.network.hub(LUXEMBOURG).publish(&file, &[])?;
-        consortium.network.wait_for(AUSTRIA, "the event", DEADLINE, |hub| hub.show(&uuid))?;
-        consortium.admit_hub(PORTUGAL)?;
-        consortium.network.wait_for(PORTUGAL, "the earlier event", DEADLINE, |hub| hub.show(&uuid)).map(drop)
-    })?;
-
-    story.run_step("A new root, under which all certificates renew", || {
-        consortium.replace_root()?;
-        let hubs = consortium.network.running_hubs();
-
-        // After 70 days every certificate is due for renewal.
-        consortium.expect_certificates(&hubs, |_| clock.set_to(clock.now()? + 70 * DAY_SECONDS))?;
-        consortium.network.crash_all()?;
-        consortium.network.wait_until_connected()
-    })?;
-
-    story.run_step("The audit, from the first leaf", || {
-        let until = clock.now()?.cast_unsigned();
-        clock.skip_a_slot()?;
-        let bundles = directory.join("new-bundles");
-        let partner = directory.join(PARTNER_ROSTER);
-        audit::wait_until_witnessed(&programs, &consortium.network, &bundles, &consortium.id, until, Some(&partner))?;
-        story.print_text("WITNESSED.");
-        Ok(())
-    })?;
+    story.run_step("Portugal joins, and gets history", || admit_portugal(&mut consortium, directory))?;
+    story
+        .run_step("A new root, under which all certificates renew", || renew_under_new_root(&mut consortium, clock))?;
+    story
+        .run_step("The audit, from the first leaf", || check_audit(&story, &programs, &consortium, clock, directory))?;
 
     consortium.network.stop_all()
+}
+
+/// Admits Portugal, and checks that it gets an event from before it joined.
+fn admit_portugal(consortium: &mut Consortium<'_>, directory: &Path) -> Result<()> {
+    let (uuid, file) = fixture::write_small(directory, "before Portugal")?;
+    consortium.network.hub(LUXEMBOURG).publish(&file, &[])?;
+    consortium.network.wait_for(AUSTRIA, "the event", DEADLINE, |hub| hub.show(&uuid))?;
+    consortium.admit_hub(PORTUGAL)?;
+    consortium.network.wait_for(PORTUGAL, "the earlier event", DEADLINE, |hub| hub.show(&uuid)).map(drop)
+}
+
+/// Replaces the root CA, lets every certificate renew, and checks that the hubs reconnect after a crash.
+fn renew_under_new_root(consortium: &mut Consortium<'_>, clock: &ShiftedClock) -> Result<()> {
+    consortium.replace_root()?;
+    let hubs = consortium.network.running_hubs();
+
+    // After 70 days every certificate is due for renewal.
+    consortium.expect_certificates(&hubs, |_| clock.set_to(clock.now()? + 70 * DAY_SECONDS))?;
+    consortium.network.crash_all()?;
+    consortium.network.wait_until_connected()
+}
+
+/// Waits until the audit confirms every log up to now.
+fn check_audit(
+    story: &StepReporter,
+    programs: &Programs,
+    consortium: &Consortium<'_>,
+    clock: &ShiftedClock,
+    directory: &Path,
+) -> Result<()> {
+    let until = clock.now()?.cast_unsigned();
+    clock.skip_a_slot()?;
+    let bundles = directory.join("new-bundles");
+    let partner = directory.join(PARTNER_ROSTER);
+    audit::wait_until_witnessed(programs, &consortium.network, &bundles, &consortium.id, until, Some(&partner))?;
+    story.print_text("WITNESSED.");
+    Ok(())
 }

@@ -42,28 +42,14 @@ impl<'a> Consortium<'a> {
     /// Founds a consortium with the commands of the guide, and starts its issuing service. It has no hubs yet.
     pub(super) fn found(programs: &'a Programs, topology: &'a Topology, story: &'a StepReporter) -> Result<Self> {
         let work = Work::new(programs, &topology.root)?;
+
+        // Each key holder works in a directory of their own: three officers, and the two certificate authorities.
         let person = |role: &'static str| Person::new(role, topology.root.join(role));
         let officers = [person("officer-1")?, person("officer-2")?, person("officer-3")?];
         let issuing = person("issuing")?;
         let root = person("root")?;
         let desk_port = ports::take()?;
-
-        // The first officer writes the plan.
-        let [first, second, third] = &officers;
-        let roles = [first.role, second.role, third.role];
-        let plan = format!("name = \"Ten years\"\nofficers = {roles:?}\ndesk = \"127.0.0.1:{desk_port}@{NETWORK}\"\n");
-        fs::write(first.directory.join("plan.toml"), plan)?;
-        work.run_pki(first, "init plan.toml --role officer-1 --key-files")?;
-
-        // Each further key holder starts from the packet of the one before.
-        for pair in [first, second, third, &issuing, &root].windows(2) {
-            work.init(pair[1], &pair[0].packet(), "")?;
-        }
-        work.pass_packet(&[&root, first, second, third])?;
-
-        // The others hear the id by telephone.
-        let id = fs::read_to_string(third.directory.join("consortium.id"))?.trim().to_owned();
-        work.run_pki_with_file(&issuing, "continue", &third.packet(), &format!("--consortium {id}"))?;
+        let id = run_founding_ceremony(&work, &officers, &issuing, &root, desk_port)?;
 
         let network = Network::new_stopped(programs, topology, DaemonLifetime::Story);
         let mut consortium = Self {
@@ -82,6 +68,8 @@ impl<'a> Consortium<'a> {
         };
 
         consortium.start_desk()?;
+
+        // The founding may have taken at most 10 commands and 8 exchanged files.
         consortium.finish_task("Found", 10, 8)?;
         Ok(consortium)
     }
@@ -100,13 +88,7 @@ impl<'a> Consortium<'a> {
 
         // Each key holder's old directory becomes a working directory of the current tools.
         let work = Work::new(programs, &topology.root)?;
-        let person = |role: &'static str, directory: &str| -> Result<Person> {
-            let person = Person::new(role, topology.root.join(directory))?;
-            fs::copy(person.directory.join("keyholder.toml"), person.directory.join("holder.toml"))?;
-            let options = format!("../ceremony/root.pem ../ceremony/issuing.pem --role {role} --consortium {id}");
-            work.run_pki_with_file(&person, "init", &roster, &options)?;
-            Ok(person)
-        };
+        let person = |role, directory: &str| adopt_key_holder(&work, role, topology.root.join(directory), &id, &roster);
         let officer = |role: &'static str| person(role, role);
         let officers = [officer("officer-1")?, officer("officer-2")?, officer("officer-3")?];
         let issuing = person("issuing", "issuing-authority")?;
@@ -127,19 +109,22 @@ impl<'a> Consortium<'a> {
             desk: None,
             roster_version,
         };
-
-        consortium.start_desk()?;
-        for n in 0..count {
-            consortium.start_adopted_hub(n, &roster)?;
-        }
-        consortium.network.wait_until_connected()?;
-
-        for officer in &consortium.officers {
-            consortium.connect_officer(officer, officer.role)?;
-        }
-
-        consortium.finish_task("Set up working directories, the issuing service and accounts", 12, 11)?;
+        consortium.start_adopted_members(count, &roster)?;
         Ok(consortium)
+    }
+
+    /// Starts the issuing service and the first `count` hubs with `roster`, and connects the officers.
+    fn start_adopted_members(&mut self, count: usize, roster: &Path) -> Result<()> {
+        self.start_desk()?;
+        for n in 0..count {
+            self.start_adopted_hub(n, roster)?;
+        }
+        self.network.wait_until_connected()?;
+
+        for officer in &self.officers {
+            self.connect_officer(officer, officer.role)?;
+        }
+        self.finish_task("Set up working directories, the issuing service and accounts", 12, 11)
     }
 
     /// Gives an unpacked hub the new `roster`, and restarts it on this network.
@@ -157,6 +142,20 @@ impl<'a> Consortium<'a> {
 
     /// Admits the first `count` hubs. They join by file, because no hub runs that could carry their requests.
     pub(super) fn admit_first_hubs(&mut self, count: usize) -> Result<()> {
+        self.approve_first_requests(count)?;
+        for n in 0..count {
+            self.finish_enrolment_by_file(n)?;
+            self.network.restart(n)?;
+        }
+        self.wait_for_next_roster()?;
+        self.finish_task("Admit the first hubs", 2 * count + 4, 2 * count + 3)?;
+
+        self.officers.iter().try_for_each(|officer| self.connect_officer(officer, officer.role))?;
+        self.finish_task("Connect the officers to a hub", 6, 6)
+    }
+
+    /// Has the first `count` hubs request their enrolment, and the officers approve it.
+    fn approve_first_requests(&self, count: usize) -> Result<()> {
         let [first, second, third] = &self.officers;
         let mut requests = String::new();
         let mut evidence = "--evidence".to_owned();
@@ -166,21 +165,19 @@ impl<'a> Consortium<'a> {
             evidence += &format!(" {act}");
         }
 
-        // The packet goes round the officers to the issuing CA, and from there to each hub.
+        // The packet goes round the officers to the issuing CA.
         self.work.run_pki(third, &format!("continue {requests} {evidence}"))?;
         self.work.run_pki_with_file(first, "continue", &third.packet(), &evidence)?;
         self.work.pass_packet(&[first, second, &self.issuing])?;
-        for n in 0..count {
-            let hub = self.network.hub(n);
-            let packet = self.work.deliver_file(&self.issuing.packet(), &hub.site.directory)?;
-            self.work.run_as_operator(hub, &format!("enrol finish {packet}"))?;
-            self.network.restart(n)?;
-        }
+        Ok(())
+    }
 
-        self.wait_for_next_roster()?;
-        self.finish_task("Admit the first hubs", 2 * count + 4, 2 * count + 3)?;
-        self.officers.iter().try_for_each(|officer| self.connect_officer(officer, officer.role))?;
-        self.finish_task("Connect the officers to a hub", 6, 6)
+    /// Brings the issuing CA's packet to hub `n`, whose operator installs it.
+    fn finish_enrolment_by_file(&self, n: usize) -> Result<()> {
+        let hub = self.network.hub(n);
+        let packet = self.work.deliver_file(&self.issuing.packet(), &hub.site.directory)?;
+        self.work.run_as_operator(hub, &format!("enrol finish {packet}"))?;
+        Ok(())
     }
 
     /// Admits hub `n` to the running consortium, and checks its recovery key.
@@ -191,13 +188,7 @@ impl<'a> Consortium<'a> {
         self.work.run_pki(second, &format!("continue --evidence {act}"))?;
         self.work.run_pki(first, "continue")?;
         self.wait_for_next_roster()?;
-
-        // The issuing service certifies only hubs that its roster lists.
-        let accepted = format!("roster accepted version={}\n", self.roster_version);
-        let log = self.issuing.directory.join("desk.log");
-        self.network.wait_for(AUSTRIA, "the issuing service to get the roster", DEADLINE, |_| {
-            Ok(fs::read_to_string(&log)?.contains(&accepted).then_some(()))
-        })?;
+        self.wait_for_roster_at_desk()?;
 
         let hub = self.network.hub(n);
         let report = self.work.run_as_operator(hub, &format!("enrol finish --desk 127.0.0.1:{}", self.desk_port))?;
@@ -205,7 +196,21 @@ impl<'a> Consortium<'a> {
         self.network.wait_until_connected()?;
         self.finish_task("Join", 5, 1)?;
 
-        // The hub must accept its own recovery key, and reject that of another hub.
+        self.check_recovery_key(n, report)
+    }
+
+    /// Waits until the issuing service has the newest roster: it certifies only hubs that its roster lists.
+    fn wait_for_roster_at_desk(&mut self) -> Result<()> {
+        let accepted = format!("roster accepted version={}\n", self.roster_version);
+        let log = self.issuing.directory.join("desk.log");
+        self.network.wait_for(AUSTRIA, "the issuing service to get the roster", DEADLINE, |_| {
+            Ok(fs::read_to_string(&log)?.contains(&accepted).then_some(()))
+        })
+    }
+
+    /// Checks that hub `n` accepts the recovery key that its enrolment `report` names, and rejects another hub's.
+    fn check_recovery_key(&self, n: usize, report: Vec<u8>) -> Result<()> {
+        let hub = self.network.hub(n);
         let [own, foreign] = [n, AUSTRIA].map(|owner| self.topology.hubs[owner].directory.join("recovery.key"));
         let checked: Value = hub.run_json(&["enrol", "check-recovery-key", &own.to_string_lossy()])?;
         let fingerprint = checked["fingerprint"].as_str().context("the recovery key has no fingerprint")?;
@@ -240,22 +245,25 @@ impl<'a> Consortium<'a> {
         }
         self.finish_task("Disconnect two officers", 2, 0)?;
 
-        self.expect_certificates(&[n], |this| {
-            let hub = this.network.hub(n);
-            let [first, second, _] = &this.officers;
-            this.work.run_as_operator(hub, &format!("{} -o hub.renewal", this.renew_command()))?;
-            // Only the last signer has the newest roster.
-            this.work.run_pki_with_file(second, "continue", &hub.site.directory.join("hub.renewal"), "")?;
-            this.work.pass_packet(&[second, first, &this.issuing])?;
-            let packet = this.work.deliver_file(&this.issuing.packet(), &hub.site.directory)?;
-            this.work.run_as_operator(hub, &format!("enrol finish {packet}"))?;
-            this.wait_for_next_roster()
-        })?;
+        self.expect_certificates(&[n], |this| this.carry_renewal_by_file(n))?;
         self.finish_task("Rotate a hub's keys by file", 5, 4)?;
 
         self.start_desk()?;
         self.officers[..2].iter().try_for_each(|officer| self.use_account(officer))?;
         self.finish_task("Connect them and start the issuing service again", 3, 2)
+    }
+
+    /// Carries a renewal request of hub `n` to the officers and the issuing CA, and their answer back.
+    fn carry_renewal_by_file(&mut self, n: usize) -> Result<()> {
+        let hub = self.network.hub(n);
+        let [first, second, _] = &self.officers;
+        self.work.run_as_operator(hub, &format!("{} -o hub.renewal", self.renew_command()))?;
+
+        // Only the last signer has the newest roster.
+        self.work.run_pki_with_file(second, "continue", &hub.site.directory.join("hub.renewal"), "")?;
+        self.work.pass_packet(&[second, first, &self.issuing])?;
+        self.finish_enrolment_by_file(n)?;
+        self.wait_for_next_roster()
     }
 
     /// Two officers sign whatever waits.
@@ -397,6 +405,47 @@ impl<'a> Consortium<'a> {
         }
         self.network.wait_until_connected()
     }
+}
+
+/// Passes the founding packet from one key holder to the next, and returns the new consortium's id.
+fn run_founding_ceremony(
+    work: &Work<'_>,
+    [first, second, third]: &[Person; 3],
+    issuing: &Person,
+    root: &Person,
+    desk_port: u16,
+) -> Result<String> {
+    // The first officer writes the plan.
+    let roles = [first.role, second.role, third.role];
+    let plan = format!("name = \"Ten years\"\nofficers = {roles:?}\ndesk = \"127.0.0.1:{desk_port}@{NETWORK}\"\n");
+    fs::write(first.directory.join("plan.toml"), plan)?;
+    work.run_pki(first, "init plan.toml --role officer-1 --key-files")?;
+
+    // Each further key holder starts from the packet of the one before.
+    for pair in [first, second, third, issuing, root].windows(2) {
+        work.init(pair[1], &pair[0].packet(), "")?;
+    }
+    work.pass_packet(&[root, first, second, third])?;
+
+    // The others hear the id by telephone.
+    let id = fs::read_to_string(third.directory.join("consortium.id"))?.trim().to_owned();
+    work.run_pki_with_file(issuing, "continue", &third.packet(), &format!("--consortium {id}"))?;
+    Ok(id)
+}
+
+/// Initialises the current tools in the directory of a key holder of an old release.
+fn adopt_key_holder(
+    work: &Work<'_>,
+    role: &'static str,
+    directory: PathBuf,
+    id: &str,
+    roster: &Path,
+) -> Result<Person> {
+    let person = Person::new(role, directory)?;
+    fs::copy(person.directory.join("keyholder.toml"), person.directory.join("holder.toml"))?;
+    let options = format!("../ceremony/root.pem ../ceremony/issuing.pem --role {role} --consortium {id}");
+    work.run_pki_with_file(&person, "init", roster, &options)?;
+    Ok(person)
 }
 
 /// Signs a roster that names the issuing service, a carrier and the current ports of the first `count` hubs.

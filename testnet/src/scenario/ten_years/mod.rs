@@ -39,14 +39,27 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         Ok(consortium)
     })?;
 
-    // `finish_year(n)` lets `n` quarters pass, shares events and rotates all keys.
     let mut timeline = Timeline { consortium, clock, day: 0, events: Vec::new() };
+    run_years(&story, &mut timeline)?;
+    story.run_step("Nothing is lost", || check_nothing_lost(&story, &mut timeline))?;
+    story.run_step("The audit", || check_audit(&story, &programs, &timeline, directory))?;
+
+    timeline.consortium.network.stop_all()
+}
+
+/// Lets ten years pass, most of them with an event that a long-lived consortium must survive.
+///
+/// `finish_year(n)` lets `n` quarters pass, shares events and rotates all keys.
+fn run_years(story: &StepReporter, timeline: &mut Timeline<'_>) -> Result<()> {
+    // The members change.
     story.run_step("Year 1: certificates renew, and each hub rotates its keys", || timeline.run_first_year())?;
     story.run_step("Year 2: France joins", || timeline.admit_late_member())?;
     story.run_step("Year 3: an officer is replaced", || {
         timeline.consortium.replace_officer()?;
         timeline.finish_year(4)
     })?;
+
+    // The certificate authorities fail, and are renewed.
     story.run_step("Year 4: 120 days without the issuing service", || timeline.simulate_desk_outage())?;
     story.run_step("Year 5: the issuing CA gets a new certificate", || {
         timeline.advance_quarters(2)?;
@@ -58,32 +71,35 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         timeline.simulate_long_absence()
     })?;
     story.run_step("Year 8", || timeline.finish_year(4))?;
+
+    // The list of members runs out. The last year then makes up for the days that the short quarters left.
     story.run_step("Year 9: the officers let the roster expire", || timeline.simulate_expired_roster())?;
     story.run_step("Year 10", || {
         timeline.finish_year(4)?;
         timeline.advance_quarters((TEN_YEARS - timeline.day) / QUARTER + 1)?;
         timeline.share_events()
-    })?;
+    })
+}
 
-    story.run_step("Nothing is lost", || {
-        timeline.wait_for_events()?;
-        story.print_text(&format!(
-            "On day {}, every hub has its share of all {} events.",
-            timeline.day,
-            timeline.events.len()
-        ));
-        Ok(())
-    })?;
-    story.run_step("The audit", || {
-        let until = timeline.clock.now()?.cast_unsigned();
-        timeline.clock.skip_a_slot()?;
-        let Consortium { network, id, .. } = &timeline.consortium;
-        audit::wait_until_witnessed(&programs, network, &directory.join("bundles"), id, until, None)?;
-        story.print_text("WITNESSED.");
-        Ok(())
-    })?;
+/// Checks that every hub has the events of all years that were meant for it.
+fn check_nothing_lost(story: &StepReporter, timeline: &mut Timeline<'_>) -> Result<()> {
+    timeline.wait_for_events()?;
+    story.print_text(&format!(
+        "On day {}, every hub has its share of all {} events.",
+        timeline.day,
+        timeline.events.len()
+    ));
+    Ok(())
+}
 
-    timeline.consortium.network.stop_all()
+/// Waits until the audit confirms every log up to now.
+fn check_audit(story: &StepReporter, programs: &Programs, timeline: &Timeline<'_>, directory: &Path) -> Result<()> {
+    let until = timeline.clock.now()?.cast_unsigned();
+    timeline.clock.skip_a_slot()?;
+    let Consortium { network, id, .. } = &timeline.consortium;
+    audit::wait_until_witnessed(programs, network, &directory.join("bundles"), id, until, None)?;
+    story.print_text("WITNESSED.");
+    Ok(())
 }
 
 struct Timeline<'a> {

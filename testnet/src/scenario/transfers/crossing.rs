@@ -80,6 +80,15 @@ impl Event {
         ensure!(found == shown, "{} shows `{shown}`, and finds `{found}`", hub.site.name);
         Ok(shown)
     }
+
+    /// Waits until the hub at `place` has exactly the `expected` layers of the event, and returns them.
+    fn wait_for_layers(&self, hub: Hub<'_>, place: &str, expected: &str) -> Result<String> {
+        eventually(&format!("the event of {} at {place}", self.owner), DEADLINE, || {
+            let layers = self.find_layers_at_hub(hub)?;
+            ensure!(layers == expected, "it has `{layers}`, and not `{expected}`");
+            Ok(Some(layers))
+        })
+    }
 }
 
 impl TransfersScenario<'_> {
@@ -128,11 +137,7 @@ impl TransfersScenario<'_> {
         let mut rows = Vec::new();
         for (side, n, expected) in expectations {
             let place = format!("{} in {}", side.hub(n).site.country, side.name);
-            let layers = eventually(&format!("the event of {} at {place}", event.owner), DEADLINE, || {
-                let layers = event.find_layers_at_hub(side.hub(n))?;
-                ensure!(layers == expected, "it has `{layers}`, and not `{expected}`");
-                Ok(Some(layers))
-            })?;
+            let layers = event.wait_for_layers(side.hub(n), &place, expected)?;
             rows.push(vec![event.owner.clone(), place, layers]);
         }
         Ok(rows)
@@ -203,8 +208,15 @@ impl TransfersScenario<'_> {
         let report = &replay.section("transfers")[0];
         ensure!(report["objects_arrived"] == 2 && report["origins_verified"] == 2, "the report says {report}");
 
-        // With the west's bundles, the auditor also finds the sender's records.
-        let joint_report: Value = serde_json::from_str(&self.ask_joint_audit(&north, &west, &["replay", "--json"])?)?;
+        let uuid = events.member.uuid.as_str();
+        self.check_sender_records(&north, &west)?;
+        self.check_transfer_lists(&north, &west, uuid)?;
+        self.check_journey(&north, &west, uuid)
+    }
+
+    /// Checks that with the west's bundles, the auditor also finds the sender's records.
+    fn check_sender_records(&self, north: &[PathBuf], west: &[PathBuf]) -> Result<()> {
+        let joint_report: Value = serde_json::from_str(&self.ask_joint_audit(north, west, &["replay", "--json"])?)?;
         let verdict = &joint_report["verdict"];
         let transfer = &joint_report["transfers"][0];
         let is_clean = verdict == "WITNESSED" || verdict == "SIGNED-ONLY";
@@ -212,10 +224,7 @@ impl TransfersScenario<'_> {
             is_clean && transfer["records_found"] == 2,
             "with the west's bundles, the verdict is {verdict}: {transfer}"
         );
-
-        let uuid = events.member.uuid.as_str();
-        self.check_transfer_lists(&north, &west, uuid)?;
-        self.check_journey(&north, &west, uuid)
+        Ok(())
     }
 
     /// Asks `cresset-audit` about the `north`'s bundles, with those of the `west` as its partner's.

@@ -70,42 +70,52 @@ impl TransfersScenario<'_> {
     /// Loses, repeats and delays files on the bridge, and checks that the receiver reports the gaps and that a
     /// resend repairs them.
     pub(super) fn inject_delivery_faults(&mut self, seed: u64) -> Result<()> {
-        let FaultyDeliveries { file_count, lost, repeated, late } = self.send_changes_with_faults(seed)?;
-        let lost_numbers = parse_file_numbers(&lost)?;
-        let repeated_numbers = parse_file_numbers(&repeated)?;
-        let late_numbers = parse_file_numbers(&late)?;
+        let deliveries = self.send_changes_with_faults(seed)?;
+        self.check_gaps_are_reported(&deliveries)?;
+
+        let expected = list_served_versions(self.west.hub(MEMBER))?;
+        ensure!(list_served_versions(self.north.hub(BRIDGE))? != expected, "the lost files made no difference");
+        self.resend_missing_files()?;
+
+        // Deliver the lost files late. They must not restore old or withdrawn versions.
+        for file in &deliveries.lost {
+            self.bridge.deliver(file)?;
+        }
+        self.wait_for_gaps(&BTreeSet::new())?;
+        self.north.network.wait_until_equal()?;
+        self.check_all_sides_serve(&expected)
+    }
+
+    /// Checks which files the receiver misses, before and after the late and repeated ones arrive.
+    fn check_gaps_are_reported(&mut self, deliveries: &FaultyDeliveries) -> Result<()> {
+        let FaultyDeliveries { file_count, lost, repeated, late } = deliveries;
+        let lost_numbers = parse_file_numbers(lost)?;
+        let repeated_numbers = parse_file_numbers(repeated)?;
+        let late_numbers = parse_file_numbers(late)?;
         let has_enough_faults = lost_numbers.len() >= 3 && repeated_numbers.len() >= 3 && late_numbers.len() >= 3;
-        ensure!(file_count >= CHANGES && has_enough_faults, "only {file_count} files");
+        ensure!(*file_count >= CHANGES && has_enough_faults, "only {file_count} files");
         self.story.print_text(&format!(
             "Of {file_count} files, {lost_numbers:?} are lost, {repeated_numbers:?} come twice and {late_numbers:?} late."
         ));
 
         // The late files close their gaps even in reverse order; those of the lost files remain.
         self.wait_for_gaps(&(&lost_numbers | &late_numbers))?;
-        for file in late.iter().chain(&repeated).rev() {
+        for file in late.iter().chain(repeated).rev() {
             self.bridge.deliver(file)?;
         }
         self.wait_for_gaps(&lost_numbers)?;
         self.story.print_quoted(&self.north.hub(BRIDGE).run_text(&["transfer", "status"])?);
-        let expected = list_served_versions(self.west.hub(MEMBER))?;
-        ensure!(list_served_versions(self.north.hub(BRIDGE))? != expected, "the lost files made no difference");
+        Ok(())
+    }
 
-        // The receiver's status has the command that the sender must run.
+    /// Has the sender run the command that the receiver's status suggests, and waits until no file is missing.
+    fn resend_missing_files(&mut self) -> Result<()> {
         let status = consortium::incoming_status(self.north.hub(BRIDGE), self.west.name)?;
         let command = status["missing"][0]["resend"].as_str().context("the status names no command")?;
         self.west.hub(BRIDGE).run(&Vec::from_iter(command.split(' ').skip(1)), &[0])?;
         deliver_until(&self.bridge, (&mut self.north.network, BRIDGE), "the resend", |hub| {
             Ok(list_missing_files(hub)?.is_empty().then_some(()))
-        })?;
-
-        // Deliver the lost files late. They must not restore old or withdrawn versions.
-        for file in &lost {
-            self.bridge.deliver(file)?;
-        }
-        self.wait_for_gaps(&BTreeSet::new())?;
-        self.north.network.wait_until_equal()?;
-
-        self.check_all_sides_serve(&expected)
+        })
     }
 
     /// Checks that the receiving hubs serve the `expected` versions, and that their content has crossed the bridge unchanged.
@@ -144,26 +154,7 @@ impl TransfersScenario<'_> {
 
         for n in 0..CHANGES {
             let fault = faults.get(&n).copied();
-            match CYCLE[n % CYCLE.len()] {
-                Change::Publish => {
-                    self.publish_version(n, n)?;
-                    // Never change a lost object again, so that only the resend can repair it.
-                    if fault != Some(FileDeliveryFault::Lost) {
-                        changeable.push(n);
-                    }
-                }
-                Change::Revise => self.publish_version(*random.pick(&changeable), n)?,
-                Change::Withdraw => {
-                    let object = changeable.swap_remove(random.next_below(changeable.len() as u64) as usize);
-                    withdrawal::withdraw(
-                        self.west.hub(MEMBER),
-                        &build_event(object, n).0,
-                        "error",
-                        "a false positive",
-                    )?;
-                }
-            }
-
+            self.apply_change(n, fault, &mut changeable, &mut random)?;
             if n == kill_sender_at {
                 self.west.wait_for_object(BRIDGE, &build_event(n, n).0)?;
                 self.west.network.kill(BRIDGE)?;
@@ -171,10 +162,7 @@ impl TransfersScenario<'_> {
             }
 
             // Waiting here gives each change a file of its own.
-            item_count = self.west.network.wait_for(BRIDGE, "the next file", DEADLINE, |hub| {
-                let new_count = count_items_sent(hub)?;
-                Ok((new_count > item_count).then_some(new_count))
-            })?;
+            item_count = self.wait_for_more_items(item_count)?;
             self.deliver_with_fault(fault, &mut deliveries)?;
 
             if n == kill_receiver_at {
@@ -183,6 +171,39 @@ impl TransfersScenario<'_> {
             }
         }
         Ok(deliveries)
+    }
+
+    /// Makes the `n`th change of the cycle. `changeable` lists the objects that may be revised or withdrawn.
+    fn apply_change(
+        &self,
+        n: usize,
+        fault: Option<FileDeliveryFault>,
+        changeable: &mut Vec<usize>,
+        random: &mut SeededRandom,
+    ) -> Result<()> {
+        match CYCLE[n % CYCLE.len()] {
+            Change::Publish => {
+                self.publish_version(n, n)?;
+                // Never change a lost object again, so that only the resend can repair it.
+                if fault != Some(FileDeliveryFault::Lost) {
+                    changeable.push(n);
+                }
+            }
+            Change::Revise => self.publish_version(*random.pick(changeable), n)?,
+            Change::Withdraw => {
+                let object = changeable.swap_remove(random.next_below(changeable.len() as u64) as usize);
+                withdrawal::withdraw(self.west.hub(MEMBER), &build_event(object, n).0, "error", "a false positive")?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until the bridge has sent more than `item_count` items, and returns the new count.
+    fn wait_for_more_items(&mut self, item_count: u64) -> Result<u64> {
+        self.west.network.wait_for(BRIDGE, "the next file", DEADLINE, |hub| {
+            let new_count = count_items_sent(hub)?;
+            Ok((new_count > item_count).then_some(new_count))
+        })
     }
 
     /// Takes the bridge's new files, and delivers or keeps them as `fault` requires.
@@ -223,17 +244,7 @@ impl TransfersScenario<'_> {
     /// Checks that bad files are set aside. Uses the isolated hub, whose clock can jump without affecting a peer.
     pub(super) fn check_bad_files_are_set_aside(&mut self, clock: Option<&ShiftedClock>) -> Result<()> {
         let Some(clock) = clock else { return skip::report_skipped("setting files aside", "a C compiler", "cc") };
-        let hub = self.inside.hub(MEMBER);
         let uuid = build_event(CHANGES, CHANGES).0;
-        let state = || -> Result<_> {
-            let status = consortium::incoming_status(hub, "west")?;
-            Ok((
-                list_served_versions(hub)?,
-                status["totals"].clone(),
-                status["last_file"].clone(),
-                status["missing"].clone(),
-            ))
-        };
 
         // One event makes a file on each route. The bridge's file is foreign to the isolated hub.
         self.inside
@@ -243,27 +254,32 @@ impl TransfersScenario<'_> {
         let sound = wait_for_files(&self.air_gap);
         let foreign = wait_for_files(&self.bridge);
         let sound = sound?;
-        let foreign = foreign?;
-
-        let before = state()?;
-        let bad_files = build_bad_files(&sound[0], &foreign[0]);
-        for BadFile { name, bytes, .. } in &bad_files {
-            self.air_gap.deliver(&FileInTransit { name: format!("{name}.transfer"), bytes: bytes.clone() })?;
-        }
-
-        // A file that ends too soon may still be arriving, so it goes last.
-        let [invalid_patience_s, truncated_patience_s] = PATIENCE_S;
-        self.wait_until_set_aside(clock, invalid_patience_s, &bad_files[..2])?;
-        self.wait_until_set_aside(clock, truncated_patience_s, &bad_files)?;
-        self.story.print_quoted(&hub.run_text(&["transfer", "status"])?);
-        let after = state()?;
-        ensure!(after == before, "they changed {before:?} to {after:?}");
+        self.check_files_have_no_effect(clock, &build_bad_files(&sound[0], &foreign?[0]))?;
 
         for file in &sound {
             self.air_gap.deliver(file)?;
         }
         deliver_until(&self.air_gap, (&mut self.inside.network, MEMBER), "the sound file", |hub| hub.show(&uuid))?;
         self.story.print_text("They have no effect, and a valid file is imported afterwards.");
+        Ok(())
+    }
+
+    /// Delivers bad files to the isolated hub, and checks that it sets them aside and is otherwise unchanged.
+    fn check_files_have_no_effect(&mut self, clock: &ShiftedClock, bad_files: &[BadFile; 3]) -> Result<()> {
+        let hub = self.inside.hub(MEMBER);
+        let before = read_import_state(hub)?;
+        for BadFile { name, bytes, .. } in bad_files {
+            self.air_gap.deliver(&FileInTransit { name: format!("{name}.transfer"), bytes: bytes.clone() })?;
+        }
+
+        // A file that ends too soon may still be arriving, so it goes last.
+        let [invalid_patience_s, truncated_patience_s] = PATIENCE_S;
+        self.wait_until_set_aside(clock, invalid_patience_s, &bad_files[..2])?;
+        self.wait_until_set_aside(clock, truncated_patience_s, bad_files)?;
+        self.story.print_quoted(&hub.run_text(&["transfer", "status"])?);
+
+        let after = read_import_state(hub)?;
+        ensure!(after == before, "they changed {before:?} to {after:?}");
         Ok(())
     }
 
@@ -282,6 +298,12 @@ impl TransfersScenario<'_> {
             Ok(Some(()))
         })
     }
+}
+
+/// What an import can change at a hub: its objects, and the transfer's totals, last file and gaps.
+fn read_import_state(hub: Hub<'_>) -> Result<(ServedObjectVersions, Value, Value, Value)> {
+    let status = consortium::incoming_status(hub, "west")?;
+    Ok((list_served_versions(hub)?, status["totals"].clone(), status["last_file"].clone(), status["missing"].clone()))
 }
 
 fn wait_for_files(spool: &Spool) -> Result<Vec<FileInTransit>> {

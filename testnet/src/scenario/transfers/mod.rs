@@ -60,6 +60,8 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
             Consortium::start("inside", &isolated, &inside)?,
         ))
     })?;
+
+    // The scenario moves the files itself through a spool for each route, and reads copies of them through a tap.
     let mut scenario = TransfersScenario {
         story: &story,
         directory,
@@ -71,20 +73,26 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
         bridge_tap: InspectingReceiver::create(directory, "bridge-tap")?,
         air_gap_tap: InspectingReceiver::create(directory, "air-gap-tap")?,
     };
+    run_steps(&mut scenario, seed, isolated.clock.as_ref())?;
 
+    [scenario.west, scenario.north, scenario.inside].iter_mut().try_for_each(|side| side.network.stop_all())
+}
+
+/// Connects the consortia, and transfers events first without faults, then with them.
+fn run_steps(scenario: &mut TransfersScenario<'_>, seed: u64, isolated_clock: Option<&ShiftedClock>) -> Result<()> {
+    let story = scenario.story;
     story.run_step("List the partners, and set up the transfers", || scenario.connect())?;
     let events = story.run_step("Two events cross, redacted by both policies", || scenario.check_events_cross())?;
     story.run_step("The withdrawal of one crosses", || scenario.check_withdrawal_crosses(&events))?;
     story.run_step("The far auditor verifies the origin", || scenario.check_audit(&events))?;
+
     story.run_step("Files are lost, repeated and late, and both bridges are killed", || {
         scenario.inject_delivery_faults(seed)
     })?;
     story.run_step("A damaged, a truncated and a foreign file", || {
-        scenario.check_bad_files_are_set_aside(isolated.clock.as_ref())
+        scenario.check_bad_files_are_set_aside(isolated_clock)
     })?;
-    story.run_step("No file has what must not cross", || scenario.check_transfer_files(&events))?;
-
-    [scenario.west, scenario.north, scenario.inside].iter_mut().try_for_each(|side| side.network.stop_all())
+    story.run_step("No file has what must not cross", || scenario.check_transfer_files(&events))
 }
 
 impl TransfersScenario<'_> {
@@ -97,28 +105,35 @@ impl TransfersScenario<'_> {
         north.appoint_bridge(&[(west.name, &west.id)])?;
         inside.change_roster(&inside.partner_options((west.name, &west.id), MEMBER, "amber+strict")?)?;
 
-        // The bridge: from Luxembourg to the north.
-        let sender = west.hub(BRIDGE);
-        let key = consortium::configure_incoming_transfer(north.hub(BRIDGE), west.name, &self.bridge.to)?;
-        consortium::configure_outgoing_transfer(sender, north.name, BRIDGE_ACCOUNT, &key, &self.bridge.from)?;
-        self.bridge_tap.attach(sender, BRIDGE_ACCOUNT)?;
+        self.configure_bridge()?;
+        self.configure_air_gap()?;
 
-        // The air gap: from Austria to the isolated hub, with what one constituent account may read.
-        let sender = west.hub(MEMBER);
-        let key = consortium::configure_incoming_transfer(inside.hub(MEMBER), west.name, &self.air_gap.to)?;
-        consortium::add_account(sender, ISOLATED_ACCOUNT, "--kind constituent --need-to-know")?;
-        consortium::configure_outgoing_transfer(sender, inside.name, ISOLATED_ACCOUNT, &key, &self.air_gap.from)?;
-        self.air_gap_tap.attach(sender, ISOLATED_ACCOUNT)?;
-
-        west.reconfigure(MEMBER)?;
-        west.reconfigure(BRIDGE)?;
-        north.reconfigure(BRIDGE)?;
-        inside.reconfigure(MEMBER)?;
+        self.west.reconfigure(MEMBER)?;
+        self.west.reconfigure(BRIDGE)?;
+        self.north.reconfigure(BRIDGE)?;
+        self.inside.reconfigure(MEMBER)?;
         self.story.print_text(
             "The bridge's ceiling is TLP:GREEN; the air gap's account may read TLP:AMBER. Each transfer has a duplicate \
              with the same settings, whose files the scenario can decrypt.",
         );
         Ok(())
+    }
+
+    /// Configures the transfer from Luxembourg to the north.
+    fn configure_bridge(&self) -> Result<()> {
+        let sender = self.west.hub(BRIDGE);
+        let key = consortium::configure_incoming_transfer(self.north.hub(BRIDGE), self.west.name, &self.bridge.to)?;
+        consortium::configure_outgoing_transfer(sender, self.north.name, BRIDGE_ACCOUNT, &key, &self.bridge.from)?;
+        self.bridge_tap.attach(sender, BRIDGE_ACCOUNT)
+    }
+
+    /// Configures the transfer from Austria to the isolated hub, with what one constituent account may read.
+    fn configure_air_gap(&self) -> Result<()> {
+        let sender = self.west.hub(MEMBER);
+        let key = consortium::configure_incoming_transfer(self.inside.hub(MEMBER), self.west.name, &self.air_gap.to)?;
+        consortium::add_account(sender, ISOLATED_ACCOUNT, "--kind constituent --need-to-know")?;
+        consortium::configure_outgoing_transfer(sender, self.inside.name, ISOLATED_ACCOUNT, &key, &self.air_gap.from)?;
+        self.air_gap_tap.attach(sender, ISOLATED_ACCOUNT)
     }
 }
 

@@ -34,35 +34,16 @@ pub(super) fn check_old_hubs_keep_working(
     // The first of the old releases founds the west; then each hub gets its own programs.
     let mut west = Consortium::start("west", &old[0], &west_topology)?;
     let mut north = Consortium::start("north", current, &north_topology)?;
-    west.programs = current;
-    for (n, programs) in [current; FIRST_OLD].into_iter().chain(old).enumerate() {
-        if programs.directory() != old[0].directory() {
-            west.network.set_programs(n, programs);
-            west.reconfigure(n)?;
-        }
-    }
+    assign_programs(&mut west, current, old)?;
     set_up_bridge_and_matching(&mut west, &mut north)?;
 
-    // An event crosses the bridge to each old hub, and one from each.
-    let (imported, file) = fixture::write_small(directory, "from the north")?;
-    north.hub(MEMBER).publish(&file, &[])?;
-    for (n, country) in countries.iter().enumerate().skip(FIRST_OLD) {
-        west.wait_for_object(n, &imported)?;
-        let (uuid, file) = fixture::write_small(directory, &format!("from {country}"))?;
-        west.hub(n).publish(&file, &[])?;
-        north.wait_for_object(MEMBER, &uuid)?;
-    }
-
+    // Use each new feature beside the old hubs.
+    let imported = exchange_events(&mut west, &mut north, &countries, directory)?;
     check_match_leaves_old_hubs_unchanged(&mut west, &countries, directory)?;
-
     withdrawal::withdraw(north.hub(MEMBER), &imported, "error", "a false positive")?;
-    for n in 0..countries.len() {
-        // Release 0.1.0 has no such command, and ignores every withdrawal.
-        if west.hub(n).run(&["withdraw", "--help"], &[0, 2])?.status.success() {
-            west.wait_for_withdrawal_at(n, &imported)?;
-        }
-    }
+    wait_for_withdrawal_where_supported(&mut west, &imported)?;
 
+    // The logs of old and new hubs must pass one audit.
     let bundles = west.export("bundles")?;
     west.check_bundles(&bundles, &[&format!("--partner-roster={}", north.roster().display())])?;
     story.print_text(&format!(
@@ -73,6 +54,46 @@ pub(super) fn check_old_hubs_keep_working(
 
     west.network.stop_all()?;
     north.network.stop_all()
+}
+
+/// Gives the officers and the first hubs the current programs, and each further hub one of `old`.
+fn assign_programs<'a>(west: &mut Consortium<'a>, current: &'a Programs, old: &'a [Programs]) -> Result<()> {
+    west.programs = current;
+    for (n, programs) in [current; FIRST_OLD].into_iter().chain(old).enumerate() {
+        if programs.directory() != old[0].directory() {
+            west.network.set_programs(n, programs);
+            west.reconfigure(n)?;
+        }
+    }
+    Ok(())
+}
+
+/// Sends an event over the bridge to each old hub, and one from each. Returns the UUID of the former.
+fn exchange_events(
+    west: &mut Consortium<'_>,
+    north: &mut Consortium<'_>,
+    countries: &[&str],
+    directory: &Path,
+) -> Result<String> {
+    let (imported, file) = fixture::write_small(directory, "from the north")?;
+    north.hub(MEMBER).publish(&file, &[])?;
+    for (n, country) in countries.iter().enumerate().skip(FIRST_OLD) {
+        west.wait_for_object(n, &imported)?;
+        let (uuid, file) = fixture::write_small(directory, &format!("from {country}"))?;
+        west.hub(n).publish(&file, &[])?;
+        north.wait_for_object(MEMBER, &uuid)?;
+    }
+    Ok(imported)
+}
+
+/// Waits for a withdrawal at each hub that has the command. Release 0.1.0 has not, and ignores every withdrawal.
+fn wait_for_withdrawal_where_supported(west: &mut Consortium<'_>, uuid: &str) -> Result<()> {
+    for (n, hub) in west.network.hubs().enumerate() {
+        if hub.run(&["withdraw", "--help"], &[0, 2])?.status.success() {
+            west.wait_for_withdrawal_at(n, uuid)?;
+        }
+    }
+    Ok(())
 }
 
 fn set_up_bridge_and_matching(west: &mut Consortium<'_>, north: &mut Consortium<'_>) -> Result<()> {

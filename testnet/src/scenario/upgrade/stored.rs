@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::crash::{self, AcknowledgedPublishes};
 use crate::founding::{change_roster, newest_roster};
+use crate::hub::Hub;
 use crate::network::Network;
 use crate::process::{DaemonLifetime, Programs};
 use crate::release::{PARTNER_ROSTER, UnpackedRelease};
@@ -40,19 +41,14 @@ pub(super) fn check_release_data(story: &StepReporter, current: &Programs, relea
     network.hubs().try_for_each(|hub| hub.import_roster(&roster))?;
     network.wait_until_connected()?;
 
+    // Some releases were frozen while one hub was behind. It must catch up now.
     if let Some(value) = missed {
-        for n in network.running_hubs() {
-            network
-                .wait_for(n, &value, CATCH_UP_DEADLINE, |hub| Ok((hub.count_search_hits(&value)? > 0).then_some(())))?;
-        }
+        wait_for_value_everywhere(&mut network, &value)?;
         story.print_text("The update that one hub had missed is at every hub.");
     }
 
     for n in 0..topology.hubs.len().min(PUBLISHERS_MAX) {
-        let event = fixture::write_small(root, &format!("upgraded-{n}"))?.1;
-        let objects = network.hub(n).publish(&event, &["--lane", "urgent"])?.objects;
-        network.wait_until_equal()?;
-        crash::check_promises(&mut network, n, &AcknowledgedPublishes { objects, unanswered: 0 })?;
+        check_new_event_spreads(&mut network, n, root)?;
     }
     let names = Vec::from_iter(topology.hubs.iter().map(|site| site.name.as_str())).join(", ");
     story.print_text(&format!(
@@ -61,6 +57,22 @@ pub(super) fn check_release_data(story: &StepReporter, current: &Programs, relea
 
     check_audit(story, &programs, &topology, &network, consortium, root)?;
     network.stop_all()
+}
+
+/// Waits until every running hub finds `value`.
+fn wait_for_value_everywhere(network: &mut Network<'_>, value: &str) -> Result<()> {
+    for n in network.running_hubs() {
+        network.wait_for(n, value, CATCH_UP_DEADLINE, |hub| Ok((hub.count_search_hits(value)? > 0).then_some(())))?;
+    }
+    Ok(())
+}
+
+/// Publishes an event at hub `n`, and checks that every hub gets it.
+fn check_new_event_spreads(network: &mut Network<'_>, n: usize, root: &Path) -> Result<()> {
+    let event = fixture::write_small(root, &format!("upgraded-{n}"))?.1;
+    let objects = network.hub(n).publish(&event, &["--lane", "urgent"])?.objects;
+    network.wait_until_equal()?;
+    crash::check_promises(network, n, &AcknowledgedPublishes { objects, unanswered: 0 })
 }
 
 /// Audits the logs from their first leaf. The verdict must be WITNESSED, or SIGNED-ONLY if there is just one hub.
@@ -73,21 +85,8 @@ fn check_audit(
     root: &Path,
 ) -> Result<()> {
     let bundles = root.join("new-bundles");
-    if let [site] = topology.hubs.as_slice() {
-        // Nobody is there to confirm the new leaves.
-        network.hub(0).export(&bundles)?;
-        let replay = audit::replay(programs, &[bundles], consortium, None)?;
-        ensure!(
-            replay.verdict == "SIGNED-ONLY",
-            "the audit verdict is {}:{}",
-            replay.verdict,
-            replay.format_findings()
-        );
-        story.print_text(&format!(
-            "From the first leaf: SIGNED-ONLY, since the release kept the data of {} alone.",
-            site.name
-        ));
-        return Ok(());
+    if topology.hubs.len() == 1 {
+        return check_audit_of_single_hub(story, programs, network.hub(0), consortium, bundles);
     }
 
     // Skip the minute in which the hubs confirm each other's logs.
@@ -98,6 +97,24 @@ fn check_audit(
     let partner = Some(root.join(PARTNER_ROSTER)).filter(|file| file.exists());
     audit::wait_until_witnessed(programs, network, &bundles, consortium, until.unsigned_abs(), partner.as_deref())?;
     story.print_text("From the first leaf: WITNESSED.");
+    Ok(())
+}
+
+/// Audits a hub that has nobody to confirm its new leaves.
+fn check_audit_of_single_hub(
+    story: &StepReporter,
+    programs: &Programs,
+    hub: Hub<'_>,
+    consortium: &str,
+    bundle: PathBuf,
+) -> Result<()> {
+    hub.export(&bundle)?;
+    let replay = audit::replay(programs, &[bundle], consortium, None)?;
+    ensure!(replay.verdict == "SIGNED-ONLY", "the audit verdict is {}:{}", replay.verdict, replay.format_findings());
+    story.print_text(&format!(
+        "From the first leaf: SIGNED-ONLY, since the release kept the data of {} alone.",
+        hub.site.name
+    ));
     Ok(())
 }
 

@@ -46,6 +46,11 @@ pub(crate) enum BridgedScenarioPart {
 impl BridgedScenarioPart {
     /// The parts that a partner of release 0.3.0 passes.
     const WITH_OLD_PARTNER: &[Self] = &[Self::Withdrawal, Self::Suspension, Self::Resend];
+
+    /// The title of the part's step, which is its help text on the command line.
+    fn title(self) -> String {
+        self.to_possible_value().and_then(|value| value.get_help().map(ToString::to_string)).unwrap_or_default()
+    }
 }
 
 struct BridgedScenario<'a> {
@@ -57,7 +62,9 @@ struct BridgedScenario<'a> {
     events: BTreeSet<String>,
 }
 
-/// Runs some parts, or all, in a new directory. The north runs the programs in `partner`, if given.
+/// Connects two consortia by a bridge, and checks that restrictions in the west take effect in the north.
+///
+/// Runs `only` some parts, or all. The north runs the programs in `partner`, if given.
 pub(crate) fn run(directory: &Path, only: &[BridgedScenarioPart], partner: Option<&Path>) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let partner = partner.map(Programs::from_directory).transpose()?;
@@ -78,17 +85,9 @@ pub(crate) fn run(directory: &Path, only: &[BridgedScenarioPart], partner: Optio
         Ok(scenario)
     })?;
 
-    let parts = if !only.is_empty() {
-        only
-    } else if partner.is_some() {
-        BridgedScenarioPart::WITH_OLD_PARTNER
-    } else {
-        BridgedScenarioPart::value_variants()
-    };
-    for part in parts {
-        // A part's help text on the command line is also the title of its step.
-        let title = part.to_possible_value().and_then(|value| value.get_help().map(ToString::to_string));
-        story.run_step(&title.unwrap_or_default(), || {
+    // After each part, both sides must serve the same.
+    for part in select_parts(only, partner.as_ref()) {
+        story.run_step(&part.title(), || {
             scenario.run_part(*part)?;
             scenario.wait_until_sides_agree()
         })?;
@@ -96,6 +95,15 @@ pub(crate) fn run(directory: &Path, only: &[BridgedScenarioPart], partner: Optio
 
     scenario.west.network.stop_all()?;
     scenario.north.network.stop_all()
+}
+
+/// The parts that were named, or else all that the partner's programs support.
+fn select_parts<'p>(only: &'p [BridgedScenarioPart], partner: Option<&Programs>) -> &'p [BridgedScenarioPart] {
+    match (only, partner) {
+        ([], Some(_)) => BridgedScenarioPart::WITH_OLD_PARTNER,
+        ([], None) => BridgedScenarioPart::value_variants(),
+        _ => only,
+    }
 }
 
 impl BridgedScenario<'_> {

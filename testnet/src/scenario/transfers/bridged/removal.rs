@@ -1,5 +1,7 @@
 //! Withdrawals, corrections and erasures, also across a restore of the bridge.
 
+use std::path::Path;
+
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
@@ -41,18 +43,21 @@ impl BridgedScenario<'_> {
         let rectify: &[&str] = &["subject", "rectify", wrong, "--to", right, "--yes"];
         let erase: &[&str] = &["subject", "erase", erased, "--republish", "--yes"];
         for (command, gone) in [(rectify, wrong), (erase, erased)] {
-            // Stop releases, so that the withdrawals arrive before the corrected versions.
-            self.stop_releases()?;
-            owner.run_text(command)?;
-            uuids.iter().try_for_each(|uuid| self.north.wait_for_withdrawal(uuid))?;
-
-            self.start_releases()?;
+            self.run_correction(command, &uuids)?;
             for uuid in &uuids {
                 let far = self.north.wait_for_object(MEMBER, uuid)?.native.to_string();
                 ensure!(far.contains(right) && far.contains(kept) && !far.contains(gone), "the far hub serves {far}");
             }
         }
         Ok(())
+    }
+
+    /// Runs a correcting command with releases stopped, so that the withdrawals cross before the corrected versions.
+    fn run_correction(&mut self, command: &[&str], uuids: &[String]) -> Result<()> {
+        self.stop_releases()?;
+        self.west.hub(MEMBER).run_text(command)?;
+        uuids.iter().try_for_each(|uuid| self.north.wait_for_withdrawal(uuid))?;
+        self.start_releases()
     }
 
     pub(super) fn check_false_positive_warnings(&mut self) -> Result<()> {
@@ -94,29 +99,42 @@ impl BridgedScenario<'_> {
         // While the bridge is down, the owner withdraws some, and raises one above the bridge's TLP ceiling.
         self.west.network.wait_until_equal()?;
         self.west.network.stop(BRIDGE)?;
-        for (uuid, class) in uuids.iter().zip(CLASSES) {
-            withdraw(owner, uuid, class, "exercise")?;
-        }
-        let mut stricter: Value = serde_json::from_str(&event.to_string().replace("tlp:green", "tlp:amber"))?;
-        stricter["Event"]["timestamp"] = json!("1790000001");
-        owner.publish(&self.write_events(&[stricter])?, &["--lane", "urgent", "--to", "LU,EE"])?;
+        self.restrict_at_owner(&uuids, &event)?;
+        self.restore_bridge(&backup)?;
 
-        disk::remove(&bridge.site.data_directory())?;
-        bridge.run_text(&["restore", backup.to_str().context("invalid path")?, "--consortium", &self.west.id])?;
-        bridge.recover()?;
-        self.west.network.restart(BRIDGE)?;
-        self.west.network.wait_until_connected()?;
-
+        // The restored bridge must pass on each restriction, and no other.
         for (uuid, class) in uuids.iter().zip(CLASSES) {
             self.wait_for_withdrawal(uuid, class)?;
         }
         self.wait_for_withdrawal(&relabelled, "source-protection")?;
         ensure!(self.north.hub(MEMBER).show(&unchanged)?.is_some(), "the far hub has lost an unchanged event");
-        ensure!(
-            consortium::outgoing_status(bridge, "north")?["restored"].is_u64(),
-            "the status does not show the restore"
-        );
+
+        let status = consortium::outgoing_status(bridge, "north")?;
+        ensure!(status["restored"].is_u64(), "the status does not show the restore");
         Ok(())
+    }
+
+    /// Withdraws one of `uuids` in each class, and raises `event` to TLP:AMBER.
+    fn restrict_at_owner(&self, uuids: &[String], event: &Value) -> Result<()> {
+        let owner = self.west.hub(MEMBER);
+        for (uuid, class) in uuids.iter().zip(CLASSES) {
+            withdraw(owner, uuid, class, "exercise")?;
+        }
+
+        let mut stricter: Value = serde_json::from_str(&event.to_string().replace("tlp:green", "tlp:amber"))?;
+        stricter["Event"]["timestamp"] = json!("1790000001");
+        owner.publish(&self.write_events(&[stricter])?, &["--lane", "urgent", "--to", "LU,EE"])?;
+        Ok(())
+    }
+
+    /// Replaces the data of the stopped bridge by `backup`, and starts it.
+    fn restore_bridge(&mut self, backup: &Path) -> Result<()> {
+        let bridge = self.west.hub(BRIDGE);
+        disk::remove(&bridge.site.data_directory())?;
+        bridge.run_text(&["restore", backup.to_str().context("invalid path")?, "--consortium", &self.west.id])?;
+        bridge.recover()?;
+        self.west.network.restart(BRIDGE)?;
+        self.west.network.wait_until_connected()
     }
 
     /// Erases a mailbox at the bridge, and checks that later events with it cross without it.
@@ -133,18 +151,22 @@ impl BridgedScenario<'_> {
 
         let events = Vec::from_iter((0..100).map(|n| build_event_with_mailboxes(&format!("erased {n}"), &[MAILBOX])));
         events.chunks(20).try_for_each(|events| self.publish_all(owner, events).map(drop))?;
-
-        let domains =
-            Vec::from_iter(events.iter().filter_map(|event| event["Event"]["Attribute"][0]["value"].as_str()));
-        let files = eventually("the rest of each event in a file", DEADLINE, || {
-            let files = self.tap.decrypt_files()?.concat();
-            Ok(domains.iter().all(|domain| files.contains(domain)).then_some(files))
-        })?;
+        let files = self.wait_for_events_in_files(&events)?;
         ensure!(!files.contains(MAILBOX), "a transfer file has the erased value");
 
         self.wait_until_sides_agree()?;
         ensure!(self.north.hub(MEMBER).count_search_hits(MAILBOX)? == 0, "the far hub has the erased value");
         Ok(())
+    }
+
+    /// Waits until the transfer files have the first value of each event, and returns their decrypted text.
+    fn wait_for_events_in_files(&self, events: &[Value]) -> Result<String> {
+        let domains =
+            Vec::from_iter(events.iter().filter_map(|event| event["Event"]["Attribute"][0]["value"].as_str()));
+        eventually("the rest of each event in a file", DEADLINE, || {
+            let files = self.tap.decrypt_files()?.concat();
+            Ok(domains.iter().all(|domain| files.contains(domain)).then_some(files))
+        })
     }
 }
 

@@ -22,6 +22,7 @@ impl BridgedScenario<'_> {
         let waiting = self.publish(self.west.hub(MEMBER), "waiting at the bridge")?;
         self.west.wait_for_object(BRIDGE, &waiting)?;
 
+        // Suspend the bridge, and give it a second event that it must hold back.
         let statement = suspend_bridge(&self.west, self.directory)?;
         self.west.network.hubs().try_for_each(|hub| hub.import_roster(&statement))?;
         self.start_releases()?;
@@ -35,6 +36,7 @@ impl BridgedScenario<'_> {
             ensure!(self.north.hub(BRIDGE).show(uuid)?.is_none(), "{uuid} has crossed during the suspension");
         }
 
+        // Once the suspension is lifted, both events cross.
         let lifted = lift_suspension(&self.west, &statement)?;
         self.west.network.hubs().try_for_each(|hub| hub.import_roster(&lifted))?;
         [waiting, own].iter().try_for_each(|uuid| self.north.wait_for_object(MEMBER, uuid).map(drop))
