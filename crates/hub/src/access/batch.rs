@@ -10,6 +10,7 @@ use super::decision::ReadGrant;
 use super::handle::ObjectHandle;
 use super::open::AuthorisedView;
 use super::reader::Reader;
+use crate::catalog::CatalogSummary;
 
 impl Reader<'_> {
     /// Opens the objects that are small and show no TLP:RED, so that reading ahead needs little memory and no access log entry.
@@ -31,17 +32,8 @@ impl Reader<'_> {
         let opened = self.access.catalog.open_small_versions(&records, |record_index, summary, is_small| {
             let position = *positions.get(record_index)?;
             let handle = handles.get(position)?;
-            // Errors can be ignored here, because the later call to `open` reports them.
-            let profile = self.access.new_profile(handle, summary).ok()?;
-            if is_small && let Some(grant) = self.grant_unless_red(handle, &profile) {
-                return Some((position, handle, grant));
-            }
-
-            // Cache the profile for the later call to `open`.
-            if self.access.cache.get(handle).is_none() {
-                self.access.cache.insert(&profile);
-            }
-            None
+            let grant = self.grant_or_cache_profile(handle, summary, is_small)?;
+            Some((position, handle, grant))
         })?;
 
         let mut views: Vec<_> = handles.iter().map(|_| None).collect();
@@ -51,6 +43,25 @@ impl Reader<'_> {
             }
         }
         Ok(views)
+    }
+
+    /// The grant for an object that may be opened in a batch. Any other has its profile cached for [`Self::open`].
+    fn grant_or_cache_profile(
+        &self,
+        handle: &ObjectHandle,
+        summary: CatalogSummary,
+        is_small: bool,
+    ) -> Option<ReadGrant> {
+        // Errors can be ignored here, because the later call to `open` reports them.
+        let profile = self.access.new_profile(handle, summary).ok()?;
+        if is_small && let Some(grant) = self.grant_unless_red(handle, &profile) {
+            return Some(grant);
+        }
+
+        if self.access.cache.get(handle).is_none() {
+            self.access.cache.insert(&profile);
+        }
+        None
     }
 
     /// The grant for an object. `None` if it is hidden, shows TLP:RED, or the store fails.

@@ -64,12 +64,8 @@ impl Reader<'_> {
         let mut changes = Vec::<Change>::new().into_iter();
         let mut next_visible = move || -> Result<Option<(String, VisibleObject)>, StoreError> {
             loop {
-                for change in changes.by_ref() {
-                    if self.covers_format(&change.record)
-                        && let Some(object) = self.find_visible_addition(&change)?
-                    {
-                        return Ok(Some((catalog.encode_cursor(change.cursor)?, object)));
-                    }
+                if let Some(item) = self.take_next_visible(&mut changes)? {
+                    return Ok(Some(item));
                 }
 
                 // This page is used up.
@@ -82,6 +78,21 @@ impl Reader<'_> {
         };
 
         Ok(Some(std::iter::from_fn(move || next_visible().transpose())))
+    }
+
+    /// Consumes changes up to the first that adds a visible object. Returns the cursor after it, and the object.
+    fn take_next_visible(
+        &self,
+        changes: &mut std::vec::IntoIter<Change>,
+    ) -> Result<Option<(String, VisibleObject)>, StoreError> {
+        for change in changes {
+            if self.covers_format(&change.record)
+                && let Some(object) = self.find_visible_addition(&change)?
+            {
+                return Ok(Some((self.access.catalog.encode_cursor(change.cursor)?, object)));
+            }
+        }
+        Ok(None)
     }
 
     /// Up to `limit` visible objects, the most recently stored first. Only the last few thousand changes are searched.

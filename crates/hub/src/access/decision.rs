@@ -291,21 +291,7 @@ impl AccessDecider<'_> {
     /// Asks policy about each marking in an object. `None` if the object's top-level unit, and so all of it, is hidden.
     pub(super) fn decide_grant(&self, handle: &ObjectHandle, profile: Arc<ObjectProfile>) -> Option<ReadGrant> {
         let context = self.object_context(handle, &profile)?;
-        let mut boundary = self.boundary;
-        if handle.origin == self.log.me {
-            boundary = boundary.map(TransferBoundary::restrict_for_own_objects);
-        }
-
-        let mut verdict = ClassVerdicts::with_capacity(profile.summary.classes.len());
-        for class in &profile.summary.classes {
-            let mut permit = self.decide_with_pap(class, profile.default_pap, &context);
-            // A transfer has fixed limits, which no policy can widen.
-            if let Some(boundary) = boundary {
-                permit =
-                    permit.filter(|obligations| boundary.allows_transfer(class, obligations, &self.client, &context));
-            }
-            verdict.push(permit);
-        }
+        let verdict = self.decide_classes(handle, &profile, &context);
         if !shows_class(&verdict, profile.summary.container) {
             return None;
         }
@@ -318,6 +304,31 @@ impl AccessDecider<'_> {
             }
         }
         Some(grant)
+    }
+
+    /// Decides for each marking class of an object whether it is shown, and with which redactions.
+    fn decide_classes(
+        &self,
+        handle: &ObjectHandle,
+        profile: &ObjectProfile,
+        context: &DecisionContext,
+    ) -> ClassVerdicts {
+        let mut boundary = self.boundary;
+        if handle.origin == self.log.me {
+            boundary = boundary.map(TransferBoundary::restrict_for_own_objects);
+        }
+
+        let mut verdict = ClassVerdicts::with_capacity(profile.summary.classes.len());
+        for class in &profile.summary.classes {
+            let mut permit = self.decide_with_pap(class, profile.default_pap, context);
+            // A transfer has fixed limits, which no policy can widen.
+            if let Some(boundary) = boundary {
+                permit =
+                    permit.filter(|obligations| boundary.allows_transfer(class, obligations, &self.client, context));
+            }
+            verdict.push(permit);
+        }
+        verdict
     }
 
     /// What policy needs to know about an object besides its markings. `None` if the roster lacks its origin or this hub.
@@ -410,13 +421,7 @@ impl AccessDecider<'_> {
         context: &DecisionContext,
     ) -> Option<BTreeSet<Obligation>> {
         // The answer can change when an embargo ends or the retention runs out, so cached results must expire by then.
-        for deadline in [class.not_before, class.destroy_by] {
-            if let Some(deadline) = deadline
-                && deadline > context.now
-            {
-                self.expires.fetch_min(deadline.0, Ordering::Relaxed);
-            }
-        }
+        self.shorten_expiry(class, context.now);
 
         // These two limits hold whatever policy says.
         let is_unrequested_red = class.tlp == Tlp::Red && !self.includes_red;
@@ -424,14 +429,9 @@ impl AccessDecider<'_> {
             return None;
         }
 
-        // A person only reads; a system acts on what it fetches and passes it on.
+        // Ask for the permit that every reader needs.
         let client = &self.client;
-        let input = match (client.kind, surface) {
-            (ClientKind::Person, ExportSurface::Misp) => {
-                DecisionInput::serve(class.clone(), client.clone(), context.clone())
-            }
-            _ => DecisionInput::export(class.clone(), client.clone(), surface, context.clone()),
-        };
+        let input = self.build_input(class, surface, context);
         let mut obligations = self.evaluate_policy(&input)?;
 
         // Training and AI assistants each need a further permit, whose redactions apply too.
@@ -445,6 +445,26 @@ impl AccessDecider<'_> {
         }
 
         Some(obligations)
+    }
+
+    /// Brings the expiry of cached results forward to the next deadline of a class.
+    fn shorten_expiry(&self, class: &MarkingClass, now: UnixSeconds) {
+        for deadline in [class.not_before, class.destroy_by] {
+            if let Some(deadline) = deadline
+                && deadline > now
+            {
+                self.expires.fetch_min(deadline.0, Ordering::Relaxed);
+            }
+        }
+    }
+
+    /// Builds the question for policy. A person only reads; a system acts on what it fetches and passes it on.
+    fn build_input(&self, class: &MarkingClass, surface: ExportSurface, context: &DecisionContext) -> DecisionInput {
+        let client = self.client.clone();
+        match (client.kind, surface) {
+            (ClientKind::Person, ExportSurface::Misp) => DecisionInput::serve(class.clone(), client, context.clone()),
+            _ => DecisionInput::export(class.clone(), client, surface, context.clone()),
+        }
     }
 
     fn evaluate_policy(&self, input: &DecisionInput) -> Option<BTreeSet<Obligation>> {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cresset_policy::MarkingClass;
 use cresset_protocol::codec;
-use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
@@ -27,6 +27,13 @@ pub struct InheritedMarkings {
     compared: u64,
     /// Each [`MarkingClass`], encoded.
     classes: BTreeSet<Vec<u8>>,
+}
+
+impl InheritedMarkings {
+    /// The recorded markings. `None` if any of them is damaged.
+    fn decode_classes(&self) -> Option<Vec<MarkingClass>> {
+        self.classes.iter().map(|encoded| minicbor::decode(encoded).ok()).collect()
+    }
 }
 
 impl ObjectHandle {
@@ -64,16 +71,20 @@ impl Reader<'_> {
         // A version that waits for review may have any number, and must not make later calls skip those below it.
         let newest = current.object.version.0;
         let compared = inherited.compared.max(version.0);
-        let mut copies = catalog.store.catalog.object_records(&input.uuid)?;
-        copies.retain(|copy| copy.data_key.is_some() && copy.object.version.0 > compared);
-
-        for later in BTreeSet::from_iter(copies.iter().map(|copy| copy.object.version)) {
+        for later in self.list_versions_after(&input.uuid, compared)? {
             let raised = RaisedParts::from_later_versions(catalog, &source, &(later..=later), self.access.log.now())?
                 .without_assumed();
             inherited.classes.extend(raised.inherited_markings(author_tlp).map(codec::encode));
         }
         inherited.compared = compared.max(newest);
         Ok(())
+    }
+
+    /// The versions of an object, above the given number, whose content this hub can still decrypt.
+    fn list_versions_after(&self, uuid: &ObjectUuid, after: u64) -> Result<BTreeSet<ObjectVersion>, StoreError> {
+        let mut copies = self.access.catalog.store.catalog.object_records(uuid)?;
+        copies.retain(|copy| copy.data_key.is_some() && copy.object.version.0 > after);
+        Ok(copies.iter().map(|copy| copy.object.version).collect())
     }
 
     /// Whether an unpublished text about `input` may go to those who get `view` of its current version. The author saw the parts
@@ -101,10 +112,8 @@ impl Reader<'_> {
         let raised = RaisedParts::from_later_versions(catalog, &source, &ALL_VERSIONS, now)?;
         let mut inherited = Vec::from_iter(raised.inherited_markings(author_tlp).cloned());
         if let Some(stored_markings) = stored_markings {
-            for encoded in &stored_markings.classes {
-                let Ok(class) = minicbor::decode::<MarkingClass>(encoded) else { return Ok(false) };
-                inherited.push(class);
-            }
+            let Some(classes) = stored_markings.decode_classes() else { return Ok(false) };
+            inherited.extend(classes);
         }
 
         // If some versions cannot be compared, assume that the text may quote any part.
@@ -114,9 +123,7 @@ impl Reader<'_> {
             inherited.extend(summary.classes);
         }
 
-        // For each restriction, the readers must already see some unit whose marking allows quoting such a part.
-        let visible = Vec::from_iter(BTreeSet::from_iter(view.units().markings()).into_iter().map(MarkingClass::from));
-        Ok(inherited.iter().all(|part| visible.iter().any(|class| may_quote(class, part, now))))
+        Ok(may_quote_all(view, &inherited, now))
     }
 
     /// When a version was news: when it was stored here or, if it came as history, when it was first released.
@@ -151,4 +158,10 @@ impl Reader<'_> {
         let Some(handle) = self.current_handle(uuid)? else { return Ok(None) };
         Ok(self.visibility(&handle)?.grant().map(|_| handle))
     }
+}
+
+/// Whether, for each of `parts`, the readers of `view` already see a unit whose marking allows quoting such a part.
+fn may_quote_all(view: &VerifiedView, parts: &[MarkingClass], now: UnixSeconds) -> bool {
+    let visible = Vec::from_iter(BTreeSet::from_iter(view.units().markings()).into_iter().map(MarkingClass::from));
+    parts.iter().all(|part| visible.iter().any(|class| may_quote(class, part, now)))
 }

@@ -113,14 +113,8 @@ impl<'a> Reader<'a> {
             let handles = Vec::from_iter(covered.map(ObjectHandle::from));
 
             let mut results = Vec::new();
-            for (handle, mut opened) in handles.iter().zip(self.open_small_objects(&handles)?) {
-                // The batch skips objects that are large or show TLP:RED. Open those one by one.
-                if opened.is_none()
-                    && let Some(grant) = self.visibility(handle)?.grant()
-                {
-                    opened = self.open_granted_matching(handle, grant, &any_of)?;
-                }
-                let Some(authorised) = opened else { continue };
+            for (handle, opened) in handles.iter().zip(self.open_small_objects(&handles)?) {
+                let Some(authorised) = self.open_if_skipped(handle, opened, &any_of)? else { continue };
 
                 let is_red = authorised.grant().strictest_tlp() == Tlp::Red;
                 let matches = match_view(authorised, matcher)?;
@@ -131,6 +125,20 @@ impl<'a> Reader<'a> {
             // `None` ends the search.
             if self.is_cancelled() { Ok(None) } else { Ok(Some(results)) }
         })
+    }
+
+    /// Returns `opened`, or opens an object that its batch skipped for being large or showing TLP:RED.
+    fn open_if_skipped(
+        &self,
+        handle: &ObjectHandle,
+        opened: Option<AuthorisedView>,
+        any_of: &[SearchTerm],
+    ) -> Result<Option<AuthorisedView>, StoreError> {
+        if opened.is_some() {
+            return Ok(opened);
+        }
+        let Some(grant) = self.visibility(handle)?.grant() else { return Ok(None) };
+        self.open_granted_matching(handle, grant, any_of)
     }
 
     /// The indexes of the matcher's `count` values that occur in the visible units.

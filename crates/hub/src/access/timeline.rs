@@ -1,6 +1,7 @@
 //! Lists visible objects by the time they were stored.
 
 use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_interop::{FormatCategory, category};
@@ -46,6 +47,10 @@ impl<'q> TimelineSearch<'q> {
             any_of,
         }
     }
+
+    fn has_terms(&self) -> bool {
+        self.group_count > 0
+    }
 }
 
 impl ObjectHandle {
@@ -74,49 +79,72 @@ impl Reader<'_> {
         mut visit: impl FnMut(VisibleObject, Option<AuthorisedView>) -> ScanStep,
     ) -> Result<(), StoreError> {
         let search = TimelineSearch::new(timeline);
-        let has_terms = search.group_count > 0;
         let mut scan = self.access.catalog.scan_by_time(timeline)?;
 
         while !self.is_cancelled()
             && let Some(records) = scan.next_batch(expected.clamp(BATCH_MIN, BATCH_MAX))?
         {
             let handles = self.select_timeline_candidates(&search, records);
-
-            // Read ahead for the whole batch: the small objects if there are terms to confirm, or else only the summaries.
-            let (small_views, _prefetch) = if has_terms {
-                (self.open_small_objects(&handles)?, None)
-            } else {
-                let uuids = Vec::from_iter(handles.iter().map(|handle| handle.object.uuid));
-                (Vec::new(), Some(self.access.prefetch(&uuids)))
-            };
-
-            let mut small_views = small_views.into_iter();
-            for handle in handles {
-                let mut view = small_views.next().flatten();
-                let grant = match &view {
-                    Some(view) => Some(view.grant().clone()),
-                    None => self.visibility(&handle)?.grant(),
-                };
-                let Some(grant) = grant else { continue };
-                if !self.passes_timeline_filters(&search, &handle, &grant)? {
-                    continue;
-                }
-
-                // The index also matches hidden units and older versions, so confirm the match.
-                if has_terms {
-                    view = self.open_for_search(&search, &handle, &grant, view)?;
-                    if !view.as_ref().is_some_and(|view| self.is_search_match(&search, view)) {
-                        continue;
-                    }
-                    self.record_read_if(grant.strictest_tlp() == Tlp::Red, &handle)?;
-                }
-
-                if visit(VisibleObject { handle, grant }, view)?.is_break() {
-                    return Ok(());
-                }
+            if self.visit_timeline_batch(&search, handles, &mut visit)?.is_break() {
+                break;
             }
         }
         Ok(())
+    }
+
+    /// Visits the matches among one batch of candidates, until `visit` breaks.
+    fn visit_timeline_batch(
+        &self,
+        search: &TimelineSearch<'_>,
+        handles: Vec<ObjectHandle>,
+        visit: &mut dyn FnMut(VisibleObject, Option<AuthorisedView>) -> ScanStep,
+    ) -> ScanStep {
+        // Read ahead for the whole batch: the small objects if there are terms to confirm, or else only the summaries.
+        let (small_views, _prefetch) = if search.has_terms() {
+            (self.open_small_objects(&handles)?, None)
+        } else {
+            let uuids = Vec::from_iter(handles.iter().map(|handle| handle.object.uuid));
+            (Vec::new(), Some(self.access.prefetch(&uuids)))
+        };
+
+        let mut small_views = small_views.into_iter();
+        for handle in handles {
+            let opened = small_views.next().flatten();
+            let Some((object, view)) = self.match_candidate(search, handle, opened)? else { continue };
+            if visit(object, view)?.is_break() {
+                return Ok(ControlFlow::Break(()));
+            }
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
+    /// Returns a candidate from the index if it is visible and matches the search, with its content if that was read.
+    fn match_candidate(
+        &self,
+        search: &TimelineSearch<'_>,
+        handle: ObjectHandle,
+        mut view: Option<AuthorisedView>,
+    ) -> Result<Option<(VisibleObject, Option<AuthorisedView>)>, StoreError> {
+        // Ask policy, unless it was asked when the object was read ahead.
+        let grant = match &view {
+            Some(view) => Some(view.grant().clone()),
+            None => self.visibility(&handle)?.grant(),
+        };
+        let Some(grant) = grant else { return Ok(None) };
+        if !self.passes_timeline_filters(search, &handle, &grant)? {
+            return Ok(None);
+        }
+
+        // The index also matches hidden units and older versions, so confirm the match.
+        if search.has_terms() {
+            view = self.open_for_search(search, &handle, &grant, view)?;
+            if !view.as_ref().is_some_and(|view| self.is_search_match(search, view)) {
+                return Ok(None);
+            }
+            self.record_read_if(grant.strictest_tlp() == Tlp::Red, &handle)?;
+        }
+
+        Ok(Some((VisibleObject { handle, grant }, view)))
     }
 
     /// Applies the filters that need only an object's record.
@@ -182,13 +210,7 @@ impl Reader<'_> {
 
         // Otherwise open the elements that have a term, or everything if the query asks for that.
         if opened.is_none() {
-            let needs_whole =
-                search.timeline.whole_units_max.is_some_and(|max| handle.units <= max || !grant.shows_all());
-            opened = if needs_whole {
-                self.open_granted(handle, grant.clone())?
-            } else {
-                self.open_granted_matching(handle, grant.clone(), &search.any_of)?
-            };
+            opened = self.open_whole_or_matching(search, handle, grant)?;
         }
         let Some(authorised) = opened else { return Ok(None) };
 
@@ -199,6 +221,21 @@ impl Reader<'_> {
             return Ok(Some(authorised.into_beginning(schema)));
         }
         Ok(Some(authorised))
+    }
+
+    /// Opens the whole object if the query asks for that, and otherwise only the elements that have a term.
+    fn open_whole_or_matching(
+        &self,
+        search: &TimelineSearch<'_>,
+        handle: &ObjectHandle,
+        grant: &ReadGrant,
+    ) -> Result<Option<AuthorisedView>, StoreError> {
+        let needs_whole = search.timeline.whole_units_max.is_some_and(|max| handle.units <= max || !grant.shows_all());
+        if needs_whole {
+            self.open_granted(handle, grant.clone())
+        } else {
+            self.open_granted_matching(handle, grant.clone(), &search.any_of)
+        }
     }
 
     /// Whether the visible units match every group of terms, in an object that counts for this search.

@@ -163,19 +163,8 @@ impl HubSites {
             DeclarationStatus::HubInactive
         };
 
-        let refused =
-            RefusedSites::new(refusals.iter().filter_map(|refusal| refusal.site.as_deref()).map(Observable::read));
-        let mut guarded = Vec::new();
-        let mut not_guarded = Vec::new();
-        if let Some(declaration) = declaration {
-            for site in &declaration.sites {
-                if status == DeclarationStatus::Accepted && !refused.overlaps(site) {
-                    guarded.push(site.to_string());
-                } else {
-                    not_guarded.push(site.to_string());
-                }
-            }
-        }
+        let sites = declaration.map(|declaration| declaration.sites.as_slice()).unwrap_or_default();
+        let (guarded, not_guarded) = partition_sites(sites, status, &refusals);
 
         Self {
             country: hub.country.to_string(),
@@ -189,6 +178,27 @@ impl HubSites {
             refusals,
         }
     }
+}
+
+/// Splits declared sites into those that stay out of block lists, and the others.
+fn partition_sites(
+    sites: &[Observable],
+    status: DeclarationStatus,
+    refusals: &[SiteRefusal],
+) -> (Vec<String>, Vec<String>) {
+    let refused =
+        RefusedSites::new(refusals.iter().filter_map(|refusal| refusal.site.as_deref()).map(Observable::read));
+
+    let mut guarded = Vec::new();
+    let mut not_guarded = Vec::new();
+    for site in sites {
+        if status == DeclarationStatus::Accepted && !refused.overlaps(site) {
+            guarded.push(site.to_string());
+        } else {
+            not_guarded.push(site.to_string());
+        }
+    }
+    (guarded, not_guarded)
 }
 
 /// The values of entries of the kind [`BenignEntryKind::Refused`].

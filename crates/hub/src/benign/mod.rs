@@ -52,12 +52,27 @@ pub struct BenignValueService {
 struct CachedGuard {
     guard: Arc<Guard>,
     lists: Arc<IndexedLists>,
-    stored: Arc<StoredBenignEntries>,
-    declarations: Arc<SiteDeclarations>,
-    membership: Arc<MembershipSnapshot>,
-    constituents: Arc<[String]>,
+    inputs: GuardInputs,
     /// When the next entry expires.
     valid_until: u64,
+}
+
+/// The changing data that a guard is built from.
+struct GuardInputs {
+    membership: Arc<MembershipSnapshot>,
+    stored: Arc<StoredBenignEntries>,
+    constituents: Arc<[String]>,
+    declarations: Arc<SiteDeclarations>,
+}
+
+impl GuardInputs {
+    /// Each input is replaced as a whole when it changes, so comparing pointers is enough.
+    fn is_same_as(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.stored, &other.stored)
+            && Arc::ptr_eq(&self.declarations, &other.declarations)
+            && Arc::ptr_eq(&self.membership, &other.membership)
+            && Arc::ptr_eq(&self.constituents, &other.constituents)
+    }
 }
 
 impl BenignValueService {
@@ -94,40 +109,52 @@ impl BenignValueService {
     pub fn current_guard(&self) -> Arc<Guard> {
         let mut cache = self.cached_guard.lock();
         let now = self.log.now().0;
-        let membership = self.log.membership.snapshot();
-        let stored = self.stored.read().clone();
-        let constituents = (*self.constituents.read())();
-        let declarations = self.declarations.read().clone();
+        let inputs = self.read_guard_inputs();
 
-        // Each input is replaced as a whole when it changes, so comparing pointers is enough.
+        // Reuse the cached guard unless it has expired or an input has changed.
         if let Some(cached) = cache.as_ref()
             && now < cached.valid_until
-            && Arc::ptr_eq(&cached.stored, &stored)
-            && Arc::ptr_eq(&cached.declarations, &declarations)
-            && Arc::ptr_eq(&cached.membership, &membership)
-            && Arc::ptr_eq(&cached.constituents, &constituents)
+            && cached.inputs.is_same_as(&inputs)
         {
             return cached.guard.clone();
         }
 
+        // Build a new one from the warning lists and this hub's own values.
         let previous_lists = cache.take().map(|outdated| outdated.lists);
-        let lists = self.index_warning_lists(&stored, previous_lists, now);
+        let lists = self.index_warning_lists(&inputs.stored, previous_lists, now);
+        let values = self.collect_local_values(&inputs, now);
+        let guard = Arc::new(Guard::new(lists.clone(), &values));
+
+        // Cache it until the next entry expires.
+        let in_force = inputs.stored.entries.iter().filter(|entry| entry.is_in_force(now));
+        let valid_until = in_force.filter_map(|entry| entry.expires).min().unwrap_or(u64::MAX);
+        *cache = Some(CachedGuard { guard: guard.clone(), lists, inputs, valid_until });
+
+        guard
+    }
+
+    /// Takes the current inputs, with one lock at a time.
+    fn read_guard_inputs(&self) -> GuardInputs {
+        let membership = self.log.membership.snapshot();
+        let stored = self.stored.read().clone();
+        let constituents = (*self.constituents.read())();
+        let declarations = self.declarations.read().clone();
+        GuardInputs { membership, stored, constituents, declarations }
+    }
+
+    /// Collects the names of hubs and constituents, the operators' entries and the declared sites.
+    fn collect_local_values(&self, inputs: &GuardInputs, now: u64) -> LocalValues {
+        let GuardInputs { membership, stored, constituents, declarations } = inputs;
 
         let mut values = LocalValues::default();
-        values.own.extend(roster_names(&membership).chain(self.internal.iter().cloned()));
+        values.own.extend(roster_names(membership).chain(self.internal.iter().cloned()));
         values.constituents.extend(constituents.iter().filter_map(|name| extract_domain(name)));
         values.benign.extend(stored.values_in_force(BenignEntryKind::Benign, now));
         values.allowed.extend(stored.values_in_force(BenignEntryKind::Allowed, now));
-        for hub in self.evaluate_declarations(&membership, &declarations, &stored.entries) {
+        for hub in self.evaluate_declarations(membership, declarations, &stored.entries) {
             values.declared.push((hub.hub, hub.guarded.iter().map(|site| Observable::read(site)).collect()));
         }
-
-        // The guard must be rebuilt when the next entry expires.
-        let in_force = stored.entries.iter().filter(|entry| entry.is_in_force(now));
-        let valid_until = in_force.filter_map(|entry| entry.expires).min().unwrap_or(u64::MAX);
-        let guard = Arc::new(Guard::new(lists.clone(), &values));
-        let rebuilt = CachedGuard { guard, lists, stored, declarations, membership, constituents, valid_until };
-        cache.insert(rebuilt).guard.clone()
+        values
     }
 
     /// Indexes the imported and the configured warning lists. That is slow, so `previous` is reused if it has the same lists.

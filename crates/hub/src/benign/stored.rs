@@ -39,28 +39,13 @@ impl StoredBenignEntries {
     pub(super) fn read(store: &Store, known: &Self) -> Result<Self, StoreError> {
         // Read the revision first, so that a concurrent change leaves it outdated and is picked up next time.
         let revision = store.cursors.cursor(REVISION)?;
-
-        // A damaged row is logged and skipped, so that the other entries still apply.
-        let mut entries = Vec::new();
-        for name in [ENTRIES, REFUSALS] {
-            let Some(row) = store.cursors.cursor(name)? else { continue };
-            match serde_json::from_slice::<Vec<BenignEntry>>(&row) {
-                Ok(row_entries) => entries.extend(row_entries),
-                Err(error) => tracing::error!(%error, "cannot read the entries of `cresset benign`; add them again"),
-            }
-        }
-        entries.sort_by_cached_key(BenignEntry::key);
+        let entries = load_entries(store)?;
 
         // The entry of an imported list names its file by SHA-256.
         let mut lists = BTreeMap::new();
         for entry in &entries {
             let Some(sha256) = &entry.sha256 else { continue };
-            let parse = |json: Vec<u8>| Some((Arc::new(WarningList::parse(&json).ok()?), json.len()));
-            let list = match known.lists.get(sha256) {
-                Some(list) => Some(list.clone()),
-                None => store.cursors.cursor(&format!("{LIST}{sha256}"))?.and_then(parse),
-            };
-            if let Some(list) = list {
+            if let Some(list) = known.get_or_load_list(store, sha256)? {
                 lists.insert(sha256.clone(), list);
             } else {
                 tracing::error!(list = entry.value, "cannot read an imported warning list; import it again");
@@ -68,6 +53,15 @@ impl StoredBenignEntries {
         }
 
         Ok(Self { revision, entries, lists })
+    }
+
+    /// An imported list with its size in bytes. `None` if its row is missing or damaged.
+    fn get_or_load_list(&self, store: &Store, sha256: &str) -> Result<Option<(Arc<WarningList>, usize)>, StoreError> {
+        if let Some(list) = self.lists.get(sha256) {
+            return Ok(Some(list.clone()));
+        }
+        let Some(json) = store.cursors.cursor(&format!("{LIST}{sha256}"))? else { return Ok(None) };
+        Ok(WarningList::parse(&json).ok().map(|list| (Arc::new(list), json.len())))
     }
 
     pub(super) fn is_current(&self, store: &Store) -> Result<bool, StoreError> {
@@ -121,4 +115,18 @@ impl StoredBenignEntries {
         rows.extend([(ENTRIES.to_owned(), Some(json)), (REVISION.to_owned(), self.revision.clone())]);
         Ok(store.cursors.change_cursors(rows)?)
     }
+}
+
+/// Loads all entries in the order of their keys. A damaged row is logged and skipped, so that the others still apply.
+fn load_entries(store: &Store) -> Result<Vec<BenignEntry>, StoreError> {
+    let mut entries = Vec::new();
+    for name in [ENTRIES, REFUSALS] {
+        let Some(row) = store.cursors.cursor(name)? else { continue };
+        match serde_json::from_slice::<Vec<BenignEntry>>(&row) {
+            Ok(row_entries) => entries.extend(row_entries),
+            Err(error) => tracing::error!(%error, "cannot read the entries of `cresset benign`; add them again"),
+        }
+    }
+    entries.sort_by_cached_key(BenignEntry::key);
+    Ok(entries)
 }

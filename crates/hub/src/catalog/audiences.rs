@@ -60,18 +60,31 @@ fn find_members_in_log(
         };
 
         for (index, _) in (start..).zip(entries).filter(|(_, entry)| entry.leaf.kind == LeafKind::KeyGrant) {
-            if let Some(opening) = store.logs.opening(log, LeafIndex(index))?
-                && let Ok(grant) = codec::decode::<KeyGrantShare>(&opening.share, KeyGrantShare::BYTES_MAX)
-                && grant.audience == *audience
-            {
-                // Save the next caller this search.
-                if !store.is_read_only() {
-                    record_key_grant(store, log, &opening.share)?;
-                }
-                return Ok(grant.members.into_iter().collect());
+            if let Some(members) = read_granted_members(store, log, LeafIndex(index), audience)? {
+                return Ok(members);
             }
         }
         end = start;
     }
     Ok(BTreeSet::new())
+}
+
+/// The members that the key grant at `index` names, if it is the grant for `audience`.
+fn read_granted_members(
+    store: &Store,
+    log: &LogId,
+    index: LeafIndex,
+    audience: &AudienceId,
+) -> Result<Option<BTreeSet<HubId>>, StoreError> {
+    let Some(opening) = store.logs.opening(log, index)? else { return Ok(None) };
+    let Ok(grant) = codec::decode::<KeyGrantShare>(&opening.share, KeyGrantShare::BYTES_MAX) else { return Ok(None) };
+    if grant.audience != *audience {
+        return Ok(None);
+    }
+
+    // Save the next caller the search.
+    if !store.is_read_only() {
+        record_key_grant(store, log, &opening.share)?;
+    }
+    Ok(Some(grant.members.into_iter().collect()))
 }

@@ -52,12 +52,24 @@ impl<'a> TermCollector<'a> {
     /// Adds the index terms of one unit: its words, month and TLP, and then its tag names or its type, UUID and
     /// values.
     pub(super) fn add_unit(&mut self, unit: &Unit) {
-        let Self { hasher, schema, entry, words, .. } = self;
-        entry.begin_unit();
-        if is_listed_heading(*schema, unit) {
-            entry.add_common(hasher.heading_term());
+        self.entry.begin_unit();
+        if is_listed_heading(self.schema, unit) {
+            self.entry.add_common(self.hasher.heading_term());
         }
-        words.add_unit(unit, entry);
+        self.words.add_unit(unit, &mut self.entry);
+        self.add_month_and_tlp(unit);
+
+        if unit.kind == UnitKind::Tag {
+            self.add_tag_names(unit);
+        } else {
+            self.add_type_and_uuid(unit);
+            self.add_values(unit);
+        }
+    }
+
+    /// Adds the month and the TLP of a unit, unless an earlier unit had the same.
+    fn add_month_and_tlp(&mut self, unit: &Unit) {
+        let Self { hasher, schema, entry, .. } = self;
 
         // Which date counts depends on what a reader sees, so each is indexed.
         if let Some(month) = StatedDates::of_unit_in(*schema, unit).reported().map(Month::from_unix_seconds)
@@ -68,13 +80,18 @@ impl<'a> TermCollector<'a> {
         if self.tlps.insert(unit.marking.tlp) {
             entry.add_common(hasher.hash_tlp(unit.marking.tlp));
         }
+    }
 
-        if unit.kind == UnitKind::Tag {
-            for name in texts(*schema, unit, FieldRoles::LABEL) {
-                entry.add_common(hasher.hash_name(TAG, &name));
-            }
-            return;
+    /// Adds the names of a tag.
+    fn add_tag_names(&mut self, unit: &Unit) {
+        for name in texts(self.schema, unit, FieldRoles::LABEL) {
+            self.entry.add_common(self.hasher.hash_name(TAG, &name));
         }
+    }
+
+    /// Adds the terms that identify a unit.
+    fn add_type_and_uuid(&mut self, unit: &Unit) {
+        let Self { hasher, entry, .. } = self;
 
         // Most units repeat a type, so each type is hashed only once.
         if unit.kind != UnitKind::Container && !self.types.contains(&unit.type_name) {
@@ -84,6 +101,11 @@ impl<'a> TermCollector<'a> {
         if let Some(uuid) = &unit.uuid {
             entry.add(hasher.hash_element(&uuid.0));
         }
+    }
+
+    /// Adds the values that a unit contains or mentions.
+    fn add_values(&mut self, unit: &Unit) {
+        let Self { hasher, schema, entry, .. } = self;
 
         // A URL percent-encodes `É` and `é` differently, and a search compares them in lower case.
         let non_ascii = values_in(*schema, unit).filter(|value| !value.is_ascii());

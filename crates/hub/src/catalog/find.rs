@@ -108,28 +108,39 @@ impl<'t> TermMatcher<'t> {
         }
 
         // Terms without a lookup table are tested one by one.
-        let mut numbers = BTreeSet::new();
-        for (number, term) in &self.others {
-            if unit_has_term(schema, unit, &observables, term) {
-                numbers.insert(*number);
-            }
-        }
+        let mut numbers = self.match_other_terms(schema, unit, &observables);
 
         // Then the values, tags, phrases and topics, each only if the search has any.
         numbers.append(&mut self.match_observables(observables));
         if unit.kind == UnitKind::Tag && !self.by_tag.is_empty() {
-            let tags = texts(schema, unit, FieldRoles::LABEL);
-            numbers.extend(tags.filter_map(|tag| self.by_tag.get(&tag.trim().to_lowercase())).flatten());
+            self.add_tag_matches(schema, unit, &mut numbers);
         }
         if !self.phrases.is_empty() || !self.headlines.is_empty() {
             self.add_passage_matches(schema, unit, &mut numbers);
         }
         if !self.by_topic.is_empty() {
-            let topics = searched_topics(schema, unit);
-            numbers.extend(topics.iter().filter_map(|topic| self.by_topic.get(topic.key())).flatten());
+            self.add_topic_matches(schema, unit, &mut numbers);
         }
 
         numbers
+    }
+
+    /// The indexes of the search values without a lookup table that a unit has.
+    fn match_other_terms(&self, schema: &dyn Schema, unit: &Unit, observables: &[Observable]) -> BTreeSet<usize> {
+        let matching = self.others.iter().filter(|(_, term)| unit_has_term(schema, unit, observables, term));
+        matching.map(|(number, _)| *number).collect()
+    }
+
+    /// Adds the search values that name this tag, in any case.
+    fn add_tag_matches(&self, schema: &dyn Schema, unit: &Unit, numbers: &mut BTreeSet<usize>) {
+        let tags = texts(schema, unit, FieldRoles::LABEL);
+        numbers.extend(tags.filter_map(|tag| self.by_tag.get(&tag.trim().to_lowercase())).flatten());
+    }
+
+    /// Adds the search values that name one of the unit's topics.
+    fn add_topic_matches(&self, schema: &dyn Schema, unit: &Unit, numbers: &mut BTreeSet<usize>) {
+        let topics = searched_topics(schema, unit);
+        numbers.extend(topics.iter().filter_map(|topic| self.by_topic.get(topic.key())).flatten());
     }
 
     fn add_passage_matches(&self, schema: &dyn Schema, unit: &Unit, numbers: &mut BTreeSet<usize>) {
@@ -175,6 +186,67 @@ fn unit_has_term(schema: &dyn Schema, unit: &Unit, observables: &[Observable], t
     }
 }
 
+/// The results of a search so far. A value is open until it has more results than the limit.
+struct SearchProgress<T> {
+    found: Vec<ValueMatches<T>>,
+    limit: usize,
+    open_values: usize,
+    values_in_scan: usize,
+    /// Candidates of the running scan that gave no result.
+    wasted_reads: usize,
+    last_key: Option<SortKey>,
+}
+
+impl<T> SearchProgress<T> {
+    fn new(value_count: usize, limit: usize) -> Self {
+        let found = (0..value_count).map(|_| ValueMatches { results: Vec::new(), more: false }).collect();
+        Self { found, limit, open_values: value_count, values_in_scan: value_count, wasted_reads: 0, last_key: None }
+    }
+
+    /// Takes the next candidates, but no more than the open values can use.
+    fn take_batch(&mut self, records: &mut SortedRecords<'_>) -> Result<Vec<ObjectRecord>, StoreError> {
+        let usable = self.limit.saturating_mul(self.open_values);
+        let mut batch = Vec::new();
+        let mut units = 0;
+        while units < BATCH_UNITS && batch.len() <= usable {
+            let Some((key, record)) = records.next().transpose()? else { break };
+            units += record.units.max(1);
+            self.wasted_reads += 1;
+            self.last_key = Some(key);
+            batch.push(record);
+        }
+        Ok(batch)
+    }
+
+    /// Gives each result to its value, and closes the values that exceed the limit.
+    fn add_results(&mut self, results: Vec<(usize, T)>) {
+        for (number, result) in results {
+            let Some(value) = self.found.get_mut(number).filter(|value| !value.more) else { continue };
+            self.wasted_reads = self.wasted_reads.saturating_sub(1);
+            if value.results.len() < self.limit {
+                value.results.push(result);
+            } else {
+                value.more = true;
+                self.open_values -= 1;
+            }
+        }
+    }
+
+    /// A new scan costs one lookup per open value, so it pays only once as much work has been wasted.
+    fn should_restart_scan(&self) -> bool {
+        self.open_values < self.values_in_scan && self.wasted_reads > IDLE_MIN + self.open_values / 8
+    }
+
+    /// Resets the counts for a new scan, and returns the terms of the open values.
+    fn restart_scan(&mut self, values: &[Vec<SearchTerm>]) -> Vec<SearchTerm> {
+        self.values_in_scan = self.open_values;
+        self.wasted_reads = 0;
+
+        let open = values.iter().zip(&self.found).filter(|(_, value)| !value.more);
+        open.flat_map(|(terms, _)| terms).cloned().collect()
+    }
+}
+
 impl Catalog {
     /// Returns up to `limit` results per value. `match_batch` receives the candidates in batches and returns, in candidate order, one
     /// result for each value that a candidate contains, or `None` to end the search.
@@ -185,55 +257,27 @@ impl Catalog {
         order: CandidateOrder,
         mut match_batch: impl FnMut(Vec<ObjectRecord>, &TermMatcher<'_>) -> Result<Option<Vec<(usize, T)>>, StoreError>,
     ) -> Result<Vec<ValueMatches<T>>, StoreError> {
-        let mut found: Vec<_> = values.iter().map(|_| ValueMatches { results: Vec::new(), more: false }).collect();
+        let mut progress = SearchProgress::new(values.len(), limit);
         let matcher = TermMatcher::new(values);
-        let mut last_key = None;
-        let mut records = self.scan_for_any_term(values.concat(), order, None)?;
-        let mut values_in_scan = values.len();
-        let mut open_values = values.len();
-        let mut wasted_reads = 0_usize;
+        let mut records = self.scan_for_any_term(values.concat(), order, progress.last_key)?;
 
-        // A value is open until it has more results than the limit.
-        while open_values > 0 {
-            // Take no more candidates than the open values can use.
-            let mut batch = Vec::new();
-            let mut units = 0;
-            while units < BATCH_UNITS
-                && batch.len() <= limit.saturating_mul(open_values)
-                && let Some((key, record)) = records.next().transpose()?
-            {
-                units += record.units.max(1);
-                wasted_reads += 1;
-                last_key = Some(key);
-                batch.push(record);
-            }
+        // Go on until every value has enough results, or the candidates run out.
+        while progress.open_values > 0 {
+            let batch = progress.take_batch(&mut records)?;
             if batch.is_empty() {
                 break;
             }
 
             let Some(results) = match_batch(batch, &matcher)? else { break };
-            for (number, result) in results {
-                let Some(value) = found.get_mut(number).filter(|value| !value.more) else { continue };
-                wasted_reads = wasted_reads.saturating_sub(1);
-                if value.results.len() < limit {
-                    value.results.push(result);
-                } else {
-                    value.more = true;
-                    open_values -= 1;
-                }
-            }
+            progress.add_results(results);
 
-            // Restart the scan without the finished values. That costs one lookup per open value, so wait until as much
-            // work has been wasted.
-            if open_values < values_in_scan && wasted_reads > IDLE_MIN + open_values / 8 {
-                let open_terms =
-                    values.iter().zip(&found).filter(|(_, value)| !value.more).flat_map(|(terms, _)| terms);
-                records = self.scan_for_any_term(open_terms.cloned().collect(), order, last_key)?;
-                values_in_scan = open_values;
-                wasted_reads = 0;
+            // Stop reading candidates for the values that are finished.
+            if progress.should_restart_scan() {
+                let open_terms = progress.restart_scan(values);
+                records = self.scan_for_any_term(open_terms, order, progress.last_key)?;
             }
         }
-        Ok(found)
+        Ok(progress.found)
     }
 
     /// The objects that may have any of the terms, and that follow the one with this [`sort_key`].
@@ -243,23 +287,28 @@ impl Catalog {
         order: CandidateOrder,
         after: Option<SortKey>,
     ) -> Result<SortedRecords<'_>, StoreError> {
-        let mut query = Query { terms: vec![terms], ..Query::default() };
-
-        // The scan is in UUID order already, so it can resume at the last object and skip that one.
-        if order == CandidateOrder::Uuid {
-            let last_uuid = after.map(|(_, uuid)| uuid);
-            query.uuids = last_uuid.unwrap_or(*query.uuids.start())..=*query.uuids.end();
-            let records = self.scan(&query).filter_map(move |result| match result {
-                Ok(record) if Some(record.object.uuid) == last_uuid => None,
-                Ok(record) => Some(Ok((sort_key(&record), record))),
-                Err(error) => Some(Err(error)),
-            });
-            return Ok(Box::new(records));
+        let query = Query { terms: vec![terms], ..Query::default() };
+        match order {
+            CandidateOrder::Uuid => Ok(self.scan_in_uuid_order(query, after)),
+            CandidateOrder::NewestFirst => self.scan_newest_first(&query, after),
         }
+    }
 
-        // For newest first, sort only the keys, and load each record when the caller gets to it.
+    /// A scan is in UUID order already, so it can resume at the last object and skip that one.
+    fn scan_in_uuid_order(&self, mut query: Query, after: Option<SortKey>) -> SortedRecords<'_> {
+        let last_uuid = after.map(|(_, uuid)| uuid);
+        query.uuids = last_uuid.unwrap_or(*query.uuids.start())..=*query.uuids.end();
+        Box::new(self.scan(&query).filter_map(move |result| match result {
+            Ok(record) if Some(record.object.uuid) == last_uuid => None,
+            Ok(record) => Some(Ok((sort_key(&record), record))),
+            Err(error) => Some(Err(error)),
+        }))
+    }
+
+    /// Sorts only the keys of the matches, and loads each record when the caller gets to it.
+    fn scan_newest_first(&self, query: &Query, after: Option<SortKey>) -> Result<SortedRecords<'_>, StoreError> {
         let mut keys = Vec::new();
-        for record in self.scan(&query) {
+        for record in self.scan(query) {
             keys.push(sort_key(&record?));
         }
         keys.retain(|key| Some(*key) > after);

@@ -132,11 +132,7 @@ impl Catalog {
                     last_logged = Instant::now();
                 }
 
-                for record in self.store.catalog.object_records(&uuid)? {
-                    cresset_tasks::block_in_place(|| self.index_if_needed(&record))?;
-                    // Yield so that shutdown can cancel the task.
-                    tokio::task::yield_now().await;
-                }
+                self.index_versions(&uuid).await?;
                 objects += 1;
                 next_uuid = increment_uuid(&uuid);
             }
@@ -145,6 +141,15 @@ impl Catalog {
         if objects > 0 {
             cresset_tasks::block_in_place(|| self.store.catalog.finish_indexing());
             tracing::info!(objects, "indexing finished");
+        }
+        Ok(())
+    }
+
+    /// Indexes the versions of one object, and yields after each so that shutdown can cancel the task.
+    async fn index_versions(&self, uuid: &ObjectUuid) -> Result<(), StoreError> {
+        for record in self.store.catalog.object_records(uuid)? {
+            cresset_tasks::block_in_place(|| self.index_if_needed(&record))?;
+            tokio::task::yield_now().await;
         }
         Ok(())
     }

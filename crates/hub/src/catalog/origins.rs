@@ -18,6 +18,7 @@ use cresset_provenance::objects::ObjectRecord;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use super::ownership::ImportRecord;
 use super::partner_rosters::CachedPartnerChain;
 use super::{Catalog, partner_rosters};
 use crate::membership::MembershipSnapshot;
@@ -76,6 +77,18 @@ impl fmt::Display for TransferOrigin {
     }
 }
 
+impl TransferOrigin {
+    /// A short label such as `FI in north`. That of an anonymous object names no country.
+    fn into_label(self, is_anonymous: bool) -> String {
+        let country = if is_anonymous { None } else { self.country };
+        match self.partner {
+            None => "another consortium (not verified)".to_owned(),
+            Some(partner) if self.passed_on => format!("a partner of {partner}"),
+            Some(partner) => format!("{} in {partner}", country.as_deref().unwrap_or("a hub")),
+        }
+    }
+}
+
 impl Catalog {
     /// Verifies and returns the origin of an imported view; `None` if it was not imported. `publisher` is the importing hub.
     pub fn find_transfer_origin(
@@ -114,31 +127,28 @@ impl Catalog {
         if !membership.importers.contains(&record.origin) {
             return Ok(None);
         }
-        let is_own = record.origin == self.me;
-        if is_own && !self.is_imported(&record.object.uuid)? {
-            return Ok(None);
-        }
-
-        let share = match self.logged_share(record)? {
-            // A local copy may have no PUBLISH leaf.
-            None if is_own => self.open_if_readable(&record.object)?.map(|view| view.share().clone()),
-            share => share,
-        };
-        let Some(share) = share else { return Ok(None) };
+        let Some(share) = self.load_share_if_possible_import(record)? else { return Ok(None) };
 
         // Use the stored copy's marking: it may demand anonymity for units that were never sent to other hubs.
         let marking = codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX).ok();
         let is_anonymous = marking.is_none_or(|marking| marking.strip_attribution);
 
-        let Some(origin) = self.find_transfer_origin(&membership.roster, &record.origin, &share)? else {
+        let origin = self.find_transfer_origin(&membership.roster, &record.origin, &share)?;
+        Ok(origin.map(|origin| origin.into_label(is_anonymous)))
+    }
+
+    /// The publication metadata of a copy, unless it is a local one that was not imported.
+    fn load_share_if_possible_import(&self, record: &ObjectRecord) -> Result<Option<PublishShare>, StoreError> {
+        let is_own = record.origin == self.me;
+        if is_own && !self.is_imported(&record.object.uuid)? {
             return Ok(None);
-        };
-        let country = if is_anonymous { None } else { origin.country };
-        Ok(Some(match origin.partner {
-            None => "another consortium (not verified)".to_owned(),
-            Some(partner) if origin.passed_on => format!("a partner of {partner}"),
-            Some(partner) => format!("{} in {partner}", country.as_deref().unwrap_or("a hub")),
-        }))
+        }
+
+        match self.logged_share(record)? {
+            // A local copy may have no PUBLISH leaf.
+            None if is_own => Ok(self.open_if_readable(&record.object)?.map(|view| view.share().clone())),
+            share => Ok(share),
+        }
     }
 
     /// The origin country of an imported copy; `None` unless imported. Reads the store only for objects of importing hubs.
@@ -152,29 +162,35 @@ impl Catalog {
             return Ok(None);
         }
 
-        let country = if record.origin == self.me {
-            // A local copy may have no PUBLISH leaf. Its origin was verified with the transfer file.
-            let Some(import) = self.load_import_record(&record.object.uuid)? else { return Ok(None) };
-            if let Some(partner) = self.find_partner(roster, &import.partner)
-                && let Some(chain) = self.partner_chain(&partner)?
-                && let Some(origin) = import.origin
-            {
-                chain.effective().hub(&origin).map(|hub| hub.country)
-            } else {
-                None
-            }
-        } else {
-            let Some(share) = self.logged_share(record)? else { return Ok(None) };
-            match self.verify_origin(roster, &record.origin, &share) {
-                Ok(None) => return Ok(None),
-                Ok(Some((_, origin))) => Some(origin.country),
-                Err(OriginVerificationError::Store(error)) => return Err(error),
-                Err(_) => None,
-            }
-        };
-
         // An import of unknown origin must not pass as coming from the importing hub's country.
-        Ok(country.or(Country::parse(UNKNOWN_COUNTRY).ok()))
+        let unknown = Country::parse(UNKNOWN_COUNTRY).ok();
+
+        // A local copy may have no PUBLISH leaf. Its origin was verified with the transfer file.
+        if record.origin == self.me {
+            let Some(import) = self.load_import_record(&record.object.uuid)? else { return Ok(None) };
+            return Ok(self.find_import_country(roster, &import)?.or(unknown));
+        }
+
+        // Another hub's import carries a proof of its origin in the log.
+        let Some(share) = self.logged_share(record)? else { return Ok(None) };
+        match self.verify_origin(roster, &record.origin, &share) {
+            Ok(None) => Ok(None),
+            Ok(Some((_, origin))) => Ok(Some(origin.country)),
+            Err(OriginVerificationError::Store(error)) => Err(error),
+            Err(_) => Ok(unknown),
+        }
+    }
+
+    /// Looks up the origin of a local import in the partner's roster.
+    fn find_import_country(
+        &self,
+        roster: &VerifiedRoster,
+        import: &ImportRecord,
+    ) -> Result<Option<Country>, StoreError> {
+        let Some(partner) = self.find_partner(roster, &import.partner) else { return Ok(None) };
+        let Some(chain) = self.partner_chain(&partner)? else { return Ok(None) };
+        let Some(origin) = import.origin else { return Ok(None) };
+        Ok(chain.effective().hub(&origin).map(|hub| hub.country))
     }
 
     /// Verifies the origin proof in an object's publication metadata, and returns partner and origin; `None` without a proof.

@@ -2,6 +2,7 @@
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
+use cresset_provenance::catalog::Term as Hashed;
 
 use super::{Catalog, SearchTerm};
 
@@ -13,16 +14,7 @@ impl Catalog {
         terms: &[SearchTerm],
         limit: usize,
     ) -> Result<Vec<Option<Vec<ObjectUuid>>>, StoreError> {
-        let hasher = self.hasher()?;
-        let mut groups = Vec::new();
-        for term in terms {
-            let term = std::slice::from_ref(term);
-            match hasher.hash_alternatives(term).into_iter().next() {
-                Some(hashes) if self.has_index_for(term) => groups.push(hashes),
-                // The index cannot answer for this term.
-                _ => groups.push(Vec::new()),
-            }
-        }
+        let groups = self.hash_each_term(terms)?;
 
         // Look up all hashes at once, and then give each term its share of the results.
         let mut results = self.store.catalog.few_candidates(&groups.concat(), limit)?.into_iter();
@@ -36,5 +28,19 @@ impl Catalog {
             }
         }
         Ok(candidates)
+    }
+
+    /// The index keys of each term. A term for which the index cannot answer gets none.
+    fn hash_each_term(&self, terms: &[SearchTerm]) -> Result<Vec<Vec<Hashed>>, StoreError> {
+        let hasher = self.hasher()?;
+        let mut groups = Vec::new();
+        for term in terms {
+            let term = std::slice::from_ref(term);
+            match hasher.hash_alternatives(term).into_iter().next() {
+                Some(hashes) if self.has_index_for(term) => groups.push(hashes),
+                _ => groups.push(Vec::new()),
+            }
+        }
+        Ok(groups)
     }
 }

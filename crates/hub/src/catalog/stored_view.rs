@@ -34,28 +34,50 @@ pub fn open(catalog: &Catalog, object: &ObjectRef) -> Result<Option<VerifiedView
     // that.
     let length = stored.len();
     let verified = if length >= RECORDED_BYTES_MIN { load_verification_record(catalog, object) } else { None };
-    let verified_digest = || match verified {
-        Some(VerificationRecord::Digest(digest)) => Some(digest),
-        Some(VerificationRecord::Small) | None => None,
-    };
 
     // A short payload is decrypted as a whole, and need not be fetched again for each pass.
     let start = stored.fill_buf().map_err(StoreError::of_stream)?;
     if start.len() as u64 == length {
-        let view = match verified {
-            Some(VerificationRecord::Small) => read_small_view(start)?,
-            _ => read_with_recorded_digest(catalog, start, verified_digest)?,
-        };
-        return Ok(Some(view));
+        return read_buffered_view(catalog, start, verified).map(Some);
     }
 
     // A long one is streamed from the store once for each pass.
     let (share, _) = split_share_and_payload(stored)?;
+    read_streamed_view(catalog, object, &share, verified).map(Some)
+}
+
+/// Reads a view that is in memory as a whole.
+fn read_buffered_view(
+    catalog: &Catalog,
+    stored: &[u8],
+    verified: Option<VerificationRecord>,
+) -> Result<VerifiedView, StoredViewError> {
+    match verified {
+        Some(VerificationRecord::Small) => read_small_view(stored),
+        _ => read_with_recorded_digest(catalog, stored, || to_recorded_digest(verified)),
+    }
+}
+
+/// Reads a view whose payload is fetched from the store for each pass.
+fn read_streamed_view(
+    catalog: &Catalog,
+    object: &ObjectRef,
+    share: &PublishShare,
+    verified: Option<VerificationRecord>,
+) -> Result<VerifiedView, StoredViewError> {
     let reopen_payload = || match catalog.store.objects.read_payload(object).map_err(io::Error::other)? {
         Some(stored) => split_share_and_payload(stored).map(|(_, payload)| payload).map_err(io::Error::other),
         None => Err(io::ErrorKind::NotFound.into()),
     };
-    Ok(Some(catalog.proven.read_recorded(reopen_payload, &share, verified_digest)?))
+    Ok(catalog.proven.read_recorded(reopen_payload, share, || to_recorded_digest(verified))?)
+}
+
+/// The digest of the bytes that were verified before, if it was recorded.
+fn to_recorded_digest(verified: Option<VerificationRecord>) -> Option<ViewDigest> {
+    match verified? {
+        VerificationRecord::Digest(digest) => Some(digest),
+        VerificationRecord::Small => None,
+    }
 }
 
 /// [`open`] for bytes in memory.

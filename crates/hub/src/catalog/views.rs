@@ -119,28 +119,37 @@ impl Catalog {
             return Ok(vec![new_view(release_index, &self.store.logs.entry(&log, release_index)?.leaf, Vec::new())]);
         }
 
-        // In the log, the per-recipient views follow the RELEASE entry, sorted by recipients. A key grant may precede each.
-        let table = load_release_table_at(self, object)?;
-        let mut recipients = match table {
-            Some(table) => Vec::from_iter(table.groups_of_recipients().into_values()),
-            None => Vec::new(),
-        };
-        recipients.sort();
-        let first = release_index.0 + 1;
-        let entries = self.store.logs.entries(&log, first..first + 2 * count)?;
-
-        let mut recipients = recipients.into_iter();
+        // The views were logged in the order of their recipients, which are unknown without the decision table.
+        let mut recipients = self.load_recipient_groups(object)?.into_iter();
         let mut views = Vec::new();
+        for (index, leaf) in self.load_view_leaves(object, count)? {
+            views.push(new_view(index, &leaf, recipients.next().unwrap_or_default()));
+        }
+        Ok(views)
+    }
+
+    /// The hubs that got each view of a release, in sorted order. Empty if its decision table is gone.
+    fn load_recipient_groups(&self, release: &ObjectRef) -> Result<Vec<Vec<HubId>>, StoreError> {
+        let Some(table) = load_release_table_at(self, release)? else { return Ok(Vec::new()) };
+        let mut recipients = Vec::from_iter(table.groups_of_recipients().into_values());
+        recipients.sort();
+        Ok(recipients)
+    }
+
+    /// The leaves of the `count` views that follow a RELEASE entry. A key grant may precede each, and is skipped.
+    fn load_view_leaves(&self, release: &ObjectRef, count: u64) -> Result<Vec<(LeafIndex, Leaf)>, StoreError> {
+        let first = release.index.0 + 1;
+        let entries = self.store.logs.entries(&release.log, first..first + 2 * count)?;
+
+        let mut leaves = Vec::new();
         for (index, entry) in (first..).zip(entries) {
-            if views.len() as u64 == count {
+            if leaves.len() as u64 == count {
                 break;
             }
             if entry.leaf.kind != LeafKind::KeyGrant {
-                // Without the decision table, the recipients are unknown.
-                let hubs = recipients.next().unwrap_or_default();
-                views.push(new_view(LeafIndex(index), &entry.leaf, hubs));
+                leaves.push((LeafIndex(index), entry.leaf));
             }
         }
-        Ok(views)
+        Ok(leaves)
     }
 }

@@ -45,8 +45,15 @@ impl Catalog {
         }
 
         // A store that was empty at start-up only needs to be marked as done.
-        let first = ObjectUuid(progress.try_into().unwrap_or_default());
-        let mut next_uuid = if self.has_words.load(Ordering::Acquire) { None } else { Some(first) };
+        if !self.has_words.load(Ordering::Acquire) {
+            self.renew_entries_from(ObjectUuid(progress.try_into().unwrap_or_default())).await?;
+        }
+        block_in_place(|| cursors.set_cursor(PROGRESS, &DONE))
+    }
+
+    /// Indexes the versions from the UUID `first` to the end, batch by batch, and logs the progress.
+    async fn renew_entries_from(&self, first: ObjectUuid) -> Result<(), StoreError> {
+        let mut next_uuid = Some(first);
         let mut versions = 0_usize;
         let mut last_logged = Instant::now();
 
@@ -60,23 +67,28 @@ impl Catalog {
             }
 
             let records = block_in_place(|| self.store.catalog.records_from(&start, BATCH))?;
-            next_uuid = records.last().and_then(|last| increment_uuid(&last.object.uuid));
             versions += records.len();
-            for record in records {
-                block_in_place(|| self.renew_entry(&record))?;
-                yield_now().await;
-            }
-
-            // Save the progress after each batch, so that a restart repeats little.
-            if let Some(next) = next_uuid {
-                block_in_place(|| cursors.set_cursor(PROGRESS, next.as_bytes()))?;
-            }
+            next_uuid = self.renew_batch(records).await?;
         }
 
         if versions > 0 {
             tracing::info!(versions, "indexing words finished");
         }
-        block_in_place(|| cursors.set_cursor(PROGRESS, &DONE))
+        Ok(())
+    }
+
+    /// Indexes one batch, and returns where the next begins. That is saved too, so that a restart repeats little.
+    async fn renew_batch(&self, records: Vec<ObjectRecord>) -> Result<Option<ObjectUuid>, StoreError> {
+        let next_uuid = records.last().and_then(|last| increment_uuid(&last.object.uuid));
+        for record in records {
+            block_in_place(|| self.renew_entry(&record))?;
+            yield_now().await;
+        }
+
+        if let Some(next) = next_uuid {
+            block_in_place(|| self.store.cursors.set_cursor(PROGRESS, next.as_bytes()))?;
+        }
+        Ok(next_uuid)
     }
 
     /// Replaces the entry of a version, unless it is erased or will be indexed anyway.

@@ -85,6 +85,28 @@ impl CombinedVerdict {
     }
 }
 
+/// When the reports of a value are valid. Each is valid now, starts later, or has ended.
+struct ReportPeriods {
+    has_valid: bool,
+    next_start: u32,
+    last_end: u32,
+}
+
+impl ReportPeriods {
+    /// A false positive overrides every report. Otherwise one valid report is enough.
+    fn find_exclusion_reason(&self, sightings: CombinedVerdict) -> Option<ExclusionReason> {
+        match sightings.verdict {
+            SightingVerdict::FalsePositive => Some(ExclusionReason::ReportedFalsePositive(sightings.at.into())),
+            _ if self.has_valid => None,
+            _ if self.next_start != NEVER => Some(ExclusionReason::NotYetValid(self.next_start.into())),
+            SightingVerdict::Expired if self.last_end == sightings.at => {
+                Some(ExclusionReason::ReportedExpired(sightings.at.into()))
+            }
+            _ => Some(ExclusionReason::Expired(self.last_end.into())),
+        }
+    }
+}
+
 /// Assesses a value from the reports visible to a reader. An anonymous report has no reporter, and adds no source.
 pub fn assess_reports(
     reports: impl Iterator<Item = (Option<Reporter>, IndicatorReport)> + Clone,
@@ -95,47 +117,26 @@ pub fn assess_reports(
     let is_valid = |report: &IndicatorReport| (report.from..sightings.validity_end(report)).contains(&time);
 
     // Each report is valid now, starts later, or has ended.
-    let mut assessment = ValueAssessment {
-        seen: 0,
-        recent: 0,
-        sources: 0,
-        hubs: 0,
-        ages: false,
-        invalid: None,
-        now,
-        next_change: NEVER,
-    };
-    let mut has_valid = false;
-    let mut next_start = NEVER;
-    let mut last_end = 0_u32;
+    let mut assessment = ValueAssessment::without_reports(now);
+    let mut periods = ReportPeriods { has_valid: false, next_start: NEVER, last_end: 0 };
     for (_, report) in reports.clone() {
         let end = sightings.validity_end(&report);
         if is_valid(&report) {
-            has_valid = true;
-            assessment.seen = assessment.seen.max(report.seen.into());
-            assessment.recent = assessment.recent.max(report.last_reported_time().into());
-            assessment.ages |= report.ages;
-            assessment.next_change = assessment.next_change.min(end);
+            periods.has_valid = true;
+            assessment.add_valid_report(&report, end);
         } else if time < end {
-            next_start = next_start.min(report.from);
+            periods.next_start = periods.next_start.min(report.from);
         } else {
-            last_end = last_end.max(end);
+            periods.last_end = periods.last_end.max(end);
         }
     }
-    assessment.next_change = assessment.next_change.min(next_start);
 
-    // A false positive overrides every report. Otherwise one valid report is enough.
-    assessment.invalid = match sightings.verdict {
-        SightingVerdict::FalsePositive => Some(ExclusionReason::ReportedFalsePositive(sightings.at.into())),
-        _ if has_valid => None,
-        _ if next_start != NEVER => Some(ExclusionReason::NotYetValid(next_start.into())),
-        SightingVerdict::Expired if last_end == sightings.at => {
-            Some(ExclusionReason::ReportedExpired(sightings.at.into()))
-        }
-        _ => Some(ExclusionReason::Expired(last_end.into())),
-    };
+    // Those periods say when to assess again, and whether the value may be used now.
+    assessment.next_change = assessment.next_change.min(periods.next_start);
+    assessment.invalid = periods.find_exclusion_reason(sightings);
 
-    if has_valid {
+    // Only valid reports count as sources.
+    if periods.has_valid {
         assessment.count_sources(reports.filter(|(_, report)| is_valid(report)));
     }
     assessment
@@ -154,6 +155,18 @@ fn count_distinct<T: Copy + Eq>(mut items: impl Iterator<Item = T>) -> u8 {
 }
 
 impl ValueAssessment {
+    fn without_reports(now: u64) -> Self {
+        Self { seen: 0, recent: 0, sources: 0, hubs: 0, ages: false, invalid: None, now, next_change: NEVER }
+    }
+
+    /// Takes in the times of a report that is valid until `end`.
+    fn add_valid_report(&mut self, report: &IndicatorReport, end: u32) {
+        self.seen = self.seen.max(report.seen.into());
+        self.recent = self.recent.max(report.last_reported_time().into());
+        self.ages |= report.ages;
+        self.next_change = self.next_change.min(end);
+    }
+
     /// Sets `hubs` and `sources` from the valid reports, except those that are a full lifetime older than the newest.
     fn count_sources(&mut self, valid: impl Iterator<Item = (Option<Reporter>, IndicatorReport)> + Clone) {
         let oldest = if self.ages { self.seen.saturating_sub(DecayModel::DEFAULT.lifetime_s() as u64) } else { 0 };

@@ -63,6 +63,15 @@ struct DisputedObjects {
     digests: BTreeMap<ObjectUuid, u64>,
 }
 
+impl DisputedObjects {
+    /// Records a dispute about an object. Digests are summed, so that their order does not matter.
+    fn add_dispute(&mut self, object: ObjectUuid, digest: u64) {
+        let sum = self.digests.entry(object).or_default();
+        *sum = sum.wrapping_add(digest);
+        self.objects.insert(object);
+    }
+}
+
 /// The detection indicators of an object, and its source.
 struct ObjectReports {
     /// Each value with the UUID and the report of its indicator, sorted by value.
@@ -108,14 +117,20 @@ impl<'a> IndicatorAssessor<'a> {
 
         // A false positive or expiry applies to its value in every object, so collect the disputed values first.
         for object in sightings.disputed_objects()? {
-            let Some(source) = assessor.load_source_cached(&object)? else { continue };
-            for (value, attribute, _) in &source.reports.by_value {
-                if source.sighted.get(attribute).is_some_and(|times| times.is_dispute()) {
-                    assessor.disputed.insert(value.clone());
-                }
-            }
+            assessor.add_disputed_values(&object)?;
         }
         Ok(assessor)
+    }
+
+    /// Notes the values of an object that have a false-positive or expiry sighting.
+    fn add_disputed_values(&mut self, object: &ObjectUuid) -> Result<(), StoreError> {
+        let Some(source) = self.load_source_cached(object)? else { return Ok(()) };
+        for (value, attribute, _) in &source.reports.by_value {
+            if source.sighted.get(attribute).is_some_and(|times| times.is_dispute()) {
+                self.disputed.insert(value.clone());
+            }
+        }
+        Ok(())
     }
 
     /// Looks up every value in all visible objects, so that scores are complete.
@@ -223,14 +238,8 @@ impl<'a> IndicatorAssessor<'a> {
         let assessed = self.assessed.borrow();
         let of_values = values.iter().filter_map(|value| assessed.get(value).copied().flatten());
 
-        // A composite value gets the score of its weaker part. Another report of the value does not extend this report's
-        // validity, but a false positive always counts.
-        let weakest = of_values.clone().min_by_key(|part| (part.exclusion_reason(0).is_none(), part.score()));
-        let assessment = match weakest {
-            Some(part) if report.is_valid(self.now) => part,
-            Some(part) if matches!(part.exclusion_reason(0), Some(ExclusionReason::ReportedFalsePositive(_))) => part,
-            _ => alone,
-        };
+        // What all objects say about the values takes precedence over this report alone.
+        let assessment = self.find_weakest_part(&report, of_values.clone()).unwrap_or(alone);
         let score = assessment.score();
 
         if !indicator.to_detect {
@@ -246,6 +255,19 @@ impl<'a> IndicatorAssessor<'a> {
         let changes = of_values.chain([assessment]).filter_map(|part| part.next_change_time(self.min_score));
         let changes_at = changes.chain(alone.next_change_time(0)).min();
         DetectionDecision { exclusion, score, changes_at, assessment, benign }
+    }
+
+    /// The assessment of the weakest part of a composite value, if it applies to `report`.
+    fn find_weakest_part(
+        &self,
+        report: &IndicatorReport,
+        parts: impl Iterator<Item = ValueAssessment>,
+    ) -> Option<ValueAssessment> {
+        let weakest = parts.min_by_key(|part| (part.exclusion_reason(0).is_none(), part.score()))?;
+
+        // Another report of the value does not extend this report's validity, but a false positive always counts.
+        let is_false_positive = matches!(weakest.exclusion_reason(0), Some(ExclusionReason::ReportedFalsePositive(_)));
+        (report.is_valid(self.now) || is_false_positive).then_some(weakest)
     }
 
     fn values_to_look_up(&self, indicator: &Indicator) -> Vec<Box<str>> {
@@ -290,32 +312,35 @@ impl<'a> IndicatorAssessor<'a> {
         found.into_iter().zip(terms).map(|(objects, term)| objects.map_or_else(|| scan(term), Ok)).collect()
     }
 
+    /// Assesses a value from its reports in `objects`. `None` if the reader sees none.
     fn assess_value(&self, value: &str, objects: &BTreeSet<ObjectUuid>) -> Result<Option<ValueAssessment>, StoreError> {
         let mut holders = Vec::new();
         let mut reports = Vec::new();
         for object in objects {
             let Some(source) = self.load_source_cached(object)? else { continue };
             let known = reports.len();
-            let by_value = &source.reports.by_value;
-            let first = by_value.partition_point(|(other, ..)| &**other < value);
-            for (_, uuid, report) in by_value.iter().skip(first).take_while(|(other, ..)| &**other == value) {
-                let sighted = source.sighted.get(uuid).copied().unwrap_or_default();
-                reports.push((
-                    holders.len(),
-                    report.with_sightings(self.false_positives.apply_to_times(sighted, &self.reader, value)),
-                ));
-            }
+            reports.extend(self.list_reports(&source, value).map(|report| (holders.len(), report)));
             if reports.len() > known {
                 holders.push(source);
             }
         }
 
-        let groups = self
-            .grouper
-            .borrow_mut()
-            .group_by_source(&Vec::from_iter(holders.iter().map(|holder| &holder.reports.source)));
+        let sources = Vec::from_iter(holders.iter().map(|holder| &holder.reports.source));
+        let groups = self.grouper.borrow_mut().group_by_source(&sources);
         let reported = reports.iter().map(|(holder, report)| (groups.reporter(*holder), *report));
         Ok((!reports.is_empty()).then(|| assess_reports(reported, self.now)))
+    }
+
+    /// One object's reports of a value, each with its sightings.
+    fn list_reports(&self, source: &ReportSource, value: &str) -> impl Iterator<Item = IndicatorReport> {
+        let by_value = &source.reports.by_value;
+        let first = by_value.partition_point(|(other, ..)| &**other < value);
+        let of_value = by_value.iter().skip(first).take_while(move |(other, ..)| &**other == value);
+
+        of_value.map(move |(_, uuid, report)| {
+            let sighted = source.sighted.get(uuid).copied().unwrap_or_default();
+            report.with_sightings(self.false_positives.apply_to_times(sighted, &self.reader, value))
+        })
     }
 
     /// An object's indicators and sightings, cached. `None` if the object is absent or hidden.
@@ -371,35 +396,35 @@ impl<'a> IndicatorAssessor<'a> {
             return Ok(disputes);
         }
 
-        // First, the values of current attributes with a false-positive or expiry sighting. Digests are summed, so
-        // that their order does not matter.
+        // First, the values of current attributes with a false-positive or expiry sighting.
         let mut disputes = DisputedObjects::default();
         let values: Vec<&str> = self.disputed.iter().map(|value| &**value).collect();
         for batch in values.chunks(LOOKUP_BATCH) {
-            for (value, objects) in batch.iter().zip(self.find_candidates(batch)?) {
-                let state = self
-                    .assess_value(value, &objects)?
-                    .map(|assessment| (assessment.exclusion_reason(0), assessment.next_change_time(0)));
-                // Leave the value out: the digest is stored, and must not let anyone confirm a guessed value after an erasure.
-                let state_digest = digest(format!("{state:?}").as_bytes());
-                for object in &objects {
-                    let sum = disputes.digests.entry(*object).or_default();
-                    *sum = sum.wrapping_add(state_digest);
-                }
-                disputes.objects.extend(objects);
-            }
+            self.add_value_disputes(batch, &mut disputes)?;
         }
 
         // Then the stored false positives, which outlive their attributes.
         for (object, sightings) in self.sightings.reported_objects(&self.reader, &self.false_positives)? {
-            let sum = disputes.digests.entry(object).or_default();
-            for sighting in sightings {
-                *sum = sum.wrapping_add(digest(&sighting.0));
-            }
-            disputes.objects.insert(object);
+            let digests = sightings.into_iter().map(|sighting| digest(&sighting.0));
+            disputes.add_dispute(object, digests.fold(0, u64::wrapping_add));
         }
 
         Ok(self.disputes.get_or_init(|| disputes))
+    }
+
+    /// Records the state of each disputed value for every object that may hold it.
+    fn add_value_disputes(&self, values: &[&str], disputes: &mut DisputedObjects) -> Result<(), StoreError> {
+        for (value, objects) in values.iter().zip(self.find_candidates(values)?) {
+            let assessment = self.assess_value(value, &objects)?;
+            let state = assessment.map(|assessment| (assessment.exclusion_reason(0), assessment.next_change_time(0)));
+
+            // Leave the value out: the digest is stored, and must not let anyone confirm a guessed value after an erasure.
+            let state_digest = digest(format!("{state:?}").as_bytes());
+            for object in objects {
+                disputes.add_dispute(object, state_digest);
+            }
+        }
+        Ok(())
     }
 }
 

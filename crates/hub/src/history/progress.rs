@@ -9,6 +9,7 @@ use super::job::{HistoryJob, Pass};
 use crate::catalog::history;
 use crate::log::LocalLog;
 use crate::membership::MembershipSnapshot;
+use crate::membership::history::HistoryRequest;
 
 /// How long after its last arrival received history counts as recent.
 const RECENT_SECONDS: u64 = SECONDS_PER_DAY;
@@ -89,33 +90,43 @@ impl HistoryProgress {
 
         // Outgoing: one entry for each grant in the roster and each of its recipients.
         for request in &snapshot.history {
-            let HistoryJob { hubs, since, pass, .. } = HistoryJob::load(&log.store, request)?;
-            progress.running |= !pass.is_finished;
-
-            for hub in other_hubs.iter().filter(|hub| hubs.contains(&hub.id)) {
-                // A group's grant lists its old members too.
-                if request.group.is_some() && !pass.counts.contains_key(&hub.id) {
-                    continue;
-                }
-
-                let counts = pass.counts.get(&hub.id).copied().unwrap_or_default();
-                let state = progress.outgoing_state(&pass, &hub.id);
-                progress.outgoing.push(OutgoingHistory {
-                    to: hub.country.to_string(),
-                    domain: hub.domain.clone(),
-                    group: request.group.and_then(|id| snapshot.groups.get(&id)).map(|group| group.name.clone()),
-                    since: since.0,
-                    state,
-                    sent: counts.sent,
-                    withheld: counts.withheld,
-                    awaiting_approval: counts.awaiting_approval,
-                    reached: pass.reached.map(|time| time.0),
-                });
+            let job = HistoryJob::load(&log.store, request)?;
+            progress.running |= !job.pass.is_finished;
+            for hub in other_hubs.iter().filter(|hub| job.hubs.contains(&hub.id)) {
+                progress.add_outgoing(&snapshot, request, &job, hub);
             }
         }
 
         progress.load_incoming(log, &snapshot, &other_hubs)?;
         Ok(progress)
+    }
+
+    /// Adds the entry for one recipient of a grant.
+    fn add_outgoing(
+        &mut self,
+        snapshot: &MembershipSnapshot,
+        request: &HistoryRequest,
+        job: &HistoryJob,
+        hub: &HubEntry,
+    ) {
+        // A group's grant lists its old members too.
+        if request.group.is_some() && !job.pass.counts.contains_key(&hub.id) {
+            return;
+        }
+
+        let counts = job.pass.counts.get(&hub.id).copied().unwrap_or_default();
+        let state = self.outgoing_state(&job.pass, &hub.id);
+        self.outgoing.push(OutgoingHistory {
+            to: hub.country.to_string(),
+            domain: hub.domain.clone(),
+            group: request.group.and_then(|id| snapshot.groups.get(&id)).map(|group| group.name.clone()),
+            since: job.since.0,
+            state,
+            sent: counts.sent,
+            withheld: counts.withheld,
+            awaiting_approval: counts.awaiting_approval,
+            reached: job.pass.reached.map(|time| time.0),
+        });
     }
 
     /// Adds an entry for each hub that has sent history to this one, or is expected to.

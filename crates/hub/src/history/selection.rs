@@ -46,25 +46,18 @@ struct VersionReleases {
     selected: Option<ReleaseAudit>,
 }
 
+/// The hubs that joined after a release, by what they have got of it. A hub can be in several sets.
+#[derive(Default)]
+struct Newcomers {
+    due: BTreeSet<HubId>,
+    awaiting_approval: BTreeSet<HubId>,
+    sent: BTreeSet<HubId>,
+}
+
 impl Selector<'_> {
     /// Finds the hubs to which a local copy is due as history. Returns `None` if the grant does not cover it.
     pub(super) fn select(&self, copy: ObjectRecord) -> Result<Option<Selection>, StoreError> {
-        let catalog = self.catalog;
-        // An old alert would call people to an incident that is over.
-        if catalog.formats.category(&copy.format) != FormatCategory::Content || copy.format == ALERT_MEDIA_TYPE {
-            return Ok(None);
-        }
-
-        // Only the current version of this hub's own object is sent: none that is superseded, withdrawn or
-        // imported.
-        let mut copies = own_versions(catalog, &copy.object.uuid)?;
-        copies.retain(|other| other.object.version >= copy.object.version);
-        let is_current =
-            |other: &ObjectRecord| other.object.version == copy.object.version && other.standing == ObjectStatus::Own;
-        if !copies.iter().all(is_current) || copy.is_content_lost() || catalog.is_imported(&copy.object.uuid)? {
-            return Ok(None);
-        }
-
+        let Some(copies) = self.load_copies_if_eligible(&copy)? else { return Ok(None) };
         let releases = self.load_releases(&copy, &copies)?;
         let Some(earlier) = releases.selected else { return Ok(None) };
 
@@ -76,41 +69,62 @@ impl Selector<'_> {
         let parent = LeafRef { log: copy.object.log, index, leaf: leaf.hash() };
         let record = HistoryRecord { scope: self.scope, parent, first_released: leaf.time };
 
-        let eligible_classes = self.scope.eligible_classes(&earlier);
-        let unapproved_classes = &self.scope_if_approved().eligible_classes(&earlier) - &eligible_classes;
-        let due_now = markings_of_classes(&earlier, &eligible_classes);
-        let due_after_approval = markings_of_classes(&earlier, &unapproved_classes);
-
-        // Compare what is due with what each hub that joined later has got so far.
-        let mut hubs = BTreeSet::new();
-        let mut awaiting_approval = BTreeSet::new();
-        let mut sent = BTreeSet::new();
-        for hub in self.find_newcomers(&earlier) {
-            let released = markings_released_to(releases.tables.iter(), &hub);
-            if !due_now.is_subset(&released) {
-                hubs.insert(hub);
-            }
-            if !due_after_approval.is_subset(&released) {
-                awaiting_approval.insert(hub);
-            }
-
-            let history_tables = releases.tables.iter().filter(|table| table.is_history());
-            if !markings_released_to(history_tables, &hub).is_empty() {
-                sent.insert(hub);
-            }
-        }
+        let Newcomers { due, awaiting_approval, sent } = self.classify_newcomers(&earlier, &releases.tables);
 
         // An unreadable copy is dealt with when it is opened.
-        let bytes = match catalog.store.objects.read_payload(&copy.object) {
+        let bytes = match self.catalog.store.objects.read_payload(&copy.object) {
             Ok(Some(payload)) => payload.len(),
             _ => 0,
         };
-        Ok(Some(Selection {
-            candidate: HistoryCandidate { copy, earlier, record, hubs },
-            bytes,
-            sent,
-            awaiting_approval,
-        }))
+        let candidate = HistoryCandidate { copy, earlier, record, hubs: due };
+        Ok(Some(Selection { candidate, bytes, sent, awaiting_approval }))
+    }
+
+    /// All local copies of a version, unless it is of a kind that is never sent as history.
+    fn load_copies_if_eligible(&self, copy: &ObjectRecord) -> Result<Option<Vec<ObjectRecord>>, StoreError> {
+        let catalog = self.catalog;
+        // An old alert would call people to an incident that is over.
+        if catalog.formats.category(&copy.format) != FormatCategory::Content || copy.format == ALERT_MEDIA_TYPE {
+            return Ok(None);
+        }
+
+        // Only the current version of this hub's own object is sent: none that is superseded, withdrawn or imported.
+        let mut copies = own_versions(catalog, &copy.object.uuid)?;
+        copies.retain(|other| other.object.version >= copy.object.version);
+        let is_current =
+            |other: &ObjectRecord| other.object.version == copy.object.version && other.standing == ObjectStatus::Own;
+        if !copies.iter().all(is_current) || copy.is_content_lost() || catalog.is_imported(&copy.object.uuid)? {
+            return Ok(None);
+        }
+        Ok(Some(copies))
+    }
+
+    /// Compares what is due of the release `earlier` with what each hub that joined later has got in all `tables`.
+    fn classify_newcomers(&self, earlier: &ReleaseAudit, tables: &[ReleaseAudit]) -> Newcomers {
+        // Some markings may be sent at once, and others only after an operator's approval.
+        let eligible_classes = self.scope.eligible_classes(earlier);
+        let unapproved_classes = &self.scope_if_approved().eligible_classes(earlier) - &eligible_classes;
+        let due_now = markings_of_classes(earlier, &eligible_classes);
+        let due_after_approval = markings_of_classes(earlier, &unapproved_classes);
+
+        let mut newcomers = Newcomers::default();
+        for hub in self.find_newcomers(earlier) {
+            // Is the hub still missing any of them?
+            let released = markings_released_to(tables.iter(), &hub);
+            if !due_now.is_subset(&released) {
+                newcomers.due.insert(hub);
+            }
+            if !due_after_approval.is_subset(&released) {
+                newcomers.awaiting_approval.insert(hub);
+            }
+
+            // Has it got anything as history already?
+            let history_tables = tables.iter().filter(|table| table.is_history());
+            if !markings_released_to(history_tables, &hub).is_empty() {
+                newcomers.sent.insert(hub);
+            }
+        }
+        newcomers
     }
 
     /// Loads the releases of all `copies` of a version, of which `examined` is one.

@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 use super::job::{HistoryJob, Pass};
 use super::progress::HistoryProgress;
 use super::selection::{Selection, Selector};
-use crate::catalog::ChangeKind;
+use crate::catalog::{ChangeKind, Cursor};
 use crate::error::ServiceError;
 use crate::lifecycle::{LifecycleService, rebuild};
 use crate::membership::MembershipSnapshot;
@@ -168,18 +168,7 @@ impl HistoryService {
     /// Moves a job past its next page, and returns the local copies in that page, newest first.
     fn next_page(&self, job: &mut HistoryJob) -> Result<Vec<ObjectRecord>, StoreError> {
         let catalog = self.publisher.catalog();
-        let saved_position = match &job.pass.position {
-            Some(text) => catalog.decode_cursor(text)?,
-            None => None,
-        };
-        let position = match saved_position {
-            Some(position) => position,
-            // Without a usable position, the pass starts again from the newest change.
-            None => {
-                job.pass = Pass::default();
-                catalog.head()?
-            }
-        };
+        let position = self.resume_pass(&mut job.pass)?;
         let page = catalog.feed(position, PAGE_CHANGES).newest_first().next_page()?;
 
         job.pass.position = Some(catalog.encode_cursor(page.next)?);
@@ -190,6 +179,19 @@ impl HistoryService {
         job.pass.reached = records.last().map(|record| record.stored.max(job.since)).or(job.pass.reached);
         records.retain(|record| record.origin == catalog.me);
         Ok(records)
+    }
+
+    /// Where a pass goes on. Without a usable position, it starts again from the newest change.
+    fn resume_pass(&self, pass: &mut Pass) -> Result<Cursor, StoreError> {
+        let catalog = self.publisher.catalog();
+        if let Some(text) = &pass.position
+            && let Some(position) = catalog.decode_cursor(text)?
+        {
+            return Ok(position);
+        }
+
+        *pass = Pass::default();
+        catalog.head()
     }
 
     /// Releases the local copies of one page to the new members that they are due to, and updates the job's counts.
@@ -206,12 +208,7 @@ impl HistoryService {
         }
 
         let _prefetch = self.publisher.store().prefetch_records(copies.iter().map(|copy| copy.object.uuid));
-        let scope = HistoryScope { group: request.group, approver: job.approver };
-        let selector = Selector { catalog: self.publisher.catalog(), scope, since: job.since, hubs: &job.hubs };
-        let mut selections = Vec::new();
-        for selection in parallel::PUBLISH.map(copies, |copy| selector.select(copy)) {
-            selections.extend(selection?);
-        }
+        let selections = self.select_copies(request, job, copies)?;
 
         // Batches bound how much content is in memory at once.
         let uuid_and_size = |selection: &Selection| (selection.candidate.copy.object.uuid, selection.bytes);
@@ -222,6 +219,23 @@ impl HistoryService {
             }
         }
         Ok(())
+    }
+
+    /// Finds, in parallel, the copies that a grant covers and the hubs to which each is due.
+    fn select_copies(
+        &self,
+        request: &HistoryRequest,
+        job: &HistoryJob,
+        copies: Vec<ObjectRecord>,
+    ) -> Result<Vec<Selection>, StoreError> {
+        let scope = HistoryScope { group: request.group, approver: job.approver };
+        let selector = Selector { catalog: self.publisher.catalog(), scope, since: job.since, hubs: &job.hubs };
+
+        let mut selections = Vec::new();
+        for selection in parallel::PUBLISH.map(copies, |copy| selector.select(copy)) {
+            selections.extend(selection?);
+        }
+        Ok(selections)
     }
 
     /// Publishes a batch as history. Returns each object that is in the log now, paired with each of its

@@ -117,14 +117,22 @@ impl ImportService {
         self.prepare_store(&plans, &mut planned_imports)?;
 
         for (import, execution) in planned_imports.iter().zip(publish::execute_plans(publisher, plans, &parameters)) {
-            let outcome = match execution {
-                ExecutionOutcome::Published(published) => self.finish_import(import, &published)?,
-                ExecutionOutcome::Unreleased(_) => ImportOutcome::Unchanged,
-                ExecutionOutcome::Refused(_, error) => error.into(),
-            };
-            outcomes.insert(import.position, outcome);
+            outcomes.insert(import.position, self.handle_execution(import, execution)?);
         }
         Ok(outcomes)
+    }
+
+    /// Turns the result of publishing an import into its outcome.
+    fn handle_execution(
+        &self,
+        import: &PendingImport,
+        execution: ExecutionOutcome,
+    ) -> Result<ImportOutcome, ServiceError> {
+        match execution {
+            ExecutionOutcome::Published(published) => self.finish_import(import, &published),
+            ExecutionOutcome::Unreleased(_) => Ok(ImportOutcome::Unchanged),
+            ExecutionOutcome::Refused(_, error) => Ok(error.into()),
+        }
     }
 
     fn identify_object(&self, object: &TransferredObject) -> Result<ImportIdentity, ServiceError> {
@@ -159,7 +167,7 @@ impl ImportService {
     ) -> Result<ImportDecision, ServiceError> {
         let catalog = self.publisher.catalog();
         let partner = source.partner.consortium;
-        let ImportIdentity { uuid, version, root, origin, is_repeat } = identity;
+        let ImportIdentity { uuid, version, .. } = identity;
 
         // An import is stored as this hub's own object.
         let records = catalog.store.catalog.object_records(&uuid)?;
@@ -168,15 +176,37 @@ impl ImportService {
             return Ok(ImportDecision::Done(conflict));
         }
 
+        // Stop if the import filter rejected it, or if the stored copies of its version settle the outcome.
         let mut foreign = match filtered {
             Ok(foreign) => foreign,
             Err(rejection) => return Ok(ImportDecision::Done(self.handle_rejection(identity, rejection, &own)?)),
         };
+        if let Some(outcome) = self.reconcile_stored_copies(identity, &own, &mut foreign)? {
+            return Ok(ImportDecision::Done(outcome));
+        }
+
+        // Otherwise it is published.
+        let update = self.build_store_update(partner, identity, &own, &mut foreign)?;
+        let has_earlier = own.iter().any(|record| record.object.version < version && is_live(record));
+        Ok(ImportDecision::Publish(Box::new(foreign), PendingImport { position, update, has_earlier }))
+    }
+
+    /// Compares a partner's view with this hub's copies of the same version, and notes in it whether it is stored.
+    ///
+    /// Returns an outcome if the view must not be published.
+    fn reconcile_stored_copies(
+        &self,
+        identity: ImportIdentity,
+        own: &[ObjectRecord],
+        foreign: &mut ForeignView,
+    ) -> Result<Option<ImportOutcome>, ServiceError> {
+        let catalog = self.publisher.catalog();
+        let ImportIdentity { uuid, version, is_repeat, .. } = identity;
 
         // A withdrawn version comes back only if its withdrawal allows that.
         let copies = Vec::from_iter(own.iter().filter(|record| record.object.version == version));
         if copies.iter().any(|copy| !is_live(copy)) && !catalog.may_import_again(&uuid, version)? {
-            return Ok(ImportDecision::Done(PublishError::Withdrawn { uuid: uuid.hyphenated(), version }.into()));
+            return Ok(Some(PublishError::Withdrawn { uuid: uuid.hyphenated(), version }.into()));
         }
 
         // A served copy with units that the new view lacks is withdrawn, unless the partner still sends them.
@@ -184,7 +214,7 @@ impl ImportService {
             let Some(stored) = catalog.open_if_readable(&copy.object)? else { continue };
             if !has_all_fields_of(&foreign.view, &stored) {
                 if is_repeat {
-                    return Ok(ImportDecision::Done(ImportOutcome::Unchanged));
+                    return Ok(Some(ImportOutcome::Unchanged));
                 }
                 self.withdraw_overshared_copies(identity, "the partner now shares fewer parts of it")?;
                 foreign.is_stored = false;
@@ -192,21 +222,30 @@ impl ImportService {
             }
             foreign.is_stored |= stored.units().values() == foreign.view.units().values();
         }
+        Ok(None)
+    }
 
-        // A first import records its owner. A repeated one replaces the withdrawn copies of its version.
+    /// A first import records its owner. A repeated one replaces the withdrawn copies of its version.
+    fn build_store_update(
+        &self,
+        partner: ConsortiumId,
+        identity: ImportIdentity,
+        own: &[ObjectRecord],
+        foreign: &mut ForeignView,
+    ) -> Result<WithdrawalBatch, ServiceError> {
+        let ImportIdentity { uuid, version, root, origin, .. } = identity;
         let mut update = WithdrawalBatch::default();
         if own.is_empty() {
             update.cursors.push(ImportRecord { partner, origin: Some(origin), root }.to_row(&uuid));
         }
-        if !copies.is_empty() {
-            let withdrawn = catalog.withdrawn_copies(&uuid, version)?;
+
+        if own.iter().any(|record| record.object.version == version) {
+            let withdrawn = self.publisher.catalog().withdrawn_copies(&uuid, version)?;
             foreign.withdrawn_copies = withdrawn.len();
             let replaced = withdrawn.iter().filter(|record| record.standing == ObjectStatus::Withdrawn);
             update.standings.extend(replaced.map(|record| (record.object, ObjectStatus::Dropped)));
         }
-
-        let has_earlier = own.iter().any(|record| record.object.version < version && is_live(record));
-        Ok(ImportDecision::Publish(Box::new(foreign), PendingImport { position, update, has_earlier }))
+        Ok(update)
     }
 
     /// Returns the outcome of an import that conflicts with the stored records of its UUID: this hub's `own`, and those
@@ -224,15 +263,11 @@ impl ImportService {
         }
 
         // This hub's records must be earlier imports from the same partner and origin.
-        if !own.is_empty() {
-            let Some(import) = self.publisher.catalog().load_import_record(&identity.uuid)? else {
-                return Ok(Some(ImportOutcome::OtherOwner));
-            };
-            if import.partner != partner || import.origin.is_some_and(|origin| origin != identity.origin) {
-                return Ok(Some(ImportOutcome::OtherOwner));
-            }
+        if !own.is_empty() && !self.was_imported_from(partner, identity)? {
+            return Ok(Some(ImportOutcome::OtherOwner));
         }
 
+        // Versions only go up, and one version has only one content.
         if own.iter().any(|record| record.object.version > identity.version) {
             return Ok(Some(ImportOutcome::Older));
         }
@@ -241,6 +276,12 @@ impl ImportService {
             return Ok(Some(ImportOutcome::Refused(reason.to_owned())));
         }
         Ok(None)
+    }
+
+    /// Whether the object was imported before, from the same partner and origin.
+    fn was_imported_from(&self, partner: ConsortiumId, identity: ImportIdentity) -> Result<bool, ServiceError> {
+        let Some(import) = self.publisher.catalog().load_import_record(&identity.uuid)? else { return Ok(false) };
+        Ok(import.partner == partner && import.origin.is_none_or(|origin| origin == identity.origin))
     }
 
     /// Returns the outcome of a rejected object. If its import is forbidden, the copies that are served are withdrawn.
@@ -296,17 +337,18 @@ impl ImportService {
     ) -> Result<ImportOutcome, ServiceError> {
         let publisher = &*self.publisher;
         let SubmittedPublish { planned, answer, .. } = published;
+
+        // Nothing follows unless the log has accepted the entry.
         match answer {
             AppendResponse::TooLarge => return Ok(ImportOutcome::Refused("it is too large for the log".to_owned())),
             answer if !is_append_accepted(answer) => return Ok(PublishError::WriterStuck.into()),
             _ => {}
         }
 
+        // Record the sightings that the object carries.
         if let Some(foreign) = &planned.foreign {
-            sightings::add(
-                publisher.store(),
-                &sightings::extract_received(publisher.me(), publisher.log().now(), &foreign.view),
-            )?;
+            let received = sightings::extract_received(publisher.me(), publisher.log().now(), &foreign.view);
+            sightings::add(publisher.store(), &received)?;
         }
 
         // Hubs that do not get this version must stop serving the earlier ones.

@@ -24,7 +24,7 @@ use crate::error::ServiceError;
 use crate::log::is_append_accepted;
 use crate::order::PublishParameters;
 use crate::parallel;
-use crate::publish::{self, ExecutionOutcome, PublishError, Publisher};
+use crate::publish::{self, ExecutionOutcome, PlannedPublish, PublishError, Publisher};
 use crate::withdrawal::{Class, Withdrawals};
 
 pub use crate::publish::plan::imported::{ImportOutcome, ImportSource};
@@ -74,6 +74,16 @@ impl ImportService {
         }
 
         self.check_ready()?;
+        let (plans, parameters) = self.plan_roster_chain(chain)?;
+        check_roster_outcome(publish::execute_plans(publisher, plans, &parameters).pop())?;
+
+        announced.insert(partner, inputs);
+        Ok(())
+    }
+
+    /// Plans the release of a partner's roster chain, and returns the plans with the parameters to execute them.
+    fn plan_roster_chain(&self, chain: &RosterChain) -> Result<(Vec<PlannedPublish>, PublishParameters), ServiceError> {
+        let publisher = &*self.publisher;
         let chain_object = || ParsedObject {
             object: partner_rosters::build_roster_object(&publisher.me(), chain),
             warnings: Vec::new(),
@@ -91,20 +101,7 @@ impl ImportService {
         for planned in &mut plans {
             planned.store_unreleased = true;
         }
-
-        match publish::execute_plans(publisher, plans, &parameters).pop() {
-            Some(ExecutionOutcome::Published(published)) if !is_append_accepted(&published.answer) => {
-                return Err(ServiceError::busy());
-            }
-            // The hubs already have these or later rosters (as after a restore), or have them with other signatures.
-            Some(ExecutionOutcome::Refused(_, PublishError::OldVersion { .. } | PublishError::OtherContent { .. })) => {
-            }
-            Some(ExecutionOutcome::Refused(_, error)) => return Err(error.into()),
-            _ => {}
-        }
-
-        announced.insert(partner, inputs);
-        Ok(())
+        Ok((plans, parameters))
     }
 
     /// Imports the objects of a verified file, and returns an outcome for each, in order. After an error, try all of them again.
@@ -156,5 +153,20 @@ impl ImportService {
             );
         }
         Ok(())
+    }
+}
+
+/// Fails if publishing a roster chain has left the hubs without it.
+fn check_roster_outcome(outcome: Option<ExecutionOutcome>) -> Result<(), ServiceError> {
+    match outcome {
+        Some(ExecutionOutcome::Published(published)) if !is_append_accepted(&published.answer) => {
+            Err(ServiceError::busy())
+        }
+        // The hubs already have these or later rosters (as after a restore), or have them with other signatures.
+        Some(ExecutionOutcome::Refused(_, PublishError::OldVersion { .. } | PublishError::OtherContent { .. })) => {
+            Ok(())
+        }
+        Some(ExecutionOutcome::Refused(_, error)) => Err(error.into()),
+        _ => Ok(()),
     }
 }

@@ -7,7 +7,7 @@ use cresset_policy::history;
 use cresset_policy::input::{Anchoring, OriginHub};
 use cresset_policy::{DecisionContext, DecisionInput, Engine, HubPrincipal, MarkingClass, ObjectFacts};
 use cresset_protocol::codec;
-use cresset_protocol::ids::{HubId, ObjectRoot};
+use cresset_protocol::ids::{HubId, ObjectRoot, ObjectUuid};
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::record::Opening;
 use cresset_protocol::log::slot::{LeafRef, ReceiptOutcome, SlotStatement};
@@ -77,28 +77,15 @@ impl IngestBatch<'_> {
             return Ok(record_refusal(ingest, received, NotAcceptedReason::Classified, &mark, reception));
         }
 
-        // The checks read the store, so another version of this object in the batch must be stored first.
-        if !self.uuids.insert(uuid) {
-            self.commit()?;
-            self.uuids.insert(uuid);
-        }
-
-        let mut decision = check_content(ingest, &received.leaf, &object.record, &view, erased, format_fault)?;
-        if matches!(decision, AdmissionDecision::Admit) {
-            decision = match origin::check_claimed_origin(ingest, &object.record, view.share())? {
-                OriginCheckOutcome::Verified => AdmissionDecision::Admit,
-                OriginCheckOutcome::Waits => return Ok(IngestOutcome::Postponed),
-                OriginCheckOutcome::Failed(fault) => AdmissionDecision::Hold(NotAcceptedReason::Origin, fault),
-            };
-        }
+        // Check the content and then its origin, which may have to wait for a roster.
+        self.commit_other_version(uuid)?;
+        let decision = check_content(ingest, &received.leaf, &object.record, &view, erased, format_fault)?;
+        let Some(decision) = apply_origin_check(ingest, decision, &object.record, &view)? else {
+            return Ok(IngestOutcome::Postponed);
+        };
 
         // The object may arrive again after a repair. What happened to it before still applies.
-        let mut is_hidden = false;
-        if let Some(stored) = ingest.store.objects.object(&object.record.object)? {
-            is_hidden = superseded::is_hidden(&ingest.store, &stored)?;
-            decision = apply_earlier_review(decision, stored.standing);
-        }
-
+        let (decision, is_hidden) = apply_stored_state(ingest, decision, &object.record.object)?;
         if matches!(decision, AdmissionDecision::Hold(..)) && !self.reserve_review_slot(&received.log)? {
             return Err(ReceiveError::ReviewFull);
         }
@@ -110,6 +97,15 @@ impl IngestBatch<'_> {
         }
 
         self.record_decision(received, DecidedView { view, object, opening, decision, is_hidden }, reception)
+    }
+
+    /// Commits the batch if it has another version of this object, because the checks read the store.
+    fn commit_other_version(&mut self, uuid: ObjectUuid) -> Result<(), StoreError> {
+        if !self.uuids.insert(uuid) {
+            self.commit()?;
+            self.uuids.insert(uuid);
+        }
+        Ok(())
     }
 
     fn restore_own_view(
@@ -171,17 +167,62 @@ impl IngestBatch<'_> {
 
         let object_ref = object.record.object;
         reception.object = Some(object);
-        let Some((reason, explanation)) = hold_reason else {
-            reception.statement = Some(encode_receipt(ingest, received, ReceiptOutcome::Admitted, None));
-            return Ok(IngestOutcome::Admitted);
-        };
-
-        reception.statement = Some(encode_receipt(ingest, received, ReceiptOutcome::Held, Some(reason)));
-        ingest.not_accepted.increment(reason);
-        let case = ReceivedCase { object: object_ref, reason, words: explanation, since: ingest.log.now() };
-        reception.review = Some(ReviewQueueCase::Received(case).to_bytes());
-        Ok(IngestOutcome::Held)
+        match hold_reason {
+            Some((reason, explanation)) => {
+                Ok(record_hold(ingest, received, object_ref, reason, explanation, reception))
+            }
+            None => {
+                reception.statement = Some(encode_receipt(ingest, received, ReceiptOutcome::Admitted, None));
+                Ok(IngestOutcome::Admitted)
+            }
+        }
     }
+}
+
+/// Holds an otherwise admissible view if its claimed origin does not verify. `None` if that cannot be checked yet.
+fn apply_origin_check(
+    ingest: &IngestService,
+    decision: AdmissionDecision,
+    record: &ObjectRecord,
+    view: &VerifiedView,
+) -> Result<Option<AdmissionDecision>, ReceiveError> {
+    if !matches!(decision, AdmissionDecision::Admit) {
+        return Ok(Some(decision));
+    }
+
+    Ok(match origin::check_claimed_origin(ingest, record, view.share())? {
+        OriginCheckOutcome::Verified => Some(AdmissionDecision::Admit),
+        OriginCheckOutcome::Waits => None,
+        OriginCheckOutcome::Failed(fault) => Some(AdmissionDecision::Hold(NotAcceptedReason::Origin, fault)),
+    })
+}
+
+/// Applies the review of an object that is stored already. Also returns whether a later version has hidden it.
+fn apply_stored_state(
+    ingest: &IngestService,
+    decision: AdmissionDecision,
+    object: &ObjectRef,
+) -> Result<(AdmissionDecision, bool), StoreError> {
+    let Some(stored) = ingest.store.objects.object(object)? else { return Ok((decision, false)) };
+    let is_hidden = superseded::is_hidden(&ingest.store, &stored)?;
+    Ok((apply_earlier_review(decision, stored.standing), is_hidden))
+}
+
+/// Puts the receipt and the review case of a held object into `reception`.
+fn record_hold(
+    ingest: &IngestService,
+    received: &ReceivedEnvelope,
+    object: ObjectRef,
+    reason: NotAcceptedReason,
+    explanation: String,
+    reception: &mut ProcessedLeaf,
+) -> IngestOutcome {
+    reception.statement = Some(encode_receipt(ingest, received, ReceiptOutcome::Held, Some(reason)));
+    ingest.not_accepted.increment(reason);
+
+    let case = ReceivedCase { object, reason, words: explanation, since: ingest.log.now() };
+    reception.review = Some(ReviewQueueCase::Received(case).to_bytes());
+    IngestOutcome::Held
 }
 
 /// Checks a view against the stored objects, the ingress policy, the erased values and this hub's limits.
@@ -302,41 +343,58 @@ fn decide_marking_classes(
     context: &DecisionContext,
 ) -> AdmissionDecision {
     // Judge the classes separately, as the owner's hub did: a rule may not match a merged marking.
+    let Some(classes) = collect_marking_classes(schema, units) else {
+        let explanation = format!("more than {CLASSES_MAX} different markings");
+        return AdmissionDecision::Refuse(NotAcceptedReason::Marking, explanation);
+    };
+
+    let mut admission = AdmissionDecision::Admit;
+    for class in classes {
+        let decision = decide_class(engine, &DecisionInput::admit(class, principal.clone(), context.clone()));
+        if matches!(decision, AdmissionDecision::Refuse(..)) {
+            return decision;
+        }
+
+        // Keep the first reason to hold it, but go on, because a later class may be refused.
+        if matches!(admission, AdmissionDecision::Admit) {
+            admission = decision;
+        }
+    }
+    admission
+}
+
+/// The distinct marking classes of the units. `None` if there are more than [`CLASSES_MAX`].
+fn collect_marking_classes(schema: &dyn Schema, units: &Units) -> Option<BTreeSet<MarkingClass>> {
     let victims = Victims::of_in(schema, units);
     let mut classes = BTreeSet::new();
     for unit in units.iter() {
         classes.insert(MarkingClass::of_unit_in(schema, &unit, &unit.marking, &victims));
         if classes.len() > CLASSES_MAX {
-            let explanation = format!("more than {CLASSES_MAX} different markings");
-            return AdmissionDecision::Refuse(NotAcceptedReason::Marking, explanation);
+            return None;
         }
     }
+    Some(classes)
+}
 
-    let mut admission = AdmissionDecision::Admit;
-    for class in classes {
-        let decision = engine.decide(&DecisionInput::admit(class, principal.clone(), context.clone()));
-        if decision.is_permit() {
-            continue;
-        }
-
-        let needs_review = decision.waits_for_review();
-        // Report the rule that refuses, in preference to one that asks for review.
-        let rule = decision.rules.iter().find(|rule| needs_review || !rule.review);
-        let explanation = match rule {
-            Some(rule) => format!("{}: {}", rule.id, rule.words),
-            None => String::new(),
-        };
-
-        if !needs_review {
-            return AdmissionDecision::Refuse(NotAcceptedReason::Policy, explanation);
-        }
-
-        // Keep the first reason to hold it, but go on, because a later class may be refused.
-        if matches!(admission, AdmissionDecision::Admit) {
-            admission = AdmissionDecision::Hold(NotAcceptedReason::Policy, explanation);
-        }
+/// Asks the ingress policy about one marking class.
+fn decide_class(engine: &Engine, input: &DecisionInput) -> AdmissionDecision {
+    let decision = engine.decide(input);
+    if decision.is_permit() {
+        return AdmissionDecision::Admit;
     }
-    admission
+
+    // Report the rule that refuses, in preference to one that asks for review.
+    let needs_review = decision.waits_for_review();
+    let explanation = match decision.rules.iter().find(|rule| needs_review || !rule.review) {
+        Some(rule) => format!("{}: {}", rule.id, rule.words),
+        None => String::new(),
+    };
+
+    if needs_review {
+        AdmissionDecision::Hold(NotAcceptedReason::Policy, explanation)
+    } else {
+        AdmissionDecision::Refuse(NotAcceptedReason::Policy, explanation)
+    }
 }
 
 fn check_marking_size_and_format(

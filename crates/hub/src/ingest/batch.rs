@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use cresset_crypto::envelope::OpenError;
 use cresset_protocol::ids::{LogId, UnixSeconds};
-use cresset_provenance::objects::ObjectStatus;
+use cresset_provenance::objects::{ObjectRef, ObjectStatus};
 use cresset_provenance::queues::deferred::DeferredRetry;
 use cresset_provenance::queues::{InboxEntry, InboxWaitReason};
 use cresset_provenance::reception::ForeignEnvelope;
@@ -45,36 +45,17 @@ impl<'a> IngestBatch<'a> {
         received: ReceivedEnvelope,
         opened: Result<DecryptionOutcome, ReceiveError>,
     ) -> Result<IngestOutcome, ReceiveError> {
-        let opened = match opened {
-            // Its key may have arrived since the first attempt.
-            Ok(DecryptionOutcome::AwaitsKey) if self.may_have_new_key => {
-                let keys = AudienceKeys::load(self.ingest, std::slice::from_ref(&received));
-                open::open_envelope(self.ingest, &keys, &received)
-            }
-            // Its origin was blocked while it was being decrypted.
-            Ok(DecryptionOutcome::View(_)) if blocked::must_wait(self.ingest, &received) => {
-                Ok(DecryptionOutcome::KeptFirst)
-            }
-            // The peer sent the wrong bytes, so the leaf keeps waiting for its envelope.
-            Err(error @ ReceiveError::Body) => return Err(error),
-            opened => opened,
-        };
+        // If the peer sent the wrong bytes, the leaf keeps waiting for its envelope.
+        if matches!(opened, Err(ReceiveError::Body)) {
+            return Err(ReceiveError::Body);
+        }
+        let opened = opened.and_then(|opened| self.refresh_decryption(&received, opened));
         let is_erased = matches!(opened, Ok(DecryptionOutcome::Erased));
 
+        // Act on the content, and schedule another attempt if that could not be finished.
         let mut reception = ProcessedLeaf::nothing(received.log, received.index);
         let outcome = opened.and_then(|opened| self.handle_decrypted(&received, opened, &mut reception));
-        if let Err(error) = &outcome {
-            self.handle_failure(&received, error)?;
-        }
-        if let Some(reason) = retry_reason(&outcome) {
-            reception.awaits = Some(inbox::next_retry_entry(self.ingest, &received.log, received.index, reason)?);
-        }
-
-        // If the envelope is being processed again after a repair, its receipt and review case already exist.
-        if reception.statement.is_some() && self.ingest.store.logs.opening(&received.log, received.index)?.is_some() {
-            reception.statement = None;
-            reception.review = None;
-        }
+        self.record_outcome(&received, &outcome, &mut reception)?;
 
         // Other hubs may fetch the envelope from here, unless its content is erased, classified or damaged.
         self.pending_bytes += received.body.len();
@@ -88,6 +69,46 @@ impl<'a> IngestBatch<'a> {
 
         self.queue_write(reception, &outcome)?;
         outcome
+    }
+
+    /// Brings the result of a decryption up to date with what has happened since.
+    fn refresh_decryption(
+        &self,
+        received: &ReceivedEnvelope,
+        opened: DecryptionOutcome,
+    ) -> Result<DecryptionOutcome, ReceiveError> {
+        match opened {
+            // Its key may have arrived since the first attempt.
+            DecryptionOutcome::AwaitsKey if self.may_have_new_key => {
+                let keys = AudienceKeys::load(self.ingest, std::slice::from_ref(received));
+                open::open_envelope(self.ingest, &keys, received)
+            }
+            // Its origin was blocked while it was being decrypted.
+            DecryptionOutcome::View(_) if blocked::must_wait(self.ingest, received) => Ok(DecryptionOutcome::KeptFirst),
+            opened => Ok(opened),
+        }
+    }
+
+    /// Handles a failure, schedules a retry if one is needed, and keeps a receipt from being logged twice.
+    fn record_outcome(
+        &self,
+        received: &ReceivedEnvelope,
+        outcome: &Result<IngestOutcome, ReceiveError>,
+        reception: &mut ProcessedLeaf,
+    ) -> Result<(), StoreError> {
+        if let Err(error) = outcome {
+            self.handle_failure(received, error)?;
+        }
+        if let Some(reason) = retry_reason(outcome) {
+            reception.awaits = Some(inbox::next_retry_entry(self.ingest, &received.log, received.index, reason)?);
+        }
+
+        // If the envelope is being processed again after a repair, its receipt and review case already exist.
+        if reception.statement.is_some() && self.ingest.store.logs.opening(&received.log, received.index)?.is_some() {
+            reception.statement = None;
+            reception.review = None;
+        }
+        Ok(())
     }
 
     /// Counts an envelope that can never be opened, and deletes a stored one that is damaged.
@@ -235,20 +256,7 @@ impl<'a> IngestBatch<'a> {
         }
 
         // The write consumes `pending`, so note first what has to follow it.
-        let mut object_count = 0;
-        let mut held_versions = Vec::new();
-        let mut logs_with_new_key = BTreeSet::new();
-        for reception in &pending {
-            if let Some(object) = &reception.object {
-                object_count += 1;
-                if object.record.standing == ObjectStatus::Held {
-                    held_versions.push(object.record.object);
-                }
-            }
-            if reception.audience_key.is_some() {
-                logs_with_new_key.insert(reception.log);
-            }
-        }
+        let PendingSummary { object_count, held_versions, logs_with_new_key } = PendingSummary::new(&pending);
 
         // Store sightings first. Otherwise a crash in between would lose them, because their objects would count as known.
         sightings::add(&self.ingest.store, &std::mem::take(&mut self.sightings))?;
@@ -267,6 +275,32 @@ impl<'a> IngestBatch<'a> {
         history::record_arrivals(&self.ingest.store, std::mem::take(&mut self.history), self.ingest.log.now())?;
         self.ingest.received.fetch_add(object_count, Ordering::Relaxed);
         Ok(())
+    }
+}
+
+/// What the steps after a write need to know about it.
+#[derive(Default)]
+struct PendingSummary {
+    object_count: u64,
+    held_versions: Vec<ObjectRef>,
+    logs_with_new_key: BTreeSet<LogId>,
+}
+
+impl PendingSummary {
+    fn new(pending: &[ProcessedLeaf]) -> Self {
+        let mut summary = Self::default();
+        for reception in pending {
+            if reception.audience_key.is_some() {
+                summary.logs_with_new_key.insert(reception.log);
+            }
+
+            let Some(object) = &reception.object else { continue };
+            summary.object_count += 1;
+            if object.record.standing == ObjectStatus::Held {
+                summary.held_versions.push(object.record.object);
+            }
+        }
+        summary
     }
 }
 

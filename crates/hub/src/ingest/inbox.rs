@@ -35,11 +35,7 @@ pub(crate) fn process_inbox(
     open_large: impl FnMut(ReceivedEnvelope),
 ) -> Result<bool, StoreError> {
     let releases = ingest.ingest_lock.release_count();
-
-    let mut due = ingest.store.queues.due_inbox(ingest.log.now(), ROUND + queue.len())?;
-    due.retain(|(log, index, _)| !queue.holds(&LeafPosition { log: *log, index: *index }));
-    let snapshot = ingest.membership.snapshot();
-    due.retain(|(log, ..)| !is_blocked(&snapshot, log));
+    let due = load_due_rows(ingest, queue)?;
 
     // Each log gets at most one round, so that a busy log cannot starve the others.
     let mut round = InboxRound::default();
@@ -50,17 +46,21 @@ pub(crate) fn process_inbox(
     }
 
     // Write the postponed rows first: a key grant among the stored envelopes wakes the rows that wait for its key.
-    if !round.postponed.is_empty() {
-        let _intake = ingest.ingest_lock.lock();
-        if ingest.ingest_lock.release_count() != releases {
-            // Another thread may have finished a leaf. Writing its row back would store its object twice.
-            round.postponed.retain(|(log, index, _)| !matches!(ingest.store.queues.inbox_entry(log, *index), Ok(None)));
-        }
-        ingest.store.queues.put_inbox(&round.postponed)?;
-    }
-
+    round.write_postponed(ingest, releases)?;
     receive_stored(ingest, &round.ready, open_large)?;
     Ok(has_more)
+}
+
+/// The rows that are due, without those of blocked logs and those that are being downloaded.
+fn load_due_rows(
+    ingest: &IngestService,
+    queue: &EnvelopeQueue,
+) -> Result<Vec<(LogId, LeafIndex, InboxEntry)>, StoreError> {
+    let mut due = ingest.store.queues.due_inbox(ingest.log.now(), ROUND + queue.len())?;
+    due.retain(|(log, index, _)| !queue.holds(&LeafPosition { log: *log, index: *index }));
+    let snapshot = ingest.membership.snapshot();
+    due.retain(|(log, ..)| !is_blocked(&snapshot, log));
+    Ok(due)
 }
 
 /// The due rows of the inbox, sorted by what happens to them next.
@@ -84,43 +84,67 @@ impl InboxRound {
         let indexes: Vec<LeafIndex> = rows.iter().map(|(_, index, _)| *index).collect();
 
         for ((_, index, row), entry) in rows.iter().zip(load_entries(ingest, log, &indexes)) {
-            let state = match entry {
-                Some(entry) => inspect_entry(ingest, log, *index, entry),
-                None => Ok(InboxItemState::Damaged),
-            };
-
-            let awaits = match state {
-                Ok(InboxItemState::DealtWith) => continue,
-                Ok(InboxItemState::Stored) => {
-                    self.ready.push((*log, *index));
-                    continue;
-                }
-                Ok(InboxItemState::AwaitsKey) => InboxWaitReason::Key,
-                Ok(InboxItemState::Missing(header)) => {
-                    let leaf = LeafPosition { log: *log, index: *index };
-                    if let Some(request) = build_fetch_request(ingest, leaf, &header) {
-                        queue.apply(request);
-                    }
-                    if !queue.holds(&leaf) {
-                        // The queue takes no more of this log, so the remaining rows stay due.
+            let leaf = LeafPosition { log: *log, index: *index };
+            match inspect_or_log_error(ingest, leaf, entry) {
+                InboxItemState::DealtWith => {}
+                InboxItemState::Stored => self.ready.push((*log, *index)),
+                InboxItemState::AwaitsKey => self.postpone_row(ingest, leaf, row, InboxWaitReason::Key),
+                InboxItemState::Damaged => self.postpone_row(ingest, leaf, row, InboxWaitReason::Opening),
+                InboxItemState::Missing(header) => {
+                    // If the queue takes no more of this log, the remaining rows stay due.
+                    if !queue_download(ingest, queue, leaf, &header) {
                         break;
                     }
-                    InboxWaitReason::Envelope
+                    self.postpone_row(ingest, leaf, row, InboxWaitReason::Envelope);
                 }
-                Ok(InboxItemState::Damaged) => InboxWaitReason::Opening,
-                // An unreadable row must not block the others.
-                Err(error) => {
-                    tracing::error!(%log, %index, %error, "cannot process an inbox entry");
-                    InboxWaitReason::Opening
-                }
-            };
-
-            // Reset the back-off when a peer connects, because an origin that has just started cannot serve envelopes at once.
-            let is_woken = row.awaits == InboxWaitReason::Envelope && row.next_try == UnixSeconds(0);
-            let attempts = if is_woken { 0 } else { row.attempts };
-            self.postponed.push((*log, *index, entry_with_backoff(ingest, attempts, awaits)));
+            }
         }
     }
+
+    /// Schedules the next attempt for a row.
+    fn postpone_row(&mut self, ingest: &IngestService, leaf: LeafPosition, row: &InboxEntry, awaits: InboxWaitReason) {
+        // Reset the back-off when a peer connects, because an origin that has just started cannot serve envelopes at once.
+        let is_woken = row.awaits == InboxWaitReason::Envelope && row.next_try == UnixSeconds(0);
+        let attempts = if is_woken { 0 } else { row.attempts };
+        self.postponed.push((leaf.log, leaf.index, entry_with_backoff(ingest, attempts, awaits)));
+    }
+
+    /// Stores the postponed rows. `releases` is the ingest lock's count from before they were read.
+    fn write_postponed(&mut self, ingest: &IngestService, releases: u64) -> Result<(), StoreError> {
+        if self.postponed.is_empty() {
+            return Ok(());
+        }
+
+        let _intake = ingest.ingest_lock.lock();
+        if ingest.ingest_lock.release_count() != releases {
+            // Another thread may have finished a leaf. Writing its row back would store its object twice.
+            self.postponed.retain(|(log, index, _)| !matches!(ingest.store.queues.inbox_entry(log, *index), Ok(None)));
+        }
+        ingest.store.queues.put_inbox(&self.postponed)
+    }
+}
+
+/// Like [`inspect_entry`], but an unreadable row counts as damaged, so that it does not block the others.
+fn inspect_or_log_error(ingest: &IngestService, leaf: LeafPosition, entry: Option<Entry>) -> InboxItemState {
+    let LeafPosition { log, index } = leaf;
+    let Some(entry) = entry else { return InboxItemState::Damaged };
+    inspect_entry(ingest, &log, index, entry).unwrap_or_else(|error| {
+        tracing::error!(%log, %index, %error, "cannot process an inbox entry");
+        InboxItemState::Damaged
+    })
+}
+
+/// Asks for a missing envelope, and returns whether the queue has taken it.
+fn queue_download(
+    ingest: &IngestService,
+    queue: &mut EnvelopeQueue,
+    leaf: LeafPosition,
+    header: &EnvelopeHeader,
+) -> bool {
+    if let Some(request) = build_fetch_request(ingest, leaf, header) {
+        queue.apply(request);
+    }
+    queue.holds(&leaf)
 }
 
 /// The queue input that requests this envelope, or `None` if the roster does not list its log.
@@ -234,7 +258,17 @@ fn inspect_entry(
         return Ok(InboxItemState::DealtWith);
     };
 
-    let digest = HeaderDigest(entry.leaf.binding.0);
+    inspect_envelope(ingest, log, index, header, HeaderDigest(entry.leaf.binding.0))
+}
+
+/// Finds out whether an envelope, the encrypted payload of a log entry, must be fetched or can be opened.
+fn inspect_envelope(
+    ingest: &IngestService,
+    log: &LogId,
+    index: LeafIndex,
+    header: EnvelopeHeader,
+    digest: HeaderDigest,
+) -> Result<InboxItemState, StoreError> {
     match ingest.store.envelopes.status(&digest)?.map(|status| status.holding) {
         // A withdrawn or erased envelope is never fetched again.
         Some(EnvelopeRetention::Erased) => return discard_row(ingest, log, index),
@@ -247,17 +281,26 @@ fn inspect_entry(
     }
 
     // Not worth reading the envelope before its key is here.
-    if let Addressing::Audience { audience } = header.terms().addressing {
-        ingest.store.reopen_grant(&ingest.log.consortium, log, &audience, index)?;
-        let has_key = ingest.store.keys.audience_key(log, &audience)?.is_some();
-        if !has_key && !is_excluded(ingest, log, &audience)? {
-            return Ok(InboxItemState::AwaitsKey);
-        }
+    if is_key_pending(ingest, log, index, &header)? {
+        return Ok(InboxItemState::AwaitsKey);
     }
 
     // After disk damage the status may remain without the envelope.
     let is_stored = ingest.store.envelopes.holds_envelope(&digest)?;
     Ok(if is_stored { InboxItemState::Stored } else { InboxItemState::Missing(Box::new(header)) })
+}
+
+/// Whether an envelope needs an audience key that this hub lacks, and may still get.
+fn is_key_pending(
+    ingest: &IngestService,
+    log: &LogId,
+    index: LeafIndex,
+    header: &EnvelopeHeader,
+) -> Result<bool, StoreError> {
+    let Addressing::Audience { audience } = header.terms().addressing else { return Ok(false) };
+    ingest.store.reopen_grant(&ingest.log.consortium, log, &audience, index)?;
+    let has_key = ingest.store.keys.audience_key(log, &audience)?.is_some();
+    Ok(!has_key && !is_excluded(ingest, log, &audience)?)
 }
 
 fn discard_row(ingest: &IngestService, log: &LogId, index: LeafIndex) -> Result<InboxItemState, StoreError> {

@@ -35,11 +35,7 @@ pub(super) fn verify_payload(
     let OpenedEnvelope { opening, mut payload } = opened;
     let share = match PublishShare::from_bytes(&opening.share) {
         Ok(share) => share,
-        Err(PublishShareError::Codec(error)) if error.is_unknown_content() => {
-            return Ok(unreadable_outcome("record", opening));
-        }
-        Err(PublishShareError::Kind(_)) => return Ok(unreadable_outcome("record", opening)),
-        Err(error) => return Ok(invalid_outcome(&error, opening)),
+        Err(error) => return Ok(share_error_outcome(error, opening)),
     };
 
     // The first bytes tell a patch or a compressed view from a plain one.
@@ -53,18 +49,41 @@ pub(super) fn verify_payload(
         let waiting = WaitingPatch { object: object_ref(received, &share), marking: share.marking, failure: None };
         return parse_patch(waiting, OpenedEnvelope { opening, payload });
     } else if is_compressed {
-        if payload.len() > *compressed::VIEW_BYTES.end() {
-            return Ok(DecryptionOutcome::Invalid("a compressed view that is too large".to_owned(), opening));
-        }
-        match compressed::decompress(payload.into_vec()?.as_slice()) {
-            Ok(whole) => ViewSource { len: whole.len() as u64, reader: Box::new(io::Cursor::new(whole)), key: None },
-            Err(error) => return Ok(view_error_outcome(error, opening)),
-        }
+        return verify_compressed(ingest, received, &share, OpenedEnvelope { opening, payload }, tee);
     } else {
         ViewSource { len: payload.len(), reader: Box::new(payload), key }
     };
 
     verify_and_spool(ingest, received, &share, opening, source, tee)
+}
+
+/// A publication record from a later software version is unreadable for now. Any other fault makes it invalid.
+fn share_error_outcome(error: PublishShareError, opening: Opening) -> DecryptionOutcome {
+    match error {
+        PublishShareError::Codec(error) if error.is_unknown_content() => unreadable_outcome("record", opening),
+        PublishShareError::Kind(_) => unreadable_outcome("record", opening),
+        error => invalid_outcome(&error, opening),
+    }
+}
+
+/// Decompresses a view in memory, and then verifies it.
+fn verify_compressed(
+    ingest: &IngestService,
+    received: &ReceivedEnvelope,
+    share: &PublishShare,
+    opened: OpenedEnvelope<impl Read>,
+    tee: &mut dyn Write,
+) -> Result<DecryptionOutcome, ReceiveError> {
+    let OpenedEnvelope { opening, payload } = opened;
+    if payload.len() > *compressed::VIEW_BYTES.end() {
+        return Ok(DecryptionOutcome::Invalid("a compressed view that is too large".to_owned(), opening));
+    }
+
+    let source = match compressed::decompress(payload.into_vec()?.as_slice()) {
+        Ok(whole) => ViewSource { len: whole.len() as u64, reader: Box::new(io::Cursor::new(whole)), key: None },
+        Err(error) => return Ok(view_error_outcome(error, opening)),
+    };
+    verify_and_spool(ingest, received, share, opening, source, tee)
 }
 
 /// The bytes of a whole, uncompressed view.

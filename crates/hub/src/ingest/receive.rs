@@ -143,16 +143,26 @@ impl<'a> DecryptedSlice<'a> {
 
             let outcome = match decrypted {
                 None => open::open_envelope(ingest, &keys, &received),
-                Some(Err(ReceiveError::Body)) => Err(ReceiveError::Body),
-                Some(outcome) if is_stale => match open::find_earlier_outcome(ingest, &received) {
-                    Ok(Some(earlier_outcome)) => Ok(earlier_outcome),
-                    Ok(None) => outcome,
-                    Err(error) => Err(error),
-                },
+                Some(outcome) if is_stale => prefer_earlier_outcome(ingest, &received, outcome),
                 Some(outcome) => outcome,
             };
             results.push(batch.add_envelope(received, outcome));
         }
         results
+    }
+}
+
+/// Replaces the result of a decryption if the envelope has been handled or withdrawn since. Wrong bytes stay an error.
+fn prefer_earlier_outcome(
+    ingest: &IngestService,
+    received: &ReceivedEnvelope,
+    outcome: Result<DecryptionOutcome, ReceiveError>,
+) -> Result<DecryptionOutcome, ReceiveError> {
+    if matches!(outcome, Err(ReceiveError::Body)) {
+        return outcome;
+    }
+    match open::find_earlier_outcome(ingest, received)? {
+        Some(earlier_outcome) => Ok(earlier_outcome),
+        None => outcome,
     }
 }

@@ -22,20 +22,7 @@ impl IngestBatch<'_> {
 
         // If hiding fails, nothing of the outcome may be stored, so that the envelope is handled again.
         let mut decided = std::mem::replace(reception, ProcessedLeaf::nothing(received.log, received.index));
-
-        if matches!(received.arrival, ArrivalRoute::Delivered) && outcome.is_ok() {
-            let object = self.prepare_successor(received, &share)?;
-            DeliveredSuccessor { object, marking: share.marking.clone() }.record(&self.ingest.store)?;
-        }
-
-        // A version replaces the earlier ones even if it is not admitted.
-        if matches!(outcome, Ok(IngestOutcome::Held)) {
-            // Derived objects are examined once the batch has stored it.
-            let successor = self.prepare_successor(received, &share)?;
-            self.ingest.withdrawals.record_successor(&successor, &share.marking)?;
-        } else if matches!(outcome, Ok(IngestOutcome::Refused) | Err(ReceiveError::ReviewFull)) {
-            self.hide_predecessors(received, &share)?;
-        }
+        self.supersede_earlier_versions(received, &share, &outcome)?;
 
         // Versions can arrive out of order. One that is superseded already needs no review.
         if let Some(object) = &mut decided.object
@@ -46,6 +33,30 @@ impl IngestBatch<'_> {
 
         *reception = decided;
         outcome
+    }
+
+    /// Records that a version replaces the earlier ones, which it does even if it is not admitted.
+    fn supersede_earlier_versions(
+        &mut self,
+        received: &ReceivedEnvelope,
+        share: &PublishShare,
+        outcome: &Result<IngestOutcome, ReceiveError>,
+    ) -> Result<(), ReceiveError> {
+        if matches!(received.arrival, ArrivalRoute::Delivered) && outcome.is_ok() {
+            let object = self.prepare_successor(received, share)?;
+            DeliveredSuccessor { object, marking: share.marking.clone() }.record(&self.ingest.store)?;
+        }
+
+        match outcome {
+            Ok(IngestOutcome::Held) => {
+                // Derived objects are examined once the batch has stored it.
+                let successor = self.prepare_successor(received, share)?;
+                self.ingest.withdrawals.record_successor(&successor, &share.marking)?;
+            }
+            Ok(IngestOutcome::Refused) | Err(ReceiveError::ReviewFull) => self.hide_predecessors(received, share)?,
+            _ => {}
+        }
+        Ok(())
     }
 
     /// Hides the predecessors of a view that cannot be read, if its opening says which version it is.

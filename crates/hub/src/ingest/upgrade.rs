@@ -1,5 +1,6 @@
 //! Objects that this version cannot read wait for an upgrade: every start tries them again.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use cresset_protocol::codec;
@@ -65,22 +66,24 @@ async fn requeue_unread_objects(ingest: &IngestService) -> Result<(), StoreError
         let size = ingest.store.logs.log_size(&log)?.0;
 
         for first in (0..size).step_by(PAGE) {
-            block_in_place(|| -> Result<(), StoreError> {
-                let end = size.min(first + PAGE as u64);
-                let entries = ingest.store.logs.entries(&log, first..end)?;
-                for (index, entry) in (first..).map(LeafIndex).zip(&entries) {
-                    // This hub's logs have its receipts, and the other logs have the envelopes.
-                    if is_own {
-                        revisit_logged_receipts(ingest, &log, index)?;
-                    } else {
-                        queue_if_unopened(ingest, &log, index, entry)?;
-                    }
-                }
-                Ok(())
-            })?;
+            let page = first..size.min(first + PAGE as u64);
+            block_in_place(|| revisit_page(ingest, &log, page, is_own))?;
 
             // Lets a stopping node cancel the search.
             yield_now().await;
+        }
+    }
+    Ok(())
+}
+
+/// Searches one page of a log. This hub's logs have its receipts, and the other logs have the envelopes.
+fn revisit_page(ingest: &IngestService, log: &LogId, page: Range<u64>, is_own: bool) -> Result<(), StoreError> {
+    let entries = ingest.store.logs.entries(log, page.clone())?;
+    for (index, entry) in page.map(LeafIndex).zip(&entries) {
+        if is_own {
+            revisit_logged_receipts(ingest, log, index)?;
+        } else {
+            queue_if_unopened(ingest, log, index, entry)?;
         }
     }
     Ok(())

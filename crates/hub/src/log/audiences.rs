@@ -103,16 +103,19 @@ impl AudienceKeyManager {
         let mut state = self.state.lock();
         let audience = (snapshot.roster.digest(), members.clone());
 
+        // Reuse the key of this audience while it is in force.
         if let Some(open) = state.open.get_mut(&audience).filter(|open| open.is_in_force(maker.time)) {
             open.envelopes += 1;
             return Ok(GrantedAudienceKey { key: open.key.clone(), grant: None });
         }
 
+        // Otherwise generate one, within the hourly limit.
         state.count_grant_against_limit(maker.time)?;
         let serial = state.take_serial(store, maker)?;
         let key = AudienceKey::generate(maker.consortium, maker.log, serial)?;
         let until = UnixSeconds(maker.time.0 + AUDIENCE_LIFE_S);
 
+        // Encrypt it for the members, and keep it in the store.
         let grant = build_grant_leaf(maker, snapshot, &key, &members, until)?;
         let info = AudienceKeyInfo { serial, granted: maker.time, destroy_after: None };
         store.keys.put_audience_key(maker.log, key.id(), key.secret_bytes(), info)?;

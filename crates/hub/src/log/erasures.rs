@@ -50,20 +50,27 @@ pub(crate) fn rewind_cursors(local: &LocalLog, size: TreeSize) -> Result<(), Sto
 
 /// Deletes again what a WITHDRAW or ERASE in the local log refers to. Other entries are ignored.
 fn apply_entry(local: &LocalLog, entry: &Entry) -> Result<(), StoreError> {
-    let extent = match entry.leaf.kind {
+    match entry.leaf.kind {
         // The owner's own copy stays until an ERASE names it.
-        LeafKind::Withdraw => None,
-        LeafKind::Erase => {
-            let Some(opening) = &entry.opening else { return Ok(()) };
-            match PublicShare::decode(&entry.leaf, &local.id, &opening.share) {
-                Ok(PublicShare::Erase(share)) if share.target_log.is_none() => Some(share.extent),
-                _ => return Ok(()),
-            }
-        }
-        _ => return Ok(()),
-    };
+        LeafKind::Withdraw => erase_target(local, entry, None),
+        LeafKind::Erase => match read_erased_extent(local, entry) {
+            Some(extent) => erase_target(local, entry, Some(extent)),
+            None => Ok(()),
+        },
+        _ => Ok(()),
+    }
+}
 
-    // Both kinds name their target by its hash, and both delete its envelope.
+/// How much an ERASE entry destroys. `None` if it is unreadable, or its target is in another log.
+fn read_erased_extent(local: &LocalLog, entry: &Entry) -> Option<ErasedExtent> {
+    match PublicShare::decode(&entry.leaf, &local.id, &entry.opening.as_ref()?.share) {
+        Ok(PublicShare::Erase(share)) if share.target_log.is_none() => Some(share.extent),
+        _ => None,
+    }
+}
+
+/// Deletes the envelope of the leaf that `entry` names by its hash, and as much else of it as `extent` says.
+fn erase_target(local: &LocalLog, entry: &Entry, extent: Option<ErasedExtent>) -> Result<(), StoreError> {
     let Some(target) = local.store.logs.index_of(&local.id, &NodeHash(entry.leaf.binding.0))? else { return Ok(()) };
     let leaf = local.store.logs.entry(&local.id, target)?.leaf;
     local.store.envelopes.erase_envelopes(&[HeaderDigest(leaf.binding.0)])?;

@@ -39,38 +39,47 @@ impl OutboxIndex {
         hub: &HubId,
     ) -> Result<Vec<(ObjectUuid, Delivery)>, StoreError> {
         let queues = &local.store.queues;
-        let mut objects = Vec::new();
-        let mut with_object = Vec::new();
+        let mut found = ObjectDeliveries::default();
 
         // Of the entries that were examined before, only those with an object are read again.
         for &known in &self.with_object {
-            for (number, delivery) in queues.deliveries_from(hub, QueueNumber(known), 1)? {
-                // An acknowledged entry is gone, and the read returns a later one.
-                if number.0 == known
-                    && let Some(object) = object_of(local, &delivery)?
-                {
-                    with_object.push(known);
-                    objects.push((object, delivery));
-                }
-            }
+            // An acknowledged entry is gone, and the read returns a later one.
+            let mut entries = queues.deliveries_from(hub, QueueNumber(known), 1)?;
+            entries.retain(|(number, _)| number.0 == known);
+            found.add_entries(local, entries)?;
         }
 
+        // Then read the new entries, page by page.
         let mut next = self.next;
         loop {
             let page = queues.deliveries_from(hub, QueueNumber(next), ENTRIES_PER_PAGE)?;
             let Some((last, _)) = page.last() else { break };
             next = last.0 + 1;
-
-            for (number, delivery) in page {
-                if let Some(object) = object_of(local, &delivery)? {
-                    with_object.push(number.0);
-                    objects.push((object, delivery));
-                }
-            }
+            found.add_entries(local, page)?;
         }
 
-        *self = Self { next, with_object };
-        Ok(objects)
+        *self = Self { next, with_object: found.numbers };
+        Ok(found.objects)
+    }
+}
+
+/// The outbox entries that deliver an object, and their numbers in the queue.
+#[derive(Default)]
+struct ObjectDeliveries {
+    numbers: Vec<u64>,
+    objects: Vec<(ObjectUuid, Delivery)>,
+}
+
+impl ObjectDeliveries {
+    /// Adds those of the entries that deliver an object.
+    fn add_entries(&mut self, local: &LocalLog, entries: Vec<(QueueNumber, Delivery)>) -> Result<(), StoreError> {
+        for (number, delivery) in entries {
+            if let Some(object) = object_of(local, &delivery)? {
+                self.numbers.push(number.0);
+                self.objects.push((object, delivery));
+            }
+        }
+        Ok(())
     }
 }
 

@@ -18,9 +18,8 @@ impl LocalLog {
     pub fn log_once(&self, topic: &str, shares: impl IntoIterator<Item = Vec<u8>>) -> Result<(), ServiceError> {
         // An urgent flag would tell every member that this hub reacted to something.
         let maker = self.leaf_maker(false);
-        let (sender, responses) = channel();
 
-        let mut appends = Vec::new();
+        let mut leaves = Vec::new();
         for share in shares {
             let key = PublishKey(domain::LOG.digest(&[topic.as_bytes(), &share]));
             if self.store.publish_state(&key)?.is_some() {
@@ -28,16 +27,29 @@ impl LocalLog {
             }
 
             let leaf = build_private_leaf(&maker, share).map_err(ServiceError::internal)?;
-            let leaves = vec![NewLeaf { publish_key: Some(key), ..leaf }];
-            let sender = sender.clone();
-            appends.push(AppendRequest { leaves, reply: Box::new(move |response| drop(sender.send(response))) });
+            leaves.push(NewLeaf { publish_key: Some(key), ..leaf });
         }
 
-        let count = appends.len();
-        if count > 0 {
-            self.leaving.check_not_leaving()?;
-            self.writer.append_all(appends, Lane::Urgent);
+        if leaves.is_empty() {
+            return Ok(());
         }
+        self.leaving.check_not_leaving()?;
+        self.append_separately(leaves)
+    }
+
+    /// Appends each leaf in a request of its own, and waits. Fails unless the writer accepts all of them.
+    fn append_separately(&self, leaves: Vec<NewLeaf>) -> Result<(), ServiceError> {
+        let count = leaves.len();
+        let (sender, responses) = channel();
+        let mut appends = Vec::new();
+        for leaf in leaves {
+            let sender = sender.clone();
+            appends.push(AppendRequest {
+                leaves: vec![leaf],
+                reply: Box::new(move |response| drop(sender.send(response))),
+            });
+        }
+        self.writer.append_all(appends, Lane::Urgent);
 
         // Without this sender, the wait also ends if the writer drops a request unanswered.
         drop(sender);

@@ -8,7 +8,7 @@ use cresset_protocol::ids::{Binding, LeafIndex, LogId, TreeSize};
 use cresset_protocol::log::record::Opening;
 use cresset_provenance::log_writer::Lane;
 use cresset_provenance::logs::StoredHead;
-use cresset_provenance::{AppendResponse, StoreError};
+use cresset_provenance::{AppendResponse, NewLeaf, StoreError};
 
 use super::LocalLog;
 use super::records::build_blinded_record;
@@ -72,17 +72,8 @@ impl<'a> CoveringCheckpoints<'a> {
             leaves.push(maker.build_private_leaf(record, Binding(random_bytes().map_err(ServiceError::internal)?)));
         }
 
-        let unsigned_error = || {
-            ServiceError::retryable_error("this hub is not signing its log at the moment")
-                .hint("`cresset status` says why")
-        };
-        let first = match local.writer.append_and_wait(leaves, Lane::Urgent) {
-            AppendResponse::Signed { first, .. } => first,
-            AppendResponse::Busy => return Err(ServiceError::busy()),
-            AppendResponse::Refused(error) => return Err((&*error).into()),
-            _ => return Err(unsigned_error()),
-        };
-
+        // Once a signed checkpoint covers the leaves, each can be proven.
+        let first = append_until_signed(local, leaves)?;
         let mut logged = Vec::new();
         for (index, opening) in (first.0..).map(LeafIndex).zip(openings) {
             logged.push(self.prove_leaf(local.id, index, opening)?.ok_or_else(unsigned_error)?);
@@ -105,4 +96,18 @@ impl<'a> CoveringCheckpoints<'a> {
         }
         Ok(None)
     }
+}
+
+/// Appends leaves, waits for their signature, and returns the index of the first.
+fn append_until_signed(local: &LocalLog, leaves: Vec<NewLeaf>) -> Result<LeafIndex, ServiceError> {
+    match local.writer.append_and_wait(leaves, Lane::Urgent) {
+        AppendResponse::Signed { first, .. } => Ok(first),
+        AppendResponse::Busy => Err(ServiceError::busy()),
+        AppendResponse::Refused(error) => Err((&*error).into()),
+        _ => Err(unsigned_error()),
+    }
+}
+
+fn unsigned_error() -> ServiceError {
+    ServiceError::retryable_error("this hub is not signing its log at the moment").hint("`cresset status` says why")
 }

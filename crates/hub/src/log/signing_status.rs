@@ -54,10 +54,7 @@ pub fn current_signing_status(local: &LocalLog) -> SigningStatus {
             "closed: another node signed this log with the same keys (size {size}); stop one of them, then restart this one"
         ),
         LogStatus::Unaccounted { size } => {
-            let waiting = match local.state.gate_approvals.pending_approval(local.now()) {
-                Some(approval) => format!(" (user {} has confirmed: {})", approval.uid, approval.reason),
-                None => String::new(),
-            };
+            let waiting = describe_first_confirmation(local);
             format!(
                 "closed: a head of size {size} may have been signed, and no hub that answers holds it; connect the others, or \
                  let two users say with `cresset gate open` that it was never released{waiting}"
@@ -65,22 +62,40 @@ pub fn current_signing_status(local: &LocalLog) -> SigningStatus {
         }
 
         // No recovery is in progress, so the writer's own state decides.
-        LogStatus::Writer if writer.halted && matches!(local.store.logs.frozen_at(&local.id), Ok(Some(_))) => {
-            "halted: this log signed two histories; officers have to list its next generation (see the recovery guide)"
-                .to_owned()
-        }
-        LogStatus::Writer if writer.halted => "halted: another process has changed the anti-rollback fence".to_owned(),
+        LogStatus::Writer if writer.halted => describe_halt(local).to_owned(),
         LogStatus::Writer if writer.gate_open => return SigningStatus::Open,
-        LogStatus::Writer => match local.state.gate_approvals.pending_approval(local.now()) {
-            Some(approval) => format!(
-                "closed: user {} wants to open it ({}); a second user must say so with `cresset gate open`",
-                approval.uid, approval.reason
-            ),
-            None => "closed: asking peers for the newest head of this log".to_owned(),
-        },
+        LogStatus::Writer => describe_closed_gate(local),
     };
 
     SigningStatus::Stopped(reason)
+}
+
+/// Names the user who has already confirmed opening the gate. Empty if there is none.
+fn describe_first_confirmation(local: &LocalLog) -> String {
+    match local.state.gate_approvals.pending_approval(local.now()) {
+        Some(approval) => format!(" (user {} has confirmed: {})", approval.uid, approval.reason),
+        None => String::new(),
+    }
+}
+
+/// Says why the log writer has halted.
+fn describe_halt(local: &LocalLog) -> &'static str {
+    if matches!(local.store.logs.frozen_at(&local.id), Ok(Some(_))) {
+        "halted: this log signed two histories; officers have to list its next generation (see the recovery guide)"
+    } else {
+        "halted: another process has changed the anti-rollback fence"
+    }
+}
+
+/// Says what the closed write gate is waiting for.
+fn describe_closed_gate(local: &LocalLog) -> String {
+    match local.state.gate_approvals.pending_approval(local.now()) {
+        Some(approval) => format!(
+            "closed: user {} wants to open it ({}); a second user must say so with `cresset gate open`",
+            approval.uid, approval.reason
+        ),
+        None => "closed: asking peers for the newest head of this log".to_owned(),
+    }
 }
 
 /// A hub's domain, or its id if the roster does not list it.

@@ -20,37 +20,51 @@ pub(crate) struct HistoryRequest {
 
 /// The grants in force. Those for founding members and new groups are left out, because nothing precedes them.
 pub(super) fn collect_requests(chain: &RosterChain, groups: &BTreeMap<GroupId, GroupDocument>) -> Vec<HistoryRequest> {
+    let mut requests = collect_member_requests(chain);
+    requests.extend(collect_group_requests(chain, groups).into_values());
+    requests
+}
+
+/// The grants for new members. Hubs that joined in the same version, with history from the same date, share one.
+fn collect_member_requests(chain: &RosterChain) -> Vec<HistoryRequest> {
     let current = chain.effective();
     let rosters = chain.in_force();
 
     let mut admitted = BTreeMap::<_, BTreeSet<HubId>>::new();
-    let mut group_requests = BTreeMap::new();
+    for (previous, roster) in rosters.iter().zip(rosters.iter().skip(1)) {
+        if previous.hubs().is_empty() {
+            continue;
+        }
+        for grant in &current.extensions().history {
+            if previous.hub(&grant.hub).is_none() && roster.hub(&grant.hub).is_some() {
+                admitted.entry((roster.version(), grant.from)).or_default().insert(grant.hub);
+            }
+        }
+    }
+
+    admitted.into_iter().map(|((version, since), hubs)| HistoryRequest { group: None, version, since, hubs }).collect()
+}
+
+/// The latest grant for each sharing group.
+fn collect_group_requests(
+    chain: &RosterChain,
+    groups: &BTreeMap<GroupId, GroupDocument>,
+) -> BTreeMap<GroupId, HistoryRequest> {
+    let current = chain.effective();
+    let rosters = chain.in_force();
+
+    let mut requests = BTreeMap::new();
     for (previous, roster) in rosters.iter().zip(rosters.iter().skip(1)) {
         if previous.hubs().is_empty() {
             continue;
         }
         let version = roster.version();
-
-        // Hubs that joined in the same version, with history from the same date, share one request.
-        for grant in &current.extensions().history {
-            if previous.hub(&grant.hub).is_none() && roster.hub(&grant.hub).is_some() {
-                admitted.entry((version, grant.from)).or_default().insert(grant.hub);
-            }
-        }
-
-        // A later grant for a group replaces the earlier one.
         let named = roster.extensions().history_groups.iter().filter(|id| previous.group(id).is_some());
         for group in named.filter_map(|id| groups.get(id)) {
             let hubs = current.hubs().iter().filter(|hub| group.has_member(hub)).map(|hub| hub.id).collect();
             let request = HistoryRequest { group: Some(group.id), version, since: group.history_from, hubs };
-            group_requests.insert(group.id, request);
+            requests.insert(group.id, request);
         }
     }
-
-    let mut all_requests = Vec::new();
-    for ((version, since), hubs) in admitted {
-        all_requests.push(HistoryRequest { group: None, version, since, hubs });
-    }
-    all_requests.extend(group_requests.into_values());
-    all_requests
+    requests
 }

@@ -262,20 +262,7 @@ impl Membership {
         let mut next = state.clone();
         next.suspensions.retain(|known| !can_forget(known, now));
 
-        let known: Vec<&SignedSuspension> = state.suspensions.iter().map(VerifiedSuspension::signed).collect();
-        let mut accepted = Vec::new();
-        let mut first_refusal = None;
-        for statement in statements.iter().filter(|statement| !known.contains(statement)) {
-            match add_suspension(&mut next, statement, now) {
-                Ok(Some(suspension)) => {
-                    log_suspension(&suspension, now);
-                    accepted.push(suspension.signed().clone());
-                }
-                Ok(None) => {}
-                Err(error) => first_refusal = first_refusal.or(Some(error)),
-            }
-        }
-
+        let (accepted, first_refusal) = add_new_suspensions(&mut next, &state.suspensions, statements, now);
         if !accepted.is_empty() {
             let current: Vec<_> = next.suspensions.iter().map(|suspension| suspension.signed().clone()).collect();
             let views = self.build_snapshots(&next, now)?;
@@ -348,6 +335,29 @@ impl Membership {
         self.snapshot.send_replace(Arc::new(snapshot));
         self.transport.send_replace(Arc::new(transport));
     }
+}
+
+/// Adds the valid statements that are not `known` to `state`. Returns them, and the first refusal.
+fn add_new_suspensions(
+    state: &mut StoredMembership,
+    known: &Suspensions,
+    statements: &[SignedSuspension],
+    now: UnixSeconds,
+) -> (Vec<SignedSuspension>, Option<SuspensionError>) {
+    let known: Vec<&SignedSuspension> = known.iter().map(VerifiedSuspension::signed).collect();
+    let mut accepted = Vec::new();
+    let mut first_refusal = None;
+    for statement in statements.iter().filter(|statement| !known.contains(statement)) {
+        match add_suspension(state, statement, now) {
+            Ok(Some(suspension)) => {
+                log_suspension(&suspension, now);
+                accepted.push(suspension.signed().clone());
+            }
+            Ok(None) => {}
+            Err(error) => first_refusal = first_refusal.or(Some(error)),
+        }
+    }
+    (accepted, first_refusal)
 }
 
 /// The stored suspensions that still verify; officers may have changed since.

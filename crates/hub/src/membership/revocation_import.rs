@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use cresset_network::transport::{ListError, RevocationList, Revocations};
+use cresset_network::transport::{ListError, RevocationList, Revocations, Serial};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{RosterVersion, UnixSeconds};
+use cresset_protocol::membership::VerifiedRoster;
 use x509_cert::crl::CertificateList;
 use x509_cert::der::{DecodePem, Encode as _};
 
@@ -36,18 +37,34 @@ pub fn import_list(
         Err(_) => bytes.to_vec(),
     };
     let list = verify_list(&membership.data_dir, &der, now)?;
+    check_not_older(membership, &list, now)?;
 
-    // Replaying an old list must not undo a revocation.
-    if let Some(stored) = load_stored(&membership.data_dir)?
-        && let Ok(stored_list) = verify_list(&membership.data_dir, &stored.list, now)
-        && stored_list.follows(&list)
-    {
-        return Err(RevocationError::Older);
-    }
-
-    // Find the last roster version under which each entry applies. A roster issued after a revocation overrules it.
+    // Merge it with the earlier lists, and store the result before it applies.
     let roster = membership.snapshot().roster.clone();
-    let previous = membership.revocations();
+    let entries = merge_entries(&list, &membership.revocations(), &roster);
+    store_list(membership, der, &entries)?;
+
+    let revocations = Revocations::new(entries);
+    let counting = list.entries.iter().filter(|(serial, _)| revocations.refuses(serial, roster.version())).count();
+    membership.set_revocations(revocations);
+    Ok(ImportedRevocationList { list, entries_in_force: counting, roster: roster.version() })
+}
+
+/// Fails if the stored list is newer, because replaying an old list must not undo a revocation.
+fn check_not_older(membership: &Membership, list: &RevocationList, now: UnixSeconds) -> Result<(), RevocationError> {
+    let Some(stored) = load_stored(&membership.data_dir)? else { return Ok(()) };
+    match verify_list(&membership.data_dir, &stored.list, now) {
+        Ok(stored_list) if stored_list.follows(list) => Err(RevocationError::Older),
+        _ => Ok(()),
+    }
+}
+
+/// Finds the last roster version under which each entry applies. A roster issued after a revocation overrules it.
+fn merge_entries(
+    list: &RevocationList,
+    previous: &Revocations,
+    roster: &VerifiedRoster,
+) -> BTreeMap<Serial, RosterVersion> {
     let mut entries = BTreeMap::new();
     for (serial, revoked_at) in &list.entries {
         let last_version = match previous.counts_until(serial) {
@@ -62,7 +79,15 @@ pub fn import_list(
     for serial in previous.serials() {
         entries.entry(serial.clone()).or_insert(RosterVersion(0));
     }
+    entries
+}
 
+/// Writes a list and the merged entries to disk, unless they exceed the size limit.
+fn store_list(
+    membership: &Membership,
+    der: Vec<u8>,
+    entries: &BTreeMap<Serial, RosterVersion>,
+) -> Result<(), RevocationError> {
     let rows =
         entries.iter().map(|(serial, last)| StoredRevocationEntry { serial: serial.as_bytes().to_vec(), last: *last });
     let encoded = codec::encode(&StoredRevocations { list: der, entries: rows.collect() });
@@ -70,9 +95,5 @@ pub fn import_list(
         return Err(RevocationError::TooMany);
     }
     membership.data_dir.set_revocations(&encoded)?;
-
-    let revocations = Revocations::new(entries);
-    let counting = list.entries.iter().filter(|(serial, _)| revocations.refuses(serial, roster.version())).count();
-    membership.set_revocations(revocations);
-    Ok(ImportedRevocationList { list, entries_in_force: counting, roster: roster.version() })
+    Ok(())
 }

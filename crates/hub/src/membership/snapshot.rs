@@ -128,23 +128,7 @@ pub(super) fn build_snapshot(
     now: UnixSeconds,
 ) -> MembershipSnapshot {
     let roster = state.chain.effective();
-
-    let mut groups = BTreeMap::new();
-    for entry in &roster.body().groups {
-        // Reuse a document that has not changed, since the key that decrypts it may have been destroyed.
-        let document = match known_groups.get(&entry.id) {
-            Some(known) if known.commitment() == entry.commitment => Ok(Some(known.clone())),
-            _ => decrypt_group_document(me, keys, &roster, entry),
-        };
-
-        match document {
-            Ok(Some(document)) => {
-                groups.insert(document.id, document);
-            }
-            Ok(None) => {}
-            Err(error) => tracing::warn!(group = %entry.id, %error, "a group document cannot be read"),
-        }
-    }
+    let groups = read_group_documents(me, keys, known_groups, &roster);
 
     let directory = LogDirectory::from_roster(roster.consortium(), roster.body());
     let suspensions = state.suspensions.iter().filter(|suspension| suspension.is_news(now));
@@ -160,6 +144,32 @@ pub(super) fn build_snapshot(
         importers: collect_importers(&state.chain),
         roster,
     }
+}
+
+/// The documents of the roster's sharing groups that this hub can read. A faulty one is logged and left out.
+fn read_group_documents(
+    me: &HubId,
+    keys: &EncryptionKeys,
+    known_groups: &BTreeMap<GroupId, GroupDocument>,
+    roster: &VerifiedRoster,
+) -> BTreeMap<GroupId, GroupDocument> {
+    let mut groups = BTreeMap::new();
+    for entry in &roster.body().groups {
+        // Reuse a document that has not changed, since the key that decrypts it may have been destroyed.
+        let document = match known_groups.get(&entry.id) {
+            Some(known) if known.commitment() == entry.commitment => Ok(Some(known.clone())),
+            _ => decrypt_group_document(me, keys, roster, entry),
+        };
+
+        match document {
+            Ok(Some(document)) => {
+                groups.insert(document.id, document);
+            }
+            Ok(None) => {}
+            Err(error) => tracing::warn!(group = %entry.id, %error, "a group document cannot be read"),
+        }
+    }
+    groups
 }
 
 fn collect_importers(chain: &RosterChain) -> BTreeSet<HubId> {

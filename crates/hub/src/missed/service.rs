@@ -1,5 +1,6 @@
 //! Fills the queue from the change feed, and works it off for each hub that can be reached.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -56,14 +57,7 @@ impl MissedUpdateService {
         let snapshot = publisher.membership().snapshot();
         let mut report = Vec::new();
         for hub in snapshot.roster.hubs().iter().filter(|hub| hub.status.in_standing()) {
-            let mut objects = queue::load_page(publisher.store(), &hub.id, COUNTED_MAX)?;
-            for update in &unseen {
-                if update.hubs.contains(&hub.id) {
-                    objects.insert(update.uuid);
-                } else {
-                    objects.remove(&update.uuid);
-                }
-            }
+            let objects = self.list_owed_objects(&hub.id, &unseen)?;
             if objects.is_empty() {
                 continue;
             }
@@ -77,6 +71,19 @@ impl MissedUpdateService {
             });
         }
         Ok(report)
+    }
+
+    /// The objects in a hub's queue, corrected by the updates that the queue has not seen.
+    fn list_owed_objects(&self, hub: &HubId, unseen: &[OwedUpdate]) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
+        let mut objects = queue::load_page(self.publisher.store(), hub, COUNTED_MAX)?;
+        for update in unseen {
+            if update.hubs.contains(hub) {
+                objects.insert(update.uuid);
+            } else {
+                objects.remove(&update.uuid);
+            }
+        }
+        Ok(objects)
     }
 
     /// Updates the states in a report that was made before a block or the emergency stop was lifted.

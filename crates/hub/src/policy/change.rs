@@ -32,7 +32,7 @@ const HISTORY_PERIOD: Duration = Duration::from_secs(60);
 pub async fn run(policy: Arc<PolicyService>, network: NetworkHandle) {
     let mut rosters = policy.membership.subscribe();
     let mut gate_was_open = false;
-    let mut last_fetch = None::<Instant>;
+    let mut fetcher = BundleFetcher { network, last_fetch: None };
     let mut last_history_update = Instant::now();
 
     loop {
@@ -41,31 +41,46 @@ pub async fn run(policy: Arc<PolicyService>, network: NetworkHandle) {
 
         // Also check when the log's write gate opens or closes: the start-up check may have recovered the log from peers.
         if roster_is_new || gate_is_open != gate_was_open || policy.fault().is_some() {
-            let applied = cresset_tasks::block_in_place(|| apply_required_policy(&policy));
-
-            // Peers limit the rate of requests, so ask again only after a pause.
-            let may_fetch = roster_is_new || last_fetch.is_none_or(|time| time.elapsed() >= FETCH_PERIOD);
-            if let Err(PolicyError::ConsortiumMissing(bundle)) = applied
-                && may_fetch
-            {
-                last_fetch = Some(Instant::now());
-                if distribution::fetch_bundle(&policy, &network, &bundle).await {
-                    // A remaining error is kept and retried.
-                    let _ = cresset_tasks::block_in_place(|| apply_required_policy(&policy));
-                }
-            }
+            // A new roster may name another bundle, which is fetched at once.
+            let pause = if roster_is_new { Duration::ZERO } else { FETCH_PERIOD };
+            fetcher.apply_or_fetch(&policy, pause).await;
         }
         gate_was_open = gate_is_open;
 
-        // Reading the history updates its cache, so that the next start reads little of the log.
         if last_history_update.elapsed() >= HISTORY_PERIOD {
             last_history_update = Instant::now();
-            if let Err(error) =
-                cresset_tasks::block_in_place(|| history::load_logged_changes(&policy.store, &policy.log.id))
-            {
-                tracing::error!(%error, "the log cannot be read for changes of the policy");
-            }
+            refresh_history_cache(&policy);
         }
+    }
+}
+
+/// Fetches a missing consortium bundle from peers, which limit the rate of requests.
+struct BundleFetcher {
+    network: NetworkHandle,
+    last_fetch: Option<Instant>,
+}
+
+impl BundleFetcher {
+    /// Applies the required policy. Fetches its bundle if that is missing, unless the last request was within `pause`.
+    async fn apply_or_fetch(&mut self, policy: &Arc<PolicyService>, pause: Duration) {
+        let applied = cresset_tasks::block_in_place(|| apply_required_policy(policy));
+        let Err(PolicyError::ConsortiumMissing(bundle)) = applied else { return };
+        if self.last_fetch.is_some_and(|time| time.elapsed() < pause) {
+            return;
+        }
+
+        self.last_fetch = Some(Instant::now());
+        if distribution::fetch_bundle(policy, &self.network, &bundle).await {
+            // A remaining error is kept and retried.
+            let _ = cresset_tasks::block_in_place(|| apply_required_policy(policy));
+        }
+    }
+}
+
+/// Reading the history updates its cache, so that the next start reads little of the log.
+fn refresh_history_cache(policy: &PolicyService) {
+    if let Err(error) = cresset_tasks::block_in_place(|| history::load_logged_changes(&policy.store, &policy.log.id)) {
+        tracing::error!(%error, "the log cannot be read for changes of the policy");
     }
 }
 

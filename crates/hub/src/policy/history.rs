@@ -7,6 +7,7 @@ use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::log::public::PublicShare;
+use cresset_provenance::tree::LogTree;
 use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Encode};
 
@@ -146,23 +147,48 @@ pub(super) fn load_logged_changes(store: &Store, log: &LogId) -> Result<Vec<Logg
     let cache_key = format!("policy/history/{log}");
     let size = store.logs.log_size(log)?;
     let tree = store.logs.tree(log)?;
-    let root_at = |size| tree.frontier_at(size).map(|frontier| frontier.root());
 
-    // Continue from the cache only if the log still begins with the same leaves. A restore may have replaced them.
-    let mut next_index = 0;
-    let mut changes = Vec::new();
-    if let Some(row) = store.cursors.cursor(&cache_key)?
-        && let Ok(cached) = codec::decode::<CachedPolicyHistory>(&row, HISTORY_BYTES_MAX)
-        && cached.size <= size
-        && root_at(cached.size).is_ok_and(|root| root == cached.root)
-    {
-        next_index = cached.size.0;
-        changes = cached.changes;
-    }
+    // Continue where the cache ends, or else from the start of the log.
+    let (next_index, mut changes) = match load_valid_cache(store, &cache_key, &tree, size)? {
+        Some(cached) => (cached.size.0, cached.changes),
+        None => (0, Vec::new()),
+    };
     if next_index == size.0 {
         return Ok(changes);
     }
+    changes.extend(read_changes_from(store, log, next_index, size)?);
 
+    // Keep only the newest changes, so that the cached row stays within its size limit.
+    changes.drain(..changes.len().saturating_sub(CHANGES_MAX));
+    let history = CachedPolicyHistory { size, root: tree.frontier_at(size)?.root(), changes };
+    if !store.is_read_only() {
+        store.cursors.set_cursor(&cache_key, &codec::encode(&history))?;
+    }
+    Ok(history.changes)
+}
+
+/// The cached history, if the log still begins with the same leaves. A restore may have replaced them.
+fn load_valid_cache(
+    store: &Store,
+    key: &str,
+    tree: &LogTree<'_>,
+    size: TreeSize,
+) -> Result<Option<CachedPolicyHistory>, StoreError> {
+    let Some(row) = store.cursors.cursor(key)? else { return Ok(None) };
+    let Ok(cached) = codec::decode::<CachedPolicyHistory>(&row, HISTORY_BYTES_MAX) else { return Ok(None) };
+    let is_prefix =
+        cached.size <= size && tree.frontier_at(cached.size).is_ok_and(|frontier| frontier.root() == cached.root);
+    Ok(is_prefix.then_some(cached))
+}
+
+/// Reads the changes in the leaves from `next_index` up to `size`.
+fn read_changes_from(
+    store: &Store,
+    log: &LogId,
+    mut next_index: u64,
+    size: TreeSize,
+) -> Result<Vec<LoggedPolicyChange>, StoreError> {
+    let mut changes = Vec::new();
     while next_index < size.0 {
         let entries = store.logs.entries(log, next_index..(next_index + ENTRIES_PER_READ).min(size.0))?;
         if entries.is_empty() {
@@ -173,14 +199,7 @@ pub(super) fn load_logged_changes(store: &Store, log: &LogId) -> Result<Vec<Logg
             next_index += 1;
         }
     }
-
-    // Keep only the newest changes, so that the cached row stays within its size limit.
-    changes.drain(..changes.len().saturating_sub(CHANGES_MAX));
-    let history = CachedPolicyHistory { size, root: root_at(size)?, changes };
-    if !store.is_read_only() {
-        store.cursors.set_cursor(&cache_key, &codec::encode(&history))?;
-    }
-    Ok(history.changes)
+    Ok(changes)
 }
 
 /// A stored policy bundle.

@@ -42,25 +42,8 @@ pub fn adopt_bundle(
     let _changing = policy.change_lock.lock();
     let consortium = selection::load_consortium_bundle(&policy.store, &policy.membership)?;
 
-    // The version must exceed every one that was ever in force, including those that were rolled back.
-    let adopted = load_adoption_history(policy)?.bundles;
-    let mut newest = 0;
-    for digest in adopted.iter().flatten() {
-        if let Some(earlier) = load_stored_bundle(&policy.store, digest)? {
-            newest = newest.max(earlier.version);
-        }
-    }
-    let version = proposal.version.unwrap_or(newest.saturating_add(1));
-    let bundle = PolicyBundle::overlay(&proposal.name, version, Layer::National, &proposal.policies);
-
-    if let Some(Some(in_force)) = adopted.last()
-        && load_stored_bundle(&policy.store, in_force)?.is_some_and(|in_force| in_force.policies == bundle.policies)
-    {
-        return Err(AdoptionError::Same);
-    }
-    if version <= newest {
-        return Err(AdoptionError::Old { version, newest });
-    }
+    // Turn the proposal into a bundle, which must be new and within the size limit.
+    let bundle = build_next_bundle(policy, proposal)?;
     let bytes = bundle.to_bytes();
     if bytes.len() > BUNDLE_BYTES_MAX {
         return Err(AdoptionError::TooLarge(bytes.len()));
@@ -77,6 +60,35 @@ pub fn adopt_bundle(
     selection::store_national(&policy.store, &bundle.digest(), &bytes)?;
     log_and_activate(policy, &policy.decision_lock.write(), &selection, engine.into(), approval.at)?;
     Ok(PolicyChangeOutcome::Done(bundle))
+}
+
+/// Builds the bundle for a proposal. Fails if its policies are in force already, or its version is not new.
+fn build_next_bundle(policy: &PolicyService, proposal: &NationalPolicyProposal) -> Result<PolicyBundle, AdoptionError> {
+    let adopted = load_adoption_history(policy)?.bundles;
+    let newest = find_highest_version(policy, &adopted)?;
+    let version = proposal.version.unwrap_or(newest.saturating_add(1));
+    let bundle = PolicyBundle::overlay(&proposal.name, version, Layer::National, &proposal.policies);
+
+    if let Some(Some(in_force)) = adopted.last()
+        && load_stored_bundle(&policy.store, in_force)?.is_some_and(|in_force| in_force.policies == bundle.policies)
+    {
+        return Err(AdoptionError::Same);
+    }
+    if version <= newest {
+        return Err(AdoptionError::Old { version, newest });
+    }
+    Ok(bundle)
+}
+
+/// The highest version that was ever in force, including those that were rolled back.
+fn find_highest_version(policy: &PolicyService, adopted: &[Option<PolicyDigest>]) -> Result<u64, StoreError> {
+    let mut highest = 0;
+    for digest in adopted.iter().flatten() {
+        if let Some(earlier) = load_stored_bundle(&policy.store, digest)? {
+            highest = highest.max(earlier.version);
+        }
+    }
+    Ok(highest)
 }
 
 /// The deadline for a second approval, if one is needed. Otherwise one operator could lift a second-person rule,
@@ -113,20 +125,7 @@ pub fn roll_back(
     approval: &OperatorApproval,
 ) -> Result<PolicyChangeOutcome<Option<PolicyBundle>>, AdoptionError> {
     let _changing = policy.change_lock.lock();
-    let AdoptionHistory { bundles, missing_log } = load_adoption_history(policy)?;
-    let current = bundles.last().copied().flatten().ok_or(AdoptionError::NothingToTakeBack)?;
-
-    // Return to the state before the current bundle's first adoption, so that repeated rollbacks keep going back.
-    let preceding_change = bundles.iter().take_while(|digest| **digest != Some(current)).last();
-    if preceding_change.is_none()
-        && let Some(log) = missing_log
-    {
-        return Err(PolicyError::HistoryMissing(log).into());
-    }
-    let previous = match preceding_change.copied().flatten() {
-        Some(digest) => Some(load_stored_bundle(&policy.store, &digest)?.ok_or(PolicyError::NationalMissing(digest))?),
-        None => None,
-    };
+    let previous = load_previous_bundle(policy)?;
 
     // Like an adoption, a rollback needs two operators if it lifts a second-person rule.
     let consortium = selection::load_consortium_bundle(&policy.store, &policy.membership)?;
@@ -138,6 +137,22 @@ pub fn roll_back(
 
     log_and_activate(policy, &policy.decision_lock.write(), &selection, engine.into(), approval.at)?;
     Ok(PolicyChangeOutcome::Done(previous))
+}
+
+/// The national bundle from before the current one's first adoption, so that repeated rollbacks keep going back.
+fn load_previous_bundle(policy: &PolicyService) -> Result<Option<PolicyBundle>, AdoptionError> {
+    let AdoptionHistory { bundles, missing_log } = load_adoption_history(policy)?;
+    let current = bundles.last().copied().flatten().ok_or(AdoptionError::NothingToTakeBack)?;
+
+    let preceding_change = bundles.iter().take_while(|digest| **digest != Some(current)).last();
+    if preceding_change.is_none()
+        && let Some(log) = missing_log
+    {
+        return Err(PolicyError::HistoryMissing(log).into());
+    }
+
+    let Some(digest) = preceding_change.copied().flatten() else { return Ok(None) };
+    Ok(Some(load_stored_bundle(&policy.store, &digest)?.ok_or(PolicyError::NationalMissing(digest))?))
 }
 
 /// The national policies that were in force, in all log generations.

@@ -6,6 +6,7 @@ use cresset_interop::attachment::ATTACHMENT_MEDIA_TYPE;
 use cresset_policy::DeliveryMode;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_provenance::StoreError;
+use cresset_provenance::queues::Delivery;
 use serde::{Deserialize, Serialize};
 
 use super::{PlannedPublish, Publisher};
@@ -93,15 +94,9 @@ impl Publisher {
                 indexes.insert(hub.id, index);
             }
 
+            // Group the hub's objects by the reason why they wait.
             for (object, delivery) in deliveries {
-                let reason = if !connected.contains(&hub.id) {
-                    QueueReason::NotConnected
-                } else if delivery.next_try == outbox::NEVER || delivery.attempts > USUAL_ATTEMPTS {
-                    QueueReason::NotAccepted
-                } else {
-                    QueueReason::Sending
-                };
-
+                let reason = classify_delivery(&delivery, connected.contains(&hub.id));
                 let (_, objects) = waiting.entry((hub.domain.clone(), reason.name())).or_insert_with(|| {
                     let country = hub.country.to_string();
                     (QueuedRecipient { country, domain: hub.domain.clone(), reason }, BTreeSet::new())
@@ -121,5 +116,16 @@ impl Publisher {
     /// A limited session carries only rosters, so it does not count.
     fn connected_hubs(&self) -> BTreeSet<HubId> {
         self.network.peers().into_iter().filter(|peer| !peer.limited).map(|peer| peer.hub).collect()
+    }
+}
+
+/// Why a direct delivery is still waiting.
+fn classify_delivery(delivery: &Delivery, is_connected: bool) -> QueueReason {
+    if !is_connected {
+        QueueReason::NotConnected
+    } else if delivery.next_try == outbox::NEVER || delivery.attempts > USUAL_ATTEMPTS {
+        QueueReason::NotAccepted
+    } else {
+        QueueReason::Sending
     }
 }

@@ -62,7 +62,6 @@ impl RetentionService {
 
     /// Schedules new versions and destroys what is due; returns whether there is more to do.
     fn enforce_once(&self) -> Result<bool, ServiceError> {
-        let store = self.publisher.store();
         let now = self.publisher.log().now();
         let has_more = self.follower.advance(|changes| Ok(self.schedule_stored(changes)?))?;
         self.schedule_reviewed(now)?;
@@ -71,7 +70,12 @@ impl RetentionService {
         if self.load_due_rows(now, 1)?.is_empty() {
             return Ok(has_more);
         }
+        self.destroy_due_batch(now)?;
+        Ok(true)
+    }
 
+    /// Destroys one batch of what is due, and schedules another attempt for whatever remains of it.
+    fn destroy_due_batch(&self, now: UnixSeconds) -> Result<(), StoreError> {
         let due = self.load_due_rows(now, BATCH)?;
         let objects: BTreeSet<ObjectUuid> = due.iter().filter_map(|name| Some(parse_schedule_key(name)?.1)).collect();
         let to_retry = self.destroy_expired(&objects, now).unwrap_or_else(|error| {
@@ -85,8 +89,7 @@ impl RetentionService {
             self.schedule(&uuid, UnixSeconds(now.0 + RETRY_S - jitter))?;
         }
 
-        store.cursors.change_cursors(due.iter().map(|name| (format!("{DUE}{name}"), None)))?;
-        Ok(true)
+        self.publisher.store().cursors.change_cursors(due.iter().map(|name| (format!("{DUE}{name}"), None)))
     }
 
     /// The names of the due or malformed rows among the first `limit` of the schedule.
@@ -140,34 +143,48 @@ impl RetentionService {
         let mut expired = Vec::new();
         let mut to_retry = BTreeSet::new();
         for uuid in objects {
-            let mut records = self.publisher.store().catalog.object_records(uuid)?;
-            let includes_earlier = match self.expire_own_version(uuid, now) {
-                Ok(includes_earlier) => includes_earlier,
-                Err(error) => {
-                    tracing::warn!(object = uuid.hyphenated(), %error, "an expired object is not destroyed yet");
+            match self.find_expired_versions(uuid, now)? {
+                Some(records) => expired.extend(records),
+                None => {
                     to_retry.insert(*uuid);
-                    continue;
                 }
-            };
-
-            // A record without a data key is destroyed already.
-            records.retain(|record| {
-                let is_covered = includes_earlier && record.origin == self.publisher.me();
-                record.data_key.is_some() && (is_covered || is_expired(record, now))
-            });
-            expired.extend(records);
+            }
         }
 
         // Hide first, because this hub's own copy is destroyed only after the destruction is logged.
         expired.iter().try_for_each(|record| self.withdrawals.hide(record))?;
         let outcomes = self.withdrawals.destroy(&expired, EraseCause::Retention)?;
 
+        // What is under a legal hold stays, and is tried again later.
         for (record, outcome) in expired.iter().zip(outcomes) {
             if matches!(outcome, DestructionOutcome::Held(_)) {
                 to_retry.insert(record.object.uuid);
             }
         }
         Ok(to_retry)
+    }
+
+    /// Handles the expiry of an object, and returns its versions to destroy. `None` if that must be tried again.
+    fn find_expired_versions(
+        &self,
+        uuid: &ObjectUuid,
+        now: UnixSeconds,
+    ) -> Result<Option<Vec<ObjectRecord>>, StoreError> {
+        let mut records = self.publisher.store().catalog.object_records(uuid)?;
+        let includes_earlier = match self.expire_own_version(uuid, now) {
+            Ok(includes_earlier) => includes_earlier,
+            Err(error) => {
+                tracing::warn!(object = uuid.hyphenated(), %error, "an expired object is not destroyed yet");
+                return Ok(None);
+            }
+        };
+
+        // A record without a data key is destroyed already.
+        records.retain(|record| {
+            let is_covered = includes_earlier && record.origin == self.publisher.me();
+            record.data_key.is_some() && (is_covered || is_expired(record, now))
+        });
+        Ok(Some(records))
     }
 
     /// Handles the expiry of the current version of this hub's own object. Returns whether earlier versions must be destroyed too.
@@ -193,11 +210,16 @@ impl RetentionService {
         if !is_wholly_expired && !self.republish_unexpired_units(uuid, now)? {
             return Ok(false);
         }
+        self.withdraw_outliving_versions(&current, now)
+    }
 
+    /// Withdraws an expired version with all earlier ones, if any of those has not expired. Returns whether it did.
+    fn withdraw_outliving_versions(&self, current: &ObjectRecord, now: UnixSeconds) -> Result<bool, ServiceError> {
+        let uuid = &current.object.uuid;
         let outlives_current = |record: &ObjectRecord| {
             record.object.version < current.object.version && record.data_key.is_some() && !is_expired(record, now)
         };
-        if !own_versions(publisher.catalog(), uuid)?.iter().any(outlives_current) {
+        if !own_versions(self.publisher.catalog(), uuid)?.iter().any(outlives_current) {
             return Ok(false);
         }
 

@@ -65,39 +65,66 @@ pub fn apply_answer(
 
     // Write the answer into the document where its format allows. The rest is recorded in `entry`.
     let mut entry = RememberedAnswer::default();
-    let corrected = match answer {
-        ReviewerAnswer::Label(tlp) => {
-            entry.signs = unresolved_signs(parsed).to_vec();
-            entry.label = Some(*tlp);
-            add_label(format, native, *tlp, !entry.signs.is_empty())?
-        }
-        ReviewerAnswer::FalseAlarm if unresolved_signs(parsed).is_empty() => return Err(AnswerError::NoSign.into()),
-        ReviewerAnswer::FalseAlarm => {
-            entry.signs = unresolved_signs(parsed).to_vec();
-            None
-        }
-        ReviewerAnswer::Role { units, role } => {
-            let units_in_question = case.units_of_unknown_role(object);
-            let units = if units.is_empty() { &units_in_question } else { units };
-            add_role_tags(format, native, object, units, *role, &mut entry)?
-        }
-    };
-    let mut corrected =
-        corrected.unwrap_or_else(|| CorrectedDocument { native: native.to_vec(), at_the_source: String::new() });
+    let mut corrected = correct_document(format, case, native, parsed, answer, &mut entry)?
+        .unwrap_or_else(|| CorrectedDocument { native: native.to_vec(), at_the_source: String::new() });
 
     assign_version(queue, format, object, &mut corrected, &mut entry)?;
     let version = ObjectVersion(entry.version);
 
-    // The hub remembers only what the document cannot carry.
-    let mut remembered = None;
-    if !entry.signs.is_empty() || !entry.roles.is_empty() || entry.stated_version.is_some() {
-        let before = RememberedAnswers::load(&queue.store, &object.uuid)?;
-        let mut after = before.clone();
-        after.0.push(entry);
-        remembered = Some((before, after));
+    let remembered = add_to_remembered(queue, &object.uuid, entry)?;
+    Ok(AppliedAnswer { corrected, version, remembered })
+}
+
+/// Writes an answer into a document, and into `entry` what the document cannot carry. `None` if it stays unchanged.
+fn correct_document(
+    format: &dyn Format,
+    case: &LocalReviewCase,
+    native: &[u8],
+    parsed: &ParsedObject,
+    answer: &ReviewerAnswer,
+    entry: &mut RememberedAnswer,
+) -> Result<Option<CorrectedDocument>, AnswerError> {
+    // Signs are passages of text that hint at a restriction.
+    let signs = unresolved_signs(parsed);
+
+    match answer {
+        // A label settles all of them.
+        ReviewerAnswer::Label(tlp) => {
+            entry.signs = signs.to_vec();
+            entry.label = Some(*tlp);
+            add_label(format, native, *tlp, !signs.is_empty())
+        }
+
+        // So does a false alarm, which only the hub remembers.
+        ReviewerAnswer::FalseAlarm if signs.is_empty() => Err(AnswerError::NoSign),
+        ReviewerAnswer::FalseAlarm => {
+            entry.signs = signs.to_vec();
+            Ok(None)
+        }
+
+        // A role without units is for all those that the case asks about.
+        ReviewerAnswer::Role { units, role } => {
+            let units_in_question = case.units_of_unknown_role(&parsed.object);
+            let units = if units.is_empty() { &units_in_question } else { units };
+            add_role_tags(format, native, &parsed.object, units, *role, entry)
+        }
+    }
+}
+
+/// An object's remembered answers without and with `entry`. `None` if the document carries the whole answer.
+fn add_to_remembered(
+    queue: &ReviewQueue,
+    uuid: &ObjectUuid,
+    entry: RememberedAnswer,
+) -> Result<Option<(RememberedAnswers, RememberedAnswers)>, ServiceError> {
+    if entry.signs.is_empty() && entry.roles.is_empty() && entry.stated_version.is_none() {
+        return Ok(None);
     }
 
-    Ok(AppliedAnswer { corrected, version, remembered })
+    let before = RememberedAnswers::load(&queue.store, uuid)?;
+    let mut after = before.clone();
+    after.0.push(entry);
+    Ok(Some((before, after)))
 }
 
 /// Sets the version of the answered object in `entry`. If it has to be raised, also writes it into the document.
@@ -163,24 +190,17 @@ fn add_role_tags(
     role: IdentifierRole,
     entry: &mut RememberedAnswer,
 ) -> Result<Option<CorrectedDocument>, AnswerError> {
-    match units.last() {
-        None => return Err(AnswerError::NotAsked),
-        Some(last) if *last as usize >= object.units.len() => return Err(AnswerError::NoUnit(*last)),
-        Some(_) => {}
+    // The answer must name at least one unit, and only units that exist.
+    let last = *units.last().ok_or(AnswerError::NotAsked)?;
+    if last as usize >= object.units.len() {
+        return Err(AnswerError::NoUnit(last));
     }
 
-    let elements: BTreeSet<_> =
-        object.units.numbered(units).filter_map(|(_, unit)| find_element_to_tag(object, &unit)).collect();
-    let mut corrected = None;
-    if !elements.is_empty() {
-        match format.correct(native, &Correction::Role { elements, role }) {
-            Ok(document) => corrected = Some(document),
-            // This format has no such tags, so all units are recorded below.
-            Err(CorrectionError::Unsupported) => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
+    // Tag as many as the format allows.
+    let elements = object.units.numbered(units).filter_map(|(_, unit)| find_element_to_tag(object, &unit)).collect();
+    let corrected = tag_elements(format, native, elements, role)?;
 
+    // Remember the role of the others.
     for (_, unit) in object.units.numbered(units) {
         let is_tagged = corrected.is_some() && find_element_to_tag(object, &unit).is_some();
         if !is_tagged {
@@ -189,6 +209,23 @@ fn add_role_tags(
     }
 
     Ok(corrected)
+}
+
+/// Writes a role tag on each element. `None` if there are no elements, or the format has no such tags.
+fn tag_elements(
+    format: &dyn Format,
+    native: &[u8],
+    elements: BTreeSet<ObjectUuid>,
+    role: IdentifierRole,
+) -> Result<Option<CorrectedDocument>, AnswerError> {
+    if elements.is_empty() {
+        return Ok(None);
+    }
+    match format.correct(native, &Correction::Role { elements, role }) {
+        Ok(document) => Ok(Some(document)),
+        Err(CorrectionError::Unsupported) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// The element that takes the identifier-role tag for a unit: the unit's own element, or the object itself.

@@ -95,51 +95,75 @@ pub fn open_review_cases(
     let mut resolved = ResolvedCases::default();
 
     let mut _prefetch;
-    for (position, candidate) in candidates.iter().enumerate() {
-        // Read ahead the rows that the next objects look up.
-        if position.is_multiple_of(PREFETCHED) {
-            let uuids = candidates.iter().skip(position).take(PREFETCHED).map(|candidate| &candidate.plan.object);
-            _prefetch = queue
-                .store
-                .prefetch_cursors(uuids.flat_map(|uuid| [reviewed_row_name(uuid), open_case_row_name(uuid)]));
-        }
+    for batch in candidates.chunks(PREFETCHED) {
+        // Read ahead the rows that these objects look up.
+        let uuids = batch.iter().map(|candidate| &candidate.plan.object);
+        let rows = uuids.flat_map(|uuid| [reviewed_row_name(uuid), open_case_row_name(uuid)]);
+        _prefetch = queue.store.prefetch_cursors(rows);
 
-        let uuid = candidate.plan.object;
-        let version = candidate.plan.version;
-        if is_reviewed(queue, &uuid, version)? {
-            continue;
-        }
-        let previous = find_open_case(queue, &uuid)?;
-
-        // Resubmitting a released file without its original options must not open a new case.
-        let is_released = |record: &ObjectRecord| record.origin == queue.me && record.object.version >= version;
-        if candidate.plan.releases_nothing() && accepted_versions(&queue.store, &uuid)?.iter().any(is_released) {
-            continue;
-        }
-
-        // Ask about the distribution only for operators' files. Accounts choose their own, and MISP servers have many such events.
-        let mut distribution = candidate.distribution;
-        if distribution.is_some() && (operator.is_none() || queue.drafts.may_have_draft(&uuid)) {
-            distribution = None;
-        }
-
-        let opened_at = previous.as_ref().map(|(_, case)| case.since);
-        let case = build_case(queue, candidate, parameters, distribution, opened_at);
-        if let Some((number, previous)) = previous {
-            // A feed repeats objects every few minutes, sometimes older versions.
-            if previous.version > version || Some(&previous) == case.as_ref() {
-                continue;
+        for candidate in batch {
+            if let Some(case) = examine_candidate(queue, candidate, parameters, operator, &mut resolved)? {
+                new_cases.insert(candidate.plan.object, (case, candidate));
             }
-            let superseded = if previous.version < version { Some(previous.version) } else { None };
-            resolved.0.push(ResolvedCase { uuid, number, version: superseded });
-        }
-        if let Some(case) = case {
-            new_cases.insert(uuid, (case, candidate));
         }
     }
 
     store_cases(queue, native, new_cases, resolved.0.len())?;
     Ok(resolved)
+}
+
+/// Returns the review case to open for one object, if any. Adds its earlier case to `resolved` if that is obsolete.
+fn examine_candidate(
+    queue: &ReviewQueue,
+    candidate: &ReviewCandidate<'_>,
+    parameters: &PublishParameters,
+    operator: Option<u32>,
+    resolved: &mut ResolvedCases,
+) -> Result<Option<LocalReviewCase>, StoreError> {
+    let uuid = candidate.plan.object;
+    let version = candidate.plan.version;
+    if is_reviewed(queue, &uuid, version)? {
+        return Ok(None);
+    }
+    let previous = find_open_case(queue, &uuid)?;
+
+    // Resubmitting a released file without its original options must not open a new case.
+    if candidate.plan.releases_nothing() && is_stored(queue, &uuid, version)? {
+        return Ok(None);
+    }
+
+    // Collect its open questions. A case that replaces another keeps that one's age.
+    let distribution = find_distribution_question(queue, candidate, operator);
+    let opened_at = previous.as_ref().map(|(_, case)| case.since);
+    let case = build_case(queue, candidate, parameters, distribution, opened_at);
+    let Some((number, previous)) = previous else { return Ok(case) };
+
+    // A feed repeats objects every few minutes, sometimes older versions.
+    if previous.version > version || Some(&previous) == case.as_ref() {
+        return Ok(None);
+    }
+
+    let superseded = if previous.version < version { Some(previous.version) } else { None };
+    resolved.0.push(ResolvedCase { uuid, number, version: superseded });
+    Ok(case)
+}
+
+/// Whether this hub has stored this or a later version of its own object.
+fn is_stored(queue: &ReviewQueue, uuid: &ObjectUuid, version: ObjectVersion) -> Result<bool, StoreError> {
+    let is_released = |record: &ObjectRecord| record.origin == queue.me && record.object.version >= version;
+    Ok(accepted_versions(&queue.store, uuid)?.iter().any(is_released))
+}
+
+/// The MISP distribution to ask about. That is done only for operators' files: accounts choose their own, and MISP
+/// servers have many such events.
+fn find_distribution_question(
+    queue: &ReviewQueue,
+    candidate: &ReviewCandidate<'_>,
+    operator: Option<u32>,
+) -> Option<u8> {
+    let distribution = candidate.distribution?;
+    let is_operators_file = operator.is_some() && !queue.drafts.may_have_draft(&candidate.plan.object);
+    is_operators_file.then_some(distribution)
 }
 
 /// Adds the new cases of the document `native` to the review queue, unless that is full.
@@ -186,17 +210,7 @@ fn build_case(
     distribution: Option<u8>,
     opened_at: Option<UnixSeconds>,
 ) -> Option<LocalReviewCase> {
-    let mut questions = Vec::new();
-    for unclear in candidate.plan.unclear() {
-        questions.push(RuleQuestion {
-            rule: unclear.rule.id.clone(),
-            words: unclear.rule.words.clone(),
-            units: unclear.units,
-        });
-    }
-    if let Some(words) = distribution.map(describe_misp_distribution) {
-        questions.push(RuleQuestion { rule: DISTRIBUTION.to_owned(), words, units: vec![0] });
-    }
+    let questions = list_questions(candidate.plan, distribution);
     if questions.is_empty() {
         return None;
     }
@@ -219,6 +233,22 @@ fn build_case(
         since: opened_at.unwrap_or_else(|| queue.log.now()),
         overrides: candidate.overrides,
     })
+}
+
+/// One question for each rule that holds units for review, and one about the MISP `distribution`, if given.
+fn list_questions(plan: &ReleasePlan, distribution: Option<u8>) -> Vec<RuleQuestion> {
+    let mut questions = Vec::new();
+    for unclear in plan.unclear() {
+        questions.push(RuleQuestion {
+            rule: unclear.rule.id.clone(),
+            words: unclear.rule.words.clone(),
+            units: unclear.units,
+        });
+    }
+    if let Some(words) = distribution.map(describe_misp_distribution) {
+        questions.push(RuleQuestion { rule: DISTRIBUTION.to_owned(), words, units: vec![0] });
+    }
+    questions
 }
 
 /// An object with its release plan.

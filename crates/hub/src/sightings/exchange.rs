@@ -95,42 +95,65 @@ pub(super) fn forward_due_sightings(
     service.log.leaving.check_not_leaving()?;
 
     // Find the audience of each sighting, opening each event once.
-    let mut by_audience = BTreeMap::<SightingAudience, Vec<(SightingName, MarkedSighting)>>::new();
-    let mut not_forwarded = Vec::new();
-    let mut result = Ok(());
+    let mut round = ForwardingRound::default();
     for names in due.chunk_by(|one, next| one.event == next.event) {
-        let Some(first) = names.first() else { continue };
+        round.route_event(service, names)?;
+    }
+
+    // Those that go nowhere are done.
+    service.store.sightings.settle_sightings(&round.not_forwarded)?;
+    round.publish(service, recent_audiences)
+}
+
+/// The due sightings, sorted by where they go.
+#[derive(Default)]
+struct ForwardingRound {
+    by_audience: BTreeMap<SightingAudience, Vec<(SightingName, MarkedSighting)>>,
+    not_forwarded: Vec<SightingName>,
+    /// The last failure to find the recipients of an event.
+    error: Option<ServiceError>,
+}
+
+impl ForwardingRound {
+    /// Sorts the sightings of one event. If its recipients cannot be found, they stay due.
+    fn route_event(&mut self, service: &SightingService, names: &[SightingName]) -> Result<(), ServiceError> {
+        let Some(first) = names.first() else { return Ok(()) };
         let stored = names.iter().map(|name| find(&service.store, name)).collect::<Result<Vec<_>, _>>()?;
         let sighted =
             Vec::from_iter(stored.iter().flatten().map(|reported| SearchTerm::Element(reported.sighting.attribute)));
         let routes = match SightingRoutes::find_for_event(service, &first.event, &sighted) {
             Ok(routes) => routes,
             Err(error) => {
-                result = Err(error);
-                continue;
+                self.error = Some(error);
+                return Ok(());
             }
         };
 
         for (name, reported) in names.iter().zip(stored) {
             match reported.and_then(|reported| routes.route_sighting(service, reported)) {
-                Some((audience, sighting)) => by_audience.entry(audience).or_default().push((*name, sighting)),
-                None => not_forwarded.push(*name),
+                Some((audience, sighting)) => self.by_audience.entry(audience).or_default().push((*name, sighting)),
+                None => self.not_forwarded.push(*name),
             }
         }
+        Ok(())
     }
-    service.store.sightings.settle_sightings(&not_forwarded)?;
 
-    // Each new audience may cost an encryption key. Those over the hourly limit wait for a later round.
-    let roster = service.membership.snapshot().roster.digest();
-    for (audience, sightings) in by_audience {
-        if !recent_audiences.try_admit(roster, &audience.hubs, service.log.now()) {
-            continue;
+    /// Publishes the batches of every audience, and only then returns any failure.
+    fn publish(self, service: &SightingService, recent_audiences: &mut RecentAudiences) -> Result<(), ServiceError> {
+        let mut result = self.error.map_or(Ok(()), Err);
+
+        // Each new audience may cost an encryption key. Those over the hourly limit wait for a later round.
+        let roster = service.membership.snapshot().roster.digest();
+        for (audience, sightings) in self.by_audience {
+            if !recent_audiences.try_admit(roster, &audience.hubs, service.log.now()) {
+                continue;
+            }
+            for batch in sightings.chunks(BATCH_MAX) {
+                result = result.and(publish_batch(service, &audience, batch));
+            }
         }
-        for batch in sightings.chunks(BATCH_MAX) {
-            result = result.and(publish_batch(service, &audience, batch));
-        }
+        result
     }
-    result
 }
 
 /// Publishes sightings as one object for exactly this audience, and marks them as no longer due.
@@ -150,21 +173,24 @@ fn publish_batch(
         publish::plan_as_marked(&service.publisher, ParsedObject { object, warnings: Vec::new() }, &parameters)?;
     planned.retain(|planned| !planned.plan.releases_nothing());
 
-    // After a temporary failure the sightings stay due. After a final refusal they are not tried again.
     for outcome in publish::execute_plans(&service.publisher, planned, &parameters) {
-        match outcome {
-            ExecutionOutcome::Published(published) if !is_append_accepted(&published.answer) => {
-                return Err(ServiceError::busy());
-            }
-            ExecutionOutcome::Refused(_, error) if error.is_transient() => return Err(error.into()),
-            ExecutionOutcome::Refused(_, error) => {
-                tracing::warn!(%error, "cannot release sightings; they stay at this hub")
-            }
-            ExecutionOutcome::Published(_) | ExecutionOutcome::Unreleased(_) => {}
-        }
+        check_outcome(outcome)?;
     }
 
     Ok(service.store.sightings.settle_sightings(&names)?)
+}
+
+/// Fails after a temporary failure, so that the sightings stay due. After a final refusal they are not tried again.
+fn check_outcome(outcome: ExecutionOutcome) -> Result<(), ServiceError> {
+    match outcome {
+        ExecutionOutcome::Published(published) if !is_append_accepted(&published.answer) => Err(ServiceError::busy()),
+        ExecutionOutcome::Refused(_, error) if error.is_transient() => Err(error.into()),
+        ExecutionOutcome::Refused(_, error) => {
+            tracing::warn!(%error, "cannot release sightings; they stay at this hub");
+            Ok(())
+        }
+        ExecutionOutcome::Published(_) | ExecutionOutcome::Unreleased(_) => Ok(()),
+    }
 }
 
 /// For the sighted attributes of an event: its effective marking, and the hubs that may be told of sightings.

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use cresset_interop::sightings::SightingKind;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::object::marking::Marking;
 use cresset_provenance::StoreError;
 
 use super::{DisputedObjectCache, ReportedSighting, SightingAuthority, SightingReporter, SightingService};
@@ -111,23 +112,13 @@ impl SightingService {
         for reported in &sightings {
             let attribute = reported.sighting.attribute;
             let shows_times = shows_all_times || timed.as_ref().is_some_and(|timed| timed.contains(&attribute));
+            if reported.sighting.kind == SightingKind::Seen && !shows_times {
+                continue;
+            }
 
-            let counts = match (reported.sighting.kind, &reported.reporter) {
-                (SightingKind::Seen, _) if !shows_times => false,
-                (SightingKind::Seen, SightingReporter::Account { .. }) => true,
-                // Another hub's sighting has its own marking. Ask policy once for each hub and marking.
-                (SightingKind::Seen, SightingReporter::Hub { hub, marking, .. }) => *decisions
-                    .entry((*hub, marking.clone()))
-                    .or_insert_with(|| reader.decider.may_count_sighting(hub, marking, reported.stored)),
-                // Only local accounts can declare a false positive or an expiry.
-                (_, SightingReporter::Account { .. }) => reported.authority != SightingAuthority::None,
-                (_, SightingReporter::Hub { .. }) => false,
-            };
-            if counts {
-                summaries
-                    .entry(attribute)
-                    .or_default()
-                    .add_sighting(reported, LatestSightingTimes::from_sighting(reported));
+            if may_count(reader, reported, &mut decisions) {
+                let times = LatestSightingTimes::from_sighting(reported);
+                summaries.entry(attribute).or_default().add_sighting(reported, times);
             }
         }
         Ok(summaries)
@@ -147,9 +138,6 @@ impl SightingService {
             }
         };
 
-        let is_dispute = |reported: &ReportedSighting| {
-            reported.sighting.kind != SightingKind::Seen && reported.authority != SightingAuthority::None
-        };
         for object in BTreeSet::from_iter(changed) {
             if super::load_for_event(&self.store, &object)?.iter().any(is_dispute) {
                 cache.objects.insert(object);
@@ -161,6 +149,29 @@ impl SightingService {
         cache.position = Some(position);
         Ok(cache.objects.clone())
     }
+}
+
+/// Whether a sighting counts for a reader. `decisions` caches what policy says for each hub and marking.
+fn may_count(
+    reader: &Reader<'_>,
+    reported: &ReportedSighting,
+    decisions: &mut HashMap<(HubId, Marking), bool>,
+) -> bool {
+    match (reported.sighting.kind, &reported.reporter) {
+        (SightingKind::Seen, SightingReporter::Account { .. }) => true,
+        // Another hub's sighting has its own marking.
+        (SightingKind::Seen, SightingReporter::Hub { hub, marking, .. }) => *decisions
+            .entry((*hub, marking.clone()))
+            .or_insert_with(|| reader.decider.may_count_sighting(hub, marking, reported.stored)),
+        // Only local accounts can declare a false positive or an expiry.
+        (_, SightingReporter::Account { .. }) => reported.authority != SightingAuthority::None,
+        (_, SightingReporter::Hub { .. }) => false,
+    }
+}
+
+/// Whether a sighting declares a false positive or an expiry, with the authority to do so.
+fn is_dispute(reported: &ReportedSighting) -> bool {
+    reported.sighting.kind != SightingKind::Seen && reported.authority != SightingAuthority::None
 }
 
 impl LatestSightingTimes {

@@ -74,21 +74,13 @@ impl SiteDeclarationService {
         let publisher = &self.publisher;
         self.check_ready()?;
 
+        // Start from the stored declaration, and check the whole result.
         publisher.benign().reload_declarations()?;
         let current = publisher.benign().own_declaration();
         let current_sites =
             current.iter().flat_map(|declaration| &declaration.sites).map(ToString::to_string).collect();
         let sites = Vec::from_iter(change(&current_sites)?);
-
-        let country =
-            publisher.membership().snapshot().roster.hub(&publisher.me()).ok_or(PublishError::NotListed)?.country;
-        let mut checker = SiteChecker::new(country);
-        for site in &sites {
-            if let Err(error) = checker.check(&Observable::read(site)) {
-                return Err(ServiceError::usage(format!("cannot declare `{site}`: {error}"))
-                    .hint("nothing was changed; `cresset benign add` guards a value at this hub alone"));
-            }
-        }
+        self.check_sites(&sites)?;
 
         // The version is the current time, but has to grow even with two changes in one second.
         let (uuid, lowest_version) = match current {
@@ -100,6 +92,21 @@ impl SiteDeclarationService {
             object: declaration::build_declaration_object(uuid, version, &sites),
             warnings: Vec::new(),
         })
+    }
+
+    /// Fails unless this hub's country may declare all these sites.
+    fn check_sites(&self, sites: &[String]) -> Result<(), ServiceError> {
+        let snapshot = self.publisher.membership().snapshot();
+        let country = snapshot.roster.hub(&self.publisher.me()).ok_or(PublishError::NotListed)?.country;
+
+        let mut checker = SiteChecker::new(country);
+        for site in sites {
+            if let Err(error) = checker.check(&Observable::read(site)) {
+                return Err(ServiceError::usage(format!("cannot declare `{site}`: {error}"))
+                    .hint("nothing was changed; `cresset benign add` guards a value at this hub alone"));
+            }
+        }
+        Ok(())
     }
 
     /// Releases the current version again, for hubs that joined or were reinstated since. With the same recipients it logs nothing.

@@ -88,23 +88,34 @@ impl SoftwareKeys {
             if keep_newer && key_files(directory)?.values().any(|path| is_modified_after(path, taken)) {
                 continue;
             }
+            written += Self::write_folder(snapshot, folder, directory, taken)?;
+        }
+        Ok(written)
+    }
 
-            for (name, content) in snapshot.files_of(folder) {
-                let path = directory.join(name);
-                match fs::read(&path) {
-                    Ok(existing) if existing == content => continue,
+    /// Writes the key files of one folder of a snapshot to `directory`, and returns how many changed.
+    fn write_folder(
+        snapshot: &KeySnapshot,
+        folder: &str,
+        directory: &Path,
+        taken: SystemTime,
+    ) -> Result<usize, DataDirError> {
+        let mut written = 0;
+        for (name, content) in snapshot.files_of(folder) {
+            let path = directory.join(name);
+            match fs::read(&path) {
+                Ok(existing) if existing == content => continue,
 
-                    // This may be the only copy of another key, so it is kept under a new name.
-                    Ok(existing) => write(&path.with_extension(format!("replaced-{}", snapshot.taken.0)), &existing)?,
-                    Err(_) => create_private_directory(directory)?,
-                }
-
-                // With the snapshot's time on the file, the newest snapshot wins in whatever order they are
-                // applied.
-                write(&path, content)?;
-                File::open(&path).and_then(|file| file.set_modified(taken)).map_err(io_error_at(&path))?;
-                written += 1;
+                // This may be the only copy of another key, so it is kept under a new name.
+                Ok(existing) => write(&path.with_extension(format!("replaced-{}", snapshot.taken.0)), &existing)?,
+                Err(_) => create_private_directory(directory)?,
             }
+
+            // With the snapshot's time on the file, the newest snapshot wins in whatever order they are
+            // applied.
+            write(&path, content)?;
+            File::open(&path).and_then(|file| file.set_modified(taken)).map_err(io_error_at(&path))?;
+            written += 1;
         }
         Ok(written)
     }

@@ -7,7 +7,9 @@ use std::collections::{BTreeSet, HashSet};
 
 use cresset_interop::fingerprint;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid};
+use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::LeafKind;
+use cresset_protocol::object::units::Units;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 
@@ -106,18 +108,23 @@ impl SuppressionService {
             }
             let Some(view) = self.catalog.open_if_readable(&record.object)? else { continue };
 
-            let schema = self.catalog.formats.schema(&record.format);
-            let mut digests = HashSet::new();
-            for unit in view.units().iter() {
-                for fingerprint in fingerprint::in_unit(schema, &unit) {
-                    digests.insert(self.key.digest_fingerprint(&fingerprint));
-                }
-            }
-
+            let digests = self.digest_units(&record.format, view.units());
             let is_direct = self.follows_directly(newest, &record.object, stored)?;
             return Ok(Some(Successor { record, is_edition: self.catalog.is_edition(record)?, is_direct, digests }));
         }
         Ok(None)
+    }
+
+    /// The digests of all fingerprints in an object of this format.
+    fn digest_units(&self, format: &str, units: &Units) -> HashSet<KeyedDigest> {
+        let schema = self.catalog.formats.schema(format);
+        let mut digests = HashSet::new();
+        for unit in units.iter() {
+            for fingerprint in fingerprint::in_unit(schema, &unit) {
+                digests.insert(self.key.digest_fingerprint(&fingerprint));
+            }
+        }
+        digests
     }
 
     /// Whether this hub can tell that `next` is the version right after a withdrawn one.
@@ -141,16 +148,20 @@ impl SuppressionService {
             return Ok(false);
         }
 
-        let store = &self.catalog.store;
-        let entries = match store.logs.entries(&first.log, first.index.0..last.index.0) {
-            Err(StoreError::Gap { .. }) => return Ok(false),
-            entries => entries?,
-        };
+        match self.catalog.store.logs.entries(&first.log, first.index.0..last.index.0) {
+            Err(StoreError::Gap { .. }) => Ok(false),
+            entries => self.knows_releases_in(first, &entries?),
+        }
+    }
 
-        // The views of one release are adjacent, apart from their key grants. The run that is open at the end is that of `last`.
+    /// Whether this hub has opened a view of each release that ends within `entries`, which begin at the copy `first`.
+    fn knows_releases_in(&self, first: &ObjectRef, entries: &[Entry]) -> Result<bool, StoreError> {
+        let store = &self.catalog.store;
+
+        // The views of one release are adjacent, apart from their key grants.
         let mut run_has_views = false;
         let mut run_is_known = true;
-        for (index, entry) in (first.index.0..).map(LeafIndex).zip(&entries).skip(1) {
+        for (index, entry) in (first.index.0..).map(LeafIndex).zip(entries).skip(1) {
             match entry.leaf.kind {
                 LeafKind::KeyGrant => {}
                 LeafKind::Publish => {
@@ -184,21 +195,21 @@ impl Successor<'_> {
             let is_listed_elsewhere =
                 newest.has_listed_value == Some(true) || (is_exact && self.is_edition && !is_newest);
 
-            // Whatever the successor no longer has may have been that reason.
-            let mut left_out = BTreeSet::new();
-            if !is_listed_elsewhere {
-                left_out.extend(entry.indexed_digests().filter(|digest| !self.digests.contains(digest)));
-            }
-
             let correction = Correction {
                 version: self.record.object.version,
                 units: self.record.units,
-                left_out: left_out.into_iter().collect(),
+                left_out: if is_listed_elsewhere { Vec::new() } else { self.find_left_out(entry) },
                 is_exact: is_exact && is_newest,
             };
             compared.push(WithdrawnVersionDigests { correction: Some(correction), ..entry.clone() });
         }
         compared
+    }
+
+    /// The sorted digests that this version no longer has. Any of them may have been the reason for the withdrawal.
+    fn find_left_out(&self, withdrawn: &WithdrawnVersionDigests) -> Vec<KeyedDigest> {
+        let left_out = withdrawn.indexed_digests().filter(|digest| !self.digests.contains(digest));
+        BTreeSet::from_iter(left_out).into_iter().collect()
     }
 
     /// Whether all that it lacks was removed on purpose. A hub that was away may have missed versions on either side of a correction.

@@ -100,15 +100,7 @@ impl SuppressionIndex {
     /// Adds an entry, or replaces the one with its name, and updates the index of digests.
     fn insert(&mut self, entry: SuppressionEntry) {
         let position = *self.positions.entry(entry.name.clone()).or_insert(self.entries.len());
-
-        if let Some(replaced) = self.entries.get(position)
-            && let SuppressedContent::Withdrawn(withdrawn) = &replaced.content
-        {
-            for digest in withdrawn.indexed_digests() {
-                self.index.remove(&(digest, position));
-            }
-            self.digest_count -= withdrawn.digest_count();
-        }
+        self.remove_digests(position);
 
         if let SuppressedContent::Withdrawn(withdrawn) = &entry.content {
             self.index.extend(withdrawn.indexed_digests().map(|digest| (digest, position)));
@@ -124,6 +116,16 @@ impl SuppressionIndex {
         }
     }
 
+    /// Takes the digests of the entry at `position`, if there is one, out of the index.
+    fn remove_digests(&mut self, position: usize) {
+        let Some(entry) = self.entries.get(position) else { return };
+        let SuppressedContent::Withdrawn(withdrawn) = &entry.content else { return };
+        for digest in withdrawn.indexed_digests() {
+            self.index.remove(&(digest, position));
+        }
+        self.digest_count -= withdrawn.digest_count();
+    }
+
     /// The versions to evict so that the list fits: superseded ones, then errors, then the oldest. Values are never evicted.
     pub(super) fn select_evictions(&self) -> Vec<String> {
         let mut excess = self.digest_count.saturating_sub(DIGESTS_MAX);
@@ -131,18 +133,8 @@ impl SuppressionIndex {
             return Vec::new();
         }
 
-        let versions = self
-            .entries
-            .iter()
-            .enumerate()
-            .filter_map(|(position, entry)| Some((entry, self.withdrawn_version_at(position)?)));
-        let mut versions: Vec<_> = versions.collect();
-        versions.sort_by_key(|(entry, version)| {
-            (version.is_newest, version.class.0 != WithdrawReason::Error, entry.changed)
-        });
-
         let mut names = Vec::new();
-        for (entry, version) in versions {
+        for (entry, version) in self.list_in_eviction_order() {
             if excess == 0 {
                 break;
             }
@@ -150,6 +142,18 @@ impl SuppressionIndex {
             names.push(entry.name.clone());
         }
         names
+    }
+
+    /// The entries of withdrawn versions, the most dispensable first.
+    fn list_in_eviction_order(&self) -> Vec<(&SuppressionEntry, &WithdrawnVersionDigests)> {
+        let mut versions = Vec::new();
+        for (position, entry) in self.entries.iter().enumerate() {
+            versions.extend(self.withdrawn_version_at(position).map(|version| (entry, version)));
+        }
+        versions.sort_by_key(|(entry, version)| {
+            (version.is_newest, version.class.0 != WithdrawReason::Error, entry.changed)
+        });
+        versions
     }
 
     fn build_matcher(&self, matched: MatchedValues) -> Arc<SubjectValueMatcher> {

@@ -57,6 +57,16 @@ pub(super) fn derive_spellings(key: &SuppressionKey, value: &str) -> Result<Vec<
         )));
     }
 
+    let mut spellings = Vec::new();
+    for (text, context) in list_written_forms(value) {
+        spellings.extend(digest_spelling(key, &text, context));
+    }
+    spellings.dedup();
+    Ok(spellings)
+}
+
+/// The ways in which a value may be written, each with where it counts.
+fn list_written_forms(value: &str) -> Vec<(String, SpellingContext)> {
     let observable = Observable::read(value);
     let canonical = observable.to_string();
     let context = if canonical.contains('@') { SpellingContext::Mailbox } else { SpellingContext::Anywhere };
@@ -65,21 +75,14 @@ pub(super) fn derive_spellings(key: &SuppressionKey, value: &str) -> Result<Vec<
         // File names often spell the `@` of an address like this.
         texts.extend(["_", "_at_"].map(|at| (canonical.replace('@', at), SpellingContext::FileName)));
     }
+    texts
+}
 
-    let mut spellings = Vec::new();
-    for (text, context) in texts {
-        let tokens: Vec<Token> = tokens(&text).collect();
-        let Some(first) = tokens.first() else { continue };
-        let start = key.short_digest(&first.text);
-        spellings.push(ValueSpelling {
-            digest: digest_tokens(key, tokens.iter()),
-            start,
-            tokens: tokens.len(),
-            context,
-        });
-    }
-    spellings.dedup();
-    Ok(spellings)
+/// Reduces a written form to digests. `None` if it has no tokens.
+fn digest_spelling(key: &SuppressionKey, text: &str, context: SpellingContext) -> Option<ValueSpelling> {
+    let tokens: Vec<Token> = tokens(text).collect();
+    let start = key.short_digest(&tokens.first()?.text);
+    Some(ValueSpelling { digest: digest_tokens(key, tokens.iter()), start, tokens: tokens.len(), context })
 }
 
 fn digest_tokens<'t>(key: &SuppressionKey, tokens: impl Iterator<Item = &'t Token>) -> KeyedDigest {

@@ -80,27 +80,38 @@ impl SuppressionService {
         let rows = self.catalog.store.cursors.cursors_from(ENTRY, "", usize::MAX)?;
         list.extend(rows.into_iter().filter_map(|(_, row)| minicbor::decode(&row).ok()));
 
-        let (mut journal_entries, is_intact) = journal.read();
+        let (journal_entries, is_intact) = journal.read();
         let is_current =
             |entry: &SuppressionEntry| list.get(&entry.name).is_some_and(|known| known.changed == entry.changed);
         let copies_agree =
             is_intact && journal_entries.len() == list.entries().len() && journal_entries.iter().all(is_current);
 
-        // Entries that are newer in the journal were lost when the database was restored from a backup.
-        journal_entries.retain(|entry| list.get(&entry.name).is_none_or(|known| known.changed < entry.changed));
-        if journal_entries.iter().any(|entry| matches!(entry.content, SuppressedContent::Erased(_))) {
-            // The restored database may hold values that were erased after its backup.
-            self.catalog.store.cursors.set_cursor(RESTORED_VALUES, &[1])?;
-        }
-        if !journal_entries.is_empty() {
-            journal_entries.sort_by_key(|entry| entry.changed);
-            self.catalog.store.cursors.change_cursors(journal_entries.iter().map(encode_row))?;
-            list.extend(journal_entries);
-        }
-
+        self.restore_lost_entries(&mut list, journal_entries)?;
         if !copies_agree {
             journal.replace(list.entries()).unwrap_or_else(journal::log_copy_failure);
         }
+        Ok(())
+    }
+
+    /// Stores the entries that are newer in the journal. They were lost when the database was restored from a backup.
+    fn restore_lost_entries(
+        &self,
+        list: &mut SuppressionIndex,
+        mut entries: Vec<SuppressionEntry>,
+    ) -> Result<(), StoreError> {
+        entries.retain(|entry| list.get(&entry.name).is_none_or(|known| known.changed < entry.changed));
+        if entries.is_empty() {
+            return Ok(());
+        }
+
+        // The restored database may hold values that were erased after its backup.
+        if entries.iter().any(|entry| matches!(entry.content, SuppressedContent::Erased(_))) {
+            self.catalog.store.cursors.set_cursor(RESTORED_VALUES, &[1])?;
+        }
+
+        entries.sort_by_key(|entry| entry.changed);
+        self.catalog.store.cursors.change_cursors(entries.iter().map(encode_row))?;
+        list.extend(entries);
         Ok(())
     }
 

@@ -2,6 +2,7 @@
 //!
 //! Each part of an object costs one lookup. Stored objects are opened only after a hit, to exempt content that is still served.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use cresset_interop::feed::FEED_TAG;
@@ -104,6 +105,65 @@ impl DigestMatch {
     fn is_observation(&self) -> bool {
         matches!(self.source, Some((_, Fingerprint::Observation { .. })))
     }
+
+    /// The term by which the catalog finds this part. It can be searched for elements and values, but not for text.
+    fn to_search_term(&self) -> Option<SearchTerm> {
+        let (_, fingerprint) = self.source.as_ref()?;
+        match fingerprint {
+            Fingerprint::Version { element, .. } | Fingerprint::Element { element, .. } => {
+                Some(SearchTerm::Element(*element))
+            }
+            Fingerprint::Observation { value, .. } | Fingerprint::Value { value, .. } => {
+                Some(SearchTerm::Exact(value.clone()))
+            }
+            Fingerprint::Text(_) => None,
+        }
+    }
+}
+
+/// An object that has digests in common with withdrawn versions.
+struct ScreenedObject<'a> {
+    object: &'a CtiObject,
+    schema: &'a dyn Schema,
+    by_operator: bool,
+    /// Whether its source has numbered it, rather than this hub.
+    has_source_version: bool,
+    is_edition: bool,
+    /// Computed only if it is compared as a whole.
+    details: OnceCell<HashSet<KeyedDigest>>,
+}
+
+/// Withdrawn content in an object.
+struct ReturnedContent {
+    /// The position of the unit that has it. `None` if the object matches as a whole.
+    unit: Option<usize>,
+}
+
+impl ReturnedContent {
+    const WHOLE_OBJECT: Self = Self { unit: None };
+}
+
+impl ScreenedObject<'_> {
+    /// Whether this hub withdrew a version of this very object.
+    fn is_same_object(&self, withdrawn: &WithdrawnVersionDigests) -> bool {
+        withdrawn.is_own && withdrawn.object == self.object.uuid
+    }
+
+    /// Whether this is a feed, and something else was withdrawn for personal data.
+    fn is_other_feed(&self, withdrawn: &WithdrawnVersionDigests) -> bool {
+        self.is_edition && !self.is_same_object(withdrawn) && withdrawn.is_personal()
+    }
+
+    /// Whether it may be a copy of the newest withdrawn version, and has all of that one's content.
+    fn may_be_copy_of(&self, withdrawn: &WithdrawnVersionDigests, hits: &[(KeyedDigest, &DigestMatch)]) -> bool {
+        let shared = hits.iter().filter(|(digest, _)| withdrawn.content.binary_search(digest).is_ok()).count();
+        if !withdrawn.is_newest || shared != withdrawn.content.len() {
+            return false;
+        }
+
+        let is_comparable = withdrawn.is_personal() || !self.has_source_version;
+        self.is_same_object(withdrawn) || (shared > 0 && is_comparable && !self.is_other_feed(withdrawn))
+    }
 }
 
 impl SuppressionService {
@@ -162,16 +222,8 @@ impl SuppressionScreener<'_> {
             None => self.find_withdrawn_content(object, arrival)?,
         };
         let Some((mut cause, position)) = found else { return Ok(None) };
-
-        // A program must not learn the UUID of another withdrawn object. Only the service log names it, once.
-        if let SuppressionCause::Withdrawn { object: withdrawn, .. } = cause
-            && !arrival.by_operator
-            && withdrawn != object.uuid
-        {
-            if self.logged.insert(withdrawn) {
-                tracing::warn!(withdrawn = %withdrawn.hyphenated(), "content of a withdrawn object was sent again");
-            }
-            cause = SuppressionCause::WithdrawnUnnamed;
+        if !arrival.by_operator {
+            cause = self.conceal_other_object(cause, &object.uuid);
         }
 
         let unit = match position {
@@ -179,6 +231,19 @@ impl SuppressionScreener<'_> {
             None => None,
         };
         Ok(Some(SuppressionMatch { cause, unit }))
+    }
+
+    /// A program must not learn the UUID of another withdrawn object. Only the service log names it, once.
+    fn conceal_other_object(&mut self, cause: SuppressionCause, own: &ObjectUuid) -> SuppressionCause {
+        let SuppressionCause::Withdrawn { object: withdrawn, .. } = cause else { return cause };
+        if withdrawn == *own {
+            return cause;
+        }
+
+        if self.logged.insert(withdrawn) {
+            tracing::warn!(withdrawn = %withdrawn.hyphenated(), "content of a withdrawn object was sent again");
+        }
+        SuppressionCause::WithdrawnUnnamed
     }
 
     /// Finds the first unit with an erased value. Values still in the served version are ignored: this version may remove another.
@@ -221,49 +286,61 @@ impl SuppressionScreener<'_> {
 
         let has_source_version = (arrival.has_stated_version)()?;
         let is_edition = !has_source_version && has_feed_tag(object);
-        let mut details = None;
-        for (position, mut hits) in group_by_version(&list, &hits).into_iter().rev() {
+        let by_operator = arrival.by_operator;
+        let screened =
+            ScreenedObject { object, schema, by_operator, has_source_version, is_edition, details: OnceCell::new() };
+
+        // Compare it with each withdrawn version that it shares a digest with, unless that one is allowed to return.
+        for (position, hits) in group_by_version(&list, &hits).into_iter().rev() {
             let Some(withdrawn) = list.withdrawn_version_at(position) else { continue };
             if (arrival.may_return)(&withdrawn.object, withdrawn.version)? {
                 continue;
             }
 
-            // The source has sent the withdrawn version again, or an older one.
-            let cause = SuppressionCause::Withdrawn { object: withdrawn.object, version: withdrawn.version };
-            let is_same_object = withdrawn.is_own && withdrawn.object == object.uuid;
-            if is_same_object && has_source_version && object.version <= withdrawn.version {
-                return Ok(Some((cause, None)));
-            }
-
-            // A newer version from the source overrides a withdrawal, unless that was for personal data.
-            if is_same_object && has_source_version && !withdrawn.is_personal() {
-                continue;
-            }
-
-            // Feeds that follow the same source agree in their rows without being copies of each other.
-            let is_other_feed = is_edition && !is_same_object && withdrawn.is_personal();
-            if is_other_feed {
-                hits.retain(|(_, hit)| !hit.is_observation());
-            }
-
-            // The whole object is refused if it has all the content of the withdrawn version.
-            let shared = hits.iter().filter(|(digest, _)| withdrawn.content.binary_search(digest).is_ok()).count();
-            let may_be_copy =
-                is_same_object || (!is_other_feed && shared > 0 && (withdrawn.is_personal() || !has_source_version));
-            if withdrawn.is_newest && may_be_copy && shared == withdrawn.content.len() {
-                let details = details.get_or_insert_with(|| self.digest_details(schema, object));
-                if self.is_unserved_copy(withdrawn, &object.uuid, details)? {
-                    return Ok(Some((cause, None)));
-                }
-            }
-
-            // Otherwise a single part may still be refused.
-            let is_correction = is_same_object || (withdrawn.is_own && arrival.by_operator);
-            if let Some(hit) = self.find_suppressed_part(withdrawn, &hits, is_correction)? {
-                return Ok(Some((cause, hit.source.as_ref().map(|(position, _)| *position))));
+            if let Some(returned) = self.compare_with_withdrawn(&screened, withdrawn, hits)? {
+                let cause = SuppressionCause::Withdrawn { object: withdrawn.object, version: withdrawn.version };
+                return Ok(Some((cause, returned.unit)));
             }
         }
         Ok(None)
+    }
+
+    /// Finds what an object brings back of one withdrawn version. `hits` are the digests that the two share.
+    fn compare_with_withdrawn(
+        &mut self,
+        screened: &ScreenedObject<'_>,
+        withdrawn: &WithdrawnVersionDigests,
+        mut hits: Vec<(KeyedDigest, &DigestMatch)>,
+    ) -> Result<Option<ReturnedContent>, StoreError> {
+        let is_same_object = screened.is_same_object(withdrawn);
+        if is_same_object && screened.has_source_version {
+            // The source has sent the withdrawn version again, or an older one.
+            if screened.object.version <= withdrawn.version {
+                return Ok(Some(ReturnedContent::WHOLE_OBJECT));
+            }
+            // A newer version from the source overrides a withdrawal, unless that was for personal data.
+            if !withdrawn.is_personal() {
+                return Ok(None);
+            }
+        }
+
+        // Feeds that follow the same source agree in their rows without being copies of each other.
+        if screened.is_other_feed(withdrawn) {
+            hits.retain(|(_, hit)| !hit.is_observation());
+        }
+
+        // The whole object is refused if it has all the content of the withdrawn version.
+        if screened.may_be_copy_of(withdrawn, &hits) {
+            let details = screened.details.get_or_init(|| self.digest_details(screened.schema, screened.object));
+            if self.is_unserved_copy(withdrawn, &screened.object.uuid, details)? {
+                return Ok(Some(ReturnedContent::WHOLE_OBJECT));
+            }
+        }
+
+        // Otherwise a single part may still be refused.
+        let is_correction = is_same_object || (withdrawn.is_own && screened.by_operator);
+        let Some(hit) = self.find_suppressed_part(withdrawn, &hits, is_correction)? else { return Ok(None) };
+        Ok(Some(ReturnedContent { unit: hit.source.as_ref().map(|(position, _)| *position) }))
     }
 
     /// Whether an object that has all the content of a withdrawn version also has all its `details`, and some of this
@@ -297,25 +374,19 @@ impl SuppressionScreener<'_> {
         let key = &self.service.key;
         let mut hits = BTreeMap::new();
 
-        // If a digest occurs twice, keep the occurrence with the less restrictive TLP.
-        let mut record_if_listed = |digest, hit: DigestMatch| {
-            let is_wider = |known: &DigestMatch| hit.tlp < known.tlp;
-            if list.positions_with_digest(digest).next().is_some() && hits.get(&digest).is_none_or(is_wider) {
-                hits.insert(digest, hit);
-            }
-        };
-
         // The object as a whole: its exact content, and its UUID.
-        for digest in
-            key.digest_exact_content(schema, &object.units).into_iter().chain([key.digest_object_uuid(&object.uuid)])
-        {
-            record_if_listed(digest, DigestMatch { source: None, tlp: object.marking.tlp });
+        let mut whole = key.digest_exact_content(schema, &object.units);
+        whole.push(key.digest_object_uuid(&object.uuid));
+        for digest in whole {
+            record_if_listed(list, &mut hits, digest, DigestMatch { source: None, tlp: object.marking.tlp });
         }
 
+        // Then the identities, values and texts in each unit.
         for (position, unit) in object.units.iter().enumerate() {
             for fingerprint in fingerprint::in_unit(schema, &unit) {
                 let digest = key.digest_fingerprint(&fingerprint);
-                record_if_listed(digest, DigestMatch { source: Some((position, fingerprint)), tlp: unit.marking.tlp });
+                let hit = DigestMatch { source: Some((position, fingerprint)), tlp: unit.marking.tlp };
+                record_if_listed(list, &mut hits, digest, hit);
             }
         }
 
@@ -336,19 +407,7 @@ impl SuppressionScreener<'_> {
         is_correction: bool,
     ) -> Result<Option<&'h DigestMatch>, StoreError> {
         for (digest, hit) in hits {
-            let is_identity = !is_correction && withdrawn.identities.binary_search(digest).is_ok();
-            let is_refused = match &withdrawn.correction {
-                None => is_identity,
-                Some(correction) if correction.left_out.binary_search(digest).is_ok() => {
-                    let is_content = withdrawn.content.binary_search(digest).is_ok();
-
-                    // An inexact correction may have dropped a value such as a domain for ordinary reasons.
-                    is_identity || (is_content && (correction.is_exact || !hit.is_technical_value()))
-                }
-
-                // The owner's next version kept this part, so it was not the reason.
-                Some(_) => false,
-            };
+            let is_refused = is_refused_part(withdrawn, digest, hit, is_correction);
 
             // After a source-protection withdrawal, a copy served under a stricter label does not exempt the content.
             let tlp = if withdrawn.class.0 == WithdrawReason::SourceProtection { hit.tlp } else { Tlp::Red };
@@ -372,17 +431,8 @@ impl SuppressionScreener<'_> {
             return Ok(true);
         }
 
-        // Other objects may have it too. The catalog can be searched for elements and values, but not for text.
-        let term = match hit.source.as_ref().map(|(_, fingerprint)| fingerprint) {
-            Some(Fingerprint::Version { element, .. } | Fingerprint::Element { element, .. }) => {
-                SearchTerm::Element(*element)
-            }
-            Some(Fingerprint::Observation { value, .. } | Fingerprint::Value { value, .. }) => {
-                SearchTerm::Exact(value.clone())
-            }
-            Some(Fingerprint::Text(_)) | None => return Ok(false),
-        };
-
+        // Other objects may have it too.
+        let Some(term) = hit.to_search_term() else { return Ok(false) };
         let service = self.service;
         let query = Query { terms: vec![vec![term]], ..Query::default() };
         for record in service.catalog.scan(&query).take(CANDIDATES_MAX) {
@@ -430,6 +480,39 @@ impl SuppressionScreener<'_> {
         }
         Ok(())
     }
+}
+
+/// Adds a digest to `hits` if it is on the list. Of two occurrences, the one with the less restrictive TLP stays.
+fn record_if_listed(
+    list: &SuppressionIndex,
+    hits: &mut BTreeMap<KeyedDigest, DigestMatch>,
+    digest: KeyedDigest,
+    hit: DigestMatch,
+) {
+    let is_listed = list.positions_with_digest(digest).next().is_some();
+    if is_listed && hits.get(&digest).is_none_or(|known| hit.tlp < known.tlp) {
+        hits.insert(digest, hit);
+    }
+}
+
+/// Whether a part of a withdrawn version is refused by itself, provided that nothing serves it any more.
+fn is_refused_part(
+    withdrawn: &WithdrawnVersionDigests,
+    digest: &KeyedDigest,
+    hit: &DigestMatch,
+    is_correction: bool,
+) -> bool {
+    let is_identity = !is_correction && withdrawn.identities.binary_search(digest).is_ok();
+    let Some(correction) = &withdrawn.correction else { return is_identity };
+
+    // The owner's next version kept this part, so it was not the reason.
+    if correction.left_out.binary_search(digest).is_err() {
+        return false;
+    }
+
+    // An inexact correction may have dropped a value such as a domain for ordinary reasons.
+    let is_content = withdrawn.content.binary_search(digest).is_ok();
+    is_identity || (is_content && (correction.is_exact || !hit.is_technical_value()))
 }
 
 /// Groups hits by the list position of each withdrawn version that has their digest.

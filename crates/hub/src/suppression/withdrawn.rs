@@ -72,16 +72,9 @@ impl SuppressionService {
 
             let mut changes = BTreeMap::<String, SuppressedContent>::new();
             for (object, class, is_newest) in rows.iter().filter_map(|(_, row)| minicbor::decode(row).ok()) {
-                let Some(entry) = self.build_withdrawn_entry(&object, class, is_newest)? else { continue };
-                let name = version_entry_name(&object.uuid, object.version);
-
-                // If a version was withdrawn twice, keep the first class other than `error`. Personal data sorts first of those.
-                if let Some(SuppressedContent::Withdrawn(earlier)) = changes.get(&name)
-                    && earlier.class.0 != WithdrawReason::Error
-                {
-                    continue;
+                if let Some(entry) = self.build_withdrawn_entry(&object, class, is_newest)? {
+                    add_change(&mut changes, entry);
                 }
-                changes.insert(name, SuppressedContent::Withdrawn(entry));
             }
 
             // Delete the queue's rows last, so that a crash loses no entry.
@@ -137,42 +130,30 @@ impl SuppressionService {
     }
 }
 
+/// Adds an entry. If its version was withdrawn twice, keeps the first class other than `error`. Personal data sorts
+/// first of those.
+fn add_change(changes: &mut BTreeMap<String, SuppressedContent>, entry: WithdrawnVersionDigests) {
+    let name = version_entry_name(&entry.object, entry.version);
+    if let Some(SuppressedContent::Withdrawn(earlier)) = changes.get(&name)
+        && earlier.class.0 != WithdrawReason::Error
+    {
+        return;
+    }
+    changes.insert(name, SuppressedContent::Withdrawn(entry));
+}
+
 impl WithdrawnVersionDigests {
     /// Computes the digests by which the units of this withdrawn version are recognised if they come back.
     fn compute_digests(&mut self, key: &SuppressionKey, schema: &dyn Schema, units: &Units) {
         let is_personal = self.is_personal();
-
-        // A platform that pushes an element back may have changed its timestamp, so match any version. This hub's own objects and
-        // withdrawals for an error are exempt, because they may be corrected.
-        let in_any_version = !self.is_own && self.class.0 != WithdrawReason::Error;
-
         for unit in units.iter() {
             for fingerprint in fingerprint::in_unit(schema, &unit) {
-                // An identity is refused by itself. Values and texts are kept only after a withdrawal for personal
-                // data.
-                let (is_identity, is_content) = match fingerprint {
-                    Fingerprint::Version { .. } => (true, false),
-                    Fingerprint::Element { is_versioned, .. } | Fingerprint::Observation { is_versioned, .. } => {
-                        (!is_versioned || in_any_version, false)
-                    }
-                    Fingerprint::Value { is_personal: is_of_person, .. } => (is_personal && is_of_person, is_personal),
-                    Fingerprint::Text(_) => (false, is_personal),
-                };
-
-                let digest = key.digest_fingerprint(&fingerprint);
-                if is_identity {
-                    self.identities.push(digest);
-                }
-                if is_content {
-                    self.content.push(digest);
-                }
+                self.add_fingerprint(key, &fingerprint);
             }
 
             // Only the newest version is compared as a whole, because a correction may revert to an earlier one.
             if is_personal && self.is_newest {
-                for (digest, is_title) in key.digest_unit_details(schema, &unit) {
-                    if is_title { self.title = Some(digest) } else { self.details.push(digest) }
-                }
+                self.add_details(key, schema, &unit);
             }
         }
 
@@ -185,6 +166,42 @@ impl WithdrawnVersionDigests {
             digests.sort_unstable();
             digests.dedup();
             digests.shrink_to_fit();
+        }
+    }
+
+    /// Adds a fingerprint to the identities, which are refused by themselves, to the content, or to both.
+    fn add_fingerprint(&mut self, key: &SuppressionKey, fingerprint: &Fingerprint) {
+        let digest = key.digest_fingerprint(fingerprint);
+        if self.is_identity(fingerprint) {
+            self.identities.push(digest);
+        }
+
+        // Values and texts are kept only after a withdrawal for personal data.
+        if self.is_personal() && matches!(fingerprint, Fingerprint::Value { .. } | Fingerprint::Text(_)) {
+            self.content.push(digest);
+        }
+    }
+
+    /// Whether a fingerprint alone identifies withdrawn content.
+    fn is_identity(&self, fingerprint: &Fingerprint) -> bool {
+        // A platform that pushes an element back may have changed its timestamp, so match any version. This hub's own
+        // objects and withdrawals for an error are exempt, because they may be corrected.
+        let in_any_version = !self.is_own && self.class.0 != WithdrawReason::Error;
+
+        match *fingerprint {
+            Fingerprint::Version { .. } => true,
+            Fingerprint::Element { is_versioned, .. } | Fingerprint::Observation { is_versioned, .. } => {
+                !is_versioned || in_any_version
+            }
+            Fingerprint::Value { is_personal, .. } => is_personal && self.is_personal(),
+            Fingerprint::Text(_) => false,
+        }
+    }
+
+    /// Adds the title and the other details of a unit.
+    fn add_details(&mut self, key: &SuppressionKey, schema: &dyn Schema, unit: &Unit) {
+        for (digest, is_title) in key.digest_unit_details(schema, unit) {
+            if is_title { self.title = Some(digest) } else { self.details.push(digest) }
         }
     }
 }

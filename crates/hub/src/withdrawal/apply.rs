@@ -46,21 +46,7 @@ impl Withdrawals {
         let mut recent = RecentWithdrawals::load(&self.store, &counter_name, now)?;
         let was_mass = recent.is_mass(log_size);
 
-        // The suppression list keeps withdrawn content from being published again.
-        let copies = withdrawn.iter().filter_map(|(withdrawal, copy)| Some((copy.as_ref()?, withdrawal.class)));
-        update.cursors = suppression::pending_rows(copies);
-
-        let mut cases = CasesByLeaf::new();
-        for (withdrawal, copy) in withdrawn {
-            let case = match self.find_case(&cases, &withdrawal)? {
-                Some(existing) => escalate_case(existing, &withdrawal),
-                None => Some(self.start_case(origin, &withdrawal, copy, now, &mut update)?),
-            };
-            if let Some(case) = case {
-                recent.count_case(&case, now);
-                cases.insert((withdrawal.log, withdrawal.index), case);
-            }
-        }
+        let mut cases = self.collect_cases(origin, withdrawn, now, &mut recent, &mut update)?;
         if cases.is_empty() {
             return Ok(());
         }
@@ -71,6 +57,7 @@ impl Withdrawals {
             self.add_open_cases(origin, partner, &mut cases)?;
         }
 
+        // Store the cases and the day's count together with the hiding of the copies.
         for case in cases.values_mut() {
             case.is_mass |= recent.requires_confirmation(case, log_size);
             case.save_as_open(&mut update);
@@ -80,12 +67,44 @@ impl Withdrawals {
         recent.save(&counter_name, &mut update);
         self.store.update(update)?;
 
+        self.wake_background_tasks();
+        tracing::info!(hub = %origin, leaves = cases.len(), "a withdrawal is applied");
+        Ok(())
+    }
+
+    /// Starts or escalates a case for each withdrawal, and counts it in `recent`. Mere repeats are left out.
+    fn collect_cases(
+        &self,
+        origin: HubId,
+        withdrawn: Vec<(LoggedWithdrawal, Option<ObjectRecord>)>,
+        now: UnixSeconds,
+        recent: &mut RecentWithdrawals,
+        update: &mut WithdrawalBatch,
+    ) -> Result<CasesByLeaf, StoreError> {
+        // The suppression list keeps withdrawn content from being published again.
+        let copies = withdrawn.iter().filter_map(|(withdrawal, copy)| Some((copy.as_ref()?, withdrawal.class)));
+        update.cursors.extend(suppression::pending_rows(copies));
+
+        let mut cases = CasesByLeaf::new();
+        for (withdrawal, copy) in withdrawn {
+            let case = match self.find_case(&cases, &withdrawal)? {
+                Some(existing) => escalate_case(existing, &withdrawal),
+                None => Some(self.start_case(origin, &withdrawal, copy, now, update)?),
+            };
+            let Some(case) = case else { continue };
+
+            recent.count_case(&case, now);
+            cases.insert((withdrawal.log, withdrawal.index), case);
+        }
+        Ok(cases)
+    }
+
+    /// Tells the suppression list, the destruction and the cascade to derived objects that there are new cases.
+    fn wake_background_tasks(&self) {
         self.publisher.suppressions().mark_pending();
         self.due.notify_one();
         self.cascading.notify_one();
         self.revision.fetch_add(1, Ordering::SeqCst);
-        tracing::info!(hub = %origin, leaves = cases.len(), "a withdrawal is applied");
-        Ok(())
     }
 
     /// The existing case of a withdrawn leaf, from the current batch or else from the store.
@@ -184,14 +203,7 @@ impl Withdrawals {
             }
             // Drop it instead of marking it withdrawn: it was never served, and its UUID may belong to another hub.
             ObjectStatus::Held => {
-                let mut numbers = Vec::new();
-                for (number, case) in review::load_cases(&self.review)? {
-                    if matches!(case, review::ReviewQueueCase::Received(held) if held.object == record.object) {
-                        numbers.push(number);
-                    }
-                }
-
-                self.store.queues.remove(Queue::Review, &numbers)?;
+                self.remove_review_cases(&record.object)?;
                 update.standings.push((record.object, ObjectStatus::Dropped));
             }
             // The copy was hidden only because it is superseded. Without that mark, it counts as withdrawn.
@@ -200,6 +212,18 @@ impl Withdrawals {
             }
             ObjectStatus::Withdrawn | ObjectStatus::Dropped => {}
         }
+        Ok(())
+    }
+
+    /// Takes a received copy out of the review queue.
+    fn remove_review_cases(&self, copy: &ObjectRef) -> Result<(), StoreError> {
+        let mut numbers = Vec::new();
+        for (number, case) in review::load_cases(&self.review)? {
+            if matches!(case, review::ReviewQueueCase::Received(held) if held.object == *copy) {
+                numbers.push(number);
+            }
+        }
+        self.store.queues.remove(Queue::Review, &numbers)?;
         Ok(())
     }
 

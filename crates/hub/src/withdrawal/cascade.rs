@@ -148,15 +148,12 @@ impl Withdrawals {
 
         // Where no inputs were declared at this hub, they have to be discovered first.
         self.discover_inputs_of_received(received)?;
-        for record in own.iter().filter(|record| is_annotation(&record.object.uuid)) {
-            if lineage::load_sources(&self.store, &record.object.uuid, record.object.version)?.is_none() {
-                self.discover_and_check_inputs(record)?;
-            }
-        }
+        self.discover_inputs_of_annotations(&own)?;
         if dependents::is_empty(&self.store)? {
             return Ok(());
         }
 
+        // Read ahead the rows that link them to other objects.
         let uuids = stored.clone().map(|record| record.object.uuid);
         let _declared = lineage::prefetch(&self.store, uuids.clone());
         let _discovered = dependents::prefetch(&self.store, uuids);
@@ -169,12 +166,27 @@ impl Withdrawals {
 
         // An input of an own version may have been withdrawn before that version was signed.
         for record in own {
-            let sources =
-                lineage::load_sources(&self.store, &record.object.uuid, record.object.version)?.unwrap_or_default();
-            let to_dependent = |source| Dependent { record: record.clone(), source, is_declared: true };
-            self.propagate_input_changes(sources.into_iter().map(to_dependent), &ALL_VERSIONS)?;
+            self.check_declared_inputs(record)?;
         }
         Ok(())
+    }
+
+    /// Discovers the inputs of those local annotations that declare none.
+    fn discover_inputs_of_annotations(&self, own: &[&ObjectRecord]) -> Result<(), ServiceError> {
+        for record in own.iter().filter(|record| is_annotation(&record.object.uuid)) {
+            if lineage::load_sources(&self.store, &record.object.uuid, record.object.version)?.is_none() {
+                self.discover_and_check_inputs(record)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Withdraws a local version if one of its declared inputs is withdrawn or restricted.
+    fn check_declared_inputs(&self, record: &ObjectRecord) -> Result<(), ServiceError> {
+        let sources =
+            lineage::load_sources(&self.store, &record.object.uuid, record.object.version)?.unwrap_or_default();
+        let to_dependent = |source| Dependent { record: record.clone(), source, is_declared: true };
+        self.propagate_input_changes(sources.into_iter().map(to_dependent), &ALL_VERSIONS)
     }
 
     fn discover_inputs_of_received(&self, mut records: Vec<&ObjectRecord>) -> Result<(), ServiceError> {
@@ -234,11 +246,7 @@ impl Withdrawals {
         // A hub that was away never opens an input that was taken back, and knows only its leaf.
         let parents = dependents::load_parents(&self.publisher, record)?;
         for parent in unopened_parents(record, &parents) {
-            let has_case = match parent.index {
-                Some(index) => is_withdrawn(&self.store, &parent.log, index)?,
-                None => false,
-            };
-            if has_case || superseded::has_ended(&self.store, &parent.leaf)? {
+            if self.is_taken_back(parent)? {
                 self.hide_received(record)?;
                 return Ok(true);
             }
@@ -251,6 +259,16 @@ impl Withdrawals {
 
         self.discover_and_check_inputs(record)?;
         Ok(true)
+    }
+
+    /// Whether a parent's leaf is withdrawn or superseded.
+    fn is_taken_back(&self, parent: &Parent) -> Result<bool, StoreError> {
+        if let Some(index) = parent.index
+            && is_withdrawn(&self.store, &parent.log, index)?
+        {
+            return Ok(true);
+        }
+        superseded::has_ended(&self.store, &parent.leaf)
     }
 
     fn examine_dependents(
@@ -268,7 +286,6 @@ impl Withdrawals {
         dependents: impl IntoIterator<Item = Dependent>,
         input_versions: &RangeInclusive<ObjectVersion>,
     ) -> Result<(), ServiceError> {
-        let catalog = self.publisher.catalog();
         let now = self.log.now();
 
         // Many objects may share an input, whose versions are then compared only once.
@@ -284,21 +301,33 @@ impl Withdrawals {
                 continue;
             }
 
-            // An input can arrive after its later versions.
-            let input_versions =
-                if *input_versions.start() == dependent.source.version { &ALL_VERSIONS } else { input_versions };
             let raised = match raised_by_input.entry(dependent.source) {
                 Entry::Occupied(known) => known.into_mut(),
-                Entry::Vacant(new) => {
-                    new.insert(RaisedParts::from_later_versions(catalog, &dependent.source, input_versions, now)?)
-                }
+                Entry::Vacant(new) => new.insert(self.find_raised_parts(&dependent.source, input_versions, now)?),
             };
+            self.apply_input_restriction(&dependent, raised)?;
+        }
+        Ok(())
+    }
 
-            if let Some(class) = self.restriction_of_input(&dependent, raised)? {
-                self.withdraw_or_hide_dependent(&dependent, class, INPUT_RESTRICTED)?;
-            } else if self.has_lost_subject(&dependent)? {
-                self.withdraw_or_hide_dependent(&dependent, Class::Error, INPUT_UNSHARED)?;
-            }
+    /// The parts of an input that one of `versions` marks more strictly.
+    fn find_raised_parts(
+        &self,
+        input: &LineageSource,
+        versions: &RangeInclusive<ObjectVersion>,
+        now: UnixSeconds,
+    ) -> Result<RaisedParts, StoreError> {
+        // An input can arrive after its later versions.
+        let versions = if *versions.start() == input.version { &ALL_VERSIONS } else { versions };
+        RaisedParts::from_later_versions(self.publisher.catalog(), input, versions, now)
+    }
+
+    /// Withdraws or hides a derived object if its input is stricter now, or no longer shared with this hub.
+    fn apply_input_restriction(&self, dependent: &Dependent, raised: &RaisedParts) -> Result<(), ServiceError> {
+        if let Some(class) = self.restriction_of_input(dependent, raised)? {
+            self.withdraw_or_hide_dependent(dependent, class, INPUT_RESTRICTED)?;
+        } else if self.has_lost_subject(dependent)? {
+            self.withdraw_or_hide_dependent(dependent, Class::Error, INPUT_UNSHARED)?;
         }
         Ok(())
     }

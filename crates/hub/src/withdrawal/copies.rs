@@ -26,6 +26,9 @@ impl ViewedVersion {
     }
 }
 
+/// The versions of one object that are withdrawn with one class.
+type WithdrawnVersions = BTreeMap<ObjectVersion, (ViewedVersion, LoggedWithdrawal)>;
+
 impl Withdrawals {
     /// Extends received withdrawals to the other copies of each withdrawn version, and to those of earlier
     /// versions. An owner that was restored from a backup may not know all copies that it sent.
@@ -33,38 +36,58 @@ impl Withdrawals {
         &self,
         mut withdrawn: Vec<(LoggedWithdrawal, Option<ObjectRecord>)>,
     ) -> Result<Vec<(LoggedWithdrawal, Option<ObjectRecord>)>, StoreError> {
+        let to_key = |withdrawal: &LoggedWithdrawal| (withdrawal.log, withdrawal.index, withdrawal.class);
+        let already_withdrawn = BTreeSet::from_iter(withdrawn.iter().map(|(withdrawal, _)| to_key(withdrawal)));
+
         // By object, because a feed is withdrawn with thousands of editions.
-        let mut by_object = BTreeMap::<_, BTreeMap<_, _>>::new();
-        let mut already_withdrawn = BTreeSet::new();
-        for (withdrawal, _) in &withdrawn {
-            already_withdrawn.insert((withdrawal.log, withdrawal.index, withdrawal.class));
-
-            // An imported version may be released again, so its withdrawal covers only the view that it names.
-            if let Some(viewed) = self.version_of_view(&withdrawal.log, withdrawal.index)?
-                && !viewed.may_return
-            {
-                let versions = by_object.entry((viewed.uuid, withdrawal.class)).or_default();
-                versions.insert(viewed.version, (viewed, *withdrawal));
-            }
-        }
-
-        for ((uuid, class), versions) in by_object {
-            let Some((newest, withdrawal)) = versions.values().next_back() else { continue };
-            let served_version = self.publisher.catalog().current(&uuid)?.live().map(|copy| copy.object.version);
-
-            for copy in self.store.catalog.object_records(&uuid)? {
-                let ObjectRef { version, log, index, .. } = copy.object;
-                // A stricter version uses this class for selected views, and leaves other outdated versions alone.
-                let is_in_scope = class != Class::SourceProtection
-                    || versions.contains_key(&version)
-                    || served_version == Some(version);
-
-                if is_in_scope && newest.covers(&copy) && !already_withdrawn.contains(&(log, index, class)) {
-                    withdrawn.push((LoggedWithdrawal { log, index, ..*withdrawal }, Some(copy)));
+        for versions in self.group_by_object(&withdrawn)?.values() {
+            for (withdrawal, copy) in self.find_covered_copies(versions)? {
+                if !already_withdrawn.contains(&to_key(&withdrawal)) {
+                    withdrawn.push((withdrawal, Some(copy)));
                 }
             }
         }
         Ok(withdrawn)
+    }
+
+    /// Resolves withdrawals to their versions, for each object and class.
+    fn group_by_object(
+        &self,
+        withdrawn: &[(LoggedWithdrawal, Option<ObjectRecord>)],
+    ) -> Result<BTreeMap<(ObjectUuid, Class), WithdrawnVersions>, StoreError> {
+        let mut by_object = BTreeMap::<_, WithdrawnVersions>::new();
+        for (withdrawal, _) in withdrawn {
+            let Some(viewed) = self.version_of_view(&withdrawal.log, withdrawal.index)? else { continue };
+
+            // An imported version may be released again, so its withdrawal covers only the view that it names.
+            if !viewed.may_return {
+                let versions = by_object.entry((viewed.uuid, withdrawal.class)).or_default();
+                versions.insert(viewed.version, (viewed, *withdrawal));
+            }
+        }
+        Ok(by_object)
+    }
+
+    /// The stored copies that the withdrawal of these versions covers, each with a withdrawal of its own leaf.
+    fn find_covered_copies(
+        &self,
+        versions: &WithdrawnVersions,
+    ) -> Result<Vec<(LoggedWithdrawal, ObjectRecord)>, StoreError> {
+        let Some((newest, withdrawal)) = versions.values().next_back() else { return Ok(Vec::new()) };
+        let served_version = self.publisher.catalog().current(&newest.uuid)?.live().map(|copy| copy.object.version);
+
+        // A stricter version uses this class for selected views, and leaves other outdated versions alone.
+        let is_selective = withdrawal.class == Class::SourceProtection;
+
+        let mut covered = Vec::new();
+        for copy in self.store.catalog.object_records(&newest.uuid)? {
+            let ObjectRef { version, log, index, .. } = copy.object;
+            let is_in_scope = !is_selective || versions.contains_key(&version) || served_version == Some(version);
+            if is_in_scope && newest.covers(&copy) {
+                covered.push((LoggedWithdrawal { log, index, ..*withdrawal }, copy));
+            }
+        }
+        Ok(covered)
     }
 
     /// Whether readers get a copy of the version at a leaf, or of an earlier one. Every reader starts from the current version.

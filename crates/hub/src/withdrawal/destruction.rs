@@ -72,6 +72,34 @@ struct FinishedCase {
     destroyed: Option<UnixSeconds>,
 }
 
+impl DestructionPlan {
+    /// Files a case by its receipt, and by whether a readable copy is left.
+    fn add_case(&mut self, case: WithdrawalCase, receipt: Receipt, copy: Option<ObjectRecord>, now: UnixSeconds) {
+        match (receipt, copy) {
+            (Receipt::NoCopy | Receipt::Destroyed(_) | Receipt::Revoked, _) => {
+                self.finished.push(FinishedCase { case, destroyed: None });
+            }
+            // The copy is gone already, for example because its retention ended.
+            (_, None) => self.finished.push(FinishedCase { case, destroyed: Some(now) }),
+            (Receipt::Scheduled(deadline), Some(_)) if deadline > now => {
+                self.deadlines.insert(deadline);
+            }
+            (Receipt::Scheduled(_), Some(copy)) => self.due.push((case, copy)),
+            (Receipt::Held(_), Some(copy)) => self.held.push(copy),
+            (Receipt::AwaitsPerson | Receipt::Unaware, Some(_)) => {}
+        }
+    }
+}
+
+/// The changes for one batch of copies, before they are written.
+struct Erasure {
+    cause: EraseCause,
+    now: UnixSeconds,
+    update: WithdrawalBatch,
+    own_copies: Vec<ObjectRecord>,
+    envelopes: Vec<HeaderDigest>,
+}
+
 /// Destroys withdrawn copies when they are due, for as long as the node runs.
 pub async fn destroy_when_due(service: Arc<Withdrawals>) {
     loop {
@@ -113,35 +141,62 @@ impl Withdrawals {
         // The suppression list is computed from the content, so it has to be complete before the content goes.
         self.publisher.suppressions().process_pending()?;
         let _destroying = self.destroying.lock();
+
+        // Decide for each copy, and collect the changes.
         let now = self.log.now();
-
-        let mut update = WithdrawalBatch::default();
+        let update = WithdrawalBatch::default();
+        let mut erasure = Erasure { cause, now, update, own_copies: Vec::new(), envelopes: Vec::new() };
         let mut outcomes = Vec::new();
-        let mut own_copies = Vec::new();
-        let mut envelopes = Vec::new();
-        for object in records.iter().map(|record| record.object) {
-            // A copy without its data key is destroyed already.
-            let Some(record) = self.store.objects.object(&object)?.filter(|record| record.data_key.is_some()) else {
-                outcomes.push(DestructionOutcome::Destroyed);
-                continue;
-            };
-
-            if let Some(hold) = self.legal_hold(&object.uuid)? {
-                if !self.is_ground_stated(&record, &hold.ground)? {
-                    self.queue_erase_statement(&record, cause, now, Some(hold.ground.clone()), &mut update)?;
-                    self.hide_in_batch(&record, &mut update)?;
-                }
-                outcomes.push(DestructionOutcome::Held(hold.ground));
-            } else if unheld == UnheldCopies::Destroy {
-                self.queue_erase_statement(&record, cause, now, None, &mut update)?;
-                update.erased.push(object);
-                envelopes.extend(record.header);
-                if record.origin == self.log.me {
-                    own_copies.push(record);
-                }
-                outcomes.push(DestructionOutcome::Destroyed);
-            }
+        for record in records {
+            outcomes.extend(self.add_to_erasure(record, unheld, &mut erasure)?);
         }
+
+        self.commit_erasure(erasure)?;
+        Ok(outcomes)
+    }
+
+    /// Adds the destruction of one copy to `erasure`, or its legal hold. `None` if the copy is left as it is.
+    fn add_to_erasure(
+        &self,
+        copy: &ObjectRecord,
+        unheld: UnheldCopies,
+        erasure: &mut Erasure,
+    ) -> Result<Option<DestructionOutcome>, ServiceError> {
+        // A copy without its data key is destroyed already.
+        let Some(record) = self.store.objects.object(&copy.object)?.filter(|record| record.data_key.is_some()) else {
+            return Ok(Some(DestructionOutcome::Destroyed));
+        };
+
+        if let Some(hold) = self.legal_hold(&copy.object.uuid)? {
+            self.state_legal_hold(&record, &hold.ground, erasure)?;
+            return Ok(Some(DestructionOutcome::Held(hold.ground)));
+        }
+        if unheld == UnheldCopies::Keep {
+            return Ok(None);
+        }
+
+        // Nothing keeps it, so state its destruction, and list everything that goes with it.
+        self.queue_erase_statement(&record, erasure.cause, erasure.now, None, &mut erasure.update)?;
+        erasure.update.erased.push(copy.object);
+        erasure.envelopes.extend(record.header);
+        if record.origin == self.log.me {
+            erasure.own_copies.push(record);
+        }
+        Ok(Some(DestructionOutcome::Destroyed))
+    }
+
+    /// Hides a copy under a legal hold, and states the ground for keeping it, unless that was done before.
+    fn state_legal_hold(&self, record: &ObjectRecord, ground: &str, erasure: &mut Erasure) -> Result<(), StoreError> {
+        if self.is_ground_stated(record, ground)? {
+            return Ok(());
+        }
+        self.queue_erase_statement(record, erasure.cause, erasure.now, Some(ground.to_owned()), &mut erasure.update)?;
+        self.hide_in_batch(record, &mut erasure.update)
+    }
+
+    /// Logs an erasure, and then deletes its envelopes and copies.
+    fn commit_erasure(&self, erasure: Erasure) -> Result<(), ServiceError> {
+        let Erasure { cause, now, update, own_copies, mut envelopes } = erasure;
 
         // Log the ERASE leaves first, so that a hub restored from a backup destroys its copy again.
         let own_envelopes = self.log_own_erasures(&own_copies, cause, now)?;
@@ -151,7 +206,7 @@ impl Withdrawals {
         if !update.cursors.is_empty() {
             self.store.update(update)?;
         }
-        Ok(outcomes)
+        Ok(())
     }
 
     /// Whether this legal ground is the one that was last stated for a copy.
@@ -302,21 +357,12 @@ impl Withdrawals {
                 }
             }
 
+            // A case without a copy stays open for as long as its envelope is kept.
             let readable_copy = case.load_copy(&self.store)?.filter(|copy| copy.data_key.is_some());
-            match (receipt, readable_copy) {
-                (Receipt::NoCopy, _) if keeps_envelope => {}
-                (Receipt::NoCopy | Receipt::Destroyed(_) | Receipt::Revoked, _) => {
-                    plan.finished.push(FinishedCase { case, destroyed: None });
-                }
-                // The copy is gone already, for example because its retention ended.
-                (_, None) => plan.finished.push(FinishedCase { case, destroyed: Some(now) }),
-                (Receipt::Scheduled(deadline), Some(_)) if deadline > now => {
-                    plan.deadlines.insert(deadline);
-                }
-                (Receipt::Scheduled(_), Some(copy)) => plan.due.push((case, copy)),
-                (Receipt::Held(_), Some(copy)) => plan.held.push(copy),
-                (Receipt::AwaitsPerson | Receipt::Unaware, Some(_)) => {}
+            if keeps_envelope && matches!(receipt, Receipt::NoCopy) {
+                continue;
             }
+            plan.add_case(case, receipt, readable_copy, now);
         }
         Ok(plan)
     }

@@ -55,19 +55,7 @@ impl Withdrawals {
             return Ok(());
         }
 
-        // The origin has one copy of an edition for each release of it.
-        let copies = self.load_edition_copies(feed)?;
-        let editions = Vec::from_iter(copies.chunk_by(|one, other| one.object.version == other.object.version));
-        let stored_at: Vec<_> = editions.iter().filter_map(|edition| edition.last()).map(|copy| copy.stored).collect();
-        let needed = select_needed(&stored_at);
-
-        let older_count = editions.len().saturating_sub(NEWEST_KEPT);
-        let mut outdated = Vec::new();
-        for (position, edition) in editions.iter().enumerate().take(older_count) {
-            if !needed.contains(&position) {
-                outdated.extend_from_slice(edition);
-            }
-        }
+        let outdated = select_outdated(&self.load_edition_copies(feed)?, select_needed);
 
         // Each destruction compacts the database, so it waits for a batch.
         if outdated.len() >= BATCH_MIN
@@ -97,4 +85,24 @@ impl Withdrawals {
         }
         Ok(copies)
     }
+}
+
+/// The copies of all editions but the newest ones and those that `select_needed` picks.
+fn select_outdated(
+    copies: &[ObjectRecord],
+    select_needed: impl FnOnce(&[UnixSeconds]) -> Vec<usize>,
+) -> Vec<ObjectRecord> {
+    // The origin has one copy of an edition for each release of it.
+    let editions = Vec::from_iter(copies.chunk_by(|one, other| one.object.version == other.object.version));
+    let stored_at: Vec<_> = editions.iter().filter_map(|edition| edition.last()).map(|copy| copy.stored).collect();
+    let needed = select_needed(&stored_at);
+
+    let older_count = editions.len().saturating_sub(NEWEST_KEPT);
+    let mut outdated = Vec::new();
+    for (position, edition) in editions.iter().enumerate().take(older_count) {
+        if !needed.contains(&position) {
+            outdated.extend_from_slice(edition);
+        }
+    }
+    outdated
 }

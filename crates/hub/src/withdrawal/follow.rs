@@ -89,20 +89,30 @@ impl Withdrawals {
             for entry in entries.iter().filter(|entry| entry.leaf.kind == LeafKind::Erase) {
                 self.stop_fetching(log, &entry.leaf, intake)?;
             }
-        } else if !found.is_empty() {
-            let withdrawals = {
-                let _intake = intake.lock();
-                self.apply_and_remove_supersessions(origin.id, log, found)?
-            };
-
-            // A local withdrawal in progress would look like one that a crash interrupted, so scan again later.
-            let Some(_ordering) = self.ordering.try_write() else { return Ok(false) };
-            self.replay_own_leaves(log, withdrawals)?;
+        } else if !self.try_apply_own(log, found, intake)? {
+            return Ok(false);
         }
 
+        // The position moves last, so that a crash repeats the batch.
         let next = start + entries.len() as u64;
         self.set_scanned_size(log, next)?;
         Ok(!entries.is_empty() && next < size)
+    }
+
+    /// Applies the withdrawals found in this hub's own log. Returns `false` if they must be scanned again later.
+    fn try_apply_own(&self, log: &LogId, found: Vec<FoundLeaf<'_>>, intake: &CountedLock) -> Result<bool, StoreError> {
+        if found.is_empty() {
+            return Ok(true);
+        }
+        let withdrawals = {
+            let _intake = intake.lock();
+            self.apply_and_remove_supersessions(self.log.me, log, found)?
+        };
+
+        // A local withdrawal in progress would look like one that a crash interrupted.
+        let Some(_ordering) = self.ordering.try_write() else { return Ok(false) };
+        self.replay_own_leaves(log, withdrawals)?;
+        Ok(true)
     }
 
     /// The valid withdrawals and supersessions among `entries`, the first of which has the index `start`.

@@ -152,9 +152,26 @@ impl Withdrawals {
             self.store.logs.entry(&leaf.log, leaf.index).is_ok_and(|entry| entry.leaf.hash() == leaf.leaf)
         });
 
+        let withdrawn = self.log_missing_leaves(&request, &views)?;
+        self.register_withdrawal(&request, &withdrawn, journaled.at)?;
+
+        // A request with skipped views stays unapplied, so that it is tried again.
+        if withdrawn.len() < views.len() {
+            tracing::warn!("a withdrawal from the journal needs a private opening that is lost; run `cresset recover`");
+            return Ok(());
+        }
+        Ok(self.mark_applied(name)?)
+    }
+
+    /// Logs the withdrawal of those views that lack one, as far as possible. Returns all that are withdrawn now.
+    fn log_missing_leaves(
+        &self,
+        request: &LocalWithdrawalRequest,
+        views: &[ReleasedView],
+    ) -> Result<Vec<ReleasedView>, ServiceError> {
         let mut unlogged = Vec::new();
         let mut withdrawn = Vec::new();
-        for view in &views {
+        for view in views {
             let LeafRef { log, index, .. } = view.leaf;
             // The leaf for a direct view derives from its opening, so the request waits until that is recovered.
             if view.is_direct && self.store.logs.opening(&log, index)?.is_none() {
@@ -168,14 +185,7 @@ impl Withdrawals {
             withdrawn.push(view.clone());
         }
 
-        self.log_withdrawal(&request, &unlogged)?;
-        self.register_withdrawal(&request, &withdrawn, journaled.at)?;
-
-        // A request with skipped views stays unapplied, so that it is tried again.
-        if withdrawn.len() < views.len() {
-            tracing::warn!("a withdrawal from the journal needs a private opening that is lost; run `cresset recover`");
-            return Ok(());
-        }
-        Ok(self.mark_applied(name)?)
+        self.log_withdrawal(request, &unlogged)?;
+        Ok(withdrawn)
     }
 }

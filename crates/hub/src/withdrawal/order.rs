@@ -370,17 +370,22 @@ impl Withdrawals {
             replayed.withdrawn_leaves.insert((log, index));
         }
 
-        for ReplayedRequest { request, at, withdrawn_leaves } in requests.into_values() {
-            let records = own_versions(self.publisher.catalog(), &request.uuid)?;
-            let mut views = self.publisher.catalog().views_of_copies(&records)?;
-            views.retain(|view| withdrawn_leaves.contains(&(view.leaf.log, view.leaf.index)));
-
-            let remaining = self.exclude_withdrawn_views(&request, views)?;
-            self.hide_covered_copies(&request, &remaining, at)?;
-            self.register_withdrawal(&request, &remaining, at)?;
+        for replayed in requests.into_values() {
+            self.replay_request(replayed)?;
         }
-
         self.hide_and_open_cases(self.log.me, 0, unknown)
+    }
+
+    /// Hides and registers the views of a logged request that the register does not have yet.
+    fn replay_request(&self, replayed: ReplayedRequest) -> Result<(), StoreError> {
+        let ReplayedRequest { request, at, withdrawn_leaves } = replayed;
+        let records = own_versions(self.publisher.catalog(), &request.uuid)?;
+        let mut views = self.publisher.catalog().views_of_copies(&records)?;
+        views.retain(|view| withdrawn_leaves.contains(&(view.leaf.log, view.leaf.index)));
+
+        let remaining = self.exclude_withdrawn_views(&request, views)?;
+        self.hide_covered_copies(&request, &remaining, at)?;
+        self.register_withdrawal(&request, &remaining, at)
     }
 
     /// Hides the local copies up to the newest version of these withdrawn per-recipient views.

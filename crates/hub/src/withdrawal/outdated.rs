@@ -83,25 +83,43 @@ impl Withdrawals {
         }
 
         // The owner logs a version as superseded if the next one restricts something.
-        let has_ended = match self.leaf_of(newest) {
-            Ok(view) => superseded::has_ended(&self.store, &view.leaf)?,
-            // A direct delivery can arrive before its leaf is mirrored.
-            Err(StoreError::OutOfRange { .. } | StoreError::Gap { .. }) => false,
-            Err(error) => return Err(error),
-        };
-        let is_restricted = has_ended || superseded_up_to >= Some(newest.object.version);
+        let is_restricted = self.has_view_ended(newest)? || superseded_up_to >= Some(newest.object.version);
 
-        let copies = self.store.catalog.object_records(uuid)?;
-        let mut readable = copies.iter().filter(|copy| copy.origin == origin && copy.data_key.is_some());
-        let is_successor_stored =
-            successor.is_some_and(|next| readable.any(|copy| copy.object.version == next.version));
-        let can_compare = is_successor_stored && !is_cut_off;
+        // If both versions can be read, a comparison tells which derived objects are affected.
+        let can_compare = self.has_readable_copy(origin, uuid, successor.map(|next| next.version))? && !is_cut_off;
         if !is_restricted || can_compare {
             cascade::queue_examination(uuid, update);
             return Ok(());
         }
 
-        // Without a comparison, any part may be the restricted one. This class hides, and destroys nothing.
+        // Without one, any part may be the restricted one.
+        self.queue_as_withdrawn(&versions, update)
+    }
+
+    /// Whether its owner has logged a copy as superseded.
+    fn has_view_ended(&self, copy: &ObjectRecord) -> Result<bool, StoreError> {
+        match self.leaf_of(copy) {
+            Ok(view) => superseded::has_ended(&self.store, &view.leaf),
+            // A direct delivery can arrive before its leaf is mirrored.
+            Err(StoreError::OutOfRange { .. } | StoreError::Gap { .. }) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Whether a version is given, and this hub can decrypt a copy of it from `origin`.
+    fn has_readable_copy(
+        &self,
+        origin: HubId,
+        uuid: &ObjectUuid,
+        version: Option<ObjectVersion>,
+    ) -> Result<bool, StoreError> {
+        let copies = self.store.catalog.object_records(uuid)?;
+        let mut readable = copies.iter().filter(|copy| copy.origin == origin && copy.data_key.is_some());
+        Ok(readable.any(|copy| Some(copy.object.version) == version))
+    }
+
+    /// Queues the withdrawal of all that is derived from these versions, with a class that hides and destroys nothing.
+    fn queue_as_withdrawn(&self, versions: &[ObjectRecord], update: &mut WithdrawalBatch) -> Result<(), StoreError> {
         for source in versions.iter().map(LineageSource::from_record) {
             if lineage::load_withdrawal_reason(&self.store, &source)?.is_none() {
                 cascade::queue_withdrawn_input(&source, Class::Error, update);

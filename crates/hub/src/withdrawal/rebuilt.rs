@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_protocol::ids::{LeafIndex, ObjectUuid};
+use cresset_protocol::ids::{LeafIndex, ObjectUuid, ObjectVersion};
 use cresset_provenance::objects::{ObjectRef, ObjectStatus};
 
 use super::follow::scanned_size;
@@ -36,16 +36,11 @@ impl Withdrawals {
         self.apply_journaled_requests_to(&copies)?;
 
         // The withdrawals in the log come first, so that none is logged twice.
-        {
-            let _following = self.following.lock();
-            self.rewind_scan_to(&self.log.id, first)?;
-        }
-        let size = self.store.logs.log_size(&self.log.id)?;
-        while self.scan_logs(intake)? {}
-        if scanned_size(&self.store, &self.log.id)? < size.0 {
+        if !self.rescan_own_log(first, intake)? {
             return Ok(false);
         }
 
+        // Then log whatever is still missing for each object.
         self.complete_waiting_requests()?;
         for uuid in BTreeSet::from_iter(copies.iter().map(|copy| copy.uuid)) {
             self.complete_withdrawals(&uuid)?;
@@ -56,6 +51,17 @@ impl Withdrawals {
         Ok(true)
     }
 
+    /// Applies the withdrawals in this hub's log again, from `first` on. Returns whether the scan reached the end.
+    fn rescan_own_log(&self, first: LeafIndex, intake: &CountedLock) -> Result<bool, ServiceError> {
+        {
+            let _following = self.following.lock();
+            self.rewind_scan_to(&self.log.id, first)?;
+        }
+        let size = self.store.logs.log_size(&self.log.id)?;
+        while self.scan_logs(intake)? {}
+        Ok(scanned_size(&self.store, &self.log.id)? >= size.0)
+    }
+
     /// Repeats the withdrawals of an own object, so that they also cover the views that were unknown when they were
     /// logged.
     fn complete_withdrawals(&self, uuid: &ObjectUuid) -> Result<(), ServiceError> {
@@ -63,19 +69,7 @@ impl Withdrawals {
         if self.publisher.catalog().is_imported(uuid)? {
             return Ok(());
         }
-
-        // Cases come oldest first, so the newest version of each class remains.
-        let mut newest_by_class = BTreeMap::new();
-        for case in self.cases_of(uuid)? {
-            // Such a case may stem from a stricter version, which withdraws from some hubs only.
-            let is_doubtful = case.class.0 == Class::SourceProtection && case.awaits_confirmation();
-            if let Some(copy) = case.object
-                && case.origin == self.log.me
-                && !is_doubtful
-            {
-                newest_by_class.insert(case.class.0, copy.version);
-            }
-        }
+        let newest_by_class = self.find_newest_withdrawn(uuid)?;
 
         // The original reason and requester may have been lost in the restore.
         let recall = self.find_record(uuid)?.filter(|recall| !recall.reason.trim().is_empty());
@@ -87,6 +81,22 @@ impl Withdrawals {
             self.withdraw_up_to(&request, version)?;
         }
         Ok(())
+    }
+
+    /// The newest version of a local object that was withdrawn with each class.
+    fn find_newest_withdrawn(&self, uuid: &ObjectUuid) -> Result<BTreeMap<Class, ObjectVersion>, ServiceError> {
+        // Cases come oldest first, so the newest version of each class remains.
+        let mut newest_by_class = BTreeMap::new();
+        for case in self.cases_of(uuid)? {
+            let Some(copy) = case.object else { continue };
+
+            // Such a case may stem from a stricter version, which withdraws from some hubs only.
+            let is_doubtful = case.class.0 == Class::SourceProtection && case.awaits_confirmation();
+            if case.origin == self.log.me && !is_doubtful {
+                newest_by_class.insert(case.class.0, copy.version);
+            }
+        }
+        Ok(newest_by_class)
     }
 
     /// Compares each version that was published after a restore with the rebuilt one before it.

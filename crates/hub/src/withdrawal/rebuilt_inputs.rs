@@ -43,21 +43,9 @@ impl Withdrawals {
         let mut resolved = Vec::new();
 
         for PendingRow { name, input } in pending {
-            let log = input.leaf.log;
-            let index = match self.store.logs.index_of(&log, &input.leaf.leaf) {
-                Ok(Some(index)) => index,
-
-                // The input's leaf is not replicated yet.
-                Ok(None) | Err(StoreError::UnknownLog { .. }) => continue,
-                Err(error) => return Err(error.into()),
-            };
-
-            if let Some(source) = self.source_at(&log, index)? {
+            if let Some(source) = self.resolve_input(&derived, input)? {
                 sources.insert(source);
                 resolved.push((name.clone(), None));
-            } else if let Some(case) = WithdrawalCase::get(&self.store, &log, index)? {
-                // The input was withdrawn meanwhile, so it will never arrive.
-                self.withdraw_with_input(&derived, &case)?;
             }
         }
         if resolved.is_empty() {
@@ -73,6 +61,25 @@ impl Withdrawals {
         }
         self.store.update(update)?;
         Ok(true)
+    }
+
+    /// The version of an input, if it has arrived. If it was withdrawn meanwhile, it never will, and `derived` goes too.
+    fn resolve_input(&self, derived: &ObjectRef, input: &PendingInput) -> Result<Option<LineageSource>, ServiceError> {
+        let log = input.leaf.log;
+        let index = match self.store.logs.index_of(&log, &input.leaf.leaf) {
+            Ok(Some(index)) => index,
+            // The input's leaf is not replicated yet.
+            Ok(None) | Err(StoreError::UnknownLog { .. }) => return Ok(None),
+            Err(error) => return Err(error.into()),
+        };
+
+        let source = self.source_at(&log, index)?;
+        if source.is_none()
+            && let Some(case) = WithdrawalCase::get(&self.store, &log, index)?
+        {
+            self.withdraw_with_input(derived, &case)?;
+        }
+        Ok(source)
     }
 
     /// The version at a leaf, once a record of it is here. Only then does its withdrawal reach derived objects.

@@ -35,24 +35,18 @@ impl Withdrawals {
                 continue;
             }
 
-            update.cursors.push(superseded::ended_row(&view.leaf));
-            envelopes.push(HeaderDigest(self.store.logs.entry(&view.log, view.index)?.leaf.binding.0));
-            self.store.queues.remove_inbox(&view.log, view.index)?;
-
+            envelopes.push(self.end_view(view, &mut update)?);
             if let Some((uuid, version)) = version_at(&self.store, &view.log, view.index)? {
                 let last = newest_by_object.entry(uuid).or_insert(version);
                 *last = version.max(*last);
             }
-
-            // An auditor expects an answer to every WITHDRAW.
-            if origin != self.log.me && self.copy_at(&view.log, view.index)?.is_some() {
-                update.statements.push(codec::encode(&SlotStatement::Ack { target: *view, at: self.log.now() }));
-            }
+            self.acknowledge_view(origin, view, &mut update)?;
         }
         if envelopes.is_empty() {
             return Ok(());
         }
 
+        // Hide each object up to its newest superseded version, and check what is derived from it.
         for (uuid, last) in newest_by_object {
             self.hide_up_to(origin, &uuid, last, &mut update)?;
             self.queue_derived_objects(origin, &uuid, Some(last), &mut update)?;
@@ -61,6 +55,22 @@ impl Withdrawals {
         self.store.envelopes.erase_envelopes(&envelopes)?;
         self.store.update(update)?;
         self.cascading.notify_one();
+        Ok(())
+    }
+
+    /// Marks a view as ended, stops fetching it, and returns its envelope.
+    fn end_view(&self, view: &LeafRef, update: &mut WithdrawalBatch) -> Result<HeaderDigest, StoreError> {
+        update.cursors.push(superseded::ended_row(&view.leaf));
+        let envelope = HeaderDigest(self.store.logs.entry(&view.log, view.index)?.leaf.binding.0);
+        self.store.queues.remove_inbox(&view.log, view.index)?;
+        Ok(envelope)
+    }
+
+    /// Acknowledges the end of a received copy, because an auditor expects an answer to every WITHDRAW.
+    fn acknowledge_view(&self, origin: HubId, view: &LeafRef, update: &mut WithdrawalBatch) -> Result<(), StoreError> {
+        if origin != self.log.me && self.copy_at(&view.log, view.index)?.is_some() {
+            update.statements.push(codec::encode(&SlotStatement::Ack { target: *view, at: self.log.now() }));
+        }
         Ok(())
     }
 }

@@ -102,36 +102,57 @@ impl Withdrawals {
         let load_units = || Ok(catalog.open_if_readable(&new.object)?.map(|view| to_planned_order(view.units())));
         let mut excluded = narrowing::find_excluded_hubs(catalog, &earlier, &table, load_units)?;
 
-        let unconfirmed =
-            UnconfirmedWithdrawal::load(&self.publisher, &uuid)?.filter(|waiting| waiting.version <= version);
-        let mut must_wait = false;
-        if let Some(waiting) = &unconfirmed {
-            if waiting.version < version {
-                // A later version resolves an unconfirmed withdrawal: it either releases the units again, or they are
-                // withdrawn now.
-                let before = Vec::from_iter(earlier.iter().filter(|old| old.object.version < waiting.version).cloned());
-                excluded.extend(narrowing::find_excluded_hubs(catalog, &before, &table, load_units)?);
-            } else {
-                must_wait = confirmation == Confirmation::Absent && self.log.may_log_release().is_ok();
-            }
+        // Usually no withdrawal of this object waits for an operator's confirmation.
+        let unconfirmed = UnconfirmedWithdrawal::load(&self.publisher, &uuid)?;
+        let Some(waiting) = unconfirmed.filter(|waiting| waiting.version <= version) else {
+            return self.withdraw_from_hubs(new, &earlier, &excluded);
+        };
+
+        if waiting.version < version {
+            // A later version resolves it: it either releases the units again, or they are withdrawn now.
+            let before = Vec::from_iter(earlier.iter().filter(|old| old.object.version < waiting.version).cloned());
+            excluded.extend(narrowing::find_excluded_hubs(catalog, &before, &table, load_units)?);
+        } else if confirmation == Confirmation::Absent && self.log.may_log_release().is_ok() && !excluded.is_empty() {
+            return self.postpone_withdrawal(new, &earlier, &excluded);
         }
 
-        if !excluded.is_empty() {
-            let views = self.find_too_wide_views(new, &earlier, &excluded)?;
-            self.queue_derived_from_views(uuid, &views)?;
-            if must_wait {
-                tracing::warn!(object = %uuid.hyphenated(), "a withdrawal waits for `cresset publish confirm`");
-                return Ok(());
-            }
+        self.withdraw_from_hubs(new, &earlier, &excluded)?;
+        waiting.remove(&self.publisher)?;
+        Ok(())
+    }
 
-            let reason = format!("version {version} has a stricter marking");
-            let request = LocalWithdrawalRequest::new(uuid, Class::SourceProtection, &reason, "a stricter version");
-            self.withdraw_views(&request, &views, &[])?;
+    /// Withdraws the `earlier` versions from the `excluded` hubs, and queues the objects derived from them.
+    fn withdraw_from_hubs(
+        &self,
+        new: &ObjectRecord,
+        earlier: &[ObjectRecord],
+        excluded: &BTreeSet<HubId>,
+    ) -> Result<(), ServiceError> {
+        if excluded.is_empty() {
+            return Ok(());
         }
+        let uuid = new.object.uuid;
+        let version = new.object.version;
+        let views = self.find_too_wide_views(new, earlier, excluded)?;
+        self.queue_derived_from_views(uuid, &views)?;
 
-        if let Some(waiting) = unconfirmed {
-            waiting.remove(&self.publisher)?;
-        }
+        let reason = format!("version {version} has a stricter marking");
+        let request = LocalWithdrawalRequest::new(uuid, Class::SourceProtection, &reason, "a stricter version");
+        self.withdraw_views(&request, &views, &[])?;
+        Ok(())
+    }
+
+    /// Leaves a withdrawal to an operator's confirmation. The derived objects do not wait for that.
+    fn postpone_withdrawal(
+        &self,
+        new: &ObjectRecord,
+        earlier: &[ObjectRecord],
+        excluded: &BTreeSet<HubId>,
+    ) -> Result<(), ServiceError> {
+        let uuid = new.object.uuid;
+        let views = self.find_too_wide_views(new, earlier, excluded)?;
+        self.queue_derived_from_views(uuid, &views)?;
+        tracing::warn!(object = %uuid.hyphenated(), "a withdrawal waits for `cresset publish confirm`");
         Ok(())
     }
 

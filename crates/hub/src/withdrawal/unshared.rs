@@ -40,11 +40,21 @@ pub(super) fn resolve_targets<'l>(
 
     // A hub that was recovered without a backup may lack an earlier log generation.
     found.retain(|_, (log, index, _)| store.logs.log_size(log).is_ok_and(|size| index.0 < size.0));
-    if unopened.is_empty() {
-        return Ok(found);
+    if !unopened.is_empty() {
+        found.extend(scan_generations(store, generations, unopened)?);
     }
+    Ok(found)
+}
 
+/// Searches each stored log generation for the leaves from whose openings these bindings derive.
+fn scan_generations(
+    store: &Store,
+    generations: impl Iterator<Item = LogId>,
+    mut unopened: Vec<Binding>,
+) -> Result<Vec<(Binding, WithdrawnLeaf)>, StoreError> {
     unopened.sort_unstable();
+
+    let mut found = Vec::new();
     for generation in generations {
         match scan_openings(store, generation, &unopened) {
             Err(StoreError::UnknownLog { .. }) => {}

@@ -51,10 +51,7 @@ impl FeatureHolders {
         subject: ObjectUuid,
         sought: &[(FeatureKey, Observable)],
     ) -> Result<Self, StoreError> {
-        let mut numbers = Vec::from_iter(sought.iter().enumerate().map(|(number, (key, _))| (*key, number)));
-        numbers.sort_unstable();
-        let tallies = vec![FeatureTally::default(); sought.len()];
-        let mut found = Self { numbers, tallies, holders: Vec::new(), examined: HashSet::from([subject]) };
+        let mut found = Self::new(subject, sought);
 
         let catalog = &reader.access.catalog;
         let terms = Vec::from_iter(sought.iter().map(|(_, value)| SearchTerm::Exact(value.to_string())));
@@ -65,13 +62,7 @@ impl FeatureHolders {
         for value_candidates in candidates.iter().flatten() {
             uuids.extend(value_candidates.iter().copied().filter(|uuid| *uuid != subject));
         }
-        for batch in Vec::from_iter(uuids).chunks(BATCH_MAX) {
-            if reader.is_cancelled() {
-                break;
-            }
-            let live = catalog.store.catalog.currents(batch)?.into_iter().filter_map(|current| current.live());
-            found.tally_objects(reader, &Vec::from_iter(live.map(ObjectHandle::from)))?;
-        }
+        found.tally_candidates(reader, uuids)?;
 
         // Values with too many candidates to list: most may be hidden, so scan until the value proves to be common.
         for (number, (term, value_candidates)) in terms.into_iter().zip(&candidates).enumerate() {
@@ -81,6 +72,27 @@ impl FeatureHolders {
         }
 
         Ok(found)
+    }
+
+    /// Starts with an empty tally for each sought value.
+    fn new(subject: ObjectUuid, sought: &[(FeatureKey, Observable)]) -> Self {
+        let mut numbers = Vec::from_iter(sought.iter().enumerate().map(|(number, (key, _))| (*key, number)));
+        numbers.sort_unstable();
+        let tallies = vec![FeatureTally::default(); sought.len()];
+        Self { numbers, tallies, holders: Vec::new(), examined: HashSet::from([subject]) }
+    }
+
+    /// Counts the sought features in the current versions of these objects, batch by batch.
+    fn tally_candidates(&mut self, reader: &Reader<'_>, uuids: BTreeSet<ObjectUuid>) -> Result<(), StoreError> {
+        let store = &reader.access.catalog.store;
+        for batch in Vec::from_iter(uuids).chunks(BATCH_MAX) {
+            if reader.is_cancelled() {
+                break;
+            }
+            let live = store.catalog.currents(batch)?.into_iter().filter_map(|current| current.live());
+            self.tally_objects(reader, &Vec::from_iter(live.map(ObjectHandle::from)))?;
+        }
+        Ok(())
     }
 
     /// Per feature, the number of objects that have it (including the subject) and the related holders; `None` if common.
@@ -119,28 +131,29 @@ impl FeatureHolders {
 
     /// Counts the sought features in each visible object of a batch.
     fn tally_objects(&mut self, reader: &Reader<'_>, handles: &[ObjectHandle]) -> Result<(), StoreError> {
-        let fingerprint_of = |authorised: &AuthorisedView| {
-            let view = authorised.view();
-            FeatureFingerprint::from_view(reader.access.schema_of(view), view, |_, _| ())
-        };
-
         for (handle, opened) in handles.iter().zip(reader.open_small_objects(handles)?) {
             self.examined.insert(handle.object.uuid);
             if handle.is_reference() {
                 continue;
             }
 
-            if let Some(authorised) = opened {
-                let object = VisibleObject { handle: handle.clone(), grant: authorised.grant().clone() };
-                self.add(object, Arc::new(fingerprint_of(&authorised)));
-                continue;
+            match opened {
+                Some(authorised) => {
+                    let object = VisibleObject { handle: handle.clone(), grant: authorised.grant().clone() };
+                    self.add(object, Arc::new(compute_fingerprint(reader, &authorised)));
+                }
+                None => self.tally_skipped_object(reader, handle)?,
             }
+        }
+        Ok(())
+    }
 
-            // The batch skips large objects. They are slow to open, so their fingerprints are cached.
-            let Some(grant) = reader.visibility(handle)?.grant() else { continue };
-            if let Some(fingerprint) = reader.derive_cached(handle, |authorised| Some(fingerprint_of(&authorised)))? {
-                self.add(VisibleObject { handle: handle.clone(), grant }, fingerprint);
-            }
+    /// Counts an object that the batch did not open. Large objects are slow to open, so the fingerprint is cached.
+    fn tally_skipped_object(&mut self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<(), StoreError> {
+        let Some(grant) = reader.visibility(handle)?.grant() else { return Ok(()) };
+        let fingerprint = reader.derive_cached(handle, |authorised| Some(compute_fingerprint(reader, &authorised)))?;
+        if let Some(fingerprint) = fingerprint {
+            self.add(VisibleObject { handle: handle.clone(), grant }, fingerprint);
         }
         Ok(())
     }
@@ -159,4 +172,10 @@ impl FeatureHolders {
             self.holders.push(FeatureHolder { object, signature });
         }
     }
+}
+
+/// Hashes the features that the reader sees of an object.
+pub(super) fn compute_fingerprint(reader: &Reader<'_>, authorised: &AuthorisedView) -> FeatureFingerprint {
+    let view = authorised.view();
+    FeatureFingerprint::from_view(reader.access.schema_of(view), view, |_, _| ())
 }

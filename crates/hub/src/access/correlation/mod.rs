@@ -98,6 +98,50 @@ struct RankedCandidate<'a> {
     candidate: Candidate<'a>,
 }
 
+/// The object for which related ones are sought, as far as ranking needs it.
+struct Ranker<'a> {
+    subject: &'a AuthorisedView,
+    fingerprint: &'a FeatureFingerprint,
+    topics: &'a [SubjectTopic<'a>],
+    guard: &'a Guard,
+}
+
+impl Ranker<'_> {
+    /// Ranks a candidate by what it shares with the subject. `None` if the two are not related.
+    fn rank_candidate<'c>(
+        &self,
+        mut candidate: Candidate<'c>,
+        compare: impl Fn(&ObjectNames, &ObjectNames, &[&Topic]) -> NameMatch,
+    ) -> Option<RankedCandidate<'c>> {
+        // Exercise data never relates to real data.
+        let FeatureHolder { object, signature } = candidate.holder;
+        if signature.is_muted || signature.is_exercise != self.fingerprint.is_exercise {
+            return None;
+        }
+
+        // Techniques count as shared topics, but are not compared as names.
+        let mut shared = candidate.collect_shared_topics(self.topics);
+        let kinds = Vec::from_iter(shared.iter().map(|topic| topic.kind));
+        shared.retain(|topic| topic.kind != TopicKind::Technique);
+
+        let days_apart = self.count_days_apart(object);
+        let overlap = Overlap {
+            objects: [self.fingerprint, &**signature],
+            values: &candidate.values,
+            topics: kinds,
+            names: compare(&self.fingerprint.names, &signature.names, &shared),
+            days_apart,
+        };
+        let rank = overlap.compute_rank(self.guard)?;
+        Some(RankedCandidate { rank, days_apart, candidate })
+    }
+
+    /// The days between the reports of the subject and of another object.
+    fn count_days_apart(&self, other: &VisibleObject) -> u64 {
+        reported_day(&other.handle, &other.grant).abs_diff(reported_day(self.subject.handle(), self.subject.grant()))
+    }
+}
+
 impl Candidate<'_> {
     /// Adds those of the subject's topics that the object states, and returns all that the two share.
     fn collect_shared_topics<'t>(&mut self, topics: &[SubjectTopic<'t>]) -> Vec<&'t Topic> {
@@ -163,33 +207,12 @@ impl Reader<'_> {
         let by_value = FeatureHolders::find(&reader, subject.handle().object.uuid, values)?;
         let by_name = NameHolders::find(&reader, subject.handle(), if is_indexing { &[] } else { names.as_slice() })?;
 
-        let mut topics =
-            Vec::from_iter(names.iter().map(|name| SubjectTopic { topic: &name.topic, keys: name.keys() }));
-        topics.extend(selection.techniques.iter().map(|(key, topic)| SubjectTopic { topic, keys: vec![*key] }));
-
         // Rank each by what it shares with the subject, and drop those that share too little.
+        let topics = list_subject_topics(&names, &selection);
+        let ranker = Ranker { subject, fingerprint: &own, topics: &topics, guard };
         let mut ranked = Vec::new();
-        for mut candidate in merge_candidates(values, &by_value, &by_name) {
-            let FeatureHolder { object, signature } = candidate.holder;
-            if signature.is_muted || signature.is_exercise != own.is_exercise {
-                continue;
-            }
-
-            let mut shared = candidate.collect_shared_topics(&topics);
-            let kinds = Vec::from_iter(shared.iter().map(|topic| topic.kind));
-            shared.retain(|topic| topic.kind != TopicKind::Technique);
-            let days_apart =
-                reported_day(&object.handle, &object.grant).abs_diff(reported_day(subject.handle(), subject.grant()));
-            let overlap = Overlap {
-                objects: [&own, &**signature],
-                values: &candidate.values,
-                topics: kinds,
-                names: compare(&own.names, &signature.names, &shared),
-                days_apart,
-            };
-            if let Some(rank) = overlap.compute_rank(guard) {
-                ranked.push(RankedCandidate { rank, days_apart, candidate });
-            }
+        for candidate in merge_candidates(values, &by_value, &by_name) {
+            ranked.extend(ranker.rank_candidate(candidate, &compare));
         }
         ranked.sort_by(RankedCandidate::compare_best_first);
 
@@ -206,6 +229,13 @@ impl Reader<'_> {
     }
 }
 
+/// The subject's names, followed by its techniques.
+fn list_subject_topics<'a>(names: &'a [EntityTerms], selection: &'a FeatureSelection) -> Vec<SubjectTopic<'a>> {
+    let names = names.iter().map(|name| SubjectTopic { topic: &name.topic, keys: name.keys() });
+    let techniques = selection.techniques.iter().map(|(key, topic)| SubjectTopic { topic, keys: vec![*key] });
+    names.chain(techniques).collect()
+}
+
 /// Turns the first [`RELATED_MAX`] candidates into hits, each with the features that it shares with the subject.
 fn build_hits(ranked: Vec<RankedCandidate<'_>>, topics: &[SubjectTopic<'_>]) -> Vec<CorrelationHit> {
     // Each count starts at one, for the subject itself.
@@ -215,23 +245,32 @@ fn build_hits(ranked: Vec<RankedCandidate<'_>>, topics: &[SubjectTopic<'_>]) -> 
     }
 
     let mut hits = Vec::new();
-    for RankedCandidate { rank: [score, ..], mut candidate, .. } in ranked.into_iter().take(RELATED_MAX) {
-        // Values come first, and the rarest of them at the top.
-        let mut shared = Vec::new();
-        candidate.values.sort_unstable();
-        for (objects, value) in candidate.values {
-            shared.push(SharedFeature { feature: ObjectFeature::Value(value.clone()), objects });
-        }
-
-        for number in candidate.topics {
-            let Some(entry) = topics.get(number) else { continue };
-            let Some(&objects) = objects_per_topic.get(&number) else { continue };
-            shared.push(SharedFeature { feature: ObjectFeature::Topic(entry.topic.clone()), objects });
-        }
-
-        hits.push(CorrelationHit { object: candidate.holder.object.clone(), score, shared });
+    for RankedCandidate { rank: [score, ..], candidate, .. } in ranked.into_iter().take(RELATED_MAX) {
+        let object = candidate.holder.object.clone();
+        let shared = list_shared_features(candidate, topics, &objects_per_topic);
+        hits.push(CorrelationHit { object, score, shared });
     }
     hits
+}
+
+/// What a candidate shares with the subject: values, the rarest first, and then topics.
+fn list_shared_features(
+    mut candidate: Candidate<'_>,
+    topics: &[SubjectTopic<'_>],
+    objects_per_topic: &BTreeMap<usize, usize>,
+) -> Vec<SharedFeature> {
+    let mut shared = Vec::new();
+    candidate.values.sort_unstable();
+    for (objects, value) in candidate.values {
+        shared.push(SharedFeature { feature: ObjectFeature::Value(value.clone()), objects });
+    }
+
+    for number in candidate.topics {
+        let Some(entry) = topics.get(number) else { continue };
+        let Some(&objects) = objects_per_topic.get(&number) else { continue };
+        shared.push(SharedFeature { feature: ObjectFeature::Topic(entry.topic.clone()), objects });
+    }
+    shared
 }
 
 /// The objects that were found by a rare value or by a name, each once.

@@ -8,11 +8,13 @@ use cresset_interop::feature::ObjectFeature;
 use cresset_interop::topic::Topic;
 use cresset_provenance::StoreError;
 
-use super::fingerprint::{FeatureFingerprint, FeatureKey};
-use super::holders::FeatureHolder;
+use super::fingerprint::FeatureKey;
+use super::holders::{FeatureHolder, compute_fingerprint};
 use crate::access::handle::ObjectHandle;
+use crate::access::list::VisibleObject;
+use crate::access::open::AuthorisedView;
 use crate::access::reader::Reader;
-use crate::catalog::{Query, SearchTerm, TimelineQuery};
+use crate::catalog::{Query, SearchTerm, TimePosition, TimelineQuery};
 
 /// Maximum number of names that are looked up, and of objects that are read for each.
 const NAMES_MAX: usize = 16;
@@ -66,48 +68,70 @@ impl EntityTerms {
 impl NameHolders {
     /// Finds the newest visible objects for each name in turn, until a limit on names, objects or units is reached.
     pub(super) fn find(reader: &Reader<'_>, subject: &ObjectHandle, names: &[EntityTerms]) -> Result<Self, StoreError> {
-        let mut holders = Self::default();
-        let mut visited = BTreeSet::from([subject.position()]);
-        let mut units_read = 0;
+        let visited = BTreeSet::from([subject.position()]);
+        let mut search = NameSearch { reader, subject, holders: Self::default(), visited, units_read: 0 };
 
         for (number, name) in names.iter().enumerate() {
-            let limit = OBJECTS_MAX.min(holders.found.len() + OBJECTS_PER_NAME_MAX);
-            if number >= NAMES_MAX || holders.found.len() >= limit || units_read >= UNITS_MAX {
-                holders.is_cut = true;
+            let limit = OBJECTS_MAX.min(search.holders.found.len() + OBJECTS_PER_NAME_MAX);
+            if number >= NAMES_MAX || search.is_exhausted(limit) {
+                search.holders.is_cut = true;
                 break;
             }
-
-            // An object that an earlier name has found is not read again.
-            let query = Query { terms: vec![name.terms.clone()], ..Query::default() };
-            let timeline = TimelineQuery {
-                query,
-                skip: visited.clone(),
-                whole_units_max: Some(u64::MAX),
-                ..TimelineQuery::default()
-            };
-            reader.visit_timeline(&timeline, OBJECTS_PER_NAME_MAX, |object, authorised| {
-                let Some(authorised) = authorised else { return Ok(ControlFlow::Continue(())) };
-                if object.handle.object.uuid == subject.object.uuid {
-                    return Ok(ControlFlow::Continue(()));
-                }
-                if holders.found.len() >= limit || units_read >= UNITS_MAX {
-                    holders.is_cut = true;
-                    return Ok(ControlFlow::Break(()));
-                }
-
-                let view = authorised.view();
-                let signature = match reader.find_memo(&object.grant) {
-                    Some(cached) => cached,
-                    None => Arc::new(FeatureFingerprint::from_view(reader.access.schema_of(view), view, |_, _| ())),
-                };
-
-                units_read += view.units().len();
-                visited.insert(object.handle.position());
-                holders.found.push((FeatureHolder { object, signature }, number));
-                Ok(ControlFlow::Continue(()))
-            })?;
-            holders.looked_up += 1;
+            search.search_name(number, name, limit)?;
+            search.holders.looked_up += 1;
         }
-        Ok(holders)
+        Ok(search.holders)
+    }
+}
+
+/// A search in progress, with how much it has read.
+struct NameSearch<'r, 'a> {
+    reader: &'r Reader<'a>,
+    subject: &'r ObjectHandle,
+    holders: NameHolders,
+    visited: BTreeSet<TimePosition>,
+    units_read: usize,
+}
+
+impl NameSearch<'_, '_> {
+    /// Whether `limit` objects have been found, or too many units read.
+    fn is_exhausted(&self, limit: usize) -> bool {
+        self.holders.found.len() >= limit || self.units_read >= UNITS_MAX
+    }
+
+    /// Adds the newest objects that have one name, until there are `limit` in all.
+    fn search_name(&mut self, number: usize, name: &EntityTerms, limit: usize) -> Result<(), StoreError> {
+        let timeline = self.build_query(name);
+        self.reader.visit_timeline(&timeline, OBJECTS_PER_NAME_MAX, |object, authorised| {
+            let Some(authorised) = authorised else { return Ok(ControlFlow::Continue(())) };
+            if object.handle.object.uuid == self.subject.object.uuid {
+                return Ok(ControlFlow::Continue(()));
+            }
+            if self.is_exhausted(limit) {
+                self.holders.is_cut = true;
+                return Ok(ControlFlow::Break(()));
+            }
+
+            self.add_holder(number, object, &authorised);
+            Ok(ControlFlow::Continue(()))
+        })
+    }
+
+    /// The query for whole objects that have a name, except those that an earlier name has found.
+    fn build_query(&self, name: &EntityTerms) -> TimelineQuery {
+        let query = Query { terms: vec![name.terms.clone()], ..Query::default() };
+        TimelineQuery { query, skip: self.visited.clone(), whole_units_max: Some(u64::MAX), ..TimelineQuery::default() }
+    }
+
+    /// Records an object that has the name with this number.
+    fn add_holder(&mut self, number: usize, object: VisibleObject, authorised: &AuthorisedView) {
+        let signature = match self.reader.find_memo(&object.grant) {
+            Some(cached) => cached,
+            None => Arc::new(compute_fingerprint(self.reader, authorised)),
+        };
+
+        self.units_read += authorised.view().units().len();
+        self.visited.insert(object.handle.position());
+        self.holders.found.push((FeatureHolder { object, signature }, number));
     }
 }

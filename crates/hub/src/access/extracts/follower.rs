@@ -18,7 +18,7 @@ use super::stored::{ExtractHeader, LoadedExtract, PATCHED_BYTES_MIN, ROW_BYTES_M
 use crate::access::decision::ReadGrant;
 use crate::access::handle::ObjectHandle;
 use crate::access::service::AccessService;
-use crate::catalog::{CatalogSummary, ChangeKind, CurrentVersion, Cursor, Follower};
+use crate::catalog::{CatalogSummary, Change, ChangeKind, CurrentVersion, Cursor, Follower};
 use crate::parallel;
 
 /// One step takes this many changes, or fewer if their objects have more than [`STEP_UNITS`]. A hub stops between steps.
@@ -109,32 +109,16 @@ impl AccessService {
             return Ok(false);
         }
 
-        // Collect the newest version of each changed object, once.
-        let store = &self.log.store;
-        let uuids = Vec::from_iter(page.items.iter().map(|change| change.record.object.uuid));
-        let mut newest = Vec::<ObjectRecord>::new();
-        let mut units = 0;
-        for (change, current) in page.items.iter().zip(store.catalog.currents(&uuids)?) {
-            let (CurrentVersion::Live(record) | CurrentVersion::Withdrawn(record)) = current else { continue };
-            // The erasure of an earlier version counts, because the newest extract may be a patch against it.
-            let is_superseded = change.kind == ChangeKind::Stored && change.record.object != record.object;
-            if is_superseded || newest.iter().any(|other| other.object == record.object) {
-                continue;
-            }
-
-            // Large objects end the step early, because a hub can stop only between steps.
-            units += record.units;
-            newest.push(record);
-            if units >= STEP_UNITS {
-                page.next = change.cursor;
-                page.more = true;
-                break;
-            }
+        // Large objects end the step early, because a hub can stop only between steps.
+        let (newest, early_end) = self.collect_newest_versions(&page.items)?;
+        if let Some(cursor) = early_end {
+            page.next = cursor;
+            page.more = true;
         }
 
         // The write holds the commit lock, so it must not run at the pool's low priority.
         let writes = parallel::EXTRACT.run(|| self.compute_missing_extracts(newest, extractors))?;
-        store.catalog.replace_extracts(&writes.new, &writes.obsolete)?;
+        self.log.store.catalog.replace_extracts(&writes.new, &writes.obsolete)?;
 
         // The position moves last, so that a crash repeats the step.
         follower.set_position(page.next)?;
@@ -142,15 +126,36 @@ impl AccessService {
         Ok(page.more)
     }
 
+    /// The newest version of each changed object, once. Stops at [`STEP_UNITS`], and then also returns where.
+    fn collect_newest_versions(&self, changes: &[Change]) -> Result<(Vec<ObjectRecord>, Option<Cursor>), StoreError> {
+        let uuids = Vec::from_iter(changes.iter().map(|change| change.record.object.uuid));
+        let mut newest = Vec::<ObjectRecord>::new();
+        let mut units = 0;
+        for (change, current) in changes.iter().zip(self.log.store.catalog.currents(&uuids)?) {
+            let (CurrentVersion::Live(record) | CurrentVersion::Withdrawn(record)) = current else { continue };
+            // The erasure of an earlier version counts, because the newest extract may be a patch against it.
+            let is_superseded = change.kind == ChangeKind::Stored && change.record.object != record.object;
+            if is_superseded || newest.iter().any(|other| other.object == record.object) {
+                continue;
+            }
+
+            units += record.units;
+            newest.push(record);
+            if units >= STEP_UNITS {
+                return Ok((newest, Some(change.cursor)));
+            }
+        }
+        Ok((newest, None))
+    }
+
+    /// Opens the versions that lack an extract, and computes what to store. Unreadable versions are skipped.
     fn compute_missing_extracts(
         &self,
         records: Vec<ObjectRecord>,
         extractors: &[Extractor],
     ) -> Result<ExtractWrites, StoreError> {
         let pending = self.find_missing_extracts(records, extractors)?;
-        let records = Vec::from_iter(pending.iter().map(|version| &version.record));
-        let small = self.catalog.open_small_versions(&records, |number, summary, _| Some((number, summary)))?;
-        let mut small: HashMap<_, _> = small.into_iter().map(|((at, summary), view)| (at, (summary, view))).collect();
+        let mut small = self.open_small_pending(&pending)?;
 
         let mut writes = ExtractWrites::default();
         for (number, version) in pending.iter().enumerate() {
@@ -159,15 +164,36 @@ impl AccessService {
                 None => self.catalog.summary(record)?.zip(self.catalog.open_if_readable(&record.object)?),
                 opened => opened,
             };
-            let Some((summary, view)) = opened else { continue };
-
-            // The follower would meet the same object after every start, so a bug in one feature must not stop the hub.
-            match catch_unwind(AssertUnwindSafe(|| self.extract_version(version, summary, view, &mut writes))) {
-                Ok(done) => done?,
-                Err(_) => tracing::error!(object = %record.object.uuid.hyphenated(), "cannot compute an extract"),
+            if let Some((summary, view)) = opened {
+                self.extract_catching_panics(version, summary, view, &mut writes)?;
             }
         }
         Ok(writes)
+    }
+
+    /// Opens the small versions in one batch, and returns them by their position in `pending`.
+    fn open_small_pending(
+        &self,
+        pending: &[PendingVersion],
+    ) -> Result<HashMap<usize, (CatalogSummary, VerifiedView)>, StoreError> {
+        let records = Vec::from_iter(pending.iter().map(|version| &version.record));
+        let small = self.catalog.open_small_versions(&records, |number, summary, _| Some((number, summary)))?;
+        Ok(small.into_iter().map(|((number, summary), view)| (number, (summary, view))).collect())
+    }
+
+    /// The follower would meet the same object after every start, so a bug in one feature must not stop the hub.
+    fn extract_catching_panics(
+        &self,
+        version: &PendingVersion,
+        summary: CatalogSummary,
+        view: VerifiedView,
+        writes: &mut ExtractWrites,
+    ) -> Result<(), StoreError> {
+        match catch_unwind(AssertUnwindSafe(|| self.extract_version(version, summary, view, writes))) {
+            Ok(done) => done?,
+            Err(_) => tracing::error!(object = %version.record.object.uuid.hyphenated(), "cannot compute an extract"),
+        }
+        Ok(())
     }
 
     /// Finds the versions that lack a usable extract of the current revision, and the extracts that each one lacks.
@@ -187,19 +213,30 @@ impl AccessService {
 
         let mut pending = Vec::new();
         for record in records {
-            let mut missing = Vec::new();
-            for &extractor in extractors {
-                let Some(id) = extractor.id(&record) else { continue };
-                let bytes = stored.next().flatten();
-                if LoadedExtract::load_with_bases(store, bytes, extractor.revision)?.is_none() {
-                    missing.push((extractor, id));
-                }
-            }
+            let missing = self.list_unusable_extracts(&record, extractors, &mut stored)?;
             if !missing.is_empty() {
                 pending.push(PendingVersion { record, missing });
             }
         }
         Ok(pending)
+    }
+
+    /// Takes one version's extracts from `stored`, and lists those that are absent or cannot be loaded.
+    fn list_unusable_extracts(
+        &self,
+        record: &ObjectRecord,
+        extractors: &[Extractor],
+        stored: &mut impl Iterator<Item = Option<ExtractBytes>>,
+    ) -> Result<Vec<(Extractor, ExtractId)>, StoreError> {
+        let mut missing = Vec::new();
+        for &extractor in extractors {
+            let Some(id) = extractor.id(record) else { continue };
+            let bytes = stored.next().flatten();
+            if LoadedExtract::load_with_bases(&self.log.store, bytes, extractor.revision)?.is_none() {
+                missing.push((extractor, id));
+            }
+        }
+        Ok(missing)
     }
 
     /// Computes the missing extracts of one version. Adds them to `writes`, with the older ones that they make

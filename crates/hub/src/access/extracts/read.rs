@@ -55,18 +55,28 @@ impl<'a> Reader<'a> {
         &'r self,
         handles: &'r [ObjectHandle],
     ) -> Result<impl Iterator<Item = ExtractResult<E::Row>> + use<'r, 'a, E>, StoreError> {
-        let extractor = Extractor::new::<E>();
         let mut entries = Vec::from_iter(handles.iter().map(|handle| (handle, ReadAhead::default())));
+        self.prefetch_extracts(Extractor::new::<E>(), &mut entries)?;
 
+        // Policy is asked only when the caller takes an item.
+        Ok(entries.into_iter().map(move |(handle, ahead)| self.read_extract_prefetched::<E>(handle, ahead)))
+    }
+
+    /// Fills in the profile and the stored extract of each small object, with two batched reads of the store.
+    fn prefetch_extracts(
+        &self,
+        extractor: Extractor,
+        entries: &mut [(&ObjectHandle, ReadAhead)],
+    ) -> Result<(), StoreError> {
         // Only small objects are read ahead, so that a batch needs little memory.
         let mut small = Vec::new();
         let mut records = Vec::new();
         let mut ids = Vec::new();
-        for (handle, (_, ahead)) in handles.iter().zip(&mut entries) {
+        for (handle, ahead) in entries {
             if let Some(record) = handle.record.as_deref().filter(|record| record.units <= BATCHED_UNITS_MAX)
                 && let Some(id) = extractor.id(record)
             {
-                small.push((handle, ahead));
+                small.push((*handle, ahead));
                 records.push(record);
                 ids.push(id);
             }
@@ -84,9 +94,7 @@ impl<'a> Reader<'a> {
         for ((_, ahead), extract) in small.into_iter().zip(self.access.log.store.catalog.extracts(&ids)?) {
             ahead.extract = extract;
         }
-
-        // Policy is asked only when the caller takes an item.
-        Ok(entries.into_iter().map(move |(handle, ahead)| self.read_extract_prefetched::<E>(handle, ahead)))
+        Ok(())
     }
 
     fn read_extract_prefetched<E: Extract>(&self, handle: &ObjectHandle, ahead: ReadAhead) -> ExtractResult<E::Row> {

@@ -71,6 +71,52 @@ impl VisibleGroup {
     }
 }
 
+impl GroupDecision {
+    /// Passes a member of the group to `visit`, unless it is hidden. `false` if its rows cannot be read from `layer`.
+    fn visit_member<E: Extract>(
+        &self,
+        layer: &ExtractLayer,
+        id: ExtractId,
+        visit: &mut impl FnMut(&ScannedObject<'_>, Vec<E::Row>),
+    ) -> bool {
+        let Self::Visible(first) = self else { return true };
+        let Some(rows) = layer.whole_rows().and_then(|rows| rows.decode_visible(&first.grant)) else { return false };
+        visit(&first.describe_member(&layer.header, id), rows);
+        true
+    }
+}
+
+/// The decisions of one scan, so that policy is asked once for each group.
+struct GroupDecisions {
+    forked: BTreeSet<LogId>,
+    known: HashMap<(DecisionGroup, Option<u64>), GroupDecision>,
+}
+
+impl GroupDecisions {
+    /// The decision for an extract's group. `None` if there is none yet, and this object cannot stand for the group.
+    fn get_or_decide(
+        &mut self,
+        reader: &Reader<'_>,
+        group: DecisionGroup,
+        header: &ExtractHeader,
+        id: ExtractId,
+    ) -> Result<Option<&GroupDecision>, StoreError> {
+        if self.known.len() >= GROUPS_MAX {
+            self.known.clear();
+        }
+
+        // If a rule reads the clock, the time of storage matters too.
+        let stored_at = if reader.decider.engine.reads_clock() { Some(id.stored().0) } else { None };
+        match self.known.entry((group, stored_at)) {
+            Entry::Occupied(known) => Ok(Some(known.into_mut())),
+            Entry::Vacant(place) => {
+                let Some(decision) = reader.decide_group(header, id, &self.forked)? else { return Ok(None) };
+                Ok(Some(place.insert(decision)))
+            }
+        }
+    }
+}
+
 /// The objects in a part of the change feed.
 struct ChangedObjects {
     /// Sorted. An object is there several times unless it was only stored, and only once.
@@ -152,40 +198,17 @@ impl Reader<'_> {
         let store = &self.access.log.store;
         let forked = BTreeSet::from_iter(store.logs.all_evidence()?.into_iter().map(|(log, ..)| log));
         let revision = Extractor::new::<E>().revision;
-        let mut decisions = HashMap::new();
-
-        // An early return leaves the object among the remaining ones, which the caller reads one by one.
-        let mut visit_extract = |id: ExtractId, bytes: &[u8]| -> Result<(), StoreError> {
-            let Some(layer) = ExtractLayer::decode(bytes, revision) else { return Ok(()) };
-            let header = &layer.header;
-            let Some(group) = header.group else { return Ok(()) };
-            let Some(is_done) = changed.done_flag_if_untouched(&header.uuid) else { return Ok(()) };
-
-            // Ask policy once for each group. If a rule reads the clock, the time of storage matters too.
-            if decisions.len() >= GROUPS_MAX {
-                decisions.clear();
-            }
-            let stored_at = if engine.reads_clock() { Some(id.stored().0) } else { None };
-            let decision = match decisions.entry((group, stored_at)) {
-                Entry::Occupied(known) => known.into_mut(),
-                Entry::Vacant(place) => match self.decide_group(header, id, &forked)? {
-                    Some(decision) => place.insert(decision),
-                    None => return Ok(()),
-                },
-            };
-
-            if let GroupDecision::Visible(first) = decision {
-                let Some(rows) = layer.whole_rows().and_then(|rows| rows.decode_visible(&first.grant)) else {
-                    return Ok(());
-                };
-                visit(&first.describe_member(header, id), rows);
-            }
-            *is_done = true;
-            Ok(())
-        };
+        let mut decisions = GroupDecisions { forked, known: HashMap::new() };
 
         store.catalog.scan_extracts(E::KIND as u8, since, |id, bytes| {
-            visit_extract(id, bytes)?;
+            // An object that is not marked as done stays among those that the caller reads one by one.
+            if let Some(layer) = ExtractLayer::decode(bytes, revision)
+                && let Some(group) = layer.header.group
+                && let Some(is_done) = changed.done_flag_if_untouched(&layer.header.uuid)
+                && let Some(decision) = decisions.get_or_decide(self, group, &layer.header, id)?
+            {
+                *is_done |= decision.visit_member::<E>(&layer, id, &mut visit);
+            }
             Ok(!self.is_cancelled())
         })?;
         Ok(changed.remaining_uuids())
@@ -198,9 +221,7 @@ impl Reader<'_> {
         id: ExtractId,
         forked: &BTreeSet<LogId>,
     ) -> Result<Option<GroupDecision>, StoreError> {
-        let matches_extract =
-            |current: &ObjectHandle| header.matches_version(&current.object) && current.stored == id.stored();
-        let Some(handle) = self.current_handle(&header.uuid)?.filter(matches_extract) else { return Ok(None) };
+        let Some(handle) = self.find_extracted_version(header, id)? else { return Ok(None) };
         let Some(profile) = self.access.load_profile_uncached(&handle)? else { return Ok(None) };
         if forked.contains(&handle.object.log) || self.access.decision_group(&handle, &profile)? != header.group {
             return Ok(None);
@@ -217,5 +238,15 @@ impl Reader<'_> {
         let went_to_all = self.was_released_to_all(&handle, &grant)?;
         let first = VisibleGroup { grant_digest: grant.digest(), handle, grant, went_to_all };
         Ok(Some(GroupDecision::Visible(Box::new(first))))
+    }
+
+    /// The current version of an object, if it is the one that the extract was made from.
+    fn find_extracted_version(
+        &self,
+        header: &ExtractHeader,
+        id: ExtractId,
+    ) -> Result<Option<ObjectHandle>, StoreError> {
+        let current = self.current_handle(&header.uuid)?;
+        Ok(current.filter(|current| header.matches_version(&current.object) && current.stored == id.stored()))
     }
 }

@@ -92,25 +92,10 @@ impl ExtractHeader {
             return None;
         }
 
-        // Rows that the base has too are named by their position. Only the others are stored.
-        let new_frames = split_frames(&rows.bytes)?;
-        let base_frames = split_frames(&base.rows.bytes)?;
-        let mut steps = Vec::new();
-        let mut inserted = Vec::new();
-        for step in diff(base_frames, new_frames.iter().copied()) {
-            match step {
-                Step::Copy(range) => steps.push((Some(range.start), range.len())),
-                Step::Insert(range) => {
-                    steps.push((None, range.len()));
-                    for frame in new_frames.get(range)? {
-                        inserted.extend_from_slice(frame);
-                    }
-                }
-            }
-        }
+        let (row_patch, inserted) = diff_rows(rows, base_id, &base.rows)?;
 
         // A reader loads the whole chain of patches, so it is their total size that counts.
-        let patch = self.encode_layer(rows, Some(RowPatch { base: base_id, steps }), &inserted);
+        let patch = self.encode_layer(rows, Some(row_patch), &inserted);
         (base.patch_bytes + patch.len() < whole_bytes).then_some(patch)
     }
 
@@ -119,6 +104,27 @@ impl ExtractHeader {
         let front = codec::encode(&(self, &rows.dependencies, patch, compressed.is_some()));
         [front.as_slice(), compressed.as_deref().unwrap_or(body)].concat().into()
     }
+}
+
+/// Returns a patch that names by position the rows that `base` has too, and the bytes of all other rows.
+fn diff_rows(rows: &EncodedRows, base_id: ExtractId, base: &EncodedRows) -> Option<(RowPatch, Vec<u8>)> {
+    let new_frames = split_frames(&rows.bytes)?;
+    let base_frames = split_frames(&base.bytes)?;
+
+    let mut steps = Vec::new();
+    let mut inserted = Vec::new();
+    for step in diff(base_frames, new_frames.iter().copied()) {
+        match step {
+            Step::Copy(range) => steps.push((Some(range.start), range.len())),
+            Step::Insert(range) => {
+                steps.push((None, range.len()));
+                for frame in new_frames.get(range)? {
+                    inserted.extend_from_slice(frame);
+                }
+            }
+        }
+    }
+    Some((RowPatch { base: base_id, steps }, inserted))
 }
 
 impl ExtractLayer {

@@ -41,6 +41,14 @@ pub struct SourceGrouper {
     same_values: HashMap<(ObjectRef, ObjectRef), bool>,
 }
 
+/// The sources found so far, numbered from zero.
+#[derive(Default)]
+struct KnownSources<'a> {
+    by_creator: BTreeMap<u64, usize>,
+    objects: Vec<(&'a ObjectSource, usize)>,
+    count: usize,
+}
+
 impl SourceGrouper {
     /// Creates a grouper that has compared nothing yet.
     pub fn new(access: &AccessService) -> Self {
@@ -61,31 +69,32 @@ impl SourceGrouper {
         named.sort_unstable_by_key(|(_, object)| (object.precedence, object.object.uuid));
 
         let mut reporters = vec![None; objects.len()];
-        let mut source_by_creator = BTreeMap::<u64, usize>::new();
-        let mut earlier = Vec::<(&ObjectSource, usize)>::new();
-        let mut source_count = 0;
+        let mut known = KnownSources::default();
         for (position, object) in named {
-            let mut known_source = object.creator.iter().find_map(|key| source_by_creator.get(key).copied());
-            if known_source.is_none() && source_count < CHECKED_SOURCES_MAX {
-                known_source = self.source_of_original(object, &earlier);
-            }
-
-            let source = match known_source {
-                Some(source) => source,
-                None => {
-                    // Neither a known creator nor a copy, so this is a new source.
-                    source_by_creator.extend(object.creator.map(|key| (key, source_count)));
-                    source_count += 1;
-                    source_count - 1
-                }
-            };
-
-            earlier.push((object, source));
+            let source = self.assign_source(object, &mut known);
+            known.objects.push((object, source));
             if let (Some(reporter), Some(hub)) = (reporters.get_mut(position), object.hub) {
                 *reporter = Some(Reporter { source, hub });
             }
         }
         SourceGroups { reporters }
+    }
+
+    /// The source of an object's creator, or else of the object that it copies, or else a new one.
+    fn assign_source(&mut self, object: &ObjectSource, known: &mut KnownSources<'_>) -> usize {
+        if let Some(source) = object.creator.iter().find_map(|key| known.by_creator.get(key)) {
+            return *source;
+        }
+        if known.count < CHECKED_SOURCES_MAX
+            && let Some(source) = self.source_of_original(object, &known.objects)
+        {
+            return source;
+        }
+
+        let source = known.count;
+        known.by_creator.extend(object.creator.map(|key| (key, source)));
+        known.count += 1;
+        source
     }
 
     fn source_of_original(&mut self, object: &ObjectSource, earlier: &[(&ObjectSource, usize)]) -> Option<usize> {

@@ -43,26 +43,9 @@ impl TransferReader<'_> {
         // First, the delivered versions that this hub no longer serves.
         let last_pruned = self.reader.last_pruned_version(uuid)?;
         for record in &records {
-            let version = record.object.version;
-            if record.standing != ObjectStatus::Withdrawn || !delivered.includes(version) {
-                continue;
+            if let Some(class) = self.classify_withdrawn(record, delivered, offer, is_hidden, last_pruned)? {
+                retract(record.object.version, class);
             }
-
-            if self.is_only_pruned(record, last_pruned)? {
-                // An outdated edition of a feed is retracted only if no later one replaces it at the receiver.
-                let is_live_at_receiver = delivered.live.as_ref().is_some_and(|sent| sent.version == version);
-                if offer.is_none() && is_live_at_receiver {
-                    retract(version, if is_hidden { STRICTER } else { HIDDEN });
-                }
-                continue;
-            }
-
-            // A supersession can arrive before the version that shows how much the receiver loses.
-            let is_withheld_now = is_hidden || offer.is_some_and(|later| !later.grant.shows_all());
-            let is_restricted = is_withheld_now
-                && delivered.newest() == Some(version)
-                && superseded::is_hidden(&self.reader.access.log.store, record)?;
-            retract(version, if is_restricted { STRICTER } else { self.withdrawal_class(record)? });
         }
 
         // Then the last delivered version, if the receiver may no longer have all that it got.
@@ -73,6 +56,39 @@ impl TransferReader<'_> {
         }
 
         Ok(newest.into_iter().map(|(class, version)| (version, class)).collect())
+    }
+
+    /// The class with which to retract a version that was delivered and has since been withdrawn here.
+    ///
+    /// `offer` is the version that would be sent now. Returns `None` if the receiver need not be told.
+    fn classify_withdrawn(
+        &self,
+        record: &ObjectRecord,
+        delivered: &DeliveredVersions,
+        offer: Option<&TransferOffer>,
+        is_hidden: bool,
+        last_pruned: Option<ObjectVersion>,
+    ) -> Result<Option<Class>, StoreError> {
+        let version = record.object.version;
+        if record.standing != ObjectStatus::Withdrawn || !delivered.includes(version) {
+            return Ok(None);
+        }
+
+        // An outdated edition of a feed is retracted only if no later one replaces it at the receiver.
+        if self.is_only_pruned(record, last_pruned)? {
+            let is_live_at_receiver = delivered.live.as_ref().is_some_and(|sent| sent.version == version);
+            let class = if is_hidden { STRICTER } else { HIDDEN };
+            return Ok((offer.is_none() && is_live_at_receiver).then_some(class));
+        }
+
+        // A supersession can arrive before the version that shows how much the receiver loses.
+        let is_withheld_now = is_hidden || offer.is_some_and(|later| !later.grant.shows_all());
+        let is_last_delivered = delivered.newest() == Some(version);
+        if is_withheld_now && is_last_delivered && superseded::is_hidden(&self.reader.access.log.store, record)? {
+            return Ok(Some(STRICTER));
+        }
+
+        self.withdrawal_class(record).map(Some)
     }
 
     /// Whether a version was destroyed as an outdated edition of a feed, and not also withdrawn by its owner.
@@ -103,26 +119,18 @@ impl TransferReader<'_> {
         offer: Option<&TransferOffer>,
         is_hidden: bool,
     ) -> Result<Option<Class>, StoreError> {
-        // Find this hub's most complete copy of the version that was sent.
-        let copies = records.iter().filter(|record| record.object.version == sent.version && !record.is_content_lost());
-        if copies.clone().any(|record| record.standing == ObjectStatus::Withdrawn) {
-            return Ok(None);
-        }
-        let served = copies.clone().filter(|copy| matches!(copy.standing, ObjectStatus::Own | ObjectStatus::Admitted));
-        let Some(record) = served.max_by_key(|record| (record.units, record.object.index)) else {
-            // A copy that exists but is not served belongs to a log that has forked.
-            return Ok((copies.count() > 0).then_some(HIDDEN));
+        let record = match find_sent_copy(records, sent.version) {
+            SentCopy::Served(record) => record,
+            SentCopy::Forked => return Ok(Some(HIDDEN)),
+            SentCopy::Gone => return Ok(None),
         };
 
         // Decide what would be sent of that version today.
         let handle = ObjectHandle::from(record.clone());
-        let grant = match offer.filter(|offer| offer.handle.object == handle.object) {
-            Some(offer) => offer.grant.clone(),
-            None => match self.decide_visibility(&handle)?.0 {
-                Visibility::Visible(grant) => grant,
-                Visibility::Hidden => return Ok(Some(HIDDEN)),
-                Visibility::Unreadable => return Ok(None),
-            },
+        let grant = match self.decide_unless_offered(&handle, offer)? {
+            Visibility::Visible(grant) => grant,
+            Visibility::Hidden => return Ok(Some(HIDDEN)),
+            Visibility::Unreadable => return Ok(None),
         };
         let disclosure = TransferDisclosure::from_grant(&handle, &grant);
 
@@ -132,19 +140,38 @@ impl TransferReader<'_> {
         }
 
         // The current version is hidden, or withholds a field that the receiver has.
-        let later = offer.filter(|offer| offer.handle.object.version > sent.version);
-        if is_hidden {
-            return Ok(Some(STRICTER));
-        }
-        if let Some(later) = later
-            && self.withholds_more(later, &handle, &grant)?
-        {
+        if is_hidden || self.is_offer_stricter(offer, &handle, &grant)? {
             return Ok(Some(STRICTER));
         }
 
         // If a later version was withdrawn or lost, the receiver must not fall back to this one.
         let is_replaced = offer.is_none() && has_removed_successor(records, sent.version);
         Ok((is_replaced || disclosure.is_narrower_than(sent)).then_some(HIDDEN))
+    }
+
+    /// Decides what may be sent of a version. The offer's decision is reused if it is for the same one.
+    fn decide_unless_offered(
+        &self,
+        handle: &ObjectHandle,
+        offer: Option<&TransferOffer>,
+    ) -> Result<Visibility, StoreError> {
+        match offer {
+            Some(offer) if offer.handle.object == handle.object => Ok(Visibility::Visible(offer.grant.clone())),
+            _ => Ok(self.decide_visibility(handle)?.0),
+        }
+    }
+
+    /// Whether the offer is for a later version than `sent`, and withholds a field that `grant` shows.
+    fn is_offer_stricter(
+        &self,
+        offer: Option<&TransferOffer>,
+        sent: &ObjectHandle,
+        grant: &ReadGrant,
+    ) -> Result<bool, StoreError> {
+        match offer {
+            Some(later) if later.handle.object.version > sent.object.version => self.withholds_more(later, sent, grant),
+            _ => Ok(false),
+        }
     }
 
     /// Whether a later version still has a field that an earlier one showed, and withholds it.
@@ -195,6 +222,31 @@ impl TransferReader<'_> {
             }
         });
         Ok(())
+    }
+}
+
+/// What this hub still has of a version that it has sent.
+enum SentCopy<'a> {
+    /// The most complete copy.
+    Served(&'a ObjectRecord),
+    /// Copies that are not served, because their log has forked.
+    Forked,
+    /// The version is withdrawn, damaged or missing.
+    Gone,
+}
+
+/// Finds this hub's copy of a version among the records of its object.
+fn find_sent_copy(records: &[ObjectRecord], version: ObjectVersion) -> SentCopy<'_> {
+    let copies = records.iter().filter(|record| record.object.version == version && !record.is_content_lost());
+    if copies.clone().any(|record| record.standing == ObjectStatus::Withdrawn) {
+        return SentCopy::Gone;
+    }
+
+    let served = copies.clone().filter(|copy| matches!(copy.standing, ObjectStatus::Own | ObjectStatus::Admitted));
+    match served.max_by_key(|record| (record.units, record.object.index)) {
+        Some(record) => SentCopy::Served(record),
+        None if copies.count() > 0 => SentCopy::Forked,
+        None => SentCopy::Gone,
     }
 }
 

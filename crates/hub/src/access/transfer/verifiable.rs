@@ -12,7 +12,7 @@ use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
 use cresset_protocol::object::redact::redact_attributes;
 use cresset_protocol::object::view::{VerifiedView, verify};
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::ObjectStatus;
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
 use super::{DeliveredVersions, TransferDisclosure, TransferOffer, TransferReader};
 use crate::access::decision::{FieldVisibilityFilter, ReadGrant};
@@ -90,24 +90,31 @@ impl TransferReader<'_> {
         }
 
         // Another hub's object travels with the log record in which that hub published it.
-        let mut publication = None;
         if handle.origin != access.log.me {
-            let Some((tlp, found)) = self.find_origin_publication(&share, &marking)? else {
-                return Ok(OpenOfferOutcome::Unreadable);
-            };
-            // The origin's log record would tell the receiver that the object has a TLP:RED part.
-            if tlp == Tlp::Red && !self.boundary.stays_within_organisation(&self.reader.decider.client) {
-                return Ok(OpenOfferOutcome::Withheld);
-            }
-            publication = Some(found);
+            return Ok(self.attach_origin_publication(share, marking, payload)?);
+        }
+        let share = rebuild_share(share, marking);
+        Ok(OpenOfferOutcome::View(Box::new(VerifiableView { share, payload, publication: None })))
+    }
+
+    /// Completes the view of another hub's object with that hub's log record, if the receiver may see it.
+    fn attach_origin_publication(
+        &self,
+        stored: PublishShare,
+        marking: Marking,
+        payload: Vec<u8>,
+    ) -> Result<OpenOfferOutcome, StoreError> {
+        let Some((tlp, publication)) = self.find_origin_publication(&stored, &marking)? else {
+            return Ok(OpenOfferOutcome::Unreadable);
+        };
+
+        // The origin's log record would tell the receiver that the object has a TLP:RED part.
+        if tlp == Tlp::Red && !self.boundary.stays_within_organisation(&self.reader.decider.client) {
+            return Ok(OpenOfferOutcome::Withheld);
         }
 
-        // Build a new share, because the stored one may have a stricter marking and list the object's parents.
-        let PublishShare { suite, uuid, version, object_root, padded_count, media_type, origin_proof, .. } = share;
-        let object = PublishedObject { uuid, version, object_root, padded_count, media_type };
-        let mut share = PublishShare::new(suite, object, marking);
-        share.origin_proof = origin_proof;
-        Ok(OpenOfferOutcome::View(Box::new(VerifiableView { share, payload, publication })))
+        let share = rebuild_share(stored, marking);
+        Ok(OpenOfferOutcome::View(Box::new(VerifiableView { share, payload, publication: Some(publication) })))
     }
 
     /// Whether this hub published the object and released it to no peer, or only to explicitly named hubs.
@@ -134,13 +141,7 @@ impl TransferReader<'_> {
         };
         let redacted = verify(&payload, whole.share()).ok()?;
 
-        // Cross-check the payload against an ordinary read. The unit order is preserved only if the source was already redacted.
-        let was_full = whole.is_full();
-        let ordinary_read = grant.redact(whole, schema)?;
-        let size = |view: &VerifiedView| (view.units().len(), view.units().values());
-        let is_exact =
-            if was_full { size(&redacted) == size(&ordinary_read) } else { redacted.units() == ordinary_read.units() };
-
+        let is_exact = self.matches_ordinary_read(&redacted, whole, grant)?;
         let has_container = redacted.units().of_kind(UnitKind::Container).next().is_some();
         if !is_exact || !has_container || access.formats().check(&redacted).is_err() {
             let object = redacted.share().uuid.hyphenated();
@@ -150,6 +151,20 @@ impl TransferReader<'_> {
 
         let marking = redacted.units().markings().cloned().reduce(|all, marking| all.merge(&marking))?;
         Some((payload, marking))
+    }
+
+    /// Cross-checks a redacted payload against what a read of `whole` shows. `None` if that read fails.
+    fn matches_ordinary_read(&self, redacted: &VerifiedView, whole: VerifiedView, grant: &ReadGrant) -> Option<bool> {
+        let schema = self.reader.access.schema_of(&whole);
+        let was_full = whole.is_full();
+        let ordinary_read = grant.redact(whole, schema)?;
+
+        // The unit order is preserved only if the source was already redacted.
+        if was_full {
+            let size = |view: &VerifiedView| (view.units().len(), view.units().values());
+            return Some(size(redacted) == size(&ordinary_read));
+        }
+        Some(redacted.units() == ordinary_read.units())
     }
 
     /// Picks the origin's log record to send as proof: the one with the lowest TLP that is at least as strict as `marking`.
@@ -190,17 +205,8 @@ impl TransferReader<'_> {
     ) -> Result<Option<TransferDisclosure>, StoreError> {
         let store = &self.reader.access.log.store;
 
-        // The candidates lie between the last known delivery and the current version.
-        let mut records = accepted_versions(store, uuid)?;
-        let current = records.iter().map(|record| record.object.version).max();
-        records.retain(|record| {
-            let version = Some(record.object.version);
-            record.standing != ObjectStatus::Withdrawn && delivered.newest() < version && version < current
-        });
-
         // Try the newest and most complete copy first.
-        records.sort_by_key(|record| (record.object.version, record.units));
-        for record in records.into_iter().rev() {
+        for record in self.list_intermediate_versions(uuid, delivered)?.into_iter().rev() {
             if store.logs.entry(&record.object.log, record.object.index).is_ok_and(|entry| entry.leaf.time > until) {
                 continue;
             }
@@ -215,6 +221,32 @@ impl TransferReader<'_> {
         }
         Ok(None)
     }
+
+    /// The versions between the last known delivery and the current one, oldest and least complete first.
+    fn list_intermediate_versions(
+        &self,
+        uuid: &ObjectUuid,
+        delivered: &DeliveredVersions,
+    ) -> Result<Vec<ObjectRecord>, StoreError> {
+        let mut records = accepted_versions(&self.reader.access.log.store, uuid)?;
+        let current = records.iter().map(|record| record.object.version).max();
+        records.retain(|record| {
+            let version = Some(record.object.version);
+            record.standing != ObjectStatus::Withdrawn && delivered.newest() < version && version < current
+        });
+
+        records.sort_by_key(|record| (record.object.version, record.units));
+        Ok(records)
+    }
+}
+
+/// Builds the share to send, because the stored one may have a stricter marking and list the object's parents.
+fn rebuild_share(stored: PublishShare, marking: Marking) -> PublishShare {
+    let PublishShare { suite, uuid, version, object_root, padded_count, media_type, origin_proof, .. } = stored;
+    let object = PublishedObject { uuid, version, object_root, padded_count, media_type };
+    let mut share = PublishShare::new(suite, object, marking);
+    share.origin_proof = origin_proof;
+    share
 }
 
 /// Replaces hidden fields, and units without a visible field, with their hashes.

@@ -30,8 +30,8 @@ pub(crate) struct ImportRecord {
 }
 
 impl ImportRecord {
-    pub(crate) fn to_row(&self, uuid: &ObjectUuid) -> RowUpdate {
-        (format!("{IMPORTS}{uuid}"), Some(codec::encode(self)))
+    pub(crate) fn to_row(self, uuid: &ObjectUuid) -> RowUpdate {
+        (format!("{IMPORTS}{uuid}"), Some(codec::encode(&self)))
     }
 }
 

@@ -57,30 +57,38 @@ impl<'c> OwnershipResolver<'c> {
             return Ok(ranked);
         }
 
-        // An owner may have published the element earlier in another object, so ask the index for all that have it.
-        let indexed = self
-            .catalog
-            .find_candidates_per_term(&[SearchTerm::Element(*element)])?
-            .pop()
-            .flatten()
-            .unwrap_or_default();
-        let holders: BTreeSet<_> = indexed.into_iter().take(HOLDERS_MAX).chain(objects.iter().copied()).collect();
-
-        for object in holders {
-            let Some(history) = self.load_owned_versions(&object)? else { continue };
-            let Some(earliest) = earliest_by_owner.get_mut(&history.owner) else { continue };
-
-            // Finding the first version with the element opens objects. Skip it if even the oldest version is too
-            // late.
-            if history.versions.first().is_some_and(|first| first.stored < *earliest)
-                && let Some(stored) = self.find_first_stored_time(element, &history.versions)?
-            {
-                *earliest = stored.min(*earliest);
-            }
+        // An owner may have published the element earlier in another object, so look at all that have it.
+        for object in self.list_holders(element, objects)? {
+            self.update_earliest_time(element, &object, &mut earliest_by_owner)?;
         }
 
         ranked.sort_by_key(|(_, owner)| earliest_by_owner.get(owner).copied());
         Ok(ranked)
+    }
+
+    /// The `known` objects, and those that the index lists for an element.
+    fn list_holders(&self, element: &ObjectUuid, known: &[ObjectUuid]) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+        let mut candidates = self.catalog.find_candidates_per_term(&[SearchTerm::Element(*element)])?;
+        let indexed = candidates.pop().flatten().unwrap_or_default();
+        Ok(indexed.into_iter().take(HOLDERS_MAX).chain(known.iter().copied()).collect())
+    }
+
+    /// Lowers the time of the owner of `object` to when that object first had the element.
+    fn update_earliest_time(
+        &mut self,
+        element: &ObjectUuid,
+        object: &ObjectUuid,
+        earliest_by_owner: &mut BTreeMap<Owner, UnixSeconds>,
+    ) -> Result<(), StoreError> {
+        let Some(history) = self.load_owned_versions(object)? else { return Ok(()) };
+        let Some(earliest) = earliest_by_owner.get_mut(&history.owner) else { return Ok(()) };
+
+        // Finding the first version with the element opens objects. Skip it if even the oldest version is too late.
+        let may_be_earlier = history.versions.first().is_some_and(|first| first.stored < *earliest);
+        if may_be_earlier && let Some(stored) = self.find_first_stored_time(element, &history.versions)? {
+            *earliest = stored.min(*earliest);
+        }
+        Ok(())
     }
 
     pub(super) fn load_owned_versions(&mut self, object: &ObjectUuid) -> Result<Option<Rc<OwnedVersions>>, StoreError> {

@@ -97,17 +97,17 @@ impl Catalog {
         for (object, candidates) in objects.iter().zip(self.find_candidates_per_term(&terms)?) {
             let holders: Vec<ObjectUuid> = match candidates {
                 Some(candidates) => candidates.into_iter().take(HOLDERS_MAX).collect(),
-
-                // The index could not list the objects with this id at once, so scan for them.
-                None => {
-                    let query = Query { terms: vec![vec![SearchTerm::Element(object.element)]], ..Query::default() };
-                    let records = self.scan(&query).take(HOLDERS_MAX);
-                    records.map(|record| record.map(|record| record.object.uuid)).collect::<Result<_, _>>()?
-                }
+                None => self.scan_for_element(object.element)?,
             };
             replaced.extend(comparison.find_replaced_content(object, &holders, except)?);
         }
         Ok(replaced)
+    }
+
+    /// Finds the objects with an element id, for when the index cannot list them at once.
+    fn scan_for_element(&self, element: ObjectUuid) -> Result<Vec<ObjectUuid>, StoreError> {
+        let query = Query { terms: vec![vec![SearchTerm::Element(element)]], ..Query::default() };
+        self.scan(&query).take(HOLDERS_MAX).map(|record| Ok(record?.object.uuid)).collect()
     }
 }
 
@@ -122,25 +122,38 @@ impl StixComparison<'_> {
         holders: &[ObjectUuid],
         except: Option<Owner>,
     ) -> Result<Option<ReplacedContent>, StoreError> {
-        let mut live: Vec<(ObjectRecord, Owner)> = Vec::new();
-        for holder in holders {
-            let Some(history) = self.seniority.load_owned_versions(holder)? else { continue };
-            let current = history.versions.last().filter(|record| record.standing != ObjectStatus::Withdrawn);
-            live.extend(current.map(|record| (record.clone(), history.owner)));
-        }
+        let mut live = self.load_live_versions(holders)?;
         if live.iter().all(|(_, owner)| Some(*owner) == except) {
             return Ok(None);
         }
 
         // The id belongs to whoever published it first.
         live.sort_by_key(|(record, _)| (record.stored, record.origin != self.catalog.me, record.object.index));
-        let Some((object, owner)) =
-            self.find_earliest_holder(incoming, &live)?.filter(|(_, owner)| Some(*owner) != except)
-        else {
-            return Ok(None);
-        };
+        match self.find_earliest_holder(incoming, &live)? {
+            Some((object, owner)) if Some(owner) != except => self.compare_with_owner(incoming, &live, object, owner),
+            _ => Ok(None),
+        }
+    }
 
-        // Compare with the newest copies from that owner. An identical copy means that nothing changes.
+    /// The current version and the owner of each object that is not withdrawn.
+    fn load_live_versions(&mut self, objects: &[ObjectUuid]) -> Result<Vec<(ObjectRecord, Owner)>, StoreError> {
+        let mut live = Vec::new();
+        for object in objects {
+            let Some(history) = self.seniority.load_owned_versions(object)? else { continue };
+            let current = history.versions.last().filter(|record| record.standing != ObjectStatus::Withdrawn);
+            live.extend(current.map(|record| (record.clone(), history.owner)));
+        }
+        Ok(live)
+    }
+
+    /// Compares an incoming object with the newest copies from the owner of its id. `None` if one is identical.
+    fn compare_with_owner(
+        &mut self,
+        incoming: &IncomingStixObject<'_>,
+        live: &[(ObjectRecord, Owner)],
+        object: ObjectUuid,
+        owner: Owner,
+    ) -> Result<Option<ReplacedContent>, StoreError> {
         let hash = content_hash(incoming.json);
         let mut is_superseded = true;
         for (record, _) in live.iter().rev().filter(|(_, publisher)| publisher.may_change(owner)).take(COMPARED_MAX) {

@@ -69,17 +69,11 @@ impl Publisher {
         let planned = self.plan_and_screen_manifest(user, &document, &parameters)?;
 
         // A repeated request gets the hold that the first one created.
-        for (number, held) in queue::list(self)? {
-            if held.refused.is_none() && held.objects.iter().any(|(uuid, _)| *uuid == planned.plan.object) {
-                let objects = vec![describe_planned_object(self, &planned)];
-                return Ok(PublishResponse {
-                    objects,
-                    plan: None,
-                    hold: Some(describe_held_publish(self, number, &held)),
-                });
-            }
+        if let Some(response) = self.find_held_manifest(&planned)? {
+            return Ok(response);
         }
 
+        // Run every check before the caller does its own work.
         self.check_manifest_release(&planned, query, plan.is_some())?;
         let mode = match plan {
             Some(file) => PublishMode::Plan(Box::new(self.load_approved_plan(user, file)?)),
@@ -87,6 +81,7 @@ impl Publisher {
         };
         prepare()?;
 
+        // Publish it, and warn of the hubs that get the manifest without the key.
         let native = document.into();
         let request = ReleaseRequest { native, mode, publisher: user, hold_s: query.hold_s, store_unreleased: false };
         let mut response = dispatch::publish_as_service(self, &request)?;
@@ -94,6 +89,18 @@ impl Publisher {
             object.warnings.extend(describe_missing_keys(&planned));
         }
         Ok(response)
+    }
+
+    /// The response for a manifest that is on hold already.
+    fn find_held_manifest(&self, planned: &PlannedPublish) -> Result<Option<PublishResponse>, ServiceError> {
+        for (number, held) in queue::list(self)? {
+            if held.refused.is_none() && held.objects.iter().any(|(uuid, _)| *uuid == planned.plan.object) {
+                let objects = vec![describe_planned_object(self, planned)];
+                let hold = Some(describe_held_publish(self, number, &held));
+                return Ok(Some(PublishResponse { objects, plan: None, hold }));
+            }
+        }
+        Ok(None)
     }
 
     /// The hubs that received the key of a local manifest. Releases whose record is lost are ignored.
@@ -159,29 +166,7 @@ impl Publisher {
         if let Some(seconds) = query.hold_s {
             dispatch::check_hold_time(seconds)?;
         }
-
-        // Attachments cannot be reviewed: the queue would hold another copy of the key, and a reviewer could not see the content.
-        if let Some(question) = planned.plan.unclear().first() {
-            let error =
-                ServiceError::usage(format!("the attachment would be held for review: {}", question.rule.words));
-            return Err(error.hint(
-                "remove addresses, personal names and wording that restricts sharing from its title, name and licence",
-            ));
-        }
-
-        if planned.plan.releases_nothing() {
-            let reason =
-                planned.obstacle.as_ref().map_or("policy permits no recipient", |obstacle| obstacle.reason.as_str());
-            let hint = "name its recipients with `--to` or `--group`; `--dry-run` shows what each hub gets";
-            return Err(ServiceError::usage(format!("no hub would get the attachment: {reason}")).hint(hint));
-        }
-
-        if find_key_recipients(&planned.plan.audit).is_empty() {
-            let cause = "no hub would get the key of the attachment: policy removes fields from it, and content cannot be redacted";
-            return Err(
-                ServiceError::usage(cause).hint("its title or name may identify a victim; `--dry-run` shows the plan")
-            );
-        }
+        check_key_reaches_a_hub(planned)?;
 
         // The approvals of a saved plan are checked when it is executed.
         if !has_saved_plan {
@@ -189,6 +174,33 @@ impl Publisher {
         }
         Ok(check_quality(self, planned)?)
     }
+}
+
+/// Fails unless a plan gives an attachment, with the key of its content, to some hub without a review.
+fn check_key_reaches_a_hub(planned: &PlannedPublish) -> Result<(), ServiceError> {
+    // Attachments cannot be reviewed: the queue would hold another copy of the key, and a reviewer could not see the content.
+    if let Some(question) = planned.plan.unclear().first() {
+        let error = ServiceError::usage(format!("the attachment would be held for review: {}", question.rule.words));
+        return Err(error.hint(
+            "remove addresses, personal names and wording that restricts sharing from its title, name and licence",
+        ));
+    }
+
+    if planned.plan.releases_nothing() {
+        let reason =
+            planned.obstacle.as_ref().map_or("policy permits no recipient", |obstacle| obstacle.reason.as_str());
+        let hint = "name its recipients with `--to` or `--group`; `--dry-run` shows what each hub gets";
+        return Err(ServiceError::usage(format!("no hub would get the attachment: {reason}")).hint(hint));
+    }
+
+    if find_key_recipients(&planned.plan.audit).is_empty() {
+        let cause =
+            "no hub would get the key of the attachment: policy removes fields from it, and content cannot be redacted";
+        return Err(
+            ServiceError::usage(cause).hint("its title or name may identify a victim; `--dry-run` shows the plan")
+        );
+    }
+    Ok(())
 }
 
 /// The hubs that receive the content key. It is a top-level field without a role, so any redaction obligation on the top-level unit

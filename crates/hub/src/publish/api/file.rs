@@ -78,13 +78,10 @@ impl Publisher {
         mut query: PublishQuery,
     ) -> Result<PublishResponse, ServiceError> {
         // Ahead of the file, the body may have a list of inputs, and then trial policies or a saved plan.
-        if let Some(length) = query.derived_from_bytes.take() {
-            let list = split_off_prefix(&mut body, length)?;
-            let inputs = String::from_utf8_lossy(&list).parse::<DerivationInputs>().map_err(ServiceError::usage)?;
-            query.derived_from.get_or_insert_default().0.extend(inputs.0);
-        }
+        move_inputs_to_query(&mut body, &mut query)?;
         let prefix = split_off_prefix(&mut body, query.policy_bytes.or(query.plan_bytes).unwrap_or(0))?;
 
+        // Convert the file. An edition of a feed has its own way of being published.
         let (document, mut notes) = self.import(body, &mut query).await?;
         if is_imported_edition(&document) {
             let response = self.publish_edition(FeedPublisher::Operator(user), prefix, document, query).await?;
@@ -97,11 +94,9 @@ impl Publisher {
         let response = self.publish(user, document, query).await?;
 
         // Suggest a feed if the file resembles a stored list, unless it has just replaced that list.
-        for (uuid, warning) in similar {
-            if response.objects.iter().all(|object| object.uuid != uuid.hyphenated()) {
-                notes.push(warning);
-                break;
-            }
+        let was_replaced = |uuid: String| response.objects.iter().any(|object| object.uuid == uuid);
+        if let Some((_, warning)) = similar.into_iter().find(|(uuid, _)| !was_replaced(uuid.hyphenated())) {
+            notes.push(warning);
         }
         Ok(add_warnings(response, notes))
     }
@@ -169,6 +164,48 @@ impl Publisher {
         file: Vec<u8>,
         query: &mut PublishQuery,
     ) -> Result<(Vec<u8>, Vec<String>, Option<ListLayout>), ServiceError> {
+        let options = ConversionOptions::take_from(query)?;
+
+        // A file with a stated media type is a document already, so no import option applies to it.
+        if query.media_type.is_some() {
+            if let Some(what) = options.name_first_set() {
+                return Err(ServiceError::usage(format!("`media_type` cannot be combined with {what}")));
+            }
+            return Ok((file, Vec::new(), None));
+        }
+
+        let imported = self.run_blocking_with_service(move |service| {
+            let (imported, layout) = options.convert(&service.catalog.formats, file).map_err(PublishError::Intake)?;
+            Ok((imported.stated_media_type(), imported.document, imported.notes, layout))
+        });
+
+        let (media_type, document, notes, layout) = imported.await?;
+        query.media_type = media_type.map(str::to_owned);
+        Ok((document, notes, layout))
+    }
+}
+
+/// Moves the list of inputs at the start of a body, if there is one, into the query.
+fn move_inputs_to_query(body: &mut Vec<u8>, query: &mut PublishQuery) -> Result<(), ServiceError> {
+    let Some(length) = query.derived_from_bytes.take() else { return Ok(()) };
+    let list = split_off_prefix(body, length)?;
+    let inputs = String::from_utf8_lossy(&list).parse::<DerivationInputs>().map_err(ServiceError::usage)?;
+    query.derived_from.get_or_insert_default().0.extend(inputs.0);
+    Ok(())
+}
+
+/// The options of a query that say how a file becomes a document.
+struct ConversionOptions {
+    format: Option<String>,
+    title: Option<String>,
+    columns: Option<String>,
+    encoding: Option<String>,
+    feed: Option<FeedOptions>,
+}
+
+impl ConversionOptions {
+    /// Removes the options from a query, and checks those for a feed.
+    fn take_from(query: &mut PublishQuery) -> Result<Self, ServiceError> {
         let format = query.format.take();
         let title = query.title.take();
         let columns = query.columns.take();
@@ -181,33 +218,29 @@ impl Publisher {
             (None, Some(_)) => return Err(ServiceError::usage("`pap` needs `feed`")),
             (None, None) => None,
         };
+        Ok(Self { format, title, columns, encoding, feed })
+    }
 
-        // A file with a stated media type is a document already, so no import option applies to it.
-        let conflict_error = |what: &str| ServiceError::usage(format!("`media_type` cannot be combined with {what}"));
-        match &query.media_type {
-            Some(_) if feed.is_some() => return Err(conflict_error("`feed`")),
-            Some(_) if columns.is_some() => return Err(conflict_error("`columns`")),
-            Some(_) if encoding.is_some() => return Err(conflict_error("`encoding`")),
-            Some(_) if format.is_some() || title.is_some() => return Err(conflict_error("`format` or `title`")),
-            Some(_) => return Ok((file, Vec::new(), None)),
-            None => {}
+    /// Names the first option that is set, for an error message.
+    fn name_first_set(&self) -> Option<&'static str> {
+        match self {
+            Self { feed: Some(_), .. } => Some("`feed`"),
+            Self { columns: Some(_), .. } => Some("`columns`"),
+            Self { encoding: Some(_), .. } => Some("`encoding`"),
+            Self { format: Some(_), .. } | Self { title: Some(_), .. } => Some("`format` or `title`"),
+            _ => None,
         }
+    }
 
-        let imported = self.run_blocking_with_service(move |service| {
-            let file_options =
-                FileImportOptions { format: format.as_deref(), title: title.as_deref(), file_name: None };
-            let columns =
-                columns.iter().flat_map(|list| list.split([';', '\n'])).filter(|column| !column.trim().is_empty());
-            let mut options = ListOptions::parse(columns, encoding.as_deref()).map_err(PublishError::Intake)?;
-            options.feed = feed;
+    /// Converts a file under these options.
+    fn convert(self, formats: &Formats, file: Vec<u8>) -> Result<DocumentWithLayout<'_>, IntakeError> {
+        let Self { format, title, columns, encoding, feed } = self;
+        let file_options = FileImportOptions { format: format.as_deref(), title: title.as_deref(), file_name: None };
 
-            let (imported, layout) = import_with_options(&service.catalog.formats, file, file_options, &options)
-                .map_err(PublishError::Intake)?;
-            Ok((imported.stated_media_type(), imported.document, imported.notes, layout))
-        });
-
-        let (media_type, document, notes, layout) = imported.await?;
-        query.media_type = media_type.map(str::to_owned);
-        Ok((document, notes, layout))
+        let columns =
+            columns.iter().flat_map(|list| list.split([';', '\n'])).filter(|column| !column.trim().is_empty());
+        let mut list_options = ListOptions::parse(columns, encoding.as_deref())?;
+        list_options.feed = feed;
+        import_with_options(formats, file, file_options, &list_options)
     }
 }

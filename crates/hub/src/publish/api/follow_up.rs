@@ -57,27 +57,32 @@ impl Publisher {
                 unit_position = Some(position);
             }
         }
-        let Some(unit_position) = unit_position else { return Ok(BTreeMap::new()) };
-
-        let mut holders = BTreeMap::new();
-        for release in &published.releases {
-            for (index, recipient) in release.table.recipients.iter().enumerate() {
-                let given_units = release.released_units(index);
-                if !given_units.contains(&unit_position) {
-                    continue;
-                }
-
-                let strictest = holders.entry(recipient.hub).or_insert(Tlp::Clear);
-                for label in given_units.iter().filter_map(|position| labels.get(*position as usize)) {
-                    *strictest = Tlp::max(*strictest, *label);
-                }
-            }
+        match unit_position {
+            Some(position) => Ok(collect_holders(&published, position, &labels)),
+            None => Ok(BTreeMap::new()),
         }
-        Ok(holders)
     }
 
     /// The addressing of the latest release of a local object.
     pub fn load_last_parameters(&self, id: &ObjectUuid) -> Result<PublishParameters, ServiceError> {
         Ok(PublishedVersion::find(self, id)?.to_object_and_parameters()?.1)
     }
+}
+
+/// The hubs that got the unit at `unit_position`, each with the strictest of the `labels` of the units that came with it.
+fn collect_holders(published: &PublishedVersion, unit_position: u32, labels: &[Tlp]) -> BTreeMap<HubId, Tlp> {
+    let mut holders = BTreeMap::new();
+    for release in &published.releases {
+        for (index, recipient) in release.table.recipients.iter().enumerate() {
+            let given_units = release.released_units(index);
+            if !given_units.contains(&unit_position) {
+                continue;
+            }
+
+            let given_labels = given_units.iter().filter_map(|position| labels.get(*position as usize));
+            let strictest = holders.entry(recipient.hub).or_insert(Tlp::Clear);
+            *strictest = given_labels.copied().fold(*strictest, Tlp::max);
+        }
+    }
+    holders
 }

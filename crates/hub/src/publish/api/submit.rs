@@ -40,14 +40,9 @@ impl Publisher {
     ) -> Result<PublishResponse, ServiceError> {
         let options = parse_intake_options(query.label.as_deref(), query.distribution.as_deref())?;
 
-        // Trial policies are not in force, so they must never decide a release.
+        // A request with trial policies is only explained.
         if let Some(length) = query.policy_bytes {
-            if !query.dry_run || query.plan_out || query.plan_bytes.is_some() {
-                return Err(ServiceError::usage("trial policies can only be used in a dry run, without a plan file"));
-            }
-
-            let policies = String::from_utf8(split_off_prefix(&mut body, length)?)
-                .map_err(|_| ServiceError::usage("the policies are not UTF-8 text"))?;
+            let policies = split_off_trial_policies(&mut body, length, &query)?;
             let (native, parameters) = self.run_intake(body, options, user, self.resolve_parameters(&query)?).await?;
             return self.dry_run_with_policy(policies, native, parameters).await;
         }
@@ -55,12 +50,7 @@ impl Publisher {
         // Normalise the document. A saved plan brings its own options; otherwise the query has them.
         let (native, mode) = if let Some(length) = query.plan_bytes {
             check_options_for_saved_plan(&query, options)?;
-            let plan = self.load_approved_plan(user, &split_off_prefix(&mut body, length)?)?;
-
-            let parameters =
-                PublishParameters { media_type: plan.file.media_type.clone(), ..PublishParameters::default() };
-            let (native, _) = self.run_intake(body, IntakeOptions::from_plan(&plan.file), user, parameters).await?;
-            (native, PublishMode::Plan(Box::new(plan)))
+            self.run_intake_for_plan(user, body, length).await?
         } else {
             let (native, parameters) = self.run_intake(body, options, user, self.resolve_parameters(&query)?).await?;
             if query.dry_run {
@@ -79,6 +69,19 @@ impl Publisher {
             store_unreleased: false,
         };
         self.release_and_propagate(request, PublishCaller::Operator { confirms: query.confirm_withdrawals }).await
+    }
+
+    /// Splits a body into an approved plan and its document, and normalises the document with the plan's options.
+    async fn run_intake_for_plan(
+        self: &Arc<Self>,
+        user: Option<u32>,
+        mut body: Vec<u8>,
+        plan_bytes: u64,
+    ) -> Result<(Vec<u8>, PublishMode), ServiceError> {
+        let plan = self.load_approved_plan(user, &split_off_prefix(&mut body, plan_bytes)?)?;
+        let parameters = PublishParameters { media_type: plan.file.media_type.clone(), ..PublishParameters::default() };
+        let (native, _) = self.run_intake(body, IntakeOptions::from_plan(&plan.file), user, parameters).await?;
+        Ok((native, PublishMode::Plan(Box::new(plan))))
     }
 
     /// Publishes a gateway's document unchanged, without a user or approvals. Objects without a recipient are still stored locally.
@@ -156,6 +159,22 @@ impl Publisher {
     /// Turns a query into publish parameters. Fails for an unknown hub, group or retention class, or an invalid
     /// time.
     pub fn resolve_parameters(&self, query: &PublishQuery) -> Result<PublishParameters, ServiceError> {
+        let parse_time = |text| destroy_by::parse_time(text, self.log.now());
+        let parse_period = |class| destroy_by::resolve_retention_class(&self.retention_classes, class);
+        Ok(PublishParameters {
+            addressing: self.resolve_addressing(query)?,
+            urgent: query.lane == Lane::Urgent,
+            media_type: query.media_type.clone(),
+            destroy_by: query.destroy_by.as_deref().map(parse_time).transpose()?,
+            retain_s: query.retention.as_deref().map(parse_period).transpose()?,
+            derived_from: query.derived_from.clone().map(Box::new),
+            matchable: query.matchable,
+            ..PublishParameters::default()
+        })
+    }
+
+    /// Looks up the hubs and sharing groups that a query names.
+    fn resolve_addressing(&self, query: &PublishQuery) -> Result<Addressing, ServiceError> {
         let snapshot = self.membership.snapshot();
         let mut addressing = Addressing { only: query.only, ..Addressing::default() };
         for text in split_at_commas(&query.to) {
@@ -171,19 +190,7 @@ impl Publisher {
             };
             addressing.groups.insert(group.id);
         }
-
-        let parse_time = |text| destroy_by::parse_time(text, self.log.now());
-        let parse_period = |class| destroy_by::resolve_retention_class(&self.retention_classes, class);
-        Ok(PublishParameters {
-            addressing,
-            urgent: query.lane == Lane::Urgent,
-            media_type: query.media_type.clone(),
-            destroy_by: query.destroy_by.as_deref().map(parse_time).transpose()?,
-            retain_s: query.retention.as_deref().map(parse_period).transpose()?,
-            derived_from: query.derived_from.clone().map(Box::new),
-            matchable: query.matchable,
-            ..PublishParameters::default()
-        })
+        Ok(addressing)
     }
 
     /// Fails if the first roster is unconfirmed, the hub is leaving, or the disk is full (at once, and not after a timeout).
@@ -205,6 +212,15 @@ impl Publisher {
             .await
             .map_err(|_| ServiceError::internal("the publish task ended unexpectedly"))?
     }
+}
+
+/// Takes trial policies from the start of a body. They are not in force, so they must never decide a release.
+fn split_off_trial_policies(body: &mut Vec<u8>, length: u64, query: &PublishQuery) -> Result<String, ServiceError> {
+    if !query.dry_run || query.plan_out || query.plan_bytes.is_some() {
+        return Err(ServiceError::usage("trial policies can only be used in a dry run, without a plan file"));
+    }
+    String::from_utf8(split_off_prefix(body, length)?)
+        .map_err(|_| ServiceError::usage("the policies are not UTF-8 text"))
 }
 
 /// Fails if a query sets anything that its saved plan has fixed.

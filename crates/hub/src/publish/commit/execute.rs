@@ -33,28 +33,37 @@ pub fn execute_plans(
         parallel::split_into_batches(plans.into_iter().enumerate(), BATCH_OBJECTS, BATCH_BYTES, |(_, planned)| {
             (planned.plan.object, planned.parsed.object.units.octets())
         });
-
     for batch in batches {
-        if batch.iter().any(|(_, planned)| pipeline.pending_objects.contains(&planned.plan.object)) {
-            // Wait for the object's pending append, because the seed of its attribute tree may come from the stored copy.
-            pipeline.wait_for_all();
-        }
-
-        // Check and encrypt in parallel. Key grants take a lock, so they are left to the sequential step below.
-        let writer = pipeline.writer;
-        let _prefetch = prefetch_batch(service, &batch);
-        let prepared_batch = parallel::PUBLISH.map(batch, |(position, mut planned)| {
-            let prepared = prepare_append(service, writer, &mut planned, parameters, KeyGrants::Forbidden);
-            (position, planned, prepared)
-        });
-
-        for (position, planned, prepared) in prepared_batch {
-            submit_prepared(&mut pipeline, position, planned, prepared, None, parameters);
-        }
+        execute_batch(&mut pipeline, batch, parameters);
     }
 
     pipeline.wait_for_all();
     pipeline.outcomes.into_values().collect()
+}
+
+/// Prepares a batch of plans, each with its place in the document, and submits them in order.
+fn execute_batch(
+    pipeline: &mut AppendPipeline<'_>,
+    batch: Vec<(usize, PlannedPublish)>,
+    parameters: &PublishParameters,
+) {
+    if batch.iter().any(|(_, planned)| pipeline.pending_objects.contains(&planned.plan.object)) {
+        // Wait for the object's pending append, because the seed of its attribute tree may come from the stored copy.
+        pipeline.wait_for_all();
+    }
+
+    // Check and encrypt in parallel. Key grants take a lock, so they are left to the sequential step below.
+    let writer = pipeline.writer;
+    let service = pipeline.service;
+    let _prefetch = prefetch_batch(service, &batch);
+    let prepared_batch = parallel::PUBLISH.map(batch, |(position, mut planned)| {
+        let prepared = prepare_append(service, writer, &mut planned, parameters, KeyGrants::Forbidden);
+        (position, planned, prepared)
+    });
+
+    for (position, planned, prepared) in prepared_batch {
+        submit_prepared(pipeline, position, planned, prepared, None, parameters);
+    }
 }
 
 /// Logs "superseded" notices for versions that are in the log already. The caller holds the locks on their objects.

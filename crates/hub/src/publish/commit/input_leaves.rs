@@ -7,6 +7,7 @@ use cresset_protocol::object::publish_share::ParentRef;
 use cresset_provenance::StoreError;
 use minicbor::Decode;
 
+use crate::catalog::lineage::LineageSource;
 use crate::publish::{PlannedPublish, Publisher};
 
 const EXTENSION_KEY: u32 = 1010;
@@ -27,15 +28,7 @@ pub(in crate::publish) fn add_to_table(
 
     let mut leaves = Vec::new();
     for source in sources.iter().take(leaves_max) {
-        let copies = service.store.version_records(&source.uuid, source.version)?;
-        let Some(copy) = copies.iter().find(|copy| copy.origin == source.origin) else { continue };
-
-        match service.store.logs.entry(&copy.object.log, copy.object.index) {
-            Ok(entry) => leaves.push(ParentRef { log: copy.object.log, leaf: entry.leaf.hash() }),
-            // A damaged mirror must not stop a publish.
-            Err(StoreError::OutOfRange { .. } | StoreError::Gap { .. }) => {}
-            Err(error) => return Err(error),
-        }
+        leaves.extend(find_input_leaf(service, source)?);
     }
 
     // Append one entry to the CBOR map. It has fewer than 23 entries, so its first byte holds their number.
@@ -45,6 +38,19 @@ pub(in crate::publish) fn add_to_table(
         table.extend(codec::encode(&leaves));
     }
     Ok(())
+}
+
+/// The log leaf through which this hub has an input.
+fn find_input_leaf(service: &Publisher, source: &LineageSource) -> Result<Option<ParentRef>, StoreError> {
+    let copies = service.store.version_records(&source.uuid, source.version)?;
+    let Some(copy) = copies.iter().find(|copy| copy.origin == source.origin) else { return Ok(None) };
+
+    match service.store.logs.entry(&copy.object.log, copy.object.index) {
+        Ok(entry) => Ok(Some(ParentRef { log: copy.object.log, leaf: entry.leaf.hash() })),
+        // A damaged mirror must not stop a publish.
+        Err(StoreError::OutOfRange { .. } | StoreError::Gap { .. }) => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 /// Reads what [`add_to_table`] added. `None` if the version is not derived, or was published by a release up to 0.4.0.

@@ -79,29 +79,13 @@ pub(in crate::publish) fn build_object_leaves(
 ) -> Result<ObjectLeaves, PublishError> {
     if planned.history.is_some() {
         // The local copy of the earlier release stays the only one.
-        return build_release_and_views(
-            service,
-            snapshot,
-            maker,
-            planned,
-            &build_view_source(service, planned, has_versions)?,
-        );
+        let source = build_view_source(service, planned, has_versions)?;
+        return build_release_and_views(service, snapshot, maker, planned, &source);
     }
 
-    let object = &planned.parsed.object;
-    let identity =
-        ObjectIdentity { uuid: object.uuid, version: object.version, origin: service.me, format: &object.media_type };
-    let build_index = || service.catalog.index_units(identity, &object.units);
-
     thread::scope(|scope| {
-        // A large object is indexed on a second thread, while this one hashes and encrypts it.
-        let is_large = object.units.values() >= TWO_THREADS_VALUES_MIN;
-        let indexer = if is_large { thread::Builder::new().spawn_scoped(scope, build_index).ok() } else { None };
-        let finish_index = || match indexer {
-            Some(indexer) => indexer.join().unwrap_or_else(|cause| panic::resume_unwind(cause)),
-            None => build_index(),
-        };
-
+        let object = &planned.parsed.object;
+        let finish_index = start_indexing(scope, service, object);
         let source = build_view_source(service, planned, has_versions)?;
         let mut append = build_release_and_views(service, snapshot, maker, planned, &source)?;
 
@@ -113,6 +97,25 @@ pub(in crate::publish) fn build_object_leaves(
         }
         Ok(append)
     })
+}
+
+/// Returns a function that gives an object's index entries. A large object is indexed on a second thread meanwhile,
+/// while the caller hashes and encrypts it.
+fn start_indexing<'scope>(
+    scope: &'scope thread::Scope<'scope, '_>,
+    service: &'scope Publisher,
+    object: &'scope CtiObject,
+) -> impl FnOnce() -> Result<ObjectIndexData, StoreError> {
+    let identity =
+        ObjectIdentity { uuid: object.uuid, version: object.version, origin: service.me, format: &object.media_type };
+    let build_index = move || service.catalog.index_units(identity, &object.units);
+
+    let is_large = object.units.values() >= TWO_THREADS_VALUES_MIN;
+    let indexer = if is_large { thread::Builder::new().spawn_scoped(scope, build_index).ok() } else { None };
+    move || match indexer {
+        Some(indexer) => indexer.join().unwrap_or_else(|cause| panic::resume_unwind(cause)),
+        None => build_index(),
+    }
 }
 
 /// Adds the leaves of a supersession notice. No local copy is stored, because this hub serves the real version.
@@ -289,24 +292,7 @@ fn build_release_leaf(
     planned: &PlannedPublish,
 ) -> Result<NewLeaf, PublishError> {
     let plan = &planned.plan;
-    let mut audit = plan.audit.to_record(planned.interventions())?;
-
-    // If an import goes to no other hub, it gets no PUBLISH entry, so record its origin here.
-    let has_room = audit.len() + 2 * SHARE_BYTES_MAX <= RELEASE_AUDIT_BYTES_MAX;
-    if let Some(foreign) = &planned.foreign
-        && plan.views.is_empty()
-        && has_room
-    {
-        cresset_federation::append_imported_share(&mut audit, foreign.view.share());
-    }
-
-    // Add what a restored hub needs to rebuild its rows from the log.
-    if let Some((history, _)) = planned.history.as_deref() {
-        history.add_to_table(&mut audit)?;
-    } else {
-        logged_owner::add_to_table(service, planned, &mut audit)?;
-        input_leaves::add_to_table(service, planned, &mut audit)?;
-    }
+    let audit = encode_release_audit(service, planned)?;
 
     let share = ReleaseShare {
         kind: KindTag,
@@ -321,6 +307,29 @@ fn build_release_leaf(
     };
     let leaf = maker.build_private_leaf(build_blinded_record(share.to_bytes(), audit)?, Binding(random_bytes()?));
     Ok(NewLeaf { publish_key: planned.history.as_deref().map(|(_, key)| *key), ..leaf })
+}
+
+/// Encodes the part of a RELEASE leaf that an auditor reads: the decision table and its extensions.
+fn encode_release_audit(service: &Publisher, planned: &PlannedPublish) -> Result<Vec<u8>, PublishError> {
+    let mut audit = planned.plan.audit.to_record(planned.interventions())?;
+
+    // If an import goes to no other hub, it gets no PUBLISH entry, so record its origin here.
+    let has_room = audit.len() + 2 * SHARE_BYTES_MAX <= RELEASE_AUDIT_BYTES_MAX;
+    if let Some(foreign) = &planned.foreign
+        && planned.plan.views.is_empty()
+        && has_room
+    {
+        cresset_federation::append_imported_share(&mut audit, foreign.view.share());
+    }
+
+    // Add what a restored hub needs to rebuild its rows from the log.
+    if let Some((history, _)) = planned.history.as_deref() {
+        history.add_to_table(&mut audit)?;
+    } else {
+        logged_owner::add_to_table(service, planned, &mut audit)?;
+        input_leaves::add_to_table(service, planned, &mut audit)?;
+    }
+    Ok(audit)
 }
 
 /// Builds the complete, verifiable and indexed local copy.
@@ -348,6 +357,7 @@ fn build_local_copy(
         ),
     };
 
+    // Write the publication metadata, and then the content.
     let reference = ObjectRef { uuid: object.uuid, version: object.version, log: service.log.id, index: LeafIndex(0) };
     let full_view = full_view.check_size()?;
     let mut writer = service.store.objects.view_writer(&reference)?;
@@ -355,6 +365,7 @@ fn build_local_copy(
         .map_err(StoreError::of_stream)?;
     full_view.write_to(&mut writer).map_err(StoreError::of_stream)?;
 
+    // Describe it for the catalog, and attach its index entries.
     let record = ObjectRecord {
         object: reference,
         origin: service.me,

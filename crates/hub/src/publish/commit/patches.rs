@@ -38,22 +38,11 @@ pub(in crate::publish) fn build_patch(
     view: &PlannedView,
     payload: &impl Payload,
 ) -> Option<Vec<u8>> {
-    let is_allowed = snapshot.roster.body().allows_compact_views()
-        && view.carriage == DeliveryMode::Audience
-        && planned.plan.audit.situation.lane == Lane::Normal
-        && planned.history.is_none()
-        && planned.foreign.is_none();
-    if !is_allowed || !PATCHED_BYTES.contains(&payload.payload_bytes()) {
+    if !may_send_patch(snapshot, planned, view) || !PATCHED_BYTES.contains(&payload.payload_bytes()) {
         return None;
     }
 
-    // Nobody relays a superseded base, so a hub that was away could not use the patch.
-    if let Some(superseded) = &planned.superseded
-        && view.hubs.iter().any(|hub| superseded.was_given_to(hub))
-    {
-        return None;
-    }
-
+    // The patch builds on an earlier version that the same hubs have.
     let (base, base_payload) = match find_base(service, &planned.parsed.object, &view.hubs) {
         Ok(base) => base?,
         Err(error) => {
@@ -62,6 +51,7 @@ pub(in crate::publish) fn build_patch(
         }
     };
 
+    // Compare the two, and keep the result only if it saves enough.
     let mut whole = Vec::with_capacity(usize::try_from(payload.payload_bytes()).ok()?);
     payload.write_to(&mut whole).ok()?;
     let patch = Patch::between(base, &base_payload, &whole)?.to_bytes();
@@ -69,6 +59,19 @@ pub(in crate::publish) fn build_patch(
         return None;
     }
     Some(patch)
+}
+
+/// Whether the roster and the kind of release allow sending a view as a patch.
+fn may_send_patch(snapshot: &MembershipSnapshot, planned: &PlannedPublish, view: &PlannedView) -> bool {
+    let is_allowed = snapshot.roster.body().allows_compact_views()
+        && view.carriage == DeliveryMode::Audience
+        && planned.plan.audit.situation.lane == Lane::Normal
+        && planned.history.is_none()
+        && planned.foreign.is_none();
+
+    // Nobody relays a superseded base, so a hub that was away could not use the patch.
+    let Some(superseded) = &planned.superseded else { return is_allowed };
+    is_allowed && !view.hubs.iter().any(|hub| superseded.was_given_to(hub))
 }
 
 /// The view of the preceding version that went to exactly these hubs, with its payload.

@@ -41,6 +41,21 @@ struct SubmittedAppend {
     response: Receiver<AppendResponse>,
 }
 
+impl QueuedAppend {
+    /// Splits it into the request for the log writer, and the handle on which its response arrives.
+    fn into_request(self) -> (AppendRequest, SubmittedAppend) {
+        let Self { position, planned, append: ObjectLeaves { leaves, views, .. } } = self;
+        let leaf_hashes = leaves.iter().map(|leaf| leaf.entry.leaf.hash().to_string()).collect();
+        let (sender, response) = sync_channel(1);
+        let request = AppendRequest { leaves, reply: Box::new(move |answer| drop(sender.send(answer))) };
+
+        // Stays `Unavailable` if the writer stops without responding.
+        let answer = AppendResponse::Unavailable;
+        let published = SubmittedPublish { planned, views, release: 0, leaf_hashes, answer };
+        (request, SubmittedAppend { position, published, response })
+    }
+}
+
 /// Appends in flight, in order.
 pub(in crate::publish) struct AppendPipeline<'a> {
     pub(in crate::publish) service: &'a Publisher,
@@ -92,30 +107,7 @@ impl<'a> AppendPipeline<'a> {
         self.queued_leaves = 0;
         self.queued_bytes = 0;
         self.journal_openings();
-
-        // The guard keeps a change of policy from coming between the check and the append.
-        let policy_guard = self.service.policy.lock_for_decision();
-        let mut round = Vec::new();
-        let mut requests = Vec::new();
-        for QueuedAppend { position, planned, append } in self.queued.drain(..) {
-            if !policy_guard.is_in_force(&planned.plan.audit.bundles) {
-                let refusal = ExecutionOutcome::Refused(Box::new(planned), PublishError::PolicyChanged);
-                self.outcomes.insert(position, refusal);
-                continue;
-            }
-
-            let ObjectLeaves { leaves, views, .. } = append;
-            let leaf_hashes = leaves.iter().map(|leaf| leaf.entry.leaf.hash().to_string()).collect();
-            let (sender, response) = sync_channel(1);
-            requests.push(AppendRequest { leaves, reply: Box::new(move |answer| drop(sender.send(answer))) });
-
-            // Stays `Unavailable` if the writer stops without responding.
-            let answer = AppendResponse::Unavailable;
-            let published = SubmittedPublish { planned, views, release: 0, leaf_hashes, answer };
-            round.push(SubmittedAppend { position, published, response });
-        }
-        self.service.log.writer.append_all(requests, self.lane);
-        drop(policy_guard);
+        let round = self.append_queued();
 
         if self.lane == Lane::Normal {
             // Flush early to keep flushes small. They grow naturally while the signing token is slow.
@@ -126,6 +118,27 @@ impl<'a> AppendPipeline<'a> {
         while self.rounds_in_flight.len() > ROUNDS_IN_FLIGHT_MAX {
             self.wait_for_oldest();
         }
+    }
+
+    /// Empties the queue into the log writer, and refuses the plans whose policy is no longer in force.
+    fn append_queued(&mut self) -> Vec<SubmittedAppend> {
+        // The guard keeps a change of policy from coming between the check and the append.
+        let policy_guard = self.service.policy.lock_for_decision();
+        let mut round = Vec::new();
+        let mut requests = Vec::new();
+        for queued in self.queued.drain(..) {
+            if !policy_guard.is_in_force(&queued.planned.plan.audit.bundles) {
+                let refusal = ExecutionOutcome::Refused(Box::new(queued.planned), PublishError::PolicyChanged);
+                self.outcomes.insert(queued.position, refusal);
+                continue;
+            }
+
+            let (request, submitted) = queued.into_request();
+            requests.push(request);
+            round.push(submitted);
+        }
+        self.service.log.writer.append_all(requests, self.lane);
+        round
     }
 
     /// Journals the openings of the next appends that have a direct view, before any recipient can have that view.

@@ -75,6 +75,7 @@ pub(in crate::publish) fn prepare_append<'a>(
     }
     suppressed::check_content_and_inputs(planned)?;
 
+    // A repeated publish may leave nothing to log.
     let changes = find_log_changes(service, planned, parameters)?;
     if !changes.logs_version && changes.notices.is_empty() {
         return finish_without_append(service, planned, changes.previous);
@@ -87,14 +88,8 @@ pub(in crate::publish) fn prepare_append<'a>(
     }
 
     // Each group of hubs that shares an announced view needs an audience key.
-    let audiences = &service.log.audiences;
     let maker = service.log.leaf_maker(parameters.urgent);
-    let notice_views = changes.notices.iter().flat_map(|notice| &notice.planned.plan.views);
-    let views = planned.plan.views.iter().chain(notice_views);
-    let hub_groups = views.filter(|view| view.carriage == DeliveryMode::Audience).map(|view| view.hubs.as_slice());
-    if let KeyGrants::Allowed(grant_lock) = grants {
-        *grant_lock = audiences.lock_for_new_grants(&snapshot, service.me, maker.time, hub_groups);
-    } else if !audiences.are_in_force(&snapshot, service.me, maker.time, hub_groups) {
+    if !reserve_audience_keys(service, &snapshot, &maker, planned, &changes, grants) {
         return Ok(PrepareOutcome::NeedsGrant);
     }
 
@@ -109,6 +104,29 @@ pub(in crate::publish) fn prepare_append<'a>(
     Ok(PrepareOutcome::Append(append))
 }
 
+/// Takes the lock for new key grants if that is allowed and needed. `false` if a key is missing and may not be granted.
+fn reserve_audience_keys<'a>(
+    service: &'a Publisher,
+    snapshot: &MembershipSnapshot,
+    maker: &LeafMaker<'_>,
+    planned: &PlannedPublish,
+    changes: &LogChanges,
+    grants: KeyGrants<'_, 'a>,
+) -> bool {
+    let notice_views = changes.notices.iter().flat_map(|notice| &notice.planned.plan.views);
+    let views = planned.plan.views.iter().chain(notice_views);
+    let hub_groups = views.filter(|view| view.carriage == DeliveryMode::Audience).map(|view| view.hubs.as_slice());
+
+    let audiences = &service.log.audiences;
+    match grants {
+        KeyGrants::Allowed(grant_lock) => {
+            *grant_lock = audiences.lock_for_new_grants(snapshot, service.me, maker.time, hub_groups);
+            true
+        }
+        KeyGrants::Forbidden => audiences.are_in_force(snapshot, service.me, maker.time, hub_groups),
+    }
+}
+
 /// Compares a plan with the stored versions of its object, and fails if it conflicts with them.
 ///
 /// Records in the plan who holds earlier versions. For a repeated publish, queues its direct deliveries again.
@@ -120,14 +138,7 @@ fn find_log_changes(
     let mut previous = find_previous_publish(service, planned)?;
     let releases_nothing = planned.plan.releases_nothing();
 
-    // Read the records once: most objects of a feed are new, and each lookup costs a seek.
-    let mut records = service.store.catalog.object_records(&planned.plan.object)?;
-    let has_versions = !records.is_empty();
-    records.retain(|record| record.origin == service.me);
-    if !records.is_empty() {
-        check_author(service, planned)?;
-    }
-    check_not_withdrawn(planned, &records)?;
+    let (records, has_versions) = load_and_check_own_records(service, planned)?;
 
     // A file that differs from the stored version only in formatting is a repeat too.
     let is_from_document = planned.foreign.is_none() && planned.history.is_none();
@@ -136,6 +147,7 @@ fn find_log_changes(
         previous = find_previous_publish(service, planned)?;
     }
 
+    // Work out who holds earlier versions, and who must be told of this one.
     let supersession = notices::plan_supersession(service, planned, parameters)?;
     planned.has_unknown_holders = supersession.has_unknown_holders;
     planned.earlier_holders = supersession.holders;
@@ -151,6 +163,23 @@ fn find_log_changes(
     let logs_version =
         if releases_nothing { supersession.stores_version } else { previous.is_none() || is_released_again };
     Ok(LogChanges { previous, has_versions, logs_version, is_released_again, notices: supersession.notices })
+}
+
+/// Returns this hub's records of an object, and whether any hub's are stored. Fails if they bar the plan.
+fn load_and_check_own_records(
+    service: &Publisher,
+    planned: &PlannedPublish,
+) -> Result<(Vec<ObjectRecord>, bool), PublishError> {
+    // Read the records once: most objects of a feed are new, and each lookup costs a seek.
+    let mut records = service.store.catalog.object_records(&planned.plan.object)?;
+    let has_versions = !records.is_empty();
+    records.retain(|record| record.origin == service.me);
+
+    if !records.is_empty() {
+        check_author(service, planned)?;
+    }
+    check_not_withdrawn(planned, &records)?;
+    Ok((records, has_versions))
 }
 
 /// Completes a plan that adds nothing to the log.
@@ -196,22 +225,32 @@ fn build_append(
         release.publish_key = Some(PublishKey(release.entry.leaf.hash().0));
     }
 
-    for notice in &changes.notices {
-        match add_notice(service, snapshot, maker, notice, &mut append) {
-            Ok(()) => {}
-            Err(error) if append.leaves.is_empty() => return Err(error),
-            // A failed notice must not block the version. It is retried as a missed update.
-            Err(error) => {
-                tracing::warn!(%error, "holders of an earlier version cannot be notified");
-                for holders in planned.earlier_holders.iter_mut().filter(|holders| holders.version == notice.held) {
-                    holders.notified = false;
-                }
-            }
-        }
-    }
-
+    add_notices(service, snapshot, maker, planned, &changes.notices, &mut append)?;
     append.leaves.extend(supersessions);
     Ok(append)
+}
+
+/// Adds the "superseded" notices. A failed one must not block the version, and is retried as a missed update.
+fn add_notices(
+    service: &Publisher,
+    snapshot: &MembershipSnapshot,
+    maker: &LeafMaker<'_>,
+    planned: &mut PlannedPublish,
+    notices: &[SupersessionNotice],
+    append: &mut ObjectLeaves,
+) -> Result<(), PublishError> {
+    for notice in notices {
+        let Err(error) = add_notice(service, snapshot, maker, notice, append) else { continue };
+        if append.leaves.is_empty() {
+            return Err(error);
+        }
+
+        tracing::warn!(%error, "holders of an earlier version cannot be notified");
+        for holders in planned.earlier_holders.iter_mut().filter(|holders| holders.version == notice.held) {
+            holders.notified = false;
+        }
+    }
+    Ok(())
 }
 
 /// Like [`prepare_append`], for a notice alone. Key grants are allowed.

@@ -97,13 +97,7 @@ pub(in crate::publish) fn build_view_source<'p>(
     let (root, source) = if let Some(foreign) = planned.foreign.as_deref() {
         (foreign.view.share().object_root, ViewSource::Foreign(foreign))
     } else {
-        // A version that was published before needs the same seed, or its root would change.
-        let seed = match planned.seed.clone() {
-            Some(seed) => seed,
-            None if has_versions => load_or_derive_seed(service, object)?,
-            None => new_seed(service, object),
-        };
-        let tree = AttributeTree::build(object, seed)?;
+        let tree = AttributeTree::build(object, choose_seed(service, planned, has_versions)?)?;
         (tree.object_root(), ViewSource::Tree(Box::new(tree)))
     };
 
@@ -111,6 +105,19 @@ pub(in crate::publish) fn build_view_source<'p>(
         refuse_other_content(service, object, root)?;
     }
     Ok(source)
+}
+
+/// The seed of an attribute tree. A version that was published before needs the same, or its root would change.
+fn choose_seed(
+    service: &Publisher,
+    planned: &PlannedPublish,
+    has_versions: bool,
+) -> Result<AttributeSeed, PublishError> {
+    match planned.seed.clone() {
+        Some(seed) => Ok(seed),
+        None if has_versions => load_or_derive_seed(service, &planned.parsed.object),
+        None => Ok(new_seed(service, &planned.parsed.object)),
+    }
 }
 
 /// Reuses the seed of an already published version, so that releasing it to more hubs yields the same root.

@@ -87,17 +87,27 @@ pub(crate) fn find_transitive_dependents(
 
 /// The stored versions that are derived from any version of an object, later ones first.
 pub(crate) fn find_direct_dependents(service: &Publisher, input: &ObjectUuid) -> Result<Vec<Dependent>, StoreError> {
-    let mut dependents = Vec::new();
+    let mut dependents = find_declared_dependents(service, input)?;
+    dependents.extend(find_discovered_dependents(service, input)?);
+    dependents.reverse();
+    Ok(dependents)
+}
 
-    // Those whose publisher at this hub named the input.
+/// The versions whose publisher at this hub named the input.
+fn find_declared_dependents(service: &Publisher, input: &ObjectUuid) -> Result<Vec<Dependent>, StoreError> {
+    let mut dependents = Vec::new();
     for declared in lineage::load_dependents(&service.store, input)? {
         let versions = own_versions(&service.catalog, &declared.uuid)?;
         if let Some(record) = versions.into_iter().find(|record| record.object.version == declared.version) {
             dependents.push(Dependent { record, source: declared.source, is_declared: true });
         }
     }
+    Ok(dependents)
+}
 
-    // Those whose input was discovered when they were stored.
+/// The versions for which the input was discovered when they were stored.
+fn find_discovered_dependents(service: &Publisher, input: &ObjectUuid) -> Result<Vec<Dependent>, StoreError> {
+    let mut dependents = Vec::new();
     for (_, bytes) in service.store.cursors.cursors_from(&format!("{DISCOVERED}{input}/"), "", usize::MAX)? {
         let row: DiscoveredDependent =
             minicbor::decode(&bytes).map_err(|_| StoreError::Inconsistent { what: "lineage" })?;
@@ -109,8 +119,6 @@ pub(crate) fn find_direct_dependents(service: &Publisher, input: &ObjectUuid) ->
             dependents.push(Dependent { record: record.clone(), source, is_declared: false });
         }
     }
-
-    dependents.reverse();
     Ok(dependents)
 }
 
@@ -136,14 +144,24 @@ pub(crate) fn record_discovered_inputs(
         sources.extend(assumed);
     }
 
-    // One row for each input, so that a withdrawal of the input finds this version.
-    if !inputs.is_empty() {
-        let value = codec::encode(&DiscoveredDependent { object, assumed });
-        let to_row =
-            |input| (format!("{DISCOVERED}{input}/{}/{:020}", object.log, object.index.0), Some(value.clone()));
-        service.store.cursors.change_cursors(Vec::from_iter(inputs.into_iter().map(to_row)))?;
-    }
+    store_discovered_dependent(&service.store, &DiscoveredDependent { object, assumed }, &inputs)?;
     Ok(sources)
+}
+
+/// Writes one row for each input, so that a withdrawal of the input finds the dependent.
+fn store_discovered_dependent(
+    store: &Store,
+    dependent: &DiscoveredDependent,
+    inputs: &BTreeSet<ObjectUuid>,
+) -> Result<(), StoreError> {
+    if inputs.is_empty() {
+        return Ok(());
+    }
+
+    let object = dependent.object;
+    let value = codec::encode(dependent);
+    let to_row = |input| (format!("{DISCOVERED}{input}/{}/{:020}", object.log, object.index.0), Some(value.clone()));
+    store.cursors.change_cursors(Vec::from_iter(inputs.iter().map(to_row)))
 }
 
 /// The version of `subject` that was served when an annotation was stored.
@@ -177,19 +195,24 @@ pub(crate) fn load_parents(service: &Publisher, record: &ObjectRecord) -> Result
     for parent in named {
         // The parent of an imported object is its own entry in a partner's log.
         let Some(origin) = snapshot.roster.hub_by_log(&parent.log).map(|hub| hub.id) else { continue };
-        let index = match store.logs.index_of(&parent.log, &parent.leaf) {
-            Err(StoreError::UnknownLog { .. }) => None,
-            index => index?,
-        };
-
-        let version = match index {
-            Some(index) => version_at(store, &parent.log, index)?,
-            None => None,
-        };
-        let source = version.map(|(uuid, version)| LineageSource { uuid, version, origin });
-        parents.push(Parent { log: parent.log, leaf: parent.leaf, index, origin, source });
+        parents.push(resolve_parent(store, parent.log, parent.leaf, origin)?);
     }
     Ok(parents)
+}
+
+/// Looks up the position and the version of a leaf, if this hub has mirrored it.
+fn resolve_parent(store: &Store, log: LogId, leaf: NodeHash, origin: HubId) -> Result<Parent, StoreError> {
+    let index = match store.logs.index_of(&log, &leaf) {
+        Err(StoreError::UnknownLog { .. }) => None,
+        index => index?,
+    };
+
+    let version = match index {
+        Some(index) => version_at(store, &log, index)?,
+        None => None,
+    };
+    let source = version.map(|(uuid, version)| LineageSource { uuid, version, origin });
+    Ok(Parent { log, leaf, index, origin, source })
 }
 
 /// Whether no derived object is known.

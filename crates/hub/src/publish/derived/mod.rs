@@ -70,10 +70,8 @@ impl ValidatedSources {
 
         // Later versions may also restrict single parts, which the derived object could quote.
         if newer.is_some() {
-            self.raised.push((
-                source.uuid,
-                RaisedParts::from_later_versions(catalog, &source, &ALL_VERSIONS, service.log.now())?,
-            ));
+            let raised = RaisedParts::from_later_versions(catalog, &source, &ALL_VERSIONS, service.log.now())?;
+            self.raised.push((source.uuid, raised));
         }
 
         self.sources.insert(source);
@@ -141,22 +139,15 @@ fn attach_named_inputs(
         return Err(PublishError::TooManyInputs { inputs: inputs.0.len(), objects: plans.len() });
     }
 
+    // Resolve each input to a stored version, and collect the markings that must be inherited.
     let mut validated = ValidatedSources::default();
     for input in &inputs.0 {
         let versions = service.catalog.versions(&input.uuid)?;
-        let used = versions.iter().rfind(|record| input.version.is_none_or(|named| named == record.object.version));
-        let used = used.ok_or_else(|| input_error(input.uuid, InputErrorKind::Unknown))?;
-
-        // A superseded version is stored as withdrawn too, but may still be an input.
-        let is_withdrawn = |record: &ObjectRecord| record.standing == ObjectStatus::Withdrawn;
-        if versions.last().is_some_and(is_withdrawn)
-            || (is_withdrawn(used) && !superseded::is_hidden(&service.store, used)?)
-        {
-            return Err(input_error(input.uuid, InputErrorKind::Withdrawn));
-        }
-        validated.add_source(service, LineageSource::from_record(used), &versions)?;
+        let source = resolve_input(service, input, &versions)?;
+        validated.add_source(service, source, &versions)?;
     }
 
+    // Check all plans before changing any.
     for planned in plans.iter() {
         validated.check_derived_object(planned, service.log.now())?;
     }
@@ -166,6 +157,25 @@ fn attach_named_inputs(
         planned.derivation = Derivation::From(sources.clone());
     }
     Ok(())
+}
+
+/// Picks the named version of an input from its stored `versions`, or else the newest. Fails if it is withdrawn.
+fn resolve_input(
+    service: &Publisher,
+    input: &DerivationInput,
+    versions: &[ObjectRecord],
+) -> Result<LineageSource, PublishError> {
+    let used = versions.iter().rfind(|record| input.version.is_none_or(|named| named == record.object.version));
+    let used = used.ok_or_else(|| input_error(input.uuid, InputErrorKind::Unknown))?;
+
+    // A superseded version is stored as withdrawn too, but may still be an input.
+    let is_withdrawn = |record: &ObjectRecord| record.standing == ObjectStatus::Withdrawn;
+    if versions.last().is_some_and(is_withdrawn)
+        || (is_withdrawn(used) && !superseded::is_hidden(&service.store, used)?)
+    {
+        return Err(input_error(input.uuid, InputErrorKind::Withdrawn));
+    }
+    Ok(LineageSource::from_record(used))
 }
 
 fn attach_inherited_inputs(service: &Publisher, plans: &mut [PlannedPublish]) -> Result<(), PublishError> {

@@ -46,15 +46,18 @@ pub(in crate::publish) fn select_parents_per_view(
         // Naming an input reveals that it exists, so every recipient of the view must have received it.
         let leaves = find_delivered_leaves(service, source)?;
         for (view, view_parents) in planned.plan.views.iter().zip(&mut parents) {
-            let shared = leaves.iter().find(|delivered| view.hubs.iter().all(|hub| delivered.hubs.contains(hub)));
-            if let Some(delivered) = shared
-                && view_parents.len() < PARENTS_MAX
-            {
-                view_parents.insert(delivered.leaf);
+            if view_parents.len() < PARENTS_MAX {
+                view_parents.extend(find_leaf_known_to(&leaves, &view.hubs));
             }
         }
     }
     Ok(parents)
+}
+
+/// The first of the leaves that all these hubs have received.
+fn find_leaf_known_to(leaves: &[DeliveredLeaf], hubs: &[HubId]) -> Option<ParentRef> {
+    let shared = leaves.iter().find(|delivered| hubs.iter().all(|hub| delivered.hubs.contains(hub)))?;
+    Some(shared.leaf)
 }
 
 /// Encodes the publication metadata with its parent references, or without them if a long marking leaves no room.

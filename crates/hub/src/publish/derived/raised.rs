@@ -84,21 +84,8 @@ impl RaisedParts {
         copies: &[ObjectRecord],
         now: UnixSeconds,
     ) -> Result<(), StoreError> {
-        let mut unread = Vec::new();
-        if let Some(successor) = UnservedSuccessor::find_for_copy(&catalog.store, &base.object)?
-            && copies.iter().all(|copy| copy.object.version != successor.version)
-        {
-            unread.push((successor.version, MarkingClass::from(&successor.marking)));
-        }
-
-        if let CurrentVersion::Withdrawn(current) = catalog.current(&source.uuid)?
-            && current.is_content_lost()
-        {
-            unread.extend(strictest_class(&current).map(|class| (current.object.version, class)));
-        }
-
         // Such a marking counts only if it is stricter than the last readable version before it.
-        for (version, class) in unread {
+        for (version, class) in list_unreadable_versions(catalog, source, base, copies)? {
             let before = copies.iter().rfind(|copy| copy.object.version < version).unwrap_or(base);
             if strictest_class(before).is_none_or(|known| !may_quote(&known, &class, now)) {
                 self.assumed.insert(class);
@@ -171,7 +158,17 @@ impl RaisedParts {
         if base_classes.iter().all(|before| later_classes.iter().all(|after| may_quote(before, after, now))) {
             return Ok(());
         }
+        self.compare_all_fields(catalog, base, later_units, now)
+    }
 
+    /// Opens both versions, and compares the markings of each field of `base`.
+    fn compare_all_fields(
+        &mut self,
+        catalog: &Catalog,
+        base: &ObjectRecord,
+        later_units: impl FnOnce() -> Result<Option<Units>, StoreError>,
+        now: UnixSeconds,
+    ) -> Result<(), StoreError> {
         // One version at a time, since either may be large.
         let hasher = RandomState::new();
         let schema = catalog.formats.schema(&base.format);
@@ -223,6 +220,28 @@ impl FieldMarkings {
     fn find_classes(&self, hash: u64) -> Vec<&MarkingClass> {
         self.fields.find_classes(hash).filter_map(|class| self.classes.get(class as usize)).collect()
     }
+}
+
+/// The later versions that were refused or lost, each with its strictest marking. `copies` are the readable ones.
+fn list_unreadable_versions(
+    catalog: &Catalog,
+    source: &LineageSource,
+    base: &ObjectRecord,
+    copies: &[ObjectRecord],
+) -> Result<Vec<(ObjectVersion, MarkingClass)>, StoreError> {
+    let mut unread = Vec::new();
+    if let Some(successor) = UnservedSuccessor::find_for_copy(&catalog.store, &base.object)?
+        && copies.iter().all(|copy| copy.object.version != successor.version)
+    {
+        unread.push((successor.version, MarkingClass::from(&successor.marking)));
+    }
+
+    if let CurrentVersion::Withdrawn(current) = catalog.current(&source.uuid)?
+        && current.is_content_lost()
+    {
+        unread.extend(strictest_class(&current).map(|class| (current.object.version, class)));
+    }
+    Ok(unread)
 }
 
 /// The copies of a source and of its later versions that are not destroyed, oldest first.

@@ -57,16 +57,10 @@ impl<'a> ValueEraser<'a> {
         };
 
         // A correction removes no element.
-        let mut sources = BTreeMap::new();
-        if !matches!(method, ErasureMethod::Replace(_)) {
-            for unit in units.of_kind(UnitKind::Attribute) {
-                if let Some(value) = schema.value(&unit).filter(|value| is_derived(value))
-                    && let Some(source) = enclosing_elements(value).next()
-                {
-                    *sources.entry(source).or_insert(true) &= matcher.is_in_field(value);
-                }
-            }
-        }
+        let sources = match method {
+            ErasureMethod::Replace(_) => BTreeMap::new(),
+            ErasureMethod::Blank | ErasureMethod::Remove => find_value_sources(schema, units, matcher),
+        };
 
         Self { schema, matcher, method, replacement, sources }
     }
@@ -84,42 +78,60 @@ impl<'a> ValueEraser<'a> {
         if !matcher.is_in_unit(unit) {
             return UnitEdit::Keep;
         }
+        self.edit_fields(unit, is_removable)
+    }
 
+    /// Replaces the value in each field that has it. Where that will not do, the unit goes, or else only the field.
+    fn edit_fields(&self, unit: &Unit, is_removable: bool) -> UnitEdit {
         let mut fields = Vec::new();
         // Skip generalised copies of values; they are recomputed from the edited fields.
         for field in unit.attributes.iter().filter(|field| field.coarser_of().is_none()) {
-            if !matcher.is_in_field(field) {
+            if !self.matcher.is_in_field(field) {
                 fields.push(field.clone());
                 continue;
             }
 
-            // Replacing does not help if the value is in the field's name or an attachment, or is still found
-            // afterwards.
-            let content = text(field).unwrap_or_default();
             let roles = self.schema.roles(unit, field);
-            let new_content = matcher.replace(&content, self.replacement);
-            let can_replace = !matcher.is_in_path(field)
-                && !roles.has(FieldRoles::ATTACHMENT)
-                && !matcher.is_in_content(&new_content);
-
-            // In a detection rule, the text is the search pattern, so treat it as a value.
-            let is_about_subject = roles.has(FieldRoles::VALUE | FieldRoles::PROSE.when(is_rule(unit)));
-            let must_remove = match self.method {
-                ErasureMethod::Blank => is_about_subject,
-                ErasureMethod::Remove => true,
-                ErasureMethod::Replace(_) => false,
-            };
-            if is_removable && (must_remove || !can_replace) {
+            let replaced = self.replace_in_field(field, roles);
+            if is_removable && (self.demands_removal(unit, roles) || replaced.is_none()) {
                 return UnitEdit::Remove;
             }
-
-            if can_replace {
-                let value = serde_json::Value::from(new_content).to_string();
-                fields.push(Attribute { path: field.path.clone(), value });
-            }
+            fields.extend(replaced);
         }
         UnitEdit::Replace(fields)
     }
+
+    /// The field with the value replaced. `None` if it is in the field's name or an attachment, or is still found.
+    fn replace_in_field(&self, field: &Attribute, roles: FieldRoles) -> Option<Attribute> {
+        let matcher = self.matcher;
+        let content = text(field).unwrap_or_default();
+        let new_content = matcher.replace(&content, self.replacement);
+        if matcher.is_in_path(field) || roles.has(FieldRoles::ATTACHMENT) || matcher.is_in_content(&new_content) {
+            return None;
+        }
+        Some(Attribute { path: field.path.clone(), value: serde_json::Value::from(new_content).to_string() })
+    }
+
+    /// Whether a match in a field with these roles removes its whole unit.
+    fn demands_removal(&self, unit: &Unit, roles: FieldRoles) -> bool {
+        match self.method {
+            // In a detection rule, the text is the search pattern, so treat it as a value.
+            ErasureMethod::Blank => roles.has(FieldRoles::VALUE | FieldRoles::PROSE.when(is_rule(unit))),
+            ErasureMethod::Remove => true,
+            ErasureMethod::Replace(_) => false,
+        }
+    }
+}
+
+/// The elements from which values were derived, each with whether all those values match.
+fn find_value_sources(schema: &dyn Schema, units: &Units, matcher: &SubjectValueMatcher) -> BTreeMap<[u8; 16], bool> {
+    let mut sources = BTreeMap::new();
+    for unit in units.of_kind(UnitKind::Attribute) {
+        let Some(value) = schema.value(&unit).filter(|value| is_derived(value)) else { continue };
+        let Some(source) = enclosing_elements(value).next() else { continue };
+        *sources.entry(source).or_insert(true) &= matcher.is_in_field(value);
+    }
+    sources
 }
 
 /// The UUIDs of the elements that a field is in, outermost first.

@@ -38,29 +38,7 @@ impl RedactedView {
             return None;
         }
 
-        // Find the elements that go as a whole, because the fields nested in them must go too.
-        let eraser =
-            ValueEraser::new(formats.schema(&view.share().media_type), view.units(), matcher, ErasureMethod::Blank);
-        let is_removed = |unit: &Unit| matches!(eraser.plan_unit_edit(unit), UnitEdit::Remove);
-        let mut removed_elements = BTreeSet::new();
-        for unit in view.units().iter() {
-            let is_element = matches!(unit.kind, UnitKind::Attribute | UnitKind::Object);
-            if is_element
-                && is_removed(&unit)
-                && let Some(uuid) = unit.uuid
-            {
-                removed_elements.insert(uuid.0);
-            }
-        }
-
-        // Another hub has signed the view, so a field can be left out, but not edited.
-        let keep = |unit: &Unit, field: Option<&Attribute>| match field {
-            None => !is_removed(unit),
-            Some(field) => {
-                !matcher.is_in_field(field) && !enclosing_elements(field).any(|uuid| removed_elements.contains(&uuid))
-            }
-        };
-        let payload = redact_attributes(payload, view.share(), &keep).ok()?;
+        let payload = omit_matches(formats, view, payload, matcher)?;
         let view = verify(&payload, view.share()).ok()?;
 
         let has_content = view.units().iter().any(|unit| !matches!(unit.kind, UnitKind::Container | UnitKind::Tag));
@@ -80,4 +58,36 @@ impl RedactedView {
         let record = ObjectRecord { header: None, data_key: None, units: view.units().len() as u64, ..record.clone() };
         catalog.new_object(record, view.units(), stored.finish(view.units(), None)?, None)
     }
+}
+
+/// Leaves the matching units and fields out of a payload. Another hub has signed it, so they cannot be edited.
+fn omit_matches(
+    formats: &Formats,
+    view: &VerifiedView,
+    payload: &[u8],
+    matcher: &SubjectValueMatcher,
+) -> Option<Vec<u8>> {
+    let schema = formats.schema(&view.share().media_type);
+    let eraser = ValueEraser::new(schema, view.units(), matcher, ErasureMethod::Blank);
+    let removed_elements = find_removed_elements(view, &eraser);
+
+    let keep = |unit: &Unit, field: Option<&Attribute>| match field {
+        None => !matches!(eraser.plan_unit_edit(unit), UnitEdit::Remove),
+        Some(field) => {
+            !matcher.is_in_field(field) && !enclosing_elements(field).any(|uuid| removed_elements.contains(&uuid))
+        }
+    };
+    redact_attributes(payload, view.share(), &keep).ok()
+}
+
+/// The elements that go as a whole, so that the fields nested in them must go too.
+fn find_removed_elements(view: &VerifiedView, eraser: &ValueEraser<'_>) -> BTreeSet<[u8; 16]> {
+    let mut removed = BTreeSet::new();
+    for unit in view.units().iter() {
+        let is_element = matches!(unit.kind, UnitKind::Attribute | UnitKind::Object);
+        if is_element && matches!(eraser.plan_unit_edit(&unit), UnitEdit::Remove) {
+            removed.extend(unit.uuid.map(|uuid| uuid.0));
+        }
+    }
+    removed
 }

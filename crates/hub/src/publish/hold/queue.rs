@@ -72,6 +72,7 @@ pub fn enqueue(
         return Err(PublishError::HoldsFull);
     }
 
+    // Summarise the plan for the list of waiting publishes.
     let since = service.log.now();
     let ApprovedPlan { file, publisher, approvers } = plan;
     let due = UnixSeconds(since.0.saturating_add(window_s));
@@ -80,6 +81,7 @@ pub fn enqueue(
     let hubs = tables().flat_map(|table| table.groups_of_recipients().into_values().flatten()).collect();
     let held = HeldPublish { objects, hubs, since, due, publisher, approvers, refused: None };
 
+    // Store it with its document, and wake the task that releases it when it is due.
     let entry = NewQueueEntry {
         entry: codec::encode(&held),
         document: pack_plan_and_document(service, &file.to_bytes()?, native)?,
@@ -270,22 +272,27 @@ fn execute_held(service: &Publisher, number: QueueNumber, held: &HeldPublish) ->
         suppressed::open_review_cases(service, native, &plans, &parameters, held.publisher).map_err(classify_error)?;
 
     for outcome in execute_plans(service, plans, &parameters) {
-        match outcome {
-            ExecutionOutcome::Published(published) if is_append_accepted(&published.answer) => {}
-            ExecutionOutcome::Unreleased(_) => {}
-            ExecutionOutcome::Published(_) => {
-                return Err(HeldReleaseError::Transient("the log is not accepting entries at the moment".to_owned()));
-            }
-            ExecutionOutcome::Refused(planned, error) => {
-                tracing::warn!(object = %planned.plan.object.hyphenated(), %error, "an object in a held publish was rejected");
-                return Err(classify_error(error));
-            }
-        }
+        check_outcome(outcome)?;
     }
 
     resolved_cases
         .close(&service.review, &BTreeSet::new())
         .map_err(|error| HeldReleaseError::Transient(error.to_string()))
+}
+
+/// Fails if an object of a held publish was refused, or not accepted by the log.
+fn check_outcome(outcome: ExecutionOutcome) -> Result<(), HeldReleaseError> {
+    match outcome {
+        ExecutionOutcome::Published(published) if is_append_accepted(&published.answer) => Ok(()),
+        ExecutionOutcome::Unreleased(_) => Ok(()),
+        ExecutionOutcome::Published(_) => {
+            Err(HeldReleaseError::Transient("the log is not accepting entries at the moment".to_owned()))
+        }
+        ExecutionOutcome::Refused(planned, error) => {
+            tracing::warn!(object = %planned.plan.object.hyphenated(), %error, "an object in a held publish was rejected");
+            Err(classify_error(error))
+        }
+    }
 }
 
 fn check_may_release(service: &Publisher, held: &HeldPublish) -> Result<(), HeldReleaseError> {

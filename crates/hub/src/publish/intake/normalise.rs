@@ -147,31 +147,44 @@ fn normalise_and_amend(
     let mut edits = Vec::new();
     let mut amendments = EventAmendments::new();
     for event in format.summarise(&normalised.document)? {
-        let uuid = event.uuid.ok_or(PublishError::Parse(cresset_interop::ParseError::NoUuid("event")))?;
-
-        // An option counts only for the events that it changes.
-        let label = options.label.filter(|label| event.takes_label(*label));
-        let level = options.distribution.filter(|level| event.takes_distribution(*level));
-        let requested = Overrides { label, distribution: event.distribution.zip(level), ..Overrides::default() };
-        let is_overridden = requested != Overrides::default();
-
-        // Versions are immutable, so other overrides may need a later one than the event states.
-        let stated = event.timestamp.map(ObjectVersion);
-        let content_digest = event.digest.unwrap_or_default();
-        let version = match stated {
-            Some(stated) if is_overridden => choose_version_for_overrides(service, &uuid, stated, &requested)?,
-            Some(stated) => stated,
-            None => assign_version_by_content(service, &uuid, &secret, content_digest, &requested, options)?,
-        };
-
-        let stated_version = stated.filter(|stated| *stated != version);
-        let overrides = is_overridden.then_some(Overrides { stated_version, user, ..requested });
-        let warning = warn_of_unapplied_label(&event, options);
-        amendments.insert((uuid, version), EventAmendment { overrides, warning, ..EventAmendment::default() });
-        edits.push(Amendment { label, distribution: level, timestamp: Some(version.0) });
+        edits.push(amend_event(service, &event, options, user, &secret, &mut amendments)?);
     }
-
     Ok((format.amend(normalised.document, &edits)?, amendments))
+}
+
+/// Works out the label, distribution and version to write into one event, and records the change in `amendments`.
+fn amend_event(
+    service: &Publisher,
+    event: &IntakeSummary,
+    options: IntakeOptions,
+    user: Option<u32>,
+    secret: &[u8; 32],
+    amendments: &mut EventAmendments,
+) -> Result<Amendment, PublishError> {
+    let uuid = event.uuid.ok_or(PublishError::Parse(cresset_interop::ParseError::NoUuid("event")))?;
+
+    // An option counts only for the events that it changes.
+    let label = options.label.filter(|label| event.takes_label(*label));
+    let level = options.distribution.filter(|level| event.takes_distribution(*level));
+    let requested = Overrides { label, distribution: event.distribution.zip(level), ..Overrides::default() };
+    let is_overridden = requested != Overrides::default();
+
+    // Versions are immutable, so other overrides may need a later one than the event states.
+    let stated = event.timestamp.map(ObjectVersion);
+    let content_digest = event.digest.unwrap_or_default();
+    let version = match stated {
+        Some(stated) if is_overridden => choose_version_for_overrides(service, &uuid, stated, &requested)?,
+        Some(stated) => stated,
+        None => assign_version_by_content(service, &uuid, secret, content_digest, &requested, options)?,
+    };
+
+    // The audit record says who overrode what, and which version the file stated.
+    let stated_version = stated.filter(|stated| *stated != version);
+    let overrides = is_overridden.then_some(Overrides { stated_version, user, ..requested });
+    let warning = warn_of_unapplied_label(event, options);
+    amendments.insert((uuid, version), EventAmendment { overrides, warning, ..EventAmendment::default() });
+
+    Ok(Amendment { label, distribution: level, timestamp: Some(version.0) })
 }
 
 /// [`prepare_document`] without options for a STIX bundle whose UUID this hub has just made, and whose objects are validated. Nothing is parsed.
@@ -240,14 +253,7 @@ fn assign_version_by_content(
 ) -> Result<ObjectVersion, PublishError> {
     let digest = domain::NATIVE.digest(&[&secret[..], &content_digest[..], &codec::encode(overrides)[..]]);
     let last_assigned = load_assigned_version(service, uuid)?;
-
-    let mut newest_stored = None;
-    let mut is_outdated = false;
-    if let Some(record) = own_versions(&service.catalog, uuid)?.pop() {
-        newest_stored = Some(record.object.version.0);
-        is_outdated |= lacks_marking(service, &record, options)?;
-        is_outdated |= needs_renewal(service, &record)?;
-    }
+    let (newest_stored, is_outdated) = inspect_newest_version(service, uuid, options)?;
 
     // The same content keeps its version, if that is not stored yet or is still good.
     if let Some((version, assigned_digest)) = &last_assigned {
@@ -264,6 +270,18 @@ fn assign_version_by_content(
     let version = last.map_or(0, |last| last.saturating_add(VERSION_STEP)).max(service.log.now().0);
     service.store.cursors.set_cursor(&assigned_version_key(uuid), &[&version.to_be_bytes()[..], &digest].concat())?;
     Ok(ObjectVersion(version))
+}
+
+/// The number of the newest local version, and whether even unchanged content needs a later one.
+fn inspect_newest_version(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    options: IntakeOptions,
+) -> Result<(Option<u64>, bool), StoreError> {
+    let Some(record) = own_versions(&service.catalog, uuid)?.pop() else { return Ok((None, false)) };
+    let is_unmarked = lacks_marking(service, &record, options)?;
+    let is_due = needs_renewal(service, &record)?;
+    Ok((Some(record.object.version.0), is_unmarked || is_due))
 }
 
 /// Whether the options ask for a marking that a stored version does not have.

@@ -2,6 +2,7 @@
 
 use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::units::Units;
+use cresset_protocol::object::view::VerifiedView;
 
 use super::normalise;
 use crate::catalog::ownership::own_versions;
@@ -26,18 +27,22 @@ pub(in crate::publish) fn adopt_stored_digest(
     };
     let Some(digest) = view.native_digest().filter(|digest| **digest != object.native_digest) else { return Ok(false) };
 
-    let is_same_when_normalised = || {
-        let format = service.catalog.formats.get(&object.media_type).ok()?;
-        let document = normalise::normalise(service, format, format.rebuild(&view).ok()?).ok()?;
-        Some(are_equal(&read_single_object(service, format, &document).ok()?.units, &object.units))
-    };
-
     let is_same = are_equal(view.units(), &object.units)
-        || (view.units().len() <= REBUILT_UNITS_MAX && is_same_when_normalised() == Some(true));
+        || normalise_stored(service, &view, &object.media_type).is_some_and(|units| are_equal(&units, &object.units));
     if is_same {
         object.native_digest = *digest;
     }
     Ok(is_same)
+}
+
+/// The units that a stored copy would have if it were submitted now. `None` if it is too large, or that fails.
+fn normalise_stored(service: &Publisher, view: &VerifiedView, media_type: &str) -> Option<Units> {
+    if view.units().len() > REBUILT_UNITS_MAX {
+        return None;
+    }
+    let format = service.catalog.formats.get(media_type).ok()?;
+    let document = normalise::normalise(service, format, format.rebuild(view).ok()?).ok()?;
+    Some(read_single_object(service, format, &document).ok()?.units)
 }
 
 fn are_equal(one: &Units, other: &Units) -> bool {

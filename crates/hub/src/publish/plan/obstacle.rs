@@ -59,17 +59,8 @@ fn find_general_obstacle(planned: &PlannedPublish) -> Option<ReleaseObstacle> {
         return Some(new_obstacle("there is no other hub", None));
     }
 
-    for warning in &planned.parsed.warnings {
-        match warning {
-            Warning::NotInspected { reason, is_accepted: false } => {
-                let reason = format!("the hub could not scan the file for labels: {reason}");
-                return Some(new_obstacle(&reason, Some("cresset publish --not-inspected FILE")));
-            }
-            Warning::UnclearSignInFile => {
-                return Some(new_obstacle("a column or property may restrict it", Some(REVIEW_COMMAND)));
-            }
-            _ => {}
-        }
+    if let Some(obstacle) = planned.parsed.warnings.iter().find_map(explain_warning) {
+        return Some(obstacle);
     }
 
     if let Some(explanation) = describe_blocking_rules(planned) {
@@ -81,6 +72,18 @@ fn find_general_obstacle(planned: &PlannedPublish) -> Option<ReleaseObstacle> {
         return Some(new_obstacle(reason, Some(REVIEW_COMMAND)));
     }
     None
+}
+
+/// The obstacle that a parser's warning stands for, if any.
+fn explain_warning(warning: &Warning) -> Option<ReleaseObstacle> {
+    match warning {
+        Warning::NotInspected { reason, is_accepted: false } => {
+            let reason = format!("the hub could not scan the file for labels: {reason}");
+            Some(new_obstacle(&reason, Some("cresset publish --not-inspected FILE")))
+        }
+        Warning::UnclearSignInFile => Some(new_obstacle("a column or property may restrict it", Some(REVIEW_COMMAND))),
+        _ => None,
+    }
 }
 
 /// The reasons for which an event is withheld, and the command-line option that removes each.
@@ -103,6 +106,24 @@ impl Remedies {
             _ => format!("cresset publish {options} FILE"),
         }
     }
+
+    /// Suggests `--label` if that would help. Returns the TLP that it takes from the event's text, if it does.
+    fn suggest_label(&mut self, event: &IntakeSummary, needs_label: bool, assumed: Tlp) -> Option<Tlp> {
+        match event.label {
+            // No colour is suggested: the label may well mean TLP:RED.
+            StatedLabel::Unreadable => self.push("it has a label that cannot be read", "--label COLOUR"),
+            StatedLabel::InText(tlp) if needs_label => {
+                let option = format!("--label {}", tlp.label().trim_start_matches("TLP:").to_lowercase());
+                self.push(&format!("it has no TLP tag, but its text says {tlp}"), &option);
+                return Some(tlp);
+            }
+            StatedLabel::Absent if needs_label && assumed > Tlp::Green => {
+                self.push("it has no TLP label", "--label green")
+            }
+            _ => {}
+        }
+        None
+    }
 }
 
 /// Explains how an event's label, MISP distribution and addressing keep it from all hubs. `stated` is the TLP of its tags.
@@ -118,28 +139,12 @@ fn explain_handling(
     let is_addressed = !parameters.addressing.to.is_empty() || (!parameters.addressing.groups.is_empty() && !is_red);
     let needs_label = stated.is_none() && !is_addressed;
 
+    // Would a label help?
     let mut remedies = Remedies::default();
-    let mut label = stated;
-    match event.label {
-        // No colour is suggested: the label may well mean TLP:RED.
-        StatedLabel::Unreadable => remedies.push("it has a label that cannot be read", "--label COLOUR"),
-        StatedLabel::InText(tlp) if needs_label => {
-            let option = format!("--label {}", tlp.label().trim_start_matches("TLP:").to_lowercase());
-            remedies.push(&format!("it has no TLP tag, but its text says {tlp}"), &option);
-            label = Some(tlp);
-        }
-        StatedLabel::Absent if needs_label && marking.tlp > Tlp::Green => {
-            remedies.push("it has no TLP label", "--label green");
-        }
-        _ => {}
-    }
+    let label = remedies.suggest_label(event, needs_label, marking.tlp).or(stated);
 
-    // MISP distribution 1 implies TLP:AMBER+STRICT, which is irrelevant if the label already requires named recipients.
-    let blocking_distribution = match event.distribution {
-        Some(0) => Some(0),
-        Some(1) if !is_addressed && stated <= Some(Tlp::Green) => Some(1),
-        _ => None,
-    };
+    // Would a wider distribution?
+    let blocking_distribution = find_blocking_distribution(event, stated, is_addressed);
     if let Some(level) = blocking_distribution {
         remedies.push(&describe_misp_distribution(level), "--distribution connected");
     } else if marking.groups.is_some() {
@@ -148,6 +153,7 @@ fn explain_handling(
         return new_obstacle(reason, None);
     }
 
+    // Would naming the recipients?
     if let Some(label) = label
         && label > Tlp::Green
         && !is_addressed
@@ -165,6 +171,19 @@ fn explain_handling(
         command: Some(remedies.format_command(event)),
         distribution: if is_red { None } else { blocking_distribution },
         stated,
+    }
+}
+
+/// The MISP distribution of an event, if that keeps it at this hub.
+fn find_blocking_distribution(event: &IntakeSummary, stated: Option<Tlp>, is_addressed: bool) -> Option<u8> {
+    const OWN_ORGANISATION: u8 = 0;
+    const THIS_COMMUNITY: u8 = 1;
+
+    match event.distribution? {
+        OWN_ORGANISATION => Some(OWN_ORGANISATION),
+        // This implies TLP:AMBER+STRICT, which is irrelevant if the label already requires named recipients.
+        THIS_COMMUNITY if !is_addressed && stated <= Some(Tlp::Green) => Some(THIS_COMMUNITY),
+        _ => None,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cresset_interop::ParsedObject;
+use cresset_interop::{Format, ParsedObject};
 use cresset_policy::plan::ReleaseOrigin;
 use cresset_policy::{Engine, Lane, Recipient, plan_release_in};
 use cresset_protocol::ids::{HubId, RosterDigest};
@@ -51,13 +51,7 @@ pub(in crate::publish) fn plan_objects(
     let format = service.find_format(parameters.media_type.as_deref());
 
     // These options become part of the markings, so they must be applied before policy decides.
-    for parsed in &mut objects {
-        destroy_by::apply_to_object(service, &mut parsed.object, parameters)?;
-    }
-    for parsed in objects.iter_mut().filter(|parsed| matchable::is_requested(&parsed.object, parameters)) {
-        matchable::add_purpose(&mut parsed.object)?;
-    }
-
+    apply_marking_options(service, &mut objects, parameters)?;
     let mut plans = plan_with_engine(service, snapshot, engine, objects, parameters)?;
 
     let schema = format.schema();
@@ -67,24 +61,50 @@ pub(in crate::publish) fn plan_objects(
     });
 
     if plans.iter().any(|planned| planned.plan.releases_nothing()) {
-        for (planned, event) in plans.iter_mut().zip(format.summarise(native)?) {
-            if !planned.plan.releases_nothing() {
-                continue;
-            }
-
-            let mut obstacle = obstacle::explain_unreleased(planned, &event, parameters);
-            let is_matchable = matchable::is_requested(&planned.parsed.object, parameters);
-            if is_matchable {
-                // A matchable object is meant to stay local, so do not ask a reviewer about its distribution.
-                obstacle.distribution = None;
-            }
-            planned.obstacle = Some(obstacle);
-
-            // Store unreleased STIX documents too: they may restrict other documents, or become releasable through them.
-            planned.store_unreleased = is_matchable || related::applies_to_format(format);
-        }
+        explain_unreleased_plans(format, native, &mut plans, parameters)?;
     }
     Ok(plans)
+}
+
+/// Writes the destroy-by time and the consent to private matching into the objects' markings.
+fn apply_marking_options(
+    service: &Publisher,
+    objects: &mut [ParsedObject],
+    parameters: &PublishParameters,
+) -> Result<(), PublishError> {
+    for parsed in objects.iter_mut() {
+        destroy_by::apply_to_object(service, &mut parsed.object, parameters)?;
+    }
+    for parsed in objects.iter_mut().filter(|parsed| matchable::is_requested(&parsed.object, parameters)) {
+        matchable::add_purpose(&mut parsed.object)?;
+    }
+    Ok(())
+}
+
+/// Records in each plan without recipients why it has none, and whether its object is stored all the same.
+fn explain_unreleased_plans(
+    format: &dyn Format,
+    native: &[u8],
+    plans: &mut [PlannedPublish],
+    parameters: &PublishParameters,
+) -> Result<(), PublishError> {
+    for (planned, event) in plans.iter_mut().zip(format.summarise(native)?) {
+        if !planned.plan.releases_nothing() {
+            continue;
+        }
+
+        let mut obstacle = obstacle::explain_unreleased(planned, &event, parameters);
+        let is_matchable = matchable::is_requested(&planned.parsed.object, parameters);
+        if is_matchable {
+            // A matchable object is meant to stay local, so do not ask a reviewer about its distribution.
+            obstacle.distribution = None;
+        }
+        planned.obstacle = Some(obstacle);
+
+        // Store unreleased STIX documents too: they may restrict other documents, or become releasable through them.
+        planned.store_unreleased = is_matchable || related::applies_to_format(format);
+    }
+    Ok(())
 }
 
 /// Plans an object that was marked before, as it is, under the roster and policy in force.

@@ -43,26 +43,26 @@ pub(in crate::publish) fn find_remaining_holders(
 
     let mut holders = BTreeSet::new();
     for copy in copies.filter(|copy| copy.standing == ObjectStatus::Own) {
-        let tables = match load_recipients(&service.catalog, copy)? {
-            Recipients::Recorded(tables) => tables,
-
+        match load_recipients(&service.catalog, copy)? {
+            Recipients::Recorded(tables) => holders.extend(find_hubs_given_more(&tables, &units_now)),
             // A restore has lost which units these hubs got, so they count only if they get nothing now.
-            Recipients::Unknown(known) => {
-                holders.extend(known.into_iter().filter(|hub| !units_now.contains_key(hub)));
-                continue;
-            }
-        };
-
-        for table in &tables {
-            for (position, recipient) in table.recipients.iter().enumerate() {
-                let units_before = count_released_units(table, position);
-                if units_before > units_now.get(&recipient.hub).copied().unwrap_or(0) {
-                    holders.insert(recipient.hub);
-                }
-            }
+            Recipients::Unknown(known) => holders.extend(known.into_iter().filter(|hub| !units_now.contains_key(hub))),
         }
     }
     Ok(holders)
+}
+
+/// The hubs to which one of these releases gave more units than they get now.
+fn find_hubs_given_more(tables: &[ReleaseAudit], units_now: &BTreeMap<HubId, usize>) -> Vec<HubId> {
+    let mut hubs = Vec::new();
+    for table in tables {
+        for (position, recipient) in table.recipients.iter().enumerate() {
+            if count_released_units(table, position) > units_now.get(&recipient.hub).copied().unwrap_or(0) {
+                hubs.push(recipient.hub);
+            }
+        }
+    }
+    hubs
 }
 
 /// How many units a release gave to the recipient at this position.

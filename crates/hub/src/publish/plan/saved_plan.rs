@@ -105,37 +105,53 @@ fn replan(
     approved: &ApprovedPlan,
     markings: Markings,
 ) -> Result<(Vec<PlannedPublish>, PublishParameters), PublishError> {
-    let ApprovedPlan { file, publisher, approvers } = approved;
+    let file = &approved.file;
     let parameters = restore_parameters(file)?;
     let mut plans = parse_and_plan(service, native, &parameters)?;
     if plans.len() != file.objects.len() {
         return Err(StalePlanError::Document.into());
     }
 
-    let is_approved = !approvers.is_empty();
     for (saved, current) in file.objects.iter().zip(&mut plans) {
-        current.derivation.check_not_refused()?;
-
-        // A difference is tolerated only if neither the roster nor the policy can have caused it.
-        let is_same_roster = current.roster == file.roster;
-        let is_same_policy = current.plan.audit.bundles == saved.table.bundles;
-        let may_differ = markings == Markings::MayChange && is_same_roster && is_same_policy;
-        if !may_differ {
-            saved.compare(&current.plan, &current.parsed.object.native_digest)?;
-        }
-
-        // Approvals are valid only under the roster that the approvers saw.
-        if !is_same_roster && (is_approved || current.plan.audit.needs_second_person()) {
-            return Err(StalePlanError::Roster.into());
-        }
-
-        if let Some(overrides) = &mut current.overrides {
-            overrides.user = *publisher;
-        }
-        current.plan.audit.approval = match *publisher {
-            Some(user) if is_approved => Some(saved.approval(file.roster, user, approvers)),
-            _ => None,
-        };
+        check_against_saved(approved, saved, current, markings)?;
+        attach_approval(approved, saved, current);
     }
     Ok((plans, parameters))
+}
+
+/// Fails if the new plan for an object is not covered by the saved one and its approvals.
+fn check_against_saved(
+    approved: &ApprovedPlan,
+    saved: &PlannedObject,
+    current: &PlannedPublish,
+    markings: Markings,
+) -> Result<(), PublishError> {
+    current.derivation.check_not_refused()?;
+
+    // A difference is tolerated only if neither the roster nor the policy can have caused it.
+    let is_same_roster = current.roster == approved.file.roster;
+    let is_same_policy = current.plan.audit.bundles == saved.table.bundles;
+    let may_differ = markings == Markings::MayChange && is_same_roster && is_same_policy;
+    if !may_differ {
+        saved.compare(&current.plan, &current.parsed.object.native_digest)?;
+    }
+
+    // Approvals are valid only under the roster that the approvers saw.
+    let is_approved = !approved.approvers.is_empty();
+    if !is_same_roster && (is_approved || current.plan.audit.needs_second_person()) {
+        return Err(StalePlanError::Roster.into());
+    }
+    Ok(())
+}
+
+/// Names the publisher and the approvers in an object's audit record.
+fn attach_approval(approved: &ApprovedPlan, saved: &PlannedObject, current: &mut PlannedPublish) {
+    let ApprovedPlan { file, publisher, approvers } = approved;
+    if let Some(overrides) = &mut current.overrides {
+        overrides.user = *publisher;
+    }
+    current.plan.audit.approval = match *publisher {
+        Some(user) if !approvers.is_empty() => Some(saved.approval(file.roster, user, approvers)),
+        _ => None,
+    };
 }

@@ -324,7 +324,18 @@ fn release_now(
 
     // Only a retry reads the document again, so save memory while its views are encrypted.
     request.native.compress();
+    let (objects, refused) = execute_and_describe(service, plans, parameters)?;
 
+    resolved_cases.close(&service.review, &refused)?;
+    Ok(PublishResponse { objects, plan: None, hold: None })
+}
+
+/// Executes plans, and returns a description of each outcome and the UUIDs of the refused objects.
+fn execute_and_describe(
+    service: &Publisher,
+    plans: Vec<PlannedPublish>,
+    parameters: &PublishParameters,
+) -> Result<(Vec<PublishedObject>, BTreeSet<ObjectUuid>), ServiceError> {
     let is_single_object = plans.len() == 1;
     let mut objects = Vec::new();
     let mut refused = BTreeSet::new();
@@ -338,7 +349,5 @@ fn release_now(
             }
         }
     }
-
-    resolved_cases.close(&service.review, &refused)?;
-    Ok(PublishResponse { objects, plan: None, hold: None })
+    Ok((objects, refused))
 }

@@ -54,8 +54,7 @@ pub(in crate::publish) fn simulate_propagation(
         if suppressed::check_content_and_inputs(planned).is_ok() {
             let uuid = planned.plan.object;
             let content = open_planned_document(document, planned);
-            let found =
-                dependents::find_affected_documents(service, ChangedDocument::Planned(uuid, &content), |_| false)?;
+            let found = find_dependents(service, uuid, &content)?;
             queue.extend(found.into_iter().map(|document| Task { document, cause: uuid, position, queued_at: 0 }));
             contents.insert(uuid, content);
         }
@@ -64,6 +63,7 @@ pub(in crate::publish) fn simulate_propagation(
         return Ok(affected);
     }
 
+    // Follow the changes, and report each under the document of the request that caused it.
     for change in simulate_changes(service, queue, contents)?.into_values() {
         if let Some(list) = affected.get_mut(change.position) {
             list.push(change.description);
@@ -77,8 +77,8 @@ pub(in crate::publish) fn simulate_propagation(
 /// `contents` has the documents of the request, which take the place of their stored versions.
 fn simulate_changes(
     service: &Publisher,
-    mut queue: VecDeque<Task>,
-    mut contents: HashMap<ObjectUuid, Arc<OpenedStixDocument>>,
+    queue: VecDeque<Task>,
+    contents: HashMap<ObjectUuid, Arc<OpenedStixDocument>>,
 ) -> Result<BTreeMap<ObjectUuid, SimulatedChange>, ServiceError> {
     let requested = BTreeSet::from_iter(contents.keys().copied());
     let mut lookup = StixLookup::new(service)?;
@@ -86,45 +86,86 @@ fn simulate_changes(
         lookup.add_unstored(*uuid, content.clone())?;
     }
 
-    // A logical clock, so that a document is re-marked only once for all preceding changes.
-    let mut clock = 0_usize;
-    let mut marked_at = HashMap::new();
-    let mut changes = BTreeMap::<ObjectUuid, SimulatedChange>::new();
-
-    while let Some(Task { document: uuid, cause, position, queued_at }) = queue.pop_front() {
-        let count = changes.get(&uuid).map_or(0, |change| change.count);
-        let is_up_to_date = marked_at.get(&uuid) >= Some(&queued_at);
-        if requested.contains(&uuid) || count == CHANGES_MAX || is_up_to_date {
-            continue;
+    let mut simulation =
+        Simulation { lookup, queue, contents, clock: 0, marked_at: HashMap::new(), changes: BTreeMap::new() };
+    while let Some(task) = simulation.queue.pop_front() {
+        if !requested.contains(&task.document) && simulation.is_due(&task) {
+            simulation.remark_document(&task)?;
         }
-        marked_at.insert(uuid, clock);
+    }
+    Ok(simulation.changes)
+}
 
-        let mut next = match NextVersion::plan(&mut lookup, &uuid, Some(&cause)) {
+/// The state of the documents while they are re-marked in memory.
+struct Simulation<'s> {
+    lookup: StixLookup<'s>,
+    queue: VecDeque<Task>,
+    contents: HashMap<ObjectUuid, Arc<OpenedStixDocument>>,
+    /// A logical clock, so that a document is re-marked only once for all preceding changes.
+    clock: usize,
+    marked_at: HashMap<ObjectUuid, usize>,
+    changes: BTreeMap<ObjectUuid, SimulatedChange>,
+}
+
+impl Simulation<'_> {
+    fn count_changes(&self, document: &ObjectUuid) -> usize {
+        self.changes.get(document).map_or(0, |change| change.count)
+    }
+
+    /// Whether a document has not been re-marked since it was queued, and may still change.
+    fn is_due(&self, task: &Task) -> bool {
+        let is_up_to_date = self.marked_at.get(&task.document) >= Some(&task.queued_at);
+        !is_up_to_date && self.count_changes(&task.document) != CHANGES_MAX
+    }
+
+    /// Plans the next version of a document, and applies it if its markings differ.
+    fn remark_document(&mut self, task: &Task) -> Result<(), ServiceError> {
+        self.marked_at.insert(task.document, self.clock);
+        let mut next = match NextVersion::plan(&mut self.lookup, &task.document, Some(&task.cause)) {
             Ok(Some(next)) if next.is_due() => next,
             Err(error) if !next_version::is_permanent(&error) => return Err(error),
-            _ => continue,
+            _ => return Ok(()),
         };
+
         let content = open_planned_document(&next.native, &next.planned);
-        if let Some(before) = contents.get(&uuid)
+        if let Some(before) = self.contents.get(&task.document)
             && graph::compare(&before.units, &content.units) == MarkingChange::None
         {
-            continue;
+            return Ok(());
         }
-
-        // The document changes, so its own dependents may change too.
-        clock += 1;
-        for document in
-            dependents::find_affected_documents(service, ChangedDocument::Planned(uuid, &content), |_| false)?
-        {
-            queue.push_back(Task { document, cause: uuid, position, queued_at: clock });
-        }
-
-        changes
-            .insert(uuid, SimulatedChange { position, count: count + 1, description: next.describe_effects(service)? });
-        lookup.add_unstored(uuid, content.clone())?;
-        contents.insert(uuid, content);
+        self.apply_change(task, &mut next, content)
     }
-    Ok(changes)
+
+    /// Records that a document changes, and queues its dependents, which may change too.
+    fn apply_change(
+        &mut self,
+        task: &Task,
+        next: &mut NextVersion,
+        content: Arc<OpenedStixDocument>,
+    ) -> Result<(), ServiceError> {
+        let Task { document: uuid, position, .. } = *task;
+        let service = self.lookup.service;
+
+        self.clock += 1;
+        for document in find_dependents(service, uuid, &content)? {
+            self.queue.push_back(Task { document, cause: uuid, position, queued_at: self.clock });
+        }
+
+        let count = self.count_changes(&uuid) + 1;
+        self.changes.insert(uuid, SimulatedChange { position, count, description: next.describe_effects(service)? });
+        self.lookup.add_unstored(uuid, content.clone())?;
+        self.contents.insert(uuid, content);
+        Ok(())
+    }
+}
+
+/// All stored documents that a planned one may change.
+fn find_dependents(
+    service: &Publisher,
+    uuid: ObjectUuid,
+    content: &Arc<OpenedStixDocument>,
+) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
+    Ok(dependents::find_affected_documents(service, ChangedDocument::Planned(uuid, content), |_| false)?)
 }
 
 fn open_planned_document(document: &[u8], planned: &PlannedPublish) -> Arc<OpenedStixDocument> {

@@ -61,11 +61,7 @@ impl NextVersion {
 
         // Mark and plan it like a new document, addressed like the stored one.
         let parameters = build_next_parameters(service, uuid, (current, version))?;
-        let snapshot = service.membership.snapshot();
-        let engine = service.policy.engine_for_release(&snapshot).map_err(PublishError::from)?;
-        let objects = crate::publish::intake::related::parse_and_mark_with_lookup(lookup, &engine, &native)?;
-        let planned = plan_objects(service, &snapshot, &engine, &native, objects, &parameters)?.pop();
-        let planned = planned.ok_or_else(|| ServiceError::integrity("planning the document produced no result"))?;
+        let planned = mark_and_plan(lookup, &native, &parameters)?;
 
         let change = graph::compare(&stored.units, &planned.parsed.object.units);
         let is_kept = review::is_reviewed(&service.review, uuid, current)?;
@@ -98,6 +94,20 @@ impl NextVersion {
         let objects = Graph::of(&planned.parsed.object.units).changed_ids(&self.stored.graph).into_iter().collect();
         Ok(AffectedObject { objects, ..affected::describe_effects(service, planned, effect)? })
     }
+}
+
+/// Marks one STIX document against what `lookup` finds, and plans its release.
+fn mark_and_plan(
+    lookup: &mut StixLookup<'_>,
+    native: &[u8],
+    parameters: &PublishParameters,
+) -> Result<PlannedPublish, ServiceError> {
+    let service = lookup.service;
+    let snapshot = service.membership.snapshot();
+    let engine = service.policy.engine_for_release(&snapshot).map_err(PublishError::from)?;
+    let objects = crate::publish::intake::related::parse_and_mark_with_lookup(lookup, &engine, native)?;
+    let planned = plan_objects(service, &snapshot, &engine, native, objects, parameters)?.pop();
+    planned.ok_or_else(|| ServiceError::integrity("planning the document produced no result"))
 }
 
 /// Whether an error is caused by the document itself, so that retrying would not help.

@@ -32,7 +32,18 @@ pub(crate) fn describe_planned_object(service: &Publisher, planned: &PlannedPubl
     if object.refused.is_none() {
         object.queued = service.find_disconnected_recipients(planned);
     }
+    add_journal_warnings(service, planned, &mut object);
 
+    if let Some(reason) = &mut object.not_released
+        && let Some(command) = &mut reason.command
+    {
+        insert_case_number(service, planned, command);
+    }
+    object
+}
+
+/// Warns of what the journal has failed to record about a release.
+fn add_journal_warnings(service: &Publisher, planned: &PlannedPublish, object: &mut PublishedObject) {
     if planned.has_unjournaled_openings {
         object.warnings.push(
             "the journal does NOT record this release, so its TLP:RED parts may be impossible to withdraw after a lost disk; \
@@ -48,16 +59,15 @@ pub(crate) fn describe_planned_object(service: &Publisher, planned: &PlannedPubl
                 .to_owned(),
         );
     }
+}
 
-    // If the suggested command answers a review case, fill in the case's number.
-    if let Some(reason) = &mut object.not_released
-        && let Some(command) = &mut reason.command
-        && command.contains(" ID ")
+/// If a suggested command answers a review case, fills in the case's number.
+fn insert_case_number(service: &Publisher, planned: &PlannedPublish, command: &mut String) {
+    if command.contains(" ID ")
         && let Ok(Some(number)) = review::find_open_case_number(&service.review, &planned.plan.object)
     {
         *command = command.replace(" ID ", &format!(" {} ", number.0));
     }
-    object
 }
 
 /// Describes what a plan, made with the given policy engine, gives to each hub. The fields that depend on its
@@ -69,17 +79,7 @@ pub fn describe_plan_with_engine(engine: &Engine, planned: &PlannedPublish) -> P
         None => empty_unit_label(index),
     };
     let delivery_mode = |hub: &HubPlan| Some(plan.views.get(hub.view?)?.carriage);
-
-    let unclear = plan.unclear().into_iter().map(|question| UnclearUnits {
-        rule: question.rule.id.clone(),
-        words: question.rule.words.clone(),
-        units: question.units,
-    });
-    let not_released = planned.obstacle.clone().map(|obstacle| NotReleasedReason {
-        reason: obstacle.reason,
-        command: obstacle.command,
-        kept_here: planned.is_kept_here,
-    });
+    let refusal = crate::publish::plan::suppressed::check_content_and_inputs(planned).err();
 
     PublishedObject {
         uuid: plan.object.hyphenated(),
@@ -89,21 +89,35 @@ pub fn describe_plan_with_engine(engine: &Engine, planned: &PlannedPublish) -> P
         queued: Vec::new(),
         views: Vec::new(),
         release: None,
-        refused: crate::publish::plan::suppressed::check_content_and_inputs(planned)
-            .err()
-            .map(|error| error.to_string()),
-        unclear: unclear.collect(),
+        refused: refusal.map(|error| error.to_string()),
+        unclear: describe_unclear_units(planned),
         second_person: describe_second_person_rules(&plan.audit, engine),
         quality: planned.quality.clone(),
         warnings: collect_warnings(planned),
         overridden: planned.interventions().map(|interventions| interventions.to_string()),
-        not_released,
+        not_released: describe_obstacle(planned),
         earlier: describe_earlier_versions(planned),
         superseded_at: list_countries_with_superseded_views(planned),
         affected: Vec::new(),
         inputs: planned.derivation.sources().map(BTreeSet::len).filter(|count| *count > 0),
         feed: None,
     }
+}
+
+/// The units that wait for a review, by the rule that asks for it.
+fn describe_unclear_units(planned: &PlannedPublish) -> Vec<UnclearUnits> {
+    let unclear = planned.plan.unclear().into_iter().map(|question| UnclearUnits {
+        rule: question.rule.id.clone(),
+        words: question.rule.words.clone(),
+        units: question.units,
+    });
+    unclear.collect()
+}
+
+/// Why an object goes to no hub, if that is so.
+fn describe_obstacle(planned: &PlannedPublish) -> Option<NotReleasedReason> {
+    let obstacle = planned.obstacle.clone()?;
+    Some(NotReleasedReason { reason: obstacle.reason, command: obstacle.command, kept_here: planned.is_kept_here })
 }
 
 fn describe_earlier_versions(planned: &PlannedPublish) -> Vec<EarlierVersion> {
@@ -208,16 +222,20 @@ fn describe_hub_releases(
             None => (hub.released.iter().map(|unit| label_unit(*unit)).collect(), describe_held_units(hub, label_unit)),
         };
 
-        let carrier = match delivery_mode(hub) {
-            Some(DeliveryMode::Audience) => DeliveryMethod::Audience,
-            Some(DeliveryMode::Direct) => DeliveryMethod::Direct,
-            None => DeliveryMethod::Nothing,
-        };
+        let carrier = to_delivery_method(delivery_mode(hub));
         let country = hub.country.to_string();
         let domain = hub.domain.clone();
         releases.push(HubRelease { country, domain, released, held, carrier });
     }
     releases
+}
+
+fn to_delivery_method(mode: Option<DeliveryMode>) -> DeliveryMethod {
+    match mode {
+        Some(DeliveryMode::Audience) => DeliveryMethod::Audience,
+        Some(DeliveryMode::Direct) => DeliveryMethod::Direct,
+        None => DeliveryMethod::Nothing,
+    }
 }
 
 fn describe_held_units(hub: &HubPlan, label: &dyn Fn(u32) -> UnitLabel) -> Arc<[HeldUnit]> {
@@ -310,20 +328,7 @@ fn describe_published_object(
     published: &SubmittedPublish,
 ) -> Result<PublishedObject, ServiceError> {
     let append = check_append_response(service, &published.answer)?;
-
-    let snapshot = service.membership.snapshot();
-    let mut views = Vec::new();
-    for leaf in &published.views {
-        let Some(view) = published.planned.plan.views.get(leaf.view) else { continue };
-        views.push(PublishedView {
-            recipients: list_countries(&snapshot, &view.hubs),
-            units: view.units.len(),
-            bytes: leaf.bytes,
-            direct: view.carriage == DeliveryMode::Direct,
-            leaf: describe_leaf(service, published, &append, leaf.position),
-        });
-    }
-
+    let views = describe_views(service, published, &append);
     let release = Some(describe_leaf(service, published, &append, published.release));
     let mut object = PublishedObject { views, release, ..describe_planned_object(service, &published.planned) };
 
@@ -339,6 +344,23 @@ fn describe_published_object(
         object.queued.retain(|hub| hub.reason != QueueReason::Sending);
     }
     Ok(object)
+}
+
+/// The recipients, size and log position of each view.
+fn describe_views(service: &Publisher, published: &SubmittedPublish, append: &AppendPosition) -> Vec<PublishedView> {
+    let snapshot = service.membership.snapshot();
+    let mut views = Vec::new();
+    for leaf in &published.views {
+        let Some(view) = published.planned.plan.views.get(leaf.view) else { continue };
+        views.push(PublishedView {
+            recipients: list_countries(&snapshot, &view.hubs),
+            units: view.units.len(),
+            bytes: leaf.bytes,
+            direct: view.carriage == DeliveryMode::Direct,
+            leaf: describe_leaf(service, published, append, leaf.position),
+        });
+    }
+    views
 }
 
 /// The response for a publish on hold.

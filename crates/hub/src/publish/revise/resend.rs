@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_interop::ParsedObject;
-use cresset_policy::{Addressing, Overrides, ReleaseAudit};
+use cresset_policy::{Addressing, Engine, Overrides, ReleaseAudit};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{LogId, ObjectUuid};
 use cresset_provenance::StoreError;
@@ -14,6 +14,7 @@ use cresset_provenance::objects::ObjectRef;
 use crate::catalog::Cursor;
 use crate::catalog::superseded::SupersededScope;
 use crate::log::is_append_accepted;
+use crate::membership::MembershipSnapshot;
 use crate::order::PublishParameters;
 use crate::publish::commit::execute::execute_notices;
 use crate::publish::plan::suppressed;
@@ -89,33 +90,7 @@ fn plan_missed_version(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<
         return Ok(None);
     }
 
-    let Some(table) = behind.tables.iter().rfind(|table| !table.is_history()) else { return Ok(None) };
-    let copy = behind.newest.object;
-    // Only the policy of that time can say what the hub would have got.
-    if table.bundles != engine.bundles() || predates_upgrade(service, &copy)? {
-        return Ok(None);
-    }
-
-    let Some(view) = service.catalog.open_if_readable(&copy)? else { return Ok(None) };
-    let Some(mut object) = rebuild_stored_object(service, &view, table) else { return Ok(None) };
-    // If the default label of its source has changed, the object no longer matches its root, and is refused.
-    engine.label(&mut object);
-
-    let mut parameters = merge_release_parameters(service, &behind, table)?;
-    parameters.addressing.to.retain(|hub| snapshot.roster.hub(hub).is_some());
-
-    let parsed = ParsedObject { object, warnings: Vec::new() };
-    let Some(mut planned) = plan_as_marked(service, parsed, &parameters)?.pop() else { return Ok(None) };
-    if !behind.may_resend(&engine, &planned.plan.audit) {
-        // Leave out hubs that have joined since. Earlier recipients stay, or the release would read as withheld from them.
-        let hubs = snapshot.roster.hubs().iter().map(|hub| hub.id);
-        let to = hubs.filter(|hub| !behind.intended_classes(&engine, hub).is_empty()).collect();
-        parameters.addressing = Addressing { to, only: true, ..Addressing::default() };
-
-        let Some(narrower) = plan_as_marked(service, planned.parsed, &parameters)?.pop() else { return Ok(None) };
-        planned = narrower;
-    }
-    planned.seed = view.seed().cloned();
+    let Some(planned) = replan_newest_version(service, &behind, &snapshot, &engine)? else { return Ok(None) };
 
     // Nobody watches this release, so it must give no hub more than was meant for it.
     let audit = &planned.plan.audit;
@@ -124,6 +99,54 @@ fn plan_missed_version(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<
         return Ok(None);
     }
     Ok(Some(planned))
+}
+
+/// Plans the newest version from its stored copy, like its last release. `None` if that cannot be reproduced.
+fn replan_newest_version(
+    service: &Publisher,
+    behind: &HubsBehind,
+    snapshot: &MembershipSnapshot,
+    engine: &Engine,
+) -> Result<Option<PlannedPublish>, PublishError> {
+    // Only the policy of that time can say what a hub would have got.
+    let Some(table) = behind.tables.iter().rfind(|table| !table.is_history()) else { return Ok(None) };
+    let copy = behind.newest.object;
+    if table.bundles != engine.bundles() || predates_upgrade(service, &copy)? {
+        return Ok(None);
+    }
+
+    // Rebuild the object. If the default label of its source has changed, it no longer matches its root, and is refused.
+    let Some(view) = service.catalog.open_if_readable(&copy)? else { return Ok(None) };
+    let Some(mut object) = rebuild_stored_object(service, &view, table) else { return Ok(None) };
+    engine.label(&mut object);
+
+    // Plan it with the earlier options, and with the earlier seed so that its root stays the same.
+    let parameters = merge_release_parameters(service, behind, table)?;
+    let parsed = ParsedObject { object, warnings: Vec::new() };
+    let planned = plan_for_intended_hubs(service, behind, snapshot, engine, parsed, parameters)?;
+    Ok(planned.map(|planned| PlannedPublish { seed: view.seed().cloned(), ..planned }))
+}
+
+/// Plans an object with its earlier addressing or, if that now reaches too far, for the hubs that were meant.
+fn plan_for_intended_hubs(
+    service: &Publisher,
+    behind: &HubsBehind,
+    snapshot: &MembershipSnapshot,
+    engine: &Engine,
+    parsed: ParsedObject,
+    mut parameters: PublishParameters,
+) -> Result<Option<PlannedPublish>, PublishError> {
+    parameters.addressing.to.retain(|hub| snapshot.roster.hub(hub).is_some());
+    let Some(planned) = plan_as_marked(service, parsed, &parameters)?.pop() else { return Ok(None) };
+    if behind.may_resend(engine, &planned.plan.audit) {
+        return Ok(Some(planned));
+    }
+
+    // Leave out hubs that have joined since. Earlier recipients stay, or the release would read as withheld from them.
+    let hubs = snapshot.roster.hubs().iter().map(|hub| hub.id);
+    let to = hubs.filter(|hub| !behind.intended_classes(engine, hub).is_empty()).collect();
+    parameters.addressing = Addressing { to, only: true, ..Addressing::default() };
+    Ok(plan_as_marked(service, planned.parsed, &parameters)?.pop())
 }
 
 /// The parameters of the release `table`, addressed to everyone that any release of the version was addressed to.
@@ -191,13 +214,11 @@ fn plan_notices(service: &Publisher, behind: &HubsBehind) -> Result<Supersession
             continue;
         }
 
-        if let Err(error) = plan.add_notice_for_holders(
-            service,
-            format,
-            (newest.uuid, newest.version),
-            holders,
-            &PublishParameters::default(),
-        ) {
+        // A notice that can never be sent must not hold up the others.
+        let successor = (newest.uuid, newest.version);
+        if let Err(error) =
+            plan.add_notice_for_holders(service, format, successor, holders, &PublishParameters::default())
+        {
             skip_if_permanent(&newest.uuid, error)?;
             plan.add_unnotified_holders(holders);
         }

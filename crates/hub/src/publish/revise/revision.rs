@@ -42,6 +42,28 @@ struct AppliedEdits {
     /// Elements that are removed with all their contents.
     elements: BTreeSet<[u8; 16]>,
     has_lost_tag: bool,
+    is_container_removed: bool,
+}
+
+impl AppliedEdits {
+    /// Records the edit of the unit with this number, and gives it its new fields.
+    fn apply(&mut self, number: usize, unit: &mut Unit, edit: &UnitEdit) {
+        match edit {
+            UnitEdit::Keep => return,
+            UnitEdit::Remove => {
+                self.removed.insert(number);
+                if matches!(unit.kind, UnitKind::Attribute | UnitKind::Object) {
+                    self.elements.extend(unit.uuid.map(|uuid| uuid.0));
+                }
+                self.is_container_removed |= unit.kind == UnitKind::Container;
+            }
+            UnitEdit::Replace(fields) => {
+                self.changed.insert(number);
+                unit.attributes.clone_from(fields);
+            }
+        }
+        self.has_lost_tag |= unit.kind == UnitKind::Tag;
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -49,6 +71,18 @@ struct VersionAdvance {
     now: UnixSeconds,
     /// The hub assigned the version number, so unedited elements can keep their modification times.
     is_numbered_here: bool,
+}
+
+impl VersionAdvance {
+    /// Whether a unit's modification time must advance. `has_advanced` says whether an earlier unit's has.
+    fn applies_to(self, unit: &Unit, edit: &UnitEdit, has_advanced: bool) -> bool {
+        match edit {
+            UnitEdit::Replace(_) => true,
+            // If the top-level unit has no modification time, advance that of the first unit which has one.
+            UnitEdit::Keep => !has_advanced && (unit.kind == UnitKind::Container || !self.is_numbered_here),
+            UnitEdit::Remove => false,
+        }
+    }
 }
 
 /// The markings that the units of an edited object must keep.
@@ -94,17 +128,8 @@ fn validate_revision(
     parameters: PublishParameters,
     floors: &MinimumMarkings,
 ) -> Result<RevisedDocument, ServiceError> {
-    let format = service.find_format(parameters.media_type.as_deref());
+    let RevisedDocument { document, mut parameters } = normalise_revision(service, uuid, document, parameters)?;
 
-    // Not every format keeps the operator's label in its units.
-    let overrides = load_own_overrides(service, uuid)?;
-    let options = IntakeOptions { label: overrides.label, matchable: parameters.matchable, ..IntakeOptions::default() };
-    let (document, mut amendments) = normalise::prepare_document(service, format, document, options, overrides.user)?;
-    for amendment in amendments.values_mut() {
-        amendment.warning = None;
-    }
-
-    let mut parameters = PublishParameters { amendments, ..parameters };
     for planned in crate::publish::parse_and_plan(service, &document, &parameters)? {
         let next = &planned.parsed.object;
         if next.uuid == *uuid && next.version <= version {
@@ -113,16 +138,43 @@ fn validate_revision(
         floors.check_not_weakened(next)?;
         crate::publish::check_second_person(service, &planned)?;
 
+        // A revision with a new UUID would lose the list of objects that it is derived from, so copy that list.
         if next.uuid != *uuid
-            && let Some(sources) = lineage::load_sources(&service.store, uuid, version)?
+            && let Some(inputs) = load_inputs(service, uuid, version)?
         {
-            // A revision with a new UUID would lose the list of objects that it is derived from, so copy that list.
-            let inputs =
-                sources.iter().map(|source| DerivationInput { uuid: source.uuid, version: Some(source.version) });
-            parameters.derived_from = Some(Box::new(inputs.collect::<DerivationInputs>()));
+            parameters.derived_from = Some(Box::new(inputs));
         }
     }
     Ok(RevisedDocument { document, parameters })
+}
+
+/// Runs a revision through intake with the operator's earlier label, which not every format keeps in its units.
+fn normalise_revision(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    document: Vec<u8>,
+    parameters: PublishParameters,
+) -> Result<RevisedDocument, ServiceError> {
+    let format = service.find_format(parameters.media_type.as_deref());
+    let overrides = load_own_overrides(service, uuid)?;
+    let options = IntakeOptions { label: overrides.label, matchable: parameters.matchable, ..IntakeOptions::default() };
+
+    let (document, mut amendments) = normalise::prepare_document(service, format, document, options, overrides.user)?;
+    for amendment in amendments.values_mut() {
+        amendment.warning = None;
+    }
+    Ok(RevisedDocument { document, parameters: PublishParameters { amendments, ..parameters } })
+}
+
+/// The objects that a local version is derived from, if any are recorded.
+fn load_inputs(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    version: ObjectVersion,
+) -> Result<Option<DerivationInputs>, ServiceError> {
+    let Some(sources) = lineage::load_sources(&service.store, uuid, version)? else { return Ok(None) };
+    let inputs = sources.iter().map(|source| DerivationInput { uuid: source.uuid, version: Some(source.version) });
+    Ok(Some(inputs.collect()))
 }
 
 /// [`prepare_revision`] for an object that is not published yet: its document, in the same version.
@@ -213,43 +265,19 @@ fn apply_edits(
     let mut number = 0;
     let version = object.version;
     let mut has_advanced_time = false;
-    let mut is_container_removed = false;
 
     object.units.change(|unit| {
         let unit_edit = edit(schema, unit);
-        match &unit_edit {
-            UnitEdit::Keep => {}
-            UnitEdit::Remove => {
-                edited.removed.insert(number);
-                let is_element = matches!(unit.kind, UnitKind::Attribute | UnitKind::Object);
-                if is_element && let Some(uuid) = unit.uuid {
-                    edited.elements.insert(uuid.0);
-                }
-                edited.has_lost_tag |= unit.kind == UnitKind::Tag;
-                is_container_removed |= unit.kind == UnitKind::Container;
-            }
-            UnitEdit::Replace(fields) => {
-                edited.changed.insert(number);
-                edited.has_lost_tag |= unit.kind == UnitKind::Tag;
-                unit.attributes.clone_from(fields);
-            }
-        }
-
-        if let Some(next) = next {
-            let must_advance = match unit_edit {
-                UnitEdit::Replace(_) => true,
-                // If the top-level unit has no modification time, advance that of the first unit which has one.
-                UnitEdit::Keep => !has_advanced_time && (unit.kind == UnitKind::Container || !next.is_numbered_here),
-                UnitEdit::Remove => false,
-            };
-            if must_advance {
-                has_advanced_time |= advance_times(schema, unit, version, next.now);
-            }
+        edited.apply(number, unit, &unit_edit);
+        if let Some(next) = next
+            && next.applies_to(unit, &unit_edit, has_advanced_time)
+        {
+            has_advanced_time |= advance_times(schema, unit, version, next.now);
         }
         number += 1;
     });
 
-    if is_container_removed { Err(ServiceError::usage("nothing is left of it")) } else { Ok(edited) }
+    if edited.is_container_removed { Err(ServiceError::usage("nothing is left of it")) } else { Ok(edited) }
 }
 
 /// Moves the modification times of a unit past the version; returns whether it has any.

@@ -78,36 +78,45 @@ pub(in crate::publish) fn plan_supersession(
         return Ok(SupersessionPlan { stores_version: keep, ..SupersessionPlan::default() });
     }
 
-    let uuid = planned.plan.object;
-    let version = planned.plan.version;
-    let records = own_versions(&service.catalog, &uuid)?;
-    let newest = records.last().map(|record| record.object.version);
-    let is_stored = newest == Some(version);
-    let is_later = newest.is_some_and(|newest| newest < version);
-
-    // A later version is stored even without recipients, so that this hub stops serving the earlier one.
-    let needs_copy = match records.last() {
-        Some(copy) if is_stored => copy.is_content_lost(),
-        _ => is_later || planned.store_unreleased,
-    };
+    let records = own_versions(&service.catalog, &planned.plan.object)?;
     let mut supersession = SupersessionPlan {
-        stores_version: planned.plan.releases_nothing() && needs_copy,
+        stores_version: planned.plan.releases_nothing() && needs_local_copy(planned, records.last()),
         has_unknown_holders: has_unknown_recipients(&service.catalog, &records)?,
         ..SupersessionPlan::default()
     };
 
-    if is_stored {
+    // A first version has nothing to supersede, and a repeated one must not change.
+    let Some(newest) = records.last() else { return Ok(supersession) };
+    if newest.object.version == planned.plan.version {
         refuse_stricter_label(service, planned, &records)?;
-        // Otherwise the publish would succeed as a repeat, without making the object matchable.
-        if parameters.matchable && !records.last().is_some_and(|record| has_purpose(record, MATCHABLE_PURPOSE)) {
-            return Err(PublishError::OtherContent { uuid: uuid.hyphenated(), version });
-        }
+        refuse_new_matchability(newest, parameters)?;
     }
 
-    if is_stored || is_later {
+    // Tell the hubs that are left with an earlier version.
+    if newest.object.version <= planned.plan.version {
         add_notices(service, planned, &records, parameters, &mut supersession)?;
     }
     Ok(supersession)
+}
+
+/// Whether a version is stored even without recipients. A later one is, so that this hub stops serving the earlier.
+fn needs_local_copy(planned: &PlannedPublish, newest: Option<&ObjectRecord>) -> bool {
+    match newest {
+        Some(copy) if copy.object.version == planned.plan.version => copy.is_content_lost(),
+        Some(copy) if copy.object.version < planned.plan.version => true,
+        _ => planned.store_unreleased,
+    }
+}
+
+/// Fails if a stored version is to become matchable. The publish would succeed as a repeat, without that effect.
+fn refuse_new_matchability(stored: &ObjectRecord, parameters: &PublishParameters) -> Result<(), PublishError> {
+    if parameters.matchable && !has_purpose(stored, MATCHABLE_PURPOSE) {
+        return Err(PublishError::OtherContent {
+            uuid: stored.object.uuid.hyphenated(),
+            version: stored.object.version,
+        });
+    }
+    Ok(())
 }
 
 /// Adds a "superseded" notice for each group of hubs that serves an earlier version, and gets nothing of the planned one.
@@ -122,16 +131,7 @@ fn add_notices(
 ) -> Result<(), PublishError> {
     let uuid = planned.plan.object;
     let version = planned.plan.version;
-
-    let mut recipients = BTreeSet::new();
-    let mut candidates = BTreeSet::new();
-    for hub in &planned.plan.hubs {
-        if hub.view.is_some() {
-            recipients.insert(hub.hub);
-        } else {
-            candidates.insert(hub.hub);
-        }
-    }
+    let (recipients, mut candidates) = partition_hubs(planned);
 
     // If this version was published before, its new recipients may have got a notice then.
     if records.last().is_some_and(|record| record.object.version == version) {
@@ -139,22 +139,49 @@ fn add_notices(
     }
 
     for mut holders in group_by_newest_version(service, records, candidates)? {
-        let held = holders.version;
-        if held == version || !holders.is_served {
+        if holders.version == version || !holders.is_served {
             continue;
         }
+        refuse_taken_version(service, planned, &holders, &recipients)?;
 
-        // A hub that got a notice under this version number cannot get content under it too.
-        let has_taken_version = notice_version(held, version) == version && !holders.hubs.is_disjoint(&recipients);
-        if has_taken_version && was_notice_sent(service, &uuid, held, &Vec::from_iter(holders.hubs.iter().copied()))? {
-            return Err(PublishError::Superseded { uuid: uuid.hyphenated(), version });
-        }
-
+        // Those that get the new version need no notice.
         holders.hubs.retain(|hub| !recipients.contains(hub));
         if !holders.hubs.is_empty() {
             let format = service.find_format(Some(&planned.parsed.object.media_type));
             supersession.add_notice_for_holders(service, format, (uuid, version), &holders, parameters)?;
         }
+    }
+    Ok(())
+}
+
+/// The hubs that get a view of a planned version, and those that get nothing.
+fn partition_hubs(planned: &PlannedPublish) -> (BTreeSet<HubId>, BTreeSet<HubId>) {
+    let mut recipients = BTreeSet::new();
+    let mut others = BTreeSet::new();
+    for hub in &planned.plan.hubs {
+        if hub.view.is_some() {
+            recipients.insert(hub.hub);
+        } else {
+            others.insert(hub.hub);
+        }
+    }
+    (recipients, others)
+}
+
+/// Fails if a recipient got a notice under the planned version's number, since it cannot get content under it too.
+fn refuse_taken_version(
+    service: &Publisher,
+    planned: &PlannedPublish,
+    holders: &VersionHolders,
+    recipients: &BTreeSet<HubId>,
+) -> Result<(), PublishError> {
+    let uuid = planned.plan.object;
+    let version = planned.plan.version;
+    let held = holders.version;
+
+    let has_taken_version = notice_version(held, version) == version && !holders.hubs.is_disjoint(recipients);
+    if has_taken_version && was_notice_sent(service, &uuid, held, &Vec::from_iter(holders.hubs.iter().copied()))? {
+        return Err(PublishError::Superseded { uuid: uuid.hyphenated(), version });
     }
     Ok(())
 }
@@ -206,10 +233,7 @@ impl SupersessionPlan {
         hubs: BTreeSet<HubId>,
     ) -> Result<(), PublishError> {
         let plan = &notice.planned.plan;
-        let mut is_sent = !plan.views.is_empty();
-        for view in &plan.views {
-            is_sent &= was_notice_sent(service, &plan.object, notice.held, &view.hubs)?;
-        }
+        let is_sent = was_sent_to_all(service, &notice)?;
 
         // Notices are sent unattended, so they cannot be approved. An emergency stop blocks them like any release.
         let may_send = !plan.audit.needs_second_person() && service.log.may_log_release().is_ok();
@@ -228,6 +252,16 @@ impl SupersessionPlan {
         }
         Ok(())
     }
+}
+
+/// Whether a notice has views, and each of them was sent before.
+fn was_sent_to_all(service: &Publisher, notice: &SupersessionNotice) -> Result<bool, PublishError> {
+    let plan = &notice.planned.plan;
+    let mut is_sent = !plan.views.is_empty();
+    for view in &plan.views {
+        is_sent &= was_notice_sent(service, &plan.object, notice.held, &view.hubs)?;
+    }
+    Ok(is_sent)
 }
 
 /// Rejects a stricter label on an already stored version. It cannot be applied, and must not look like "nothing to release".

@@ -40,23 +40,9 @@ impl HubsBehind {
             return Ok(None);
         }
 
-        // Start with all other members, and remove those that got the newest version.
-        let snapshot = service.membership.snapshot();
-        let members = snapshot.roster.hubs().iter().filter(|hub| hub.status.in_standing() && hub.id != service.me);
-        let mut lacking: BTreeSet<HubId> = members.map(|hub| hub.id).collect();
-
-        let mut tables = Vec::new();
-        for copy in records.iter().filter(|copy| copy.object.version == newest.object.version) {
-            match load_recipients(catalog, copy)? {
-                Recipients::Recorded(copy_tables) => tables.extend(copy_tables),
-                Recipients::Unknown(known) => lacking.retain(|hub| !known.contains(hub)),
-            }
-        }
-        for hub in tables.iter().flat_map(|table| table.groups_of_recipients().into_values()).flatten() {
-            lacking.remove(&hub);
-        }
-
-        // Of the rest, only those that hold some version are behind.
+        // Of the members that lack the newest version, only those that hold some version are behind.
+        let copies = records.iter().filter(|copy| copy.object.version == newest.object.version);
+        let (lacking, tables) = find_members_without(service, copies)?;
         let holders = group_by_newest_version(service, &records, lacking)?;
         if holders.is_empty() {
             return Ok(None);
@@ -124,6 +110,28 @@ impl HubsBehind {
         let mut recipients = self.tables.iter().flat_map(|table| &table.recipients);
         recipients.any(|recipient| recipient.hub == *hub && recipient.status != HubStatus::Active)
     }
+}
+
+/// The other members that got none of these copies, and the decision tables of the copies' releases.
+fn find_members_without<'r>(
+    service: &Publisher,
+    copies: impl Iterator<Item = &'r ObjectRecord>,
+) -> Result<(BTreeSet<HubId>, Vec<ReleaseAudit>), StoreError> {
+    let snapshot = service.membership.snapshot();
+    let members = snapshot.roster.hubs().iter().filter(|hub| hub.status.in_standing() && hub.id != service.me);
+    let mut lacking: BTreeSet<HubId> = members.map(|hub| hub.id).collect();
+
+    let mut tables = Vec::new();
+    for copy in copies {
+        match load_recipients(&service.catalog, copy)? {
+            Recipients::Recorded(copy_tables) => tables.extend(copy_tables),
+            Recipients::Unknown(known) => lacking.retain(|hub| !known.contains(hub)),
+        }
+    }
+    for hub in tables.iter().flat_map(|table| table.groups_of_recipients().into_values()).flatten() {
+        lacking.remove(&hub);
+    }
+    Ok((lacking, tables))
 }
 
 /// The classes that any of these releases gave to a hub.

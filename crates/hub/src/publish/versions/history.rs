@@ -174,14 +174,20 @@ pub(in crate::publish) fn load_current_version(
     };
 
     for release in &published.releases {
-        addressing.to.extend(&release.table.named);
-        addressing.groups.extend(&release.table.situation.addressed_groups);
-        addressing.only &= release.table.situation.only;
+        widen_addressing(&mut addressing, &release.table);
     }
 
+    // The other options follow from the object itself.
     let media_type = Some(parsed.object.media_type.clone());
     let destroy_by = parsed.object.marking.destroy_by;
     let matchable = parsed.object.marking.purposes.contains(MATCHABLE_PURPOSE);
     let parameters = PublishParameters { addressing, urgent, media_type, destroy_by, matchable, ..Default::default() };
     Ok((parsed.object, parameters))
+}
+
+/// Adds the hubs and groups that a release was addressed to.
+fn widen_addressing(addressing: &mut Addressing, release: &ReleaseAudit) {
+    addressing.to.extend(&release.named);
+    addressing.groups.extend(&release.situation.addressed_groups);
+    addressing.only &= release.situation.only;
 }

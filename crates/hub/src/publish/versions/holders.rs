@@ -42,22 +42,33 @@ pub(in crate::publish) fn group_by_newest_version(
     // Go from newest to oldest, and take each hub out of `hubs` at the first version that it was given.
     let mut by_version = BTreeMap::new();
     for record in records.iter().rev().filter(|record| pruned.may_be_held(record.object.version)) {
-        for release in load_releases(&service.catalog, record)? {
-            let recipients: Vec<HubId> = release.hubs.into_iter().filter(|hub| hubs.remove(hub)).collect();
-            if recipients.is_empty() {
-                continue;
-            }
-
-            let version = record.object.version;
-            let is_served = is_served_by_holders(service, record, &release.class)?;
-            let holders = VersionHolders { version, class: release.class, hubs: BTreeSet::new(), is_served };
-            by_version.entry(version).or_insert(holders).hubs.extend(recipients);
-        }
+        add_recipients(service, record, &mut hubs, &mut by_version)?;
         if hubs.is_empty() {
             break;
         }
     }
     Ok(by_version.into_values().collect())
+}
+
+/// Moves those of `hubs` that were given a copy into the group of its version.
+fn add_recipients(
+    service: &Publisher,
+    record: &ObjectRecord,
+    hubs: &mut BTreeSet<HubId>,
+    by_version: &mut BTreeMap<ObjectVersion, VersionHolders>,
+) -> Result<(), StoreError> {
+    let version = record.object.version;
+    for release in load_releases(&service.catalog, record)? {
+        let recipients: Vec<HubId> = release.hubs.into_iter().filter(|hub| hubs.remove(hub)).collect();
+        if recipients.is_empty() {
+            continue;
+        }
+
+        let is_served = is_served_by_holders(service, record, &release.class)?;
+        let holders = VersionHolders { version, class: release.class, hubs: BTreeSet::new(), is_served };
+        by_version.entry(version).or_insert(holders).hubs.extend(recipients);
+    }
+    Ok(())
 }
 
 /// The recipients of one release, and the class of its top-level unit.
@@ -122,21 +133,31 @@ impl PrunedEditions {
             return Ok(cache);
         }
 
-        for record in records {
-            let version = record.object.version;
-            if Some(version) <= cache.last || version > last_pruned {
-                continue;
-            }
-            for release in load_releases(catalog, record)? {
-                cache.newest.extend(release.hubs.into_iter().map(|hub| (hub, version)));
-            }
-        }
-        cache.last = Some(last_pruned);
-
+        cache.add_editions(catalog, records, last_pruned)?;
         if !catalog.store.is_read_only() {
             catalog.store.cursors.set_cursor(&key, &codec::encode(&cache))?;
         }
         Ok(cache)
+    }
+
+    /// Adds the recipients of the editions up to `last_pruned` that the cache lacks.
+    fn add_editions(
+        &mut self,
+        catalog: &Catalog,
+        records: &[ObjectRecord],
+        last_pruned: ObjectVersion,
+    ) -> Result<(), StoreError> {
+        for record in records {
+            let version = record.object.version;
+            if Some(version) <= self.last || version > last_pruned {
+                continue;
+            }
+            for release in load_releases(catalog, record)? {
+                self.newest.extend(release.hubs.into_iter().map(|hub| (hub, version)));
+            }
+        }
+        self.last = Some(last_pruned);
+        Ok(())
     }
 
     /// Whether this can be the newest version that some hub was given.

@@ -61,19 +61,7 @@ impl QualityChecks {
         let mut findings =
             QualityFindings { lacks: self.requirements.find_gaps(schema, object), ..QualityFindings::default() };
         for (position, unit) in object.units.numbered(&released) {
-            let position: usize = position as usize;
-            let unit: &Unit = &unit;
-
-            // A unit that is on a warning list is not reported again as a benign value.
-            let listed = find_listed_values(guard.warning_lists(), schema, position, unit);
-            if !listed.is_empty() {
-                let room = LISTED_MAX - findings.listed.len();
-                findings.listed.extend(listed.into_iter().take(room));
-            } else if findings.guarded.len() < LISTED_MAX
-                && let Some((value, reason)) = guard.check_unit(schema, unit)
-            {
-                findings.guarded.push(GuardedValue { position, value: value.to_string(), reason: reason.to_string() });
-            }
+            add_unit_findings(&mut findings, guard, schema, position as usize, &unit);
         }
 
         findings
@@ -94,6 +82,19 @@ impl QualityChecks {
     pub(crate) fn hold_window_s<'a>(&self, mut objects: impl Iterator<Item = &'a QualityFindings>) -> u64 {
         let is_listed = objects.any(|quality| !quality.listed.is_empty());
         if is_listed { self.hold_s.max(self.hold_listed_s) } else { self.hold_s }
+    }
+}
+
+/// Reports a unit's values that are on a warning list or, failing that, a benign one.
+fn add_unit_findings(findings: &mut QualityFindings, guard: &Guard, schema: &dyn Schema, position: usize, unit: &Unit) {
+    let listed = find_listed_values(guard.warning_lists(), schema, position, unit);
+    if !listed.is_empty() {
+        let room = LISTED_MAX - findings.listed.len();
+        findings.listed.extend(listed.into_iter().take(room));
+    } else if findings.guarded.len() < LISTED_MAX
+        && let Some((value, reason)) = guard.check_unit(schema, unit)
+    {
+        findings.guarded.push(GuardedValue { position, value: value.to_string(), reason: reason.to_string() });
     }
 }
 

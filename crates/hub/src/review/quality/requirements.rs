@@ -62,21 +62,7 @@ fn find_label_gap(choice: &str, labels: &BTreeSet<String>) -> Option<QualityGap>
 
 /// Finds indicators that have no first-seen and last-seen times, either themselves or on their enclosing object.
 fn find_undated_indicators(schema: &dyn Schema, units: &Units) -> Option<QualityGap> {
-    let dated = units.iter().filter(|unit| unit.kind == UnitKind::Object && is_dated(schema, unit));
-    let dated: HashSet<Vec<PathStep>> = dated.filter_map(|unit| unit_path(&unit).map(<[_]>::to_vec)).collect();
-
-    // Drop the last two path segments (the attribute list and the attribute) to get the enclosing object's path.
-    let is_in_dated = |unit: &Unit| {
-        let object = unit_path(unit).and_then(|path| path.get(..path.len().checked_sub(2)?));
-        object.is_some_and(|object| dated.contains(object))
-    };
-    let is_undated = |unit: &Unit| schema.is_for_detection(unit) && !is_dated(schema, unit) && !is_in_dated(unit);
-    let mut undated = Vec::new();
-    for (position, unit) in units.iter().enumerate() {
-        if is_undated(&unit) {
-            undated.push(position);
-        }
-    }
+    let undated = list_undated_positions(schema, units);
     if undated.is_empty() {
         return None;
     }
@@ -90,4 +76,26 @@ fn find_undated_indicators(schema: &dyn Schema, units: &Units) -> Option<Quality
         advice: "add the times to each indicator, or to the object that contains it".to_owned(),
         units: undated,
     })
+}
+
+/// The positions of the indicators without times.
+fn list_undated_positions(schema: &dyn Schema, units: &Units) -> Vec<usize> {
+    let dated = units.iter().filter(|unit| unit.kind == UnitKind::Object && is_dated(schema, unit));
+    let dated: HashSet<Vec<PathStep>> = dated.filter_map(|unit| unit_path(&unit).map(<[_]>::to_vec)).collect();
+
+    let mut undated = Vec::new();
+    for (position, unit) in units.iter().enumerate() {
+        if schema.is_for_detection(&unit) && !is_dated(schema, &unit) && !is_in_object(&unit, &dated) {
+            undated.push(position);
+        }
+    }
+    undated
+}
+
+/// Whether an attribute belongs to an object with one of these paths.
+fn is_in_object(unit: &Unit, objects: &HashSet<Vec<PathStep>>) -> bool {
+    match unit_path(unit) {
+        Some([object @ .., _attribute_list, _attribute]) => objects.contains(object),
+        _ => false,
+    }
 }

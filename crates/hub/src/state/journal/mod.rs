@@ -92,6 +92,12 @@ impl Journal {
             self.report_gap(&error);
         }
 
+        self.observe_writes(store);
+        Ok(is_changed)
+    }
+
+    /// Records every later write to the journal's folders and to the store's rows.
+    fn observe_writes(self, store: &Arc<Store>) {
         // The observers hold weak references, or the journal and its folders would keep each other alive.
         let journal = Arc::new(self);
         for (&name, folder) in &journal.folders {
@@ -113,8 +119,6 @@ impl Journal {
                 journal.record_change(&store, row);
             }
         });
-
-        Ok(is_changed)
     }
 
     /// Writes back the journal entries that are newer than the database: these are the changes that a restore has undone.
@@ -128,42 +132,64 @@ impl Journal {
 
         let mut current = BTreeSet::new();
         let mut rows = Vec::new();
-        let mut is_changed = false;
         for id in self.directory.list_entry_ids()? {
-            let DecryptedJournalEntry { revision, item, value } = match self.decrypt_entry(&id) {
-                Ok(entry) => entry,
-                Err(error) => {
-                    tracing::error!(%error, "skipped an unreadable journal entry; after a restore, repeat your latest operator actions");
-                    continue;
-                }
-            };
-            if revision < unjournaled_until {
-                self.directory.remove(&id)?;
-                continue;
-            }
+            let Some(entry) = self.load_unless_outdated(&id, unjournaled_until)? else { continue };
+            *highest = entry.revision.max(*highest);
 
-            *highest = revision.max(*highest);
-            let stored_revision = revisions.get(&item).copied().unwrap_or(0);
-            let stored = self.read_item(store, &item)?;
-            if revision > stored_revision && stored != value {
-                is_changed = true;
-                rows.push((format!("{REVISION}{item}"), Some(revision.to_be_bytes().to_vec())));
-                match self.locate_file(&item) {
-                    Some((folder, name)) => write_or_remove_file(folder, name, value)?,
-                    None => rows.push((item.clone(), value)),
-                }
-                current.insert(item);
-            } else if revision == stored_revision && (stored == value || stored.is_none()) {
-                // If an item vanished without a write, the database is damaged, so keep the journal's copy.
-                current.insert(item);
-            }
+            let stored_revision = revisions.get(&entry.item).copied().unwrap_or(0);
+            current.extend(self.replay_entry(store, entry, stored_revision, &mut rows)?);
         }
 
+        // Each item that is written back has at least the row with its revision.
+        let is_changed = !rows.is_empty();
         if is_changed {
             store.cursors.change_cursors(rows)?;
             tracing::warn!("the database is older than the journal; later operator actions are in force again");
         }
         Ok(ReplayOutcome { current, is_changed })
+    }
+
+    /// Decrypts an entry. An unreadable one is skipped, and one from before `first_revision` is deleted.
+    fn load_unless_outdated(
+        &self,
+        id: &str,
+        first_revision: u64,
+    ) -> Result<Option<DecryptedJournalEntry>, JournalError> {
+        match self.decrypt_entry(id) {
+            Ok(entry) if entry.revision >= first_revision => return Ok(Some(entry)),
+            Ok(_) => {
+                self.directory.remove(id)?;
+            }
+            Err(error) => {
+                tracing::error!(%error, "skipped an unreadable journal entry; after a restore, repeat your latest operator actions");
+            }
+        }
+        Ok(None)
+    }
+
+    /// Writes an entry back if it is newer than the database: to its file, or into `rows`. Returns its item if the
+    /// entry is up to date.
+    fn replay_entry(
+        &self,
+        store: &Store,
+        entry: DecryptedJournalEntry,
+        stored_revision: u64,
+        rows: &mut Vec<(String, Option<Vec<u8>>)>,
+    ) -> Result<Option<String>, JournalError> {
+        let DecryptedJournalEntry { revision, item, value } = entry;
+        let stored = self.read_item(store, &item)?;
+        if revision > stored_revision && stored != value {
+            rows.push((format!("{REVISION}{item}"), Some(revision.to_be_bytes().to_vec())));
+            match self.locate_file(&item) {
+                Some((folder, name)) => write_or_remove_file(folder, name, value)?,
+                None => rows.push((item.clone(), value)),
+            }
+            return Ok(Some(item));
+        }
+
+        // If an item vanished without a write, the database is damaged, so keep the journal's copy.
+        let is_current = revision == stored_revision && (stored == value || stored.is_none());
+        Ok(is_current.then_some(item))
     }
 
     /// Writes an entry for each item not in `current`, as needed after an upgrade, a failover, a crash or the loss of the journal.

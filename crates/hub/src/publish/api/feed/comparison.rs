@@ -6,6 +6,7 @@ use cresset_interop::feed::Edition;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::units::Units;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
@@ -46,26 +47,24 @@ impl LastEdition {
             CurrentVersion::Withdrawn(_) | CurrentVersion::Absent => return Ok(Self::default()),
         };
 
-        // Collect its values, and its label if one was stated.
         let mut last = Self::default();
         if let Some(view) = service.catalog.open_if_readable(&record.object)? {
-            for unit in view.units().iter() {
-                match unit.kind {
-                    UnitKind::Attribute => last.values.extend(unit.uuid),
-                    UnitKind::Container if !unit.marking.tlp_is_default && unit.marking.held.is_none() => {
-                        last.label = Some(unit.marking.tlp);
-                    }
-                    _ => {}
+            last.add_units(view.units());
+        }
+        Ok(Self { record: Some(record), file: load_file_traits(service, edition)?, ..last })
+    }
+
+    /// Collects an edition's values, and its label if one was stated.
+    fn add_units(&mut self, units: &Units) {
+        for unit in units.iter() {
+            match unit.kind {
+                UnitKind::Attribute => self.values.extend(unit.uuid),
+                UnitKind::Container if !unit.marking.tlp_is_default && unit.marking.held.is_none() => {
+                    self.label = Some(unit.marking.tlp);
                 }
+                _ => {}
             }
         }
-
-        // A row of two flags describes the file that it came from.
-        let row = service.store.cursors.cursor(&feed_key(&edition.uuid))?.unwrap_or_default();
-        if let [ends_mid_line, has_label] = *row.as_slice() {
-            last.file = Some(FileTraits { ends_mid_line: ends_mid_line != 0, has_label: has_label != 0 });
-        }
-        Ok(Self { record: Some(record), ..last })
     }
 
     pub(super) fn count_changes(&self, edition: &Edition) -> FeedChange {
@@ -101,7 +100,11 @@ impl LastEdition {
         if edition.has_label {
             return None;
         }
+        self.describe_lost_label(label)
+    }
 
+    /// Why a list without a label of its own needs confirmation, if it does. `label` is the one that the publisher set.
+    fn describe_lost_label(&self, label: Option<Tlp>) -> Option<String> {
         // Without any label, other hubs would lose the feed. With a wider one, a lost footer would release it.
         let earlier = self.label?;
         let had_own_label = self.file.is_none_or(|file| file.has_label);
@@ -114,6 +117,13 @@ impl LastEdition {
             earlier.label()
         ))
     }
+}
+
+/// Reads the row of two flags that describes the file of the last edition.
+fn load_file_traits(service: &Publisher, edition: &Edition) -> Result<Option<FileTraits>, StoreError> {
+    let row = service.store.cursors.cursor(&feed_key(&edition.uuid))?.unwrap_or_default();
+    let [ends_mid_line, has_label] = *row.as_slice() else { return Ok(None) };
+    Ok(Some(FileTraits { ends_mid_line: ends_mid_line != 0, has_label: has_label != 0 }))
 }
 
 /// Remembers what the next edition is compared with.

@@ -72,18 +72,10 @@ impl Publisher {
         }
 
         let document = std::mem::take(&mut edition.document);
-        let uuid = edition.uuid;
         let is_dry_run = query.dry_run;
-        if !is_dry_run && let Some(organisation) = owner {
-            self.run_blocking_with_service(move |service| claim_feed(service, uuid, organisation)).await?;
-        }
+        self.prepare_feed(edition.uuid, owner, &query).await?;
 
-        // A saved plan got its version when it was made.
-        if query.plan_bytes.is_none() {
-            let parameters = self.resolve_parameters(&query)?;
-            self.run_blocking_with_service(move |service| renumber_if_stricter(service, uuid, &parameters)).await?;
-        }
-
+        // Only a plain release is checked for being a repeat.
         let has_prefix = query.plan_bytes.is_some() || query.policy_bytes.is_some();
         let (mut response, unchanged) = if is_dry_run || has_prefix {
             (self.publish(user, [prefix, document].concat(), query).await?, false)
@@ -99,6 +91,27 @@ impl Publisher {
             object.warnings.extend(warnings);
         }
         Ok(response)
+    }
+
+    /// Claims a feed for the organisation that sends it, and starts a new version if the options are stricter.
+    async fn prepare_feed(
+        self: &Arc<Self>,
+        uuid: ObjectUuid,
+        owner: Option<ObjectUuid>,
+        query: &PublishQuery,
+    ) -> Result<(), ServiceError> {
+        if !query.dry_run
+            && let Some(organisation) = owner
+        {
+            self.run_blocking_with_service(move |service| claim_feed(service, uuid, organisation)).await?;
+        }
+
+        // A saved plan got its version when it was made.
+        if query.plan_bytes.is_none() {
+            let parameters = self.resolve_parameters(query)?;
+            self.run_blocking_with_service(move |service| renumber_if_stricter(service, uuid, &parameters)).await?;
+        }
+        Ok(())
     }
 
     /// Releases an edition, unless the same one is published or on hold already. Returns the response, and whether
@@ -241,44 +254,54 @@ fn find_repeat(
     hold_s: Option<u64>,
 ) -> Result<Option<PublishResponse>, ServiceError> {
     let engine = service.policy.current_engine();
-    let is_same_release = |table: &ReleaseAudit| {
-        !table.groups_of_recipients().is_empty()
-            && table.bundles == engine.bundles()
-            && PublishParameters::from_release_audit(table, None).addressing == parameters.addressing
-    };
-
     let object = PublishedObject { uuid: uuid.hyphenated(), version: version.0, ..PublishedObject::default() };
     let response = PublishResponse { objects: vec![object], plan: None, hold: None };
 
     // The hub serves this version already.
     if let Some(record) = last.filter(|record| record.object.version == version) {
-        let tables = release_tables(&service.catalog, &record)?;
-        if !tables.first().is_some_and(is_same_release) {
-            return Ok(None);
-        }
-        let Some(entitled) = find_entitled_hubs(service, &engine, &tables) else { return Ok(None) };
-
-        // Programs submit the same list at every poll, so only an operator's repeat asks for another delivery.
-        if matches!(sender, FeedPublisher::Operator(_))
-            && !redelivery::requeue_stored_views(service, &record, &entitled)?
-        {
-            return Ok(None);
-        }
-        return Ok(Some(response));
+        let is_repeat = try_repeat_release(service, &engine, sender, &record, parameters)?;
+        return Ok(is_repeat.then_some(response));
     }
 
     // It may be on hold. That is no repeat if the request asks for a release at once.
     for (number, held) in queue::list(service)? {
         let is_waiting = held.refused.is_none() && held.objects == [(uuid, version)];
-        if hold_s != Some(0)
-            && is_waiting
-            && let Some((plan, _)) = queue::load_plan_and_document(service, number)?
-            && plan.objects.iter().all(|object| is_same_release(&object.table))
-        {
+        if hold_s == Some(0) || !is_waiting {
+            continue;
+        }
+
+        let Some((plan, _)) = queue::load_plan_and_document(service, number)? else { continue };
+        if plan.objects.iter().all(|object| is_same_release(&object.table, &engine, parameters)) {
             return Ok(Some(PublishResponse { hold: Some(describe_held_publish(service, number, &held)), ..response }));
         }
     }
     Ok(None)
+}
+
+/// Whether a release has recipients, and was decided under the current policy with the requested addressing.
+fn is_same_release(table: &ReleaseAudit, engine: &Engine, parameters: &PublishParameters) -> bool {
+    !table.groups_of_recipients().is_empty()
+        && table.bundles == engine.bundles()
+        && PublishParameters::from_release_audit(table, None).addressing == parameters.addressing
+}
+
+/// Serves a request from the earlier release of `record`. Returns `false` if it needs a new release.
+fn try_repeat_release(
+    service: &Publisher,
+    engine: &Engine,
+    sender: FeedPublisher,
+    record: &ObjectRecord,
+    parameters: &PublishParameters,
+) -> Result<bool, ServiceError> {
+    let tables = release_tables(&service.catalog, record)?;
+    if !tables.first().is_some_and(|table| is_same_release(table, engine, parameters)) {
+        return Ok(false);
+    }
+    let Some(entitled) = find_entitled_hubs(service, engine, &tables) else { return Ok(false) };
+
+    // Programs submit the same list at every poll, so only an operator's repeat asks for another delivery.
+    let wants_delivery = matches!(sender, FeedPublisher::Operator(_));
+    Ok(!wants_delivery || redelivery::requeue_stored_views(service, record, &entitled)?)
 }
 
 /// The hubs that may still have all that these releases gave them. `None` if repeating the first would give a hub something new.

@@ -20,6 +20,21 @@ pub(super) fn renumber_if_stricter(
     let version = ObjectVersion(version);
 
     // Holds come first, so that one that is released meanwhile is found among the copies.
+    let has_wider_hold = has_wider_hold(service, feed, version, parameters)?;
+    let has_wider_copy = has_wider_copy(service, feed, version, parameters)?;
+    if has_wider_hold || has_wider_copy {
+        numbering::forget_content_digest(service, &feed, version)?;
+    }
+    Ok(())
+}
+
+/// Whether an edition is on hold under wider options than `parameters`.
+fn has_wider_hold(
+    service: &Publisher,
+    feed: ObjectUuid,
+    version: ObjectVersion,
+    parameters: &PublishParameters,
+) -> Result<bool, ServiceError> {
     let mut is_stricter = false;
     for (number, held) in queue::list(service)? {
         if held.refused.is_none()
@@ -30,7 +45,17 @@ pub(super) fn renumber_if_stricter(
                 plan.objects.iter().any(|object| is_stricter_than_release(service, parameters, &object.table));
         }
     }
+    Ok(is_stricter)
+}
 
+/// Whether an edition was released under wider options than `parameters`.
+fn has_wider_copy(
+    service: &Publisher,
+    feed: ObjectUuid,
+    version: ObjectVersion,
+    parameters: &PublishParameters,
+) -> Result<bool, ServiceError> {
+    let mut is_stricter = false;
     for copy in own_versions(&service.catalog, &feed)?.iter().filter(|copy| copy.object.version == version) {
         is_stricter |= match load_recipients(&service.catalog, copy)? {
             Recipients::Recorded(tables) => {
@@ -41,11 +66,7 @@ pub(super) fn renumber_if_stricter(
             Recipients::Unknown(_) => true,
         };
     }
-
-    if is_stricter {
-        numbering::forget_content_digest(service, &feed, version)?;
-    }
-    Ok(())
+    Ok(is_stricter)
 }
 
 /// Whether `parameters` leaves out a hub or group of a release, or ends before it.

@@ -24,18 +24,9 @@ pub(in crate::publish) fn suggest_feed(
         return Ok(Vec::new());
     };
 
-    // Count how many of the sampled values each stored object has.
     let terms = Vec::from_iter(list.sample(SAMPLE).into_iter().map(SearchTerm::Exact));
-    let mut hits = BTreeMap::<ObjectUuid, usize>::new();
-    for candidates in service.catalog.find_candidates_per_term(&terms)? {
-        for uuid in candidates.unwrap_or_default() {
-            *hits.entry(uuid).or_default() += 1;
-        }
-    }
-    hits.retain(|_, count| *count * 4 >= terms.len() * 3);
-
     let mut similar = Vec::new();
-    for uuid in hits.into_keys().take(CANDIDATES_MAX) {
+    for uuid in find_objects_with_most(service, &terms)? {
         // A value can have several units, such as its tags.
         let units_max = 4 * list.value_count() as u64;
         let Some(record) = service.catalog.current(&uuid)?.live() else { continue };
@@ -48,4 +39,16 @@ pub(in crate::publish) fn suggest_feed(
         }
     }
     Ok(similar)
+}
+
+/// The first few objects for which the index lists at least three quarters of the terms.
+fn find_objects_with_most(service: &Publisher, terms: &[SearchTerm]) -> Result<Vec<ObjectUuid>, StoreError> {
+    let mut hits = BTreeMap::<ObjectUuid, usize>::new();
+    for candidates in service.catalog.find_candidates_per_term(terms)? {
+        for uuid in candidates.unwrap_or_default() {
+            *hits.entry(uuid).or_default() += 1;
+        }
+    }
+    hits.retain(|_, count| *count * 4 >= terms.len() * 3);
+    Ok(hits.into_keys().take(CANDIDATES_MAX).collect())
 }

@@ -86,11 +86,19 @@ pub(crate) fn find_affected_documents(
     // The index gives candidates. Each must be opened to see whether it really may change.
     let mut candidates = find_candidates(&mut lookup, changed, graph, owner, &sources)?;
     candidates.retain(|document, _| !is_done(document));
+    confirm_candidates(&lookup, candidates, &sources)
+}
 
+/// Opens each candidate, and keeps those that the changed objects can reach through a link.
+fn confirm_candidates(
+    lookup: &StixLookup<'_>,
+    candidates: LinkedDocuments,
+    sources: &SourcesByLink<'_>,
+) -> Result<BTreeSet<ObjectUuid>, StoreError> {
     let mut affected = BTreeSet::new();
     for (holder, links) in candidates.into_values() {
         let Some(candidate) = lookup.open(&holder)? else { continue };
-        if links.iter().any(|link| may_change_through_link(&sources, *link, &candidate.graph)) {
+        if links.iter().any(|link| may_change_through_link(sources, *link, &candidate.graph)) {
             affected.insert(holder.uuid);
         }
     }
@@ -139,22 +147,29 @@ fn find_candidates(
         }
 
         let nodes = sources.get(&link).map(Vec::as_slice).unwrap_or_default();
-        let is_own_id = nodes.iter().any(|node| node.uuid == link.id);
         let count = counts.entry(link).or_default();
-
-        // Whether another owner's document inherits the change is decided when it is re-marked.
-        if owner.may_change(holder.owner) || (is_own_id && !matches!(holder.owner, Owner::Hub(_))) {
+        if may_influence(owner, holder.owner, link, nodes) {
             add_linked_document(&mut candidates, link, holder);
 
             // A restriction must reach every document, so only mere references count towards the limit.
-            if !is_own_id && !nodes.iter().any(|node| node.may_restrict(link)) {
-                *count += 1;
-            }
+            *count += usize::from(is_mere_reference(link, nodes));
         }
 
         if *count >= NAMED_COPIES_MAX { VisitControl::Stop } else { VisitControl::Next }
     })?;
     Ok(candidates)
+}
+
+/// Whether the changed `nodes` of `owner` can influence a linked document of `other`. Whether another owner's
+/// document inherits the change is decided when it is re-marked.
+fn may_influence(owner: Owner, other: Owner, link: Link, nodes: &[&Node]) -> bool {
+    let is_own_id = nodes.iter().any(|node| node.uuid == link.id);
+    owner.may_change(other) || (is_own_id && !matches!(other, Owner::Hub(_)))
+}
+
+/// Whether the nodes only name the target of a link, without being or restricting it.
+fn is_mere_reference(link: Link, nodes: &[&Node]) -> bool {
+    !nodes.iter().any(|node| node.uuid == link.id || node.may_restrict(link))
 }
 
 fn may_change_through_link(sources: &SourcesByLink<'_>, link: Link, candidate: &Graph) -> bool {
@@ -228,17 +243,10 @@ fn compare_with_earlier_copies(
     since: FirstStoredAt,
 ) -> Result<Vec<EarlierCopyComparison>, StoreError> {
     let mut comparisons = vec![EarlierCopyComparison::default(); graph.nodes().count()];
-    let mut nodes_by_id = HashMap::<ObjectUuid, Vec<(usize, &Node)>>::new();
-    for (position, node) in graph.nodes().enumerate() {
-        nodes_by_id.entry(node.uuid).or_default().push((position, node));
-    }
+    let nodes_by_id = group_nodes_by_id(graph);
 
     // First compare with the document's own previous version.
-    let versions = lookup.service.catalog.versions(&changed.uuid())?;
-    if let Some(record) = versions.into_iter().rfind(|record| record.object.version < changed.version())
-        && is_own_stix(&record)
-        && let Some(previous) = open_stored_document(lookup.service, &record)?
-    {
+    if let Some(previous) = open_previous_version(lookup.service, changed)? {
         for nodes in nodes_by_id.values() {
             compare_nodes(&mut comparisons, nodes, &previous.graph, CopyLocation::PreviousVersion);
         }
@@ -249,9 +257,47 @@ fn compare_with_earlier_copies(
     let links = BTreeSet::from_iter(changed_nodes.flat_map(|(node, _)| Link::to_versions(node.uuid)));
 
     // Compare the others with a few older documents of the same owner.
+    for (holder, links) in find_older_documents(lookup, changed, &links, owner, since)?.into_values() {
+        let Some(older) = lookup.open(&holder)? else { continue };
+        for nodes in links.iter().filter_map(|link| nodes_by_id.get(&link.id)) {
+            compare_nodes(&mut comparisons, nodes, &older.graph, CopyLocation::OtherDocument);
+        }
+    }
+    Ok(comparisons)
+}
+
+/// The nodes of each id, with their positions in the graph.
+fn group_nodes_by_id(graph: &Graph) -> HashMap<ObjectUuid, Vec<(usize, &Node)>> {
+    let mut nodes_by_id = HashMap::<_, Vec<_>>::new();
+    for (position, node) in graph.nodes().enumerate() {
+        nodes_by_id.entry(node.uuid).or_default().push((position, node));
+    }
+    nodes_by_id
+}
+
+/// Opens the version before a changed document, if that is this hub's STIX.
+fn open_previous_version(
+    service: &Publisher,
+    changed: ChangedDocument<'_>,
+) -> Result<Option<Arc<OpenedStixDocument>>, StoreError> {
+    let versions = service.catalog.versions(&changed.uuid())?;
+    match versions.into_iter().rfind(|record| record.object.version < changed.version()) {
+        Some(record) if is_own_stix(&record) => open_stored_document(service, &record),
+        _ => Ok(None),
+    }
+}
+
+/// For each link, up to [`COMPARED_MAX`] documents of `owner` that were stored before `since`.
+fn find_older_documents(
+    lookup: &mut StixLookup<'_>,
+    changed: ChangedDocument<'_>,
+    links: &BTreeSet<Link>,
+    owner: Owner,
+    since: FirstStoredAt,
+) -> Result<LinkedDocuments, StoreError> {
     let mut found = LinkedDocuments::new();
     let mut counts = HashMap::<Link, usize>::new();
-    lookup.visit_linked_documents(&links, &changed.uuid(), |link, holder| {
+    lookup.visit_linked_documents(links, &changed.uuid(), |link, holder| {
         let count = counts.entry(link).or_default();
         if holder.owner == owner && holder.since < since {
             add_linked_document(&mut found, link, holder);
@@ -259,12 +305,5 @@ fn compare_with_earlier_copies(
         }
         if *count >= COMPARED_MAX { VisitControl::Stop } else { VisitControl::Next }
     })?;
-
-    for (holder, links) in found.into_values() {
-        let Some(older) = lookup.open(&holder)? else { continue };
-        for nodes in links.iter().filter_map(|link| nodes_by_id.get(&link.id)) {
-            compare_nodes(&mut comparisons, nodes, &older.graph, CopyLocation::OtherDocument);
-        }
-    }
-    Ok(comparisons)
+    Ok(found)
 }

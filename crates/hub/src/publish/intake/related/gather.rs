@@ -25,6 +25,9 @@ const NAMERS_MAX: usize = 16;
 /// Documents with the links that they were found by.
 type DependencyDocuments = BTreeMap<ObjectUuid, (Rc<StixDocumentHandle>, BTreeSet<Link>)>;
 
+/// When each id was first published, and by whom.
+type FirstPublishers = HashMap<ObjectUuid, (FirstStoredAt, Owner)>;
+
 /// Numbers of visited documents. Separate counts keep other owners' copies from crowding out the owner's.
 #[derive(Default)]
 struct VisitCounts {
@@ -38,6 +41,18 @@ struct VisitCounts {
 impl VisitCounts {
     fn max_count(&self) -> usize {
         self.trusted.max(self.foreign).max(self.trusted_local).max(self.foreign_local)
+    }
+
+    /// Counts one more document of a kind, and returns how many of that kind there are.
+    fn count_document(&mut self, is_trusted: bool, is_local: bool) -> usize {
+        let count = match (is_trusted, is_local) {
+            (true, false) => &mut self.trusted,
+            (false, false) => &mut self.foreign,
+            (true, true) => &mut self.trusted_local,
+            (false, true) => &mut self.foreign_local,
+        };
+        *count += 1;
+        *count
     }
 }
 
@@ -63,23 +78,17 @@ pub(super) fn collect_context<'g>(
     cause: Option<ObjectUuid>,
     is_reassessed: bool,
 ) -> Result<MarkingContext<'g>, StoreError> {
-    let service = lookup.service;
     let mut context = MarkingContext::new(graph);
     if is_reassessed {
         context.reassess();
     }
 
     // A document that is marked again keeps the restrictions of its stored version.
-    if cause.is_some()
-        && let Some(record) = service.catalog.current(&uuid)?.live()
-        && let Some(previous) = open_stored_document(service, &record)?
-    {
-        // Restrictions that stem from an open review question are not carried over.
-        for node in previous.graph.nodes().filter(|node| !previous.graph.holds_back(node)) {
-            context.add(node, &previous.units, StoredObjectTrust::Previous);
-        }
+    if cause.is_some() {
+        add_stored_version(lookup.service, &uuid, &mut context)?;
     }
 
+    // Which other documents count depends on who owns this one, and since when.
     let (owner, since) = lookup.find_owner_and_age(&uuid)?;
     let cause = match cause {
         Some(cause) if cause != uuid => lookup.find_document(&cause)?,
@@ -92,6 +101,20 @@ pub(super) fn collect_context<'g>(
     collector.add_dependencies()?;
     collector.add_definitions()?;
     Ok(collector.context)
+}
+
+/// Adds the objects of a document's stored version, except those that are restricted by an open review question.
+fn add_stored_version(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    context: &mut MarkingContext<'_>,
+) -> Result<(), StoreError> {
+    let Some(record) = service.catalog.current(uuid)?.live() else { return Ok(()) };
+    let Some(previous) = open_stored_document(service, &record)? else { return Ok(()) };
+    for node in previous.graph.nodes().filter(|node| !previous.graph.holds_back(node)) {
+        context.add(node, &previous.units, StoredObjectTrust::Previous);
+    }
+    Ok(())
 }
 
 /// Selects, within the limits, which of the documents that the index offers are read.
@@ -117,35 +140,35 @@ impl DocumentSelector<'_> {
         link: Link,
         holder: &Rc<StixDocumentHandle>,
     ) -> VisitControl {
-        let is_in_set = |set| self.graph.may_be_tightened_by(link) && holder.has_id_in_set(self.service, set, &link.id);
-
-        // This copy only inherited its restriction. Exempt it from the limit, or it could displace the restriction's source.
-        if is_version_link(&link)
-            && (self.is_reassessed || self.graph.independent_ids().contains(&link.id))
-            && is_in_set(IdSet::Raised)
-        {
+        // A copy that only inherited its restriction is exempt from the limit, or it could displace the source.
+        if self.is_raised_copy(link, holder) {
             self.select(link, holder);
             return VisitControl::Next;
         }
 
         // Each kind has its own count, so that other owners' copies cannot crowd out the trusted ones.
         let is_trusted = holder.owner.may_change(self.owner);
-        let is_local = is_in_set(IdSet::Local);
-        let count = match (is_trusted, is_local) {
-            (true, false) => &mut counts.trusted,
-            (false, false) => &mut counts.foreign,
-            (true, true) => &mut counts.trusted_local,
-            (false, true) => &mut counts.foreign_local,
-        };
-        *count += 1;
-
+        let is_local = self.is_in_set(link, holder, IdSet::Local);
+        let count = counts.count_document(is_trusted, is_local);
         let limit = documents_max(&link);
-        if *count <= limit {
+        if count <= limit {
             self.select(link, holder);
         }
 
-        let has_enough = *count >= limit && !is_local && (is_trusted || link.relation == Relation::Received);
+        let has_enough = count >= limit && !is_local && (is_trusted || link.relation == Relation::Received);
         if has_enough { VisitControl::Stop } else { VisitControl::Next }
+    }
+
+    /// Whether a document has a copy of the linked object that only inherited its restriction.
+    fn is_raised_copy(&self, link: Link, holder: &StixDocumentHandle) -> bool {
+        is_version_link(&link)
+            && (self.is_reassessed || self.graph.independent_ids().contains(&link.id))
+            && self.is_in_set(link, holder, IdSet::Raised)
+    }
+
+    /// Whether a link can tighten the new document, and its id is in a set of `holder`.
+    fn is_in_set(&self, link: Link, holder: &StixDocumentHandle, set: IdSet) -> bool {
+        self.graph.may_be_tightened_by(link) && holder.has_id_in_set(self.service, set, &link.id)
     }
 }
 
@@ -194,24 +217,28 @@ impl ContextCollector<'_, '_, '_> {
 
         // If the limit was reached, a skipped document may have different restrictions, so search each variant separately.
         for (link, counts) in counts_by_link {
-            if !link.has_variants() || counts.max_count() < documents_max(&link) {
-                continue;
+            if link.has_variants() && counts.max_count() >= documents_max(&link) {
+                self.select_by_variant(&mut selector, link)?;
             }
-
-            let mut counts_by_variant = HashMap::<usize, VisitCounts>::new();
-            self.lookup.visit_documents_by_variant(link, &self.uuid, |variant, holder| {
-                selector.select_within_limit(counts_by_variant.entry(variant).or_default(), link, holder)
-            })?;
         }
+        self.select_cause(&mut selector, links)
+    }
 
-        // The document that triggered the re-marking is included regardless of the limits.
-        if let Some(cause) = &self.cause
-            && let Some(content) = self.lookup.open(cause)?
-        {
-            for &link in links {
-                if content.graph.linked(link).next().is_some() {
-                    selector.select(link, cause);
-                }
+    /// Selects documents for each variant of a link, with a limit for each.
+    fn select_by_variant(&mut self, selector: &mut DocumentSelector<'_>, link: Link) -> Result<(), StoreError> {
+        let mut counts_by_variant = HashMap::<usize, VisitCounts>::new();
+        self.lookup.visit_documents_by_variant(link, &self.uuid, |variant, holder| {
+            selector.select_within_limit(counts_by_variant.entry(variant).or_default(), link, holder)
+        })
+    }
+
+    /// Selects the document that triggered the re-marking, regardless of the limits.
+    fn select_cause(&self, selector: &mut DocumentSelector<'_>, links: &BTreeSet<Link>) -> Result<(), StoreError> {
+        let Some(cause) = &self.cause else { return Ok(()) };
+        let Some(content) = self.lookup.open(cause)? else { return Ok(()) };
+        for &link in links {
+            if content.graph.linked(link).next().is_some() {
+                selector.select(link, cause);
             }
         }
         Ok(())
@@ -231,27 +258,10 @@ impl ContextCollector<'_, '_, '_> {
 
     /// Adds the objects of the found documents to the context, opening each document once.
     fn add_documents(&mut self, found: DependencyDocuments) -> Result<(), StoreError> {
-        // Who published each id first, and when.
-        let this_document = (self.since, self.owner);
-        let mut first_publishers = HashMap::<ObjectUuid, (FirstStoredAt, Owner)>::new();
-        for (holder, links) in found.values() {
-            for link in links.iter().filter(|link| is_version_link(link)) {
-                let first = first_publishers.entry(link.id).or_insert(this_document);
-                *first = (holder.since, holder.owner).min(*first);
-            }
-        }
-
+        let first_publishers = self.find_first_publishers(&found);
         for (holder, mut links) in found.into_values() {
-            // Another owner counts only through an id that it published first, or a reference that predates the object.
             if !holder.owner.may_change(self.owner) {
-                links.retain(|link| {
-                    // The id of an observable follows from its value, so nobody owns it.
-                    if self.graph.versions(&link.id).any(Node::is_shared) {
-                        return false;
-                    }
-                    let (since, owner) = first_publishers.get(&link.id).copied().unwrap_or(this_document);
-                    if is_version_link(link) { holder.owner == owner } else { holder.since <= since }
-                });
+                links.retain(|link| self.may_restrict_through(&holder, link, &first_publishers));
             }
 
             if !links.is_empty()
@@ -261,6 +271,28 @@ impl ContextCollector<'_, '_, '_> {
             }
         }
         Ok(())
+    }
+
+    /// Who published each id first, and when, among this document and the found ones.
+    fn find_first_publishers(&self, found: &DependencyDocuments) -> FirstPublishers {
+        let mut first_publishers = FirstPublishers::new();
+        for (holder, links) in found.values() {
+            for link in links.iter().filter(|link| is_version_link(link)) {
+                let first = first_publishers.entry(link.id).or_insert((self.since, self.owner));
+                *first = (holder.since, holder.owner).min(*first);
+            }
+        }
+        first_publishers
+    }
+
+    /// Another owner counts only through an id that it published first, or a reference that predates the object.
+    fn may_restrict_through(&self, holder: &StixDocumentHandle, link: &Link, first: &FirstPublishers) -> bool {
+        // The id of an observable follows from its value, so nobody owns it.
+        if self.graph.versions(&link.id).any(Node::is_shared) {
+            return false;
+        }
+        let (since, owner) = first.get(&link.id).copied().unwrap_or((self.since, self.owner));
+        if is_version_link(link) { holder.owner == owner } else { holder.since <= since }
     }
 
     /// Adds those objects of one stored document to the context that match `links`.
@@ -275,15 +307,7 @@ impl ContextCollector<'_, '_, '_> {
                 continue;
             }
 
-            let mut counts = HashMap::<LinkVariant, usize>::new();
-            for node in content.graph.linked(link) {
-                // Take every version of an object, but only a limited number of the objects that refer to it.
-                let count = counts.entry(node.variant(link)).or_default();
-                *count += 1;
-                if !is_version && *count > NAMERS_MAX {
-                    continue;
-                }
-
+            for node in select_linked_nodes(&content.graph, link) {
                 // A STIX report is linked to every object that it lists, so it may be found many times. Add it once.
                 if added_nodes.insert((std::ptr::from_ref(node), is_version)) {
                     self.add_object(content, owner, link, node);
@@ -303,6 +327,16 @@ impl ContextCollector<'_, '_, '_> {
         }
         self.definitions.extend(&node.definitions);
     }
+}
+
+/// Every version of the linked object, or a limited number of each variant of the objects that refer to it.
+fn select_linked_nodes(graph: &Graph, link: Link) -> impl Iterator<Item = &Node> {
+    let mut counts = HashMap::<LinkVariant, usize>::new();
+    graph.linked(link).filter(move |node| {
+        let count = counts.entry(node.variant(link)).or_default();
+        *count += 1;
+        is_version_link(&link) || *count <= NAMERS_MAX
+    })
 }
 
 fn documents_max(link: &Link) -> usize {

@@ -1,5 +1,6 @@
 //! Some producers give every bundle the same id. Such a bundle must not replace the unrelated one before it.
 
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
 
 use cresset_interop::stix::STIX_MEDIA_TYPE;
@@ -22,28 +23,36 @@ pub(in crate::publish) fn separate_reused_ids(
 
     for BundleIdentity { uuid, content } in graph::identities(&native).map_err(PublishError::Parse)? {
         // A UUID belongs to the stored bundle, or else to the first bundle of this request that uses it.
-        if !first_contents.contains_key(&uuid)
-            && let Some(record) =
-                service.catalog.current(&uuid)?.live().filter(|record| record.format == STIX_MEDIA_TYPE)
-            && let Some(stored) = open_stored_document(service, &record)?
-        {
-            first_contents.insert(uuid, stored.graph.content_ids());
-        }
-        let first_content = first_contents.entry(uuid).or_insert_with(|| content.clone());
+        let first_content = match first_contents.entry(uuid) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(place) => place.insert(load_stored_ids(service, &uuid)?.unwrap_or_else(|| content.clone())),
+        };
+
+        // A bundle with unrelated content gets its own.
         if is_version_of(&content, first_content) {
             uuids.push(uuid);
-            continue;
+        } else {
+            uuids.push(derive_uuid(secret, &uuid, &content));
+            has_changed = true;
         }
-
-        // Derive the new UUID from the content, so that the same bundle always gets the same one.
-        let ids: Vec<u8> = content.iter().flat_map(|id| id.0).collect();
-        let digest = domain::NATIVE.digest(&[b"reused bundle id", secret, &uuid.0, &ids]);
-        let bytes = digest.first_chunk().copied().unwrap_or_default();
-        uuids.push(ObjectUuid(uuid::Builder::from_random_bytes(bytes).into_uuid().into_bytes()));
-        has_changed = true;
     }
 
     if has_changed { graph::renamed(&native, &uuids).map_err(PublishError::Parse) } else { Ok(native) }
+}
+
+/// The content ids of the stored bundle with this UUID.
+fn load_stored_ids(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<BTreeSet<ObjectUuid>>, PublishError> {
+    let current = service.catalog.current(uuid)?.live();
+    let Some(record) = current.filter(|record| record.format == STIX_MEDIA_TYPE) else { return Ok(None) };
+    Ok(open_stored_document(service, &record)?.map(|stored| stored.graph.content_ids()))
+}
+
+/// Derives a new UUID from the content, so that the same bundle always gets the same one.
+fn derive_uuid(secret: &[u8; 32], reused: &ObjectUuid, content: &BTreeSet<ObjectUuid>) -> ObjectUuid {
+    let ids: Vec<u8> = content.iter().flat_map(|id| id.0).collect();
+    let digest = domain::NATIVE.digest(&[b"reused bundle id", secret, &reused.0, &ids]);
+    let bytes = digest.first_chunk().copied().unwrap_or_default();
+    ObjectUuid(uuid::Builder::from_random_bytes(bytes).into_uuid().into_bytes())
 }
 
 /// Whether two bundles are versions of each other: half of the smaller one's ids are in both. Unrelated bundles may share a few.

@@ -30,32 +30,34 @@ pub(crate) struct StixDocumentHandle {
 impl StixDocumentHandle {
     /// Whether `set` contains `id`. `false` for an unreadable document; the caller gets the error when opening it.
     pub(crate) fn has_id_in_set(&self, service: &Publisher, set: IdSet, id: &ObjectUuid) -> bool {
-        // A document of the current request is open already.
-        let record = match (&self.source, set) {
-            (StixDocumentSource::Stored(record), _) => record,
-            (StixDocumentSource::Request(content), IdSet::Independent) => {
-                return content.graph.independent_ids().contains(id);
-            }
-            (StixDocumentSource::Request(content), IdSet::Local) => {
-                return content.graph.marks_locally(id, &content.units);
-            }
-            (StixDocumentSource::Request(content), IdSet::Raised) => {
-                return content.graph.versions(id).any(|node| content.graph.is_raised(node, &content.units));
-            }
-        };
-
-        // The sets of a stored document are cached, so that it need not be opened for each id.
-        let load_ids = || {
-            let content = open_stored_document(service, record).ok()??;
-            Some(Arc::new(match set {
-                IdSet::Independent => content.graph.independent_ids().clone(),
-                IdSet::Local => content.graph.local_ids(&content.units),
-                IdSet::Raised => content.graph.raised_ids(&content.units),
-            }))
-        };
-        let ids = service.related.id_sets.0.optionally_get_with((record.object, set), load_ids);
-        ids.is_some_and(|ids| ids.contains(id))
+        match &self.source {
+            StixDocumentSource::Request(content) => is_in_open_set(content, set, id),
+            StixDocumentSource::Stored(record) => is_in_stored_set(service, record, set, id),
+        }
     }
+}
+
+/// Looks up an id in a document that is open already.
+fn is_in_open_set(content: &OpenedStixDocument, set: IdSet, id: &ObjectUuid) -> bool {
+    match set {
+        IdSet::Independent => content.graph.independent_ids().contains(id),
+        IdSet::Local => content.graph.marks_locally(id, &content.units),
+        IdSet::Raised => content.graph.versions(id).any(|node| content.graph.is_raised(node, &content.units)),
+    }
+}
+
+/// Looks up an id in a stored document. Its sets are cached, so that it need not be opened for each id.
+fn is_in_stored_set(service: &Publisher, record: &ObjectRecord, set: IdSet, id: &ObjectUuid) -> bool {
+    let load_ids = || {
+        let content = open_stored_document(service, record).ok()??;
+        Some(Arc::new(match set {
+            IdSet::Independent => content.graph.independent_ids().clone(),
+            IdSet::Local => content.graph.local_ids(&content.units),
+            IdSet::Raised => content.graph.raised_ids(&content.units),
+        }))
+    };
+    let ids = service.related.id_sets.0.optionally_get_with((record.object, set), load_ids);
+    ids.is_some_and(|ids| ids.contains(id))
 }
 
 enum StixDocumentSource {
@@ -186,6 +188,7 @@ impl<'s> StixLookup<'s> {
         links: &BTreeSet<Link>,
         except: &ObjectUuid,
     ) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+        // What is remembered holds only while the same document is left out.
         if self.unlinked_except != Some(*except) {
             self.unlinked_except = Some(*except);
             self.unlinked_ids.clear();
@@ -197,14 +200,11 @@ impl<'s> StixLookup<'s> {
 
         let mut indexed_ids = BTreeSet::new();
         for (id, documents) in ids.iter().zip(self.service.catalog.find_documents_per_id(&ids)?) {
-            // `None` means that there are too many documents to list.
-            let mut is_indexed = documents.is_none();
-            for document in documents.unwrap_or_default() {
-                if document != *except && self.find_document(&document)?.is_some() {
-                    is_indexed = true;
-                }
-            }
-
+            let is_indexed = match documents {
+                Some(documents) => self.has_live_document(documents, except)?,
+                // There are too many documents to list.
+                None => true,
+            };
             if is_indexed {
                 indexed_ids.insert(*id);
             } else {
@@ -212,6 +212,19 @@ impl<'s> StixLookup<'s> {
             }
         }
         Ok(indexed_ids)
+    }
+
+    /// Looks up all these documents but `except`, and returns whether any is live.
+    fn has_live_document(
+        &mut self,
+        documents: impl IntoIterator<Item = ObjectUuid>,
+        except: &ObjectUuid,
+    ) -> Result<bool, StoreError> {
+        let mut has_live = false;
+        for document in documents {
+            has_live |= document != *except && self.find_document(&document)?.is_some();
+        }
+        Ok(has_live)
     }
 
     /// Like [`Self::visit_linked_documents`], per variant of a link that has several. `visit` also receives the variant's number.

@@ -133,6 +133,7 @@ fn mark_document(
     let context = gather::collect_context(lookup, parsed.object.uuid, &graph, cause, graph::is_reassessed(document))?;
     let in_context = context.parse(document, parsed).map_err(PublishError::Parse)?;
 
+    // Apply its own labels and the detectors, as far as reviewers have not overruled them.
     let Some((mut marked, answers)) = RememberedAnswers::load_for_objects(&service.store, vec![in_context])?.pop()
     else {
         return Ok(None);
@@ -142,12 +143,8 @@ fn mark_document(
     context.restrict_dependents(document, &mut marked).map_err(PublishError::Parse)?;
 
     // A version that may only add restrictions keeps those of the stored one.
-    if cause.is_some()
-        && graph::is_tightening(document, marked.object.version)
-        && let Some(record) = service.catalog.current(&marked.object.uuid)?.live()
-        && let Some(stored) = lookup::open_stored_document(service, &record)?
-    {
-        graph::keep_markings(&stored.units, &mut marked.object);
+    if cause.is_some() && graph::is_tightening(document, marked.object.version) {
+        keep_stored_markings(service, &mut marked.object)?;
     }
 
     // Markings are inherited across documents and hubs, but consent to private matching must not be.
@@ -155,4 +152,13 @@ fn mark_document(
         matchable::remove_purpose(&mut marked.object)?;
     }
     Ok(Some(marked))
+}
+
+/// Carries the markings of an object's stored version over to its next one.
+fn keep_stored_markings(service: &Publisher, object: &mut CtiObject) -> Result<(), PublishError> {
+    let Some(record) = service.catalog.current(&object.uuid)?.live() else { return Ok(()) };
+    if let Some(stored) = lookup::open_stored_document(service, &record)? {
+        graph::keep_markings(&stored.units, object);
+    }
+    Ok(())
 }

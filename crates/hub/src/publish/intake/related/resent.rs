@@ -36,22 +36,24 @@ pub(in crate::publish) fn renumber_resent(
         };
         *document = Cow::Owned(renumbered);
         has_changed = true;
-
-        // Amendments are found by version, so they move with it. The audit record keeps the version that the file stated.
-        if let Some(mut amendment) = amendments.remove(&(uuid, version)) {
-            if new_version != version
-                && let Some(overrides) = &mut amendment.overrides
-            {
-                overrides.stated_version.get_or_insert(version);
-            }
-            amendments.insert((uuid, new_version), amendment);
-        }
+        move_amendment(amendments, uuid, version, new_version);
     }
 
     if !has_changed {
         return Ok(native);
     }
     Ok(documents.join(&b'\n'))
+}
+
+/// Amendments are found by version, so they move with it. The audit record keeps the version that the file stated.
+fn move_amendment(amendments: &mut EventAmendments, uuid: ObjectUuid, stated: ObjectVersion, new: ObjectVersion) {
+    let Some(mut amendment) = amendments.remove(&(uuid, stated)) else { return };
+    if new != stated
+        && let Some(overrides) = &mut amendment.overrides
+    {
+        overrides.stated_version.get_or_insert(stated);
+    }
+    amendments.insert((uuid, new), amendment);
 }
 
 /// Finds the version under which a resubmitted STIX document can be published, and returns it with the rewritten
@@ -85,17 +87,28 @@ fn renumber_document(
     if !is_same_file || review::is_reviewed(&service.review, &uuid, newest)? {
         return Ok(None);
     }
+    restate_document(service, &engine, document, newest, &stored.units, is_matchable).map(Some)
+}
 
+/// Rewrites a document so that it keeps inherited restrictions: as version `newest` if possible, or else as the next.
+fn restate_document(
+    service: &Publisher,
+    engine: &Engine,
+    document: &[u8],
+    newest: ObjectVersion,
+    stored: &Units,
+    is_matchable: bool,
+) -> Result<(ObjectVersion, Vec<u8>), PublishError> {
     // It is a repeat too if it differs only by restrictions that the stored version has inherited.
     let restate = |version| graph::renumbered(document, version, true).map_err(PublishError::Parse);
     let restated = restate(newest)?;
-    if graph::are_marked_alike(&stored.units, &parse_marked_units(service, &engine, &restated, is_matchable)?) {
-        return Ok(Some((newest, restated)));
+    if graph::are_marked_alike(stored, &parse_marked_units(service, engine, &restated, is_matchable)?) {
+        return Ok((newest, restated));
     }
 
     // The markings of a version are immutable, so it becomes the next one.
     let next = ObjectVersion(newest.0.saturating_add(VERSION_STEP));
-    Ok(Some((next, restate(next)?)))
+    Ok((next, restate(next)?))
 }
 
 /// The units of a document, marked as a release would now.

@@ -47,6 +47,14 @@ fn forbidden_error(cause: impl ToString) -> ImportRejection {
     ImportRejection::Forbidden(cause.to_string())
 }
 
+/// A marking that the link does not carry makes an object forbidden. Any other denial makes it unusable.
+fn denial_error(denial: TransferDenial) -> ImportRejection {
+    match denial {
+        TransferDenial::AboveCeiling { .. } | TransferDenial::NamesMembers => forbidden_error(denial),
+        _ => unusable_error(denial),
+    }
+}
+
 /// Decides on the objects of one file, under one state of the policy.
 pub(super) struct ImportFilter<'a> {
     service: &'a Publisher,
@@ -85,14 +93,11 @@ impl<'a> ImportFilter<'a> {
         let TransferredObject { share, view, origin, barred, .. } = transferred;
 
         // Checking the object's overall marking is enough, because no part of it can be marked more strictly.
-        match barred.or_else(|| self.source.partner.denial_reason(&share.marking, service.log.now())) {
-            Some(barred @ (TransferDenial::AboveCeiling { .. } | TransferDenial::NamesMembers)) => {
-                return Err(forbidden_error(barred));
-            }
-            Some(barred) => return Err(unusable_error(barred)),
-            None => {}
+        if let Some(denial) = barred.or_else(|| self.source.partner.denial_reason(&share.marking, service.log.now())) {
+            return Err(denial_error(denial));
         }
 
+        // Verify the content against its origin's proof.
         let format = self.find_transferable_format(&share.media_type)?;
         let whole =
             ForeignView::read(service, &proof.attach(share).map_err(unusable_error)?, view).map_err(unusable_error)?;
@@ -137,19 +142,7 @@ impl<'a> ImportFilter<'a> {
             return Err(unusable_error("the partner's roster does not list the origin hub"));
         };
         let principal = to_hub_principal(hub);
-
-        // Across an air gap, decide as if this hub were the sender, which belongs to the same organisation.
-        let situation = DecisionContext {
-            owner: true,
-            own_hub: Some(if self.is_bridge() { self.service.me } else { self.source.sender }),
-            object: ObjectFacts {
-                kind: object.kind,
-                origin: Some(OriginHub { hub: hub.id, country: hub.country }),
-                logged: Some(origin.time),
-                anchoring: Some(Anchoring::Signed),
-            },
-            ..DecisionContext::new(self.service.log.now(), self.own_country)
-        };
+        let situation = self.build_context(object.kind, OriginHub { hub: hub.id, country: hub.country }, origin);
 
         // Units with the same marking class share one decision.
         let UnitClassification { classes, container, by_unit } =
@@ -165,6 +158,21 @@ impl<'a> ImportFilter<'a> {
         Ok(by_unit.into_iter().map(is_admitted).collect())
     }
 
+    /// The facts for policy. Across an air gap, this hub stands in for the sender, which is in the same organisation.
+    fn build_context(&self, kind: ObjectKind, hub: OriginHub, origin: &VerifiedOrigin) -> DecisionContext {
+        DecisionContext {
+            owner: true,
+            own_hub: Some(if self.is_bridge() { self.service.me } else { self.source.sender }),
+            object: ObjectFacts {
+                kind,
+                origin: Some(hub),
+                logged: Some(origin.time),
+                anchoring: Some(Anchoring::Signed),
+            },
+            ..DecisionContext::new(self.service.log.now(), self.own_country)
+        }
+    }
+
     /// The reason to reject units of a class, if any. A rule that requires review also rejects, as there is no envelope to queue.
     fn rejection_reason(
         &self,
@@ -173,22 +181,10 @@ impl<'a> ImportFilter<'a> {
         situation: &DecisionContext,
     ) -> Option<String> {
         let mut situation = situation.clone();
-        if self.is_bridge() {
-            if class.identifier_role != IdentifierRole::Attacker || class.held.is_some() {
-                return Some("only identifiers of attackers cross a bridge".to_owned());
-            }
-            if class.releasable_to_hubs.is_some() {
-                return Some(TransferDenial::NamesMembers.to_string());
-            }
-        } else {
-            // Assume the sender's memberships: it holds the unit, so it is in the unit's groups or owns it.
-            class.groups.take_if(|groups| groups.is_empty());
-            situation.own_groups = class.groups.clone().unwrap_or_default();
-            if origin.hub == self.source.sender {
-                // These restrict an owner's recipients, not the owner itself.
-                class.releasable_to = None;
-                class.releasable_to_hubs = None;
-            }
+        if !self.is_bridge() {
+            self.assume_senders_rights(&mut class, &mut situation, origin);
+        } else if let Some(objection) = find_bridge_objection(&class) {
+            return Some(objection);
         }
 
         let decision = self.engine.decide(&DecisionInput::admit(class, origin.clone(), situation));
@@ -199,6 +195,17 @@ impl<'a> ImportFilter<'a> {
         match decision.rules.first() {
             Some(rule) => Some(format!("{}: {}", rule.id, rule.words)),
             None => Some("no rule admits it".to_owned()),
+        }
+    }
+
+    /// Assumes the sender's memberships: it holds the unit, so it is in the unit's groups or owns it.
+    fn assume_senders_rights(&self, class: &mut MarkingClass, situation: &mut DecisionContext, origin: &HubPrincipal) {
+        class.groups.take_if(|groups| groups.is_empty());
+        situation.own_groups = class.groups.clone().unwrap_or_default();
+        if origin.hub == self.source.sender {
+            // These restrict an owner's recipients, not the owner itself.
+            class.releasable_to = None;
+            class.releasable_to_hubs = None;
         }
     }
 
@@ -250,23 +257,10 @@ impl<'a> ImportFilter<'a> {
         admitted: &[bool],
         detected: &FieldPathSet,
     ) -> Result<ForeignView, ImportRejection> {
-        let keeps_unit = |number: usize, unit: &Unit| {
-            admitted.get(number) == Some(&true)
-                && (unit.attributes.is_empty() || unit.attributes.iter().any(|field| !detected.contains(field)))
-        };
-
-        // Find the elements that go, because fields of other units may be nested in them.
-        let mut removed_elements = BTreeSet::new();
-        for (number, unit) in object.units.iter().enumerate() {
-            if matches!(unit.kind, UnitKind::Attribute | UnitKind::Object) && !keeps_unit(number, &unit) {
-                removed_elements.extend(unit.uuid.map(|uuid| uuid.0));
-            }
-        }
-
-        let is_removed = |step: &PathStep| matches!(step, PathStep::Uuid(uuid) if removed_elements.contains(uuid));
+        let selection = AcceptedParts::new(object, admitted, detected);
         let keep = |number: usize, unit: &Unit, field: Option<&Attribute>| match field {
-            None => keeps_unit(number, unit),
-            Some(field) => !detected.contains(field) && !field.path.iter().any(is_removed),
+            None => selection.has_unit(number, unit),
+            Some(field) => selection.has_field(field),
         };
         let redacted =
             match whole.redact_payload(&keep).map_err(|_| forbidden_error("no content remains after filtering"))? {
@@ -290,5 +284,48 @@ impl<'a> ImportFilter<'a> {
             return Ok(foreign);
         }
         ForeignView::read(self.service, &share, foreign.payload).map_err(unusable_error)
+    }
+}
+
+/// Why units of a class may not cross a bridge, whatever policy says.
+fn find_bridge_objection(class: &MarkingClass) -> Option<String> {
+    if class.identifier_role != IdentifierRole::Attacker || class.held.is_some() {
+        return Some("only identifiers of attackers cross a bridge".to_owned());
+    }
+    if class.releasable_to_hubs.is_some() {
+        return Some(TransferDenial::NamesMembers.to_string());
+    }
+    None
+}
+
+/// The units and fields of an import that policy and the detectors let through.
+struct AcceptedParts<'a> {
+    admitted: &'a [bool],
+    detected: &'a FieldPathSet,
+    /// Fields of other units may be nested in these.
+    removed_elements: BTreeSet<[u8; 16]>,
+}
+
+impl<'a> AcceptedParts<'a> {
+    fn new(object: &CtiObject, admitted: &'a [bool], detected: &'a FieldPathSet) -> Self {
+        let mut parts = Self { admitted, detected, removed_elements: BTreeSet::new() };
+        for (number, unit) in object.units.iter().enumerate() {
+            if matches!(unit.kind, UnitKind::Attribute | UnitKind::Object) && !parts.has_unit(number, &unit) {
+                parts.removed_elements.extend(unit.uuid.map(|uuid| uuid.0));
+            }
+        }
+        parts
+    }
+
+    /// A unit stays if policy admits it, unless the detectors remove all its fields.
+    fn has_unit(&self, number: usize, unit: &Unit) -> bool {
+        self.admitted.get(number) == Some(&true)
+            && (unit.attributes.is_empty() || unit.attributes.iter().any(|field| !self.detected.contains(field)))
+    }
+
+    /// A field stays unless it was detected, or is nested in a removed element.
+    fn has_field(&self, field: &Attribute) -> bool {
+        let is_removed = |step: &PathStep| matches!(step, PathStep::Uuid(uuid) if self.removed_elements.contains(uuid));
+        !self.detected.contains(field) && !field.path.iter().any(is_removed)
     }
 }

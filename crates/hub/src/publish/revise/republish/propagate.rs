@@ -74,17 +74,7 @@ pub(crate) async fn run(service: Arc<Publisher>) {
 
 /// Propagates the markings of a request's documents and adds warnings to the response. `before` is the feed head before planning.
 pub(in crate::publish) fn propagate_after_release(service: &Publisher, before: Cursor, response: &mut PublishResponse) {
-    let scope = match find_stored_if_alone(service, before, response) {
-        Some(stored) => {
-            // Each document in the request was already marked against the preceding ones.
-            for object in stored {
-                service.related.progress.lock().marked_at.entry(object.uuid).or_insert(object.index.0);
-            }
-            PropagationScope::Dependents
-        }
-        // Documents from concurrent requests were marked without knowledge of each other.
-        None => PropagationScope::ItselfAndDependents,
-    };
+    let scope = choose_scope(service, before, response);
 
     // The documents are published by now, so a failure is only a warning.
     for object in response.objects.iter_mut().filter(|object| object.release.is_some()) {
@@ -98,6 +88,20 @@ pub(in crate::publish) fn propagate_after_release(service: &Publisher, before: C
         };
         object.warnings.push(warning);
     }
+}
+
+/// Decides whether a request's own documents must be re-marked too. If not, records them as up to date.
+fn choose_scope(service: &Publisher, before: Cursor, response: &PublishResponse) -> PropagationScope {
+    // Documents from concurrent requests were marked without knowledge of each other.
+    let Some(stored) = find_stored_if_alone(service, before, response) else {
+        return PropagationScope::ItselfAndDependents;
+    };
+
+    // Each document in the request was already marked against the preceding ones.
+    for object in stored {
+        service.related.progress.lock().marked_at.entry(object.uuid).or_insert(object.index.0);
+    }
+    PropagationScope::Dependents
 }
 
 /// The local STIX versions that changed since `before`. `None` unless they all evidently belong to this request.
@@ -164,7 +168,6 @@ fn propagate_markings(
     new: &ObjectRecord,
     scope: PropagationScope,
 ) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
-    let related = &service.related;
     let uuid = new.object.uuid;
     let index = new.object.index.0;
 
@@ -174,33 +177,50 @@ fn propagate_markings(
     }
 
     // Both the request and the background task come here. The second gets the result of the first.
-    let _propagation_lock = related.propagation_locks.lock([uuid].into());
-    let earlier_result = {
-        // A thread that has just created this version marks it as done before it releases the lock.
-        let _marking_lock = related.marking_locks.lock([uuid].into());
-        related.progress.lock().done.get(&new.object).cloned()
-    };
-    if let Some(changed) = earlier_result {
+    let _propagation_lock = service.related.propagation_locks.lock([uuid].into());
+    if let Some(changed) = find_earlier_result(service, &new.object) {
         return Ok(changed);
     }
 
+    // Start with the direct dependents. Each document that changes adds its own to the queue.
     let mut queue = VecDeque::new();
     if scope == PropagationScope::ItselfAndDependents {
         queue.push_back(PropagationTask { document: uuid, cause: uuid, index });
     }
-    for document in find_outdated_dependents(service, new)? {
-        queue.push_back(PropagationTask { document, cause: uuid, index });
-    }
+    queue_dependents(service, new, &mut queue)?;
     let changed = process_propagation_queue(service, queue)?;
 
-    // Keep the memory bounded. Forgetting a version only repeats its lookups.
-    let mut progress = related.progress.lock();
+    remember_result(service, new.object, &changed);
+    Ok(changed)
+}
+
+/// The documents that a version has changed, if it has been propagated already.
+fn find_earlier_result(service: &Publisher, version: &ObjectRef) -> Option<BTreeSet<ObjectUuid>> {
+    // A thread that has just created this version marks it as done before it releases the lock.
+    let _marking_lock = service.related.marking_locks.lock([version.uuid].into());
+    service.related.progress.lock().done.get(version).cloned()
+}
+
+/// Marks a version as propagated. The memory is bounded: forgetting a version only repeats its lookups.
+fn remember_result(service: &Publisher, version: ObjectRef, changed: &BTreeSet<ObjectUuid>) {
+    let mut progress = service.related.progress.lock();
     if progress.done.len() >= DONE_MAX {
         progress.done.clear();
         progress.marked_at.clear();
     }
-    progress.done.insert(new.object, changed.clone());
-    Ok(changed)
+    progress.done.insert(version, changed.clone());
+}
+
+/// Queues the documents that a new version may change.
+fn queue_dependents(
+    service: &Publisher,
+    new: &ObjectRecord,
+    queue: &mut VecDeque<PropagationTask>,
+) -> Result<(), StoreError> {
+    for document in find_outdated_dependents(service, new)? {
+        queue.push_back(PropagationTask { document, cause: new.object.uuid, index: new.object.index.0 });
+    }
+    Ok(())
 }
 
 /// Re-marks the queued documents and, transitively, the dependents of those that change.
@@ -213,31 +233,8 @@ fn process_propagation_queue(
 
     // One failing document must not keep a restriction from the others, so errors wait until the end.
     while let Some(task) = queue.pop_front() {
-        match process_propagation_task(service, task) {
-            Ok(None) => {}
-            Ok(Some(RepublishedVersion { record, is_partial })) => {
-                let index = record.object.index.0;
-                changed.insert(record.object);
-                match find_outdated_dependents(service, &record) {
-                    Ok(documents) => {
-                        for document in documents {
-                            queue.push_back(PropagationTask { document, cause: task.document, index });
-                        }
-                    }
-                    Err(error) => first_error = first_error.or(Some(error.into())),
-                }
-
-                // Only its restrictions were applied, so the wider markings need another version.
-                if is_partial {
-                    queue.push_back(PropagationTask { index, ..task });
-                }
-            }
-            Err(error) if next_version::is_permanent(&error) => {
-                let object = task.document.hyphenated();
-                tracing::error!(object, %error, "cannot update the markings of a stored STIX document; check it, and withdraw it if necessary");
-            }
-            Err(error) => first_error = first_error.or(Some(error)),
-        }
+        let result = run_task(service, task, &mut queue, &mut changed);
+        first_error = first_error.or(result.err());
     }
 
     if let Some(error) = first_error {
@@ -246,6 +243,36 @@ fn process_propagation_queue(
         return Err(error);
     }
     Ok(changed.into_iter().map(|object| object.uuid).collect())
+}
+
+/// Re-marks one document. If it changes, adds the new version to `changed`, and the work that follows to `queue`.
+fn run_task(
+    service: &Publisher,
+    task: PropagationTask,
+    queue: &mut VecDeque<PropagationTask>,
+    changed: &mut BTreeSet<ObjectRef>,
+) -> Result<(), ServiceError> {
+    let RepublishedVersion { record, is_partial } = match process_propagation_task(service, task) {
+        Ok(Some(republished)) => republished,
+        Ok(None) => return Ok(()),
+        // A retry would fail in the same way, so a person has to look at it.
+        Err(error) if next_version::is_permanent(&error) => {
+            let object = task.document.hyphenated();
+            tracing::error!(object, %error, "cannot update the markings of a stored STIX document; check it, and withdraw it if necessary");
+            return Ok(());
+        }
+        Err(error) => return Err(error),
+    };
+
+    // Its own dependents may change in turn.
+    changed.insert(record.object);
+    let queued = queue_dependents(service, &record, queue);
+
+    // If only its restrictions were applied, the wider markings need another version.
+    if is_partial {
+        queue.push_back(PropagationTask { index: record.object.index.0, ..task });
+    }
+    Ok(queued?)
 }
 
 /// Re-marks one document unless it is up to date. The new version is marked as done, because the caller propagates it.
@@ -291,7 +318,25 @@ fn republish_if_changed(
     progress.lock().issued.remove(uuid);
 
     let next = NextVersion::plan(&mut StixLookup::new(service)?, uuid, Some(cause))?.filter(NextVersion::is_due);
-    let Some(NextVersion { mut native, parameters, planned, change, is_kept, .. }) = next else { return Ok(None) };
+    let Some(next) = next else { return Ok(None) };
+    let version = next.planned.plan.version;
+    let (response, is_partial) = publish_next_version(service, uuid, next)?;
+
+    // A version that is neither stored nor on hold still waits for its signature.
+    let stored = service.catalog.current(uuid)?.live().filter(|record| record.object.version == version);
+    if stored.is_none() && response.hold.is_none() {
+        progress.lock().issued.insert(*uuid, version);
+    }
+    Ok(stored.map(|record| RepublishedVersion { record, is_partial }))
+}
+
+/// Publishes a document with new markings. Returns the response, and whether only its restrictions were applied.
+fn publish_next_version(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    next: NextVersion,
+) -> Result<(PublishResponse, bool), ServiceError> {
+    let NextVersion { mut native, parameters, planned, change, is_kept, .. } = next;
     let version = planned.plan.version;
     let has_hold_window = !parameters.urgent && service.checks.hold_window_s(std::iter::once(&planned.quality)) > 0;
     drop(planned);
@@ -317,12 +362,7 @@ fn republish_if_changed(
         MarkingChange::Stricter | MarkingChange::Mixed => release_restriction(service, uuid, &native, &parameters)?,
     };
     tracing::info!(object = %uuid.hyphenated(), ?change, "updated the markings of a stored STIX document");
-
-    let stored = service.catalog.current(uuid)?.live().filter(|record| record.object.version == version);
-    if stored.is_none() && response.hold.is_none() {
-        progress.lock().issued.insert(*uuid, version);
-    }
-    Ok(stored.map(|record| RepublishedVersion { record, is_partial }))
+    Ok((response, is_partial))
 }
 
 /// Releases a stricter version at once. If that is blocked, for example by a missing approval, the version goes to nobody, because

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_interop::FormatCategory;
 use cresset_policy::plan::DeliveryMode;
 use cresset_policy::{MarkingClass, ReleaseAudit};
-use cresset_protocol::ids::{HubId, UnixSeconds};
+use cresset_protocol::ids::{HubId, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
@@ -19,6 +19,7 @@ use crate::catalog::Catalog;
 use crate::catalog::ownership::{own_versions, release_tables};
 use crate::catalog::superseded::{SupersededScope, SupersededViews};
 use crate::catalog::views::to_planned_order;
+use crate::membership::MembershipSnapshot;
 use crate::order::PublishParameters;
 use crate::publish::derived::find_missing_restriction;
 use crate::publish::supersede::notices;
@@ -52,6 +53,7 @@ fn find_superseded_views(service: &Publisher, planned: &PlannedPublish) -> Resul
         return Ok(None);
     }
 
+    // Only an earlier version that has not expired can be superseded.
     let copies = own_versions(catalog, &object.uuid)?;
     let Some(previous) = copies.last() else { return Ok(None) };
     let version = previous.object.version;
@@ -70,23 +72,8 @@ fn find_superseded_views(service: &Publisher, planned: &PlannedPublish) -> Resul
         return Ok(None);
     }
 
-    // A hub that missed the previous version may hold the same content in an older one.
-    let others = planned.plan.hubs.iter().map(|hub| hub.hub).filter(|hub| !effect.holders.contains(hub));
-    let mut hubs = effect.hubs;
-    let mut direct = effect.direct;
-    if effect.is_stricter || !hubs.is_empty() {
-        hubs.extend(others);
-    } else if !direct.is_empty() {
-        direct.extend(others);
-    }
-
-    let scope = SupersededScope {
-        uuid: object.uuid,
-        here: version,
-        hubs: hubs.into_iter().map(|hub| (hub, version)).collect(),
-        unshared: (!successor.is_announced).then_some(version),
-        direct: direct.into_iter().map(|hub| (hub, version)).collect(),
-    };
+    // End the views that went to the hubs which lose something.
+    let scope = successor.build_scope(effect, version);
     let views = find_views_to_supersede(service, &scope)?;
     if views.is_empty() && previous.standing == ObjectStatus::Withdrawn {
         return Ok(None);
@@ -174,24 +161,50 @@ impl<'a> Successor<'a> {
 
         // Readers of an announced view must not learn that others got a TLP:RED part directly.
         let recipients = plan.views.iter().filter(|view| is_announced && view.carriage == DeliveryMode::Direct);
-        let mut concealed = BTreeSet::from_iter(recipients.flat_map(|view| view.hubs.iter().copied()));
+        let concealed = BTreeSet::from_iter(recipients.flat_map(|view| view.hubs.iter().copied()));
 
-        // Hubs that are left with an earlier version get at most a notice.
-        let has_red = plan.audit.classes.iter().any(|class| class.tlp == Tlp::Red);
-        for holders in &planned.earlier_holders {
+        let now = service.log.now();
+        let mut successor = Self { catalog: &service.catalog, planned, now, is_announced, unrecoverable, concealed };
+        successor.add_earlier_holders(&snapshot);
+        successor
+    }
+
+    /// Adds the hubs that are left with an earlier version, and get at most a notice.
+    fn add_earlier_holders(&mut self, snapshot: &MembershipSnapshot) {
+        let classes = &self.planned.plan.audit.classes;
+        let has_red = classes.iter().any(|class| class.tlp == Tlp::Red);
+        for holders in &self.planned.earlier_holders {
             for hub in &holders.hubs {
                 let is_blocked = !snapshot.may_receive(hub);
                 if is_blocked && has_red {
                     // It may get all of it later, so the block alone takes nothing away.
-                    unrecoverable.insert(*hub, (0..).take(plan.audit.classes.len()).collect());
-                    concealed.insert(*hub);
+                    self.unrecoverable.insert(*hub, (0..).take(classes.len()).collect());
+                    self.concealed.insert(*hub);
                 } else if !is_blocked && (!holders.notified || holders.tlp == Tlp::Red) {
-                    unrecoverable.insert(*hub, BTreeSet::new());
+                    self.unrecoverable.insert(*hub, BTreeSet::new());
                 }
             }
         }
+    }
 
-        Self { catalog: &service.catalog, planned, now: service.log.now(), is_announced, unrecoverable, concealed }
+    /// Says at which hubs the versions up to `version` are superseded, given what the planned one takes away.
+    fn build_scope(&self, effect: Effect, version: ObjectVersion) -> SupersededScope {
+        // A hub that missed the previous version may hold the same content in an older one.
+        let Effect { is_stricter, holders, mut hubs, mut direct, .. } = effect;
+        let others = self.planned.plan.hubs.iter().map(|hub| hub.hub).filter(|hub| !holders.contains(hub));
+        if is_stricter || !hubs.is_empty() {
+            hubs.extend(others);
+        } else if !direct.is_empty() {
+            direct.extend(others);
+        }
+
+        SupersededScope {
+            uuid: self.planned.parsed.object.uuid,
+            here: version,
+            hubs: hubs.into_iter().map(|hub| (hub, version)).collect(),
+            unshared: (!self.is_announced).then_some(version),
+            direct: direct.into_iter().map(|hub| (hub, version)).collect(),
+        }
     }
 
     /// Adds to `effect` what the planned version takes away from each release of an earlier copy.
@@ -209,23 +222,33 @@ impl<'a> Successor<'a> {
 
         for release in &releases {
             effect.holders.extend(release.given.keys());
+            self.compare_with_release(copy, release, effect)?;
+        }
+        Ok(())
+    }
 
-            // The markings alone usually rule a restriction out, which saves opening the copy.
-            let possible = || possible_transitions(release.classes.len(), self.planned.plan.audit.classes.len());
-            let mut worst_case = Effect::default();
-            let may_restrict = possible().any(|transition| {
-                self.apply_transition(release, &transition, &mut worst_case);
-                worst_case.is_restriction()
-            });
-            if !may_restrict {
-                continue;
-            }
+    /// Adds to `effect` what the planned version takes away from one release of `copy`.
+    fn compare_with_release(
+        &self,
+        copy: &ObjectRecord,
+        release: &EarlierRelease,
+        effect: &mut Effect,
+    ) -> Result<(), StoreError> {
+        // The markings alone usually rule a restriction out, which saves opening the copy.
+        let possible = || possible_transitions(release.classes.len(), self.planned.plan.audit.classes.len());
+        let mut worst_case = Effect::default();
+        let may_restrict = possible().any(|transition| {
+            self.apply_transition(release, &transition, &mut worst_case);
+            worst_case.is_restriction()
+        });
+        if !may_restrict {
+            return Ok(());
+        }
 
-            // If the copy cannot be compared, assume the worst.
-            match self.find_transitions(copy, release)? {
-                Some(actual) => actual.iter().for_each(|transition| self.apply_transition(release, transition, effect)),
-                None => possible().for_each(|transition| self.apply_transition(release, &transition, effect)),
-            }
+        // If the copy cannot be compared, assume the worst.
+        match self.find_transitions(copy, release)? {
+            Some(actual) => actual.iter().for_each(|transition| self.apply_transition(release, transition, effect)),
+            None => possible().for_each(|transition| self.apply_transition(release, &transition, effect)),
         }
         Ok(())
     }
