@@ -86,7 +86,7 @@ impl Node {
         }
         match self.height {
             0 => keys.push(self.key),
-            _ => self.derive_children().into_iter().for_each(|child| child.derive(leaves, keys)),
+            _ => self.derive_children().into_iter().for_each(|child| child.derive_leaf_keys(leaves, keys)),
         }
     }
 
@@ -96,7 +96,7 @@ impl Node {
         match (below.contains(&true), below.contains(&false)) {
             (false, _) => {}
             (true, false) => nodes.push(self),
-            (true, true) => self.derive_children().into_iter().for_each(|child| child.cover(kept, nodes)),
+            (true, true) => self.derive_children().into_iter().for_each(|child| child.collect_covering_nodes(kept, nodes)),
         }
     }
 }
