@@ -95,20 +95,25 @@ fn list_regular_files(file: &File) -> Result<Vec<BundleArchiveEntry>, ArchiveErr
             return Err(ArchiveError::TooMany);
         }
 
-        // Seeking past the end of a file succeeds, so a truncated archive must be detected here.
-        let offset = entry.raw_file_position();
-        let bytes = entry.size();
-        entry_end = offset.saturating_add(bytes);
-        if entry_end > archive_size {
-            return Err(ArchiveError::Damaged(archive_size));
-        }
+        entry_end = find_entry_end(&entry, archive_size)?;
 
+        // Directories and links have no content to audit.
         if let Some(path) = read_regular_file_path(&entry) {
-            members.push(BundleArchiveEntry { path, offset, bytes });
+            members.push(BundleArchiveEntry { path, offset: entry.raw_file_position(), bytes: entry.size() });
         }
     }
 
     Ok(members)
+}
+
+/// Returns the offset at which an entry's content ends, which must be inside the archive.
+fn find_entry_end(entry: &tar::Entry<'_, BudgetedFileReader<'_>>, archive_size: u64) -> Result<u64, ArchiveError> {
+    // Seeking past the end of a file succeeds, so a truncated archive must be detected here.
+    let end = entry.raw_file_position().saturating_add(entry.size());
+    if end > archive_size {
+        return Err(ArchiveError::Damaged(archive_size));
+    }
+    Ok(end)
 }
 
 /// Returns the entry's path, or `None` for what cannot be part of a bundle: links, directories and unusable names.

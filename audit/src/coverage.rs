@@ -29,24 +29,31 @@ pub(crate) fn check_coverage(
             continue;
         };
 
-        // A log's private records are only in the bundle of its own hub.
-        let lacks_own_bundle = !cx.public_only && !cx.opened.contains(log);
-        if lacks_own_bundle && let Some(replay) = replays.get_mut(log) {
-            let counts = &mut replay.records.counts;
-            counts.openings_missing = replay.records.unopened_count - counts.erased;
-            findings.of_log(Verdict::Incomplete, log, describe_missing_own_bundle(replay));
-        }
+        report_missing_own_bundle(cx, log, replays, findings);
 
-        if let Some(replay) = replays.get(log) {
-            let truncations = find_signs_of_truncation(cx, replay, longest, replays);
-            let short_replicas = check_replica_sizes(cx, replay, replicas, replays);
-            for message in truncations.into_iter().chain(short_replicas) {
-                findings.of_log(Verdict::Incomplete, log, message);
-            }
+        let Some(replay) = replays.get(log) else { continue };
+
+        // Signed data may prove that this log, or a log that its hub has seen, is longer than our copy.
+        let truncations = find_signs_of_truncation(cx, replay, longest, replays);
+        let short_replicas = check_replica_sizes(cx, replay, replicas, replays);
+        for message in truncations.into_iter().chain(short_replicas) {
+            findings.of_log(Verdict::Incomplete, log, message);
         }
     }
 
     report_stale_logs(cx, replicas, replays, findings);
+}
+
+/// Reports a log whose private records are needed but absent. They are only in the bundle of its own hub.
+fn report_missing_own_bundle(cx: &ReplayContext<'_>, log: &LogId, replays: &mut ReplaysByLog, findings: &mut Findings) {
+    if cx.public_only || cx.opened.contains(log) {
+        return;
+    }
+    let Some(replay) = replays.get_mut(log) else { return };
+
+    let counts = &mut replay.records.counts;
+    counts.openings_missing = replay.records.unopened_count - counts.erased;
+    findings.of_log(Verdict::Incomplete, log, describe_missing_own_bundle(replay));
 }
 
 /// Describes each sign that the log goes on beyond what the bundles show.

@@ -176,18 +176,7 @@ impl WitnessPolicyParser {
 
     /// Defines a group that counts as a witness once `threshold` of its members do: `all`, `any` or a number.
     fn add_group(&mut self, name: &str, threshold: &str, members: &[&str]) -> Result<(), &'static str> {
-        let needed = match threshold {
-            "all" => members.len(),
-            "any" => 1,
-            digits => match digits.parse::<usize>() {
-                // Accept only the canonical form, without a sign or leading zeros.
-                Ok(number) if number.to_string() == digits => number,
-                _ => return Err("invalid threshold"),
-            },
-        };
-        if needed == 0 || needed > members.len() {
-            return Err("threshold out of bounds");
-        }
+        let needed = parse_threshold(threshold, members.len())?;
 
         for member in members {
             if !self.is_known(member) {
@@ -211,6 +200,23 @@ impl WitnessPolicyParser {
     fn check_name_unused(&self, name: &str) -> Result<(), &'static str> {
         if name == NOBODY || self.is_known(name) { Err("the name is reserved or already defined") } else { Ok(()) }
     }
+}
+
+/// Parses how many of a group's members must confirm: `all`, `any` or a number.
+fn parse_threshold(threshold: &str, member_count: usize) -> Result<usize, &'static str> {
+    let needed = match threshold {
+        "all" => member_count,
+        "any" => 1,
+        digits => match digits.parse::<usize>() {
+            // Accept only the canonical form, without a sign or leading zeros.
+            Ok(number) if number.to_string() == digits => number,
+            _ => return Err("invalid threshold"),
+        },
+    };
+    if needed == 0 || needed > member_count {
+        return Err("threshold out of bounds");
+    }
+    Ok(needed)
 }
 
 /// An error in parsing a witness policy file.

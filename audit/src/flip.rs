@@ -75,15 +75,9 @@ pub fn flip_test(
         memory.0.remove(SIGNATURE_PATH);
     }
 
-    // A changed verdict means something only if the baseline can get worse, and is reproducible.
-    let untouched = replay(&memory);
-    if untouched.verdict() == Verdict::Invalid {
-        return Err(FlipError::Invalid);
-    }
-    if replay(&memory).digest() != untouched.digest() {
-        return Err(FlipError::Undetermined);
-    }
+    let untouched = replay_baseline(&memory, replay)?;
 
+    // Flip one bit at a time. A flip that leaves the verdict unchanged went unnoticed.
     let mut verdicts = BTreeMap::new();
     let mut unnoticed = Vec::new();
     let mut flips = 0;
@@ -100,6 +94,21 @@ pub fn flip_test(
     let files = memory.0.len() as u64;
     let result = untouched.digest();
     Ok(FlipReport { untouched: untouched.verdict().name(), result, files, flips, verdicts, unnoticed })
+}
+
+/// Replays the untouched bundle. A changed verdict means something only if this one can get worse, and is reproducible.
+fn replay_baseline(
+    memory: &InMemoryBundle,
+    replay: &mut dyn FnMut(&dyn BundleSource) -> Report,
+) -> Result<Report, FlipError> {
+    let untouched = replay(memory);
+    if untouched.verdict() == Verdict::Invalid {
+        return Err(FlipError::Invalid);
+    }
+    if replay(memory).digest() != untouched.digest() {
+        return Err(FlipError::Undetermined);
+    }
+    Ok(untouched)
 }
 
 /// Chooses the bits to flip: some in every file, then more anywhere until the plan's minimum is reached.

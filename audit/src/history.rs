@@ -105,37 +105,33 @@ impl AuditHistory {
         chain: RosterChain,
         policies: BundleSet,
         opened: &BTreeSet<LogId>,
-        replays: ReplaysByLog,
+        mut replays: ReplaysByLog,
         transfers: TransferLedger,
         partners: Vec<Self>,
     ) -> Self {
         let complete = find_hubs_with_complete_records(&chain, opened, &replays);
+        let mut events = take_events_by_target_log(&mut replays);
 
         let mut logs = BTreeMap::new();
-        let mut events: BTreeMap<LogId, Vec<LeafEvent>> = BTreeMap::new();
         for (log, replay) in replays {
+            // A log's history needs both its owner and its private records.
             let Some(owner) = replay.owner else { continue };
-            let records = replay.records;
-
-            // A receipt is in the recipient's log, but belongs to the history of the sender's.
-            for (target_log, log_events) in records.facts.events {
-                events.entry(target_log).or_default().extend(log_events);
-            }
-
             if !opened.contains(&log) {
                 continue;
             }
-            let releases = records.facts.releases;
-            let recipients = records.recipients;
-            let is_audited = transfers.logs.get(&log).is_some_and(|log| log.is_audited);
-            let history = LogHistory { id: log, hub: owner.hub, is_audited, releases, recipients, events: Vec::new() };
-            logs.insert(log, history);
-        }
 
-        // Events are looked up by binary search on the leaf that they refer to.
-        for (log, history) in &mut logs {
-            history.events = events.remove(log).unwrap_or_default();
+            let mut history = LogHistory {
+                id: log,
+                hub: owner.hub,
+                is_audited: transfers.logs.get(&log).is_some_and(|log| log.is_audited),
+                releases: replay.records.facts.releases,
+                recipients: replay.records.recipients,
+                events: events.remove(&log).unwrap_or_default(),
+            };
+
+            // Events are looked up by binary search on the log entry that they refer to.
             history.events.sort_by_key(|event| (event.target, event.time));
+            logs.insert(log, history);
         }
 
         Self { complete, names: HubNameTable::from_chain(&chain), chain, policies, logs, transfers, partners }
@@ -234,7 +230,8 @@ impl AuditHistory {
         }
     }
 
-    /// Updates `copies` with the withdrawals, receipts and erasures of the view published at leaf `view`.
+    /// Updates each recipient's copy with the withdrawals, receipts and erasures of one view (an object as filtered
+    /// for some recipients). `view` is its index in the sender's `log`, and `tlp` its confidentiality label.
     fn apply_view_events<'h>(
         &self,
         copies: &mut BTreeMap<HubId, RecipientCopy<'h>>,
@@ -268,6 +265,19 @@ impl AuditHistory {
             }
         }
     }
+}
+
+/// Moves the events out of `replays`, and groups them by the log that they are about.
+///
+/// A receipt is in the recipient's log, but belongs to the history of the sender's.
+fn take_events_by_target_log(replays: &mut ReplaysByLog) -> BTreeMap<LogId, Vec<LeafEvent>> {
+    let mut events: BTreeMap<LogId, Vec<LeafEvent>> = BTreeMap::new();
+    for replay in replays.values_mut().filter(|replay| replay.owner.is_some()) {
+        for (target_log, log_events) in std::mem::take(&mut replay.records.facts.events) {
+            events.entry(target_log).or_default().extend(log_events);
+        }
+    }
+    events
 }
 
 /// Whether an event only says that a later version restricts a view (`protocol-spec/13-withdrawal.md`, 13.8).

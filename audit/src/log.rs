@@ -161,6 +161,7 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
         checkpoints: &mut Peekable<impl Iterator<Item = String>>,
         records: &mut RecordChecker<'_, '_>,
     ) -> Result<(), LogReplayError> {
+        // The file must hold exactly as many log entries (leaves of the Merkle tree) as its name says.
         let bytes = self.bundle.require(&self.paths.leaves(number, width))?;
         let leaves = decode_leaves(&bytes)?;
         if leaves.len() as u64 != width {
@@ -169,21 +170,35 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
         let sidecar = self.read_sidecar(number, width)?;
 
         for (position, (leaf, raw)) in (0u8..=u8::MAX).zip(leaves.iter().zip(split_encoded_leaves(&bytes))) {
-            // A checkpoint signs the tree at one size, so verify it as soon as the tree has that size.
             self.tree.append(raw)?;
-            while let Some(path) = checkpoints.next_if(|path| parse_checkpoint_size(path) == Some(self.tree.size())) {
-                self.verify_checkpoint(&path)?;
-            }
+            self.verify_reached_checkpoints(checkpoints)?;
 
             // The sidecar file holds the record that the leaf commits to.
             let index = number * TILE_WIDTH + u64::from(position);
             let item = sidecar.as_ref().and_then(|sidecar| sidecar.get(position));
             records.check_leaf(index, leaf, item, &self.tree)?;
-            if self.newest.as_ref().is_some_and(|(signed, _)| signed.checkpoint.size.0 == index + 1) {
+
+            if self.is_newest_checkpoint_at(index + 1) {
                 records.mark_signed_up_to(index + 1);
             }
         }
         Ok(())
+    }
+
+    /// Verifies the next checkpoints, as far as they sign the tree at its current size.
+    fn verify_reached_checkpoints(
+        &mut self,
+        checkpoints: &mut Peekable<impl Iterator<Item = String>>,
+    ) -> Result<(), LogReplayError> {
+        while let Some(path) = checkpoints.next_if(|path| parse_checkpoint_size(path) == Some(self.tree.size())) {
+            self.verify_checkpoint(&path)?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether the newest verified checkpoint signs exactly `size` leaves.
+    fn is_newest_checkpoint_at(&self, size: u64) -> bool {
+        self.newest.as_ref().is_some_and(|(signed, _)| signed.checkpoint.size.0 == size)
     }
 
     /// Builds the result of a replay that ended at `checkpoint`.
@@ -256,6 +271,7 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
             return Ok(());
         }
 
+        // What was signed must be the Merkle tree that we rebuilt from the log's entries.
         if signed.checkpoint.size.0 != self.tree.size() || signed.checkpoint.root != self.tree.root()? {
             return Err(LogReplayError::Root(path.to_owned()));
         }

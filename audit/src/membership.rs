@@ -19,7 +19,8 @@ use crate::finding::Findings;
 use crate::formatting::format_error;
 use crate::verdict::Verdict;
 
-/// Verifies the rosters of a bundle. `None` if there is none, or version 0 is not the consortium's.
+/// Verifies a bundle's rosters (the signed versions of the member list) in order, each against those before it.
+/// Stops at the first missing version. Returns `None` if there is no roster, or one is invalid.
 pub(crate) fn verify_rosters(
     bundle: &Bundle<'_>,
     consortium: &ConsortiumId,

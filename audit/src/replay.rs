@@ -232,7 +232,6 @@ fn replay_consortium(
     let replicas = Replicas::from_bundles(&bundles);
 
     // Load what the checks of all logs share: policies, scope and signatures.
-    let log_sizes = bundles.iter().flat_map(|bundle| &bundle.manifest().logs).map(|listed| listed.size.0);
     let cx = ReplayContext {
         consortium,
         policies: load_policies(&bundles, &mut accumulator.findings),
@@ -247,14 +246,10 @@ fn replay_consortium(
         public_only: request.public_only,
         period: Period { since: options.since, until: request.until },
         keep: options.keep,
-        progress: StageProgress::new(options.observer, ReplayStage::Leaves, log_sizes.fold(0, u64::saturating_add)),
+        progress: StageProgress::new(options.observer, ReplayStage::Leaves, count_leaves(&bundles)),
     };
 
-    // Replay each log by itself. Statements about other logs' objects wait until all objects are known.
-    let mut replays = replicas.replay_all(&cx, &mut accumulator);
-    for (log, index, step) in std::mem::take(&mut accumulator.statements.list) {
-        accumulator.journeys.add_step_for_leaf(&log, index, step);
-    }
+    let mut replays = replay_each_log(&cx, &replicas, &mut accumulator);
 
     // These checks need the results of all logs.
     check_trust_anchors(request, &cx.scope, &replays, &mut accumulator.findings);
@@ -277,6 +272,25 @@ fn replay_consortium(
         _ => None,
     };
     ReplayOutput { report: Report::from_parts(request, options, parts, accumulator), history }
+}
+
+/// Counts the leaves of all logs in all bundles.
+fn count_leaves(bundles: &[Bundle<'_>]) -> u64 {
+    let log_sizes = bundles.iter().flat_map(|bundle| &bundle.manifest().logs).map(|listed| listed.size.0);
+    log_sizes.fold(0, u64::saturating_add)
+}
+
+/// Replays each log by itself. Statements about other logs' objects wait until all objects are known.
+fn replay_each_log<'a>(
+    cx: &ReplayContext<'a>,
+    replicas: &Replicas<'a>,
+    accumulator: &mut ReplayAccumulator,
+) -> ReplaysByLog {
+    let replays = replicas.replay_all(cx, accumulator);
+    for (log, index, step) in std::mem::take(&mut accumulator.statements.list) {
+        accumulator.journeys.add_step_for_leaf(&log, index, step);
+    }
+    replays
 }
 
 /// Builds the parts of the report other than those on single logs and on transfers.

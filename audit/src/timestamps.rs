@@ -156,19 +156,24 @@ fn verify_log(
     }
 
     // The log never reached the sizes that remain.
-    for size in stamped_sizes {
-        log.rejected.push(RejectedTimestamp {
-            path: cresset_timestamp::response_path(&listed.log, size),
-            reason: "it covers leaves that the bundle lacks".to_owned(),
-            invalid: false,
-        });
-    }
+    log.reject_unreached_sizes(&listed.log, stamped_sizes);
 
     log.gaps = find_gaps(&leaf_times, &log.stamps, bundle.manifest().created.0, within);
     Ok(log)
 }
 
 impl StampedLog {
+    /// Rejects the tokens for `sizes` that are beyond the end of the log.
+    fn reject_unreached_sizes(&mut self, log: &LogId, sizes: BTreeSet<TreeSize>) {
+        for size in sizes {
+            self.rejected.push(RejectedTimestamp {
+                path: cresset_timestamp::response_path(log, size),
+                reason: "it covers leaves that the bundle lacks".to_owned(),
+                invalid: false,
+            });
+        }
+    }
+
     /// Reads and verifies the token for `checkpoint`, and adds it to the valid or to the rejected ones.
     fn add_token(
         &mut self,
@@ -214,15 +219,8 @@ fn find_gaps(times: &[u64], stamps: &[VerifiedTimestamp], exported: u64, within:
     let end = times.iter().copied().fold(exported, u64::max);
     let mut gaps = Vec::<TimestampGap>::new();
 
-    // A stamp covers all leaves below its size. Going backwards, `stamped` is the earliest time that covers the
-    // leaf.
-    let mut later_stamps = stamps.iter().rev().peekable();
-    let mut stamped = None::<u64>;
-    for (index, &dated) in (0..times.len() as u64).rev().zip(times.iter().rev()) {
-        while let Some(stamp) = later_stamps.next_if(|stamp| stamp.size > index) {
-            stamped = Some(stamped.map_or(stamp.time, |time| time.min(stamp.time)));
-        }
-
+    let stamp_times = list_earliest_stamp_times(times.len() as u64, stamps);
+    for ((index, stamped), &dated) in stamp_times.zip(times.iter().rev()) {
         let kind = match stamped {
             None if stamps.is_empty() || end - dated > within => GapKind::Unstamped,
             Some(time) if time.saturating_sub(dated) > within => GapKind::Late,
@@ -234,6 +232,19 @@ fn find_gaps(times: &[u64], stamps: &[VerifiedTimestamp], exported: u64, within:
 
     gaps.reverse();
     gaps
+}
+
+/// Yields each leaf's index, last first, with the time of the earliest stamp that covers it.
+fn list_earliest_stamp_times(log_size: u64, stamps: &[VerifiedTimestamp]) -> impl Iterator<Item = (u64, Option<u64>)> {
+    let mut later_stamps = stamps.iter().rev().peekable();
+    let mut earliest = None::<u64>;
+    (0..log_size).rev().map(move |index| {
+        // A stamp covers all leaves below its size.
+        while let Some(stamp) = later_stamps.next_if(|stamp| stamp.size > index) {
+            earliest = Some(earliest.map_or(stamp.time, |time| time.min(stamp.time)));
+        }
+        (index, earliest)
+    })
 }
 
 /// Adds a gap to a list that runs backwards, joining it with the adjacent one if both have the same cause.

@@ -70,7 +70,11 @@ impl OpenRelease {
         if share.marking.tlp > audit.strictest.tlp || share.marking.pap > audit.strictest.pap {
             return Err("the view is marked more strictly than its object");
         }
+        self.find_permitted_views(share, kind)
+    }
 
+    /// Returns the permitted views that have the marking of `share`, if they belong in this `kind` of leaf.
+    fn find_permitted_views(&self, share: &PublishShare, kind: LeafKind) -> Result<Vec<PermittedView>, &'static str> {
         let Some(views) = &self.views else { return Ok(Vec::new()) };
         let has_same_marking = |view: &&PermittedView| (view.tlp, view.pap) == (share.marking.tlp, share.marking.pap);
         let permitted: Vec<PermittedView> = views.iter().filter(has_same_marking).cloned().collect();

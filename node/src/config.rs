@@ -273,18 +273,11 @@ impl Config {
             }
         }
 
-        let mut csaf_names = BTreeSet::new();
-        for source in &self.csaf {
-            if !csaf_names.insert(&source.name) {
-                return Err(ConfigError::SameName { path: path.to_owned(), name: source.name.clone() });
-            }
+        if let Some(name) = find_repeated_name(self.csaf.iter().map(|source| &source.name)) {
+            return Err(ConfigError::SameName { path: path.to_owned(), name });
         }
-
-        let mut taxii_names = BTreeSet::new();
-        for source in &self.taxii {
-            if !taxii_names.insert(&source.name) {
-                return Err(ConfigError::SameTaxiiName { path: path.to_owned(), name: source.name.clone() });
-            }
+        if let Some(name) = find_repeated_name(self.taxii.iter().map(|source| &source.name)) {
+            return Err(ConfigError::SameTaxiiName { path: path.to_owned(), name });
         }
         Ok(())
     }
@@ -342,6 +335,12 @@ impl Config {
     pub(crate) fn load_quality_checks(&self) -> Result<QualityChecks, ConfigError> {
         QualityChecks::load(&self.hub.publish).map_err(ConfigError::Warninglists)
     }
+}
+
+/// Returns the first name that occurs a second time.
+fn find_repeated_name<'a>(mut names: impl Iterator<Item = &'a String>) -> Option<String> {
+    let mut seen = BTreeSet::new();
+    names.find(|name| !seen.insert(*name)).cloned()
 }
 
 fn load_network_table(path: &Path) -> Result<NetworkTable, ConfigError> {

@@ -2,7 +2,7 @@
 //!
 //! Only the root has to sign: hubs accept any issuing CA certificate that chains to the root.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use cresset_protocol::membership::RosterChain;
@@ -91,14 +91,10 @@ fn certify_request(arguments: &CertifyArguments) -> Result<CommandReport> {
     let chain = membership::load(&arguments.chain)?;
     let roster = chain.settled()?;
 
-    // The ceremony directory is not trusted: its root certificate must be the one that the roster names.
     crate::root::certificates::install(&chain, &arguments.ceremony)?;
-    let root = parse_pem(&files::read(&arguments.ceremony.join(ROOT_FILE), PEM_BYTES_MAX)?)?;
-    let root_der = root.to_der().map_err(CertificateError::from)?;
-    if <[u8; 32]>::from(Sha256::digest(root_der)) != roster.body().root_certificate {
-        return Err(PkiError::WrongAuthority("root certificate of the roster"));
-    }
+    let root = read_root_certificate(&arguments.ceremony, &roster.body().root_certificate)?;
 
+    // Read the key to certify, and verify the request's signature with it.
     let request_der = files::read(&arguments.request, PEM_BYTES_MAX)?;
     let key = requested_key(&request_der)?;
     check_request(&request_der, &key)?;
@@ -118,6 +114,16 @@ fn certify_request(arguments: &CertifyArguments) -> Result<CommandReport> {
         "Next: the issuing CA replaces issuing.pem with it.".to_owned(),
     ];
     Ok(CommandReport::new(lines, json!({ "key": digest, "file": arguments.out })))
+}
+
+/// Reads the root certificate. The ceremony directory is not trusted, so it must have the digest that the roster names.
+fn read_root_certificate(ceremony: &Path, expected_digest: &[u8; 32]) -> Result<Certificate> {
+    let root = parse_pem(&files::read(&ceremony.join(ROOT_FILE), PEM_BYTES_MAX)?)?;
+    let root_der = root.to_der().map_err(CertificateError::from)?;
+    if <[u8; 32]>::from(Sha256::digest(root_der)) != *expected_digest {
+        return Err(PkiError::WrongAuthority("root certificate of the roster"));
+    }
+    Ok(root)
 }
 
 /// Certifies the issuing CA's key with the root's, and returns the DER certificate.

@@ -225,13 +225,9 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
         item: Option<&SidecarItem>,
         tree: &TreeBuilder<'_>,
     ) -> Result<(), BundleReadError> {
-        *self.out.counts.leaves.entry(leaf.kind.name()).or_default() += 1;
-        self.out.silences.extend(self.silence.observe(leaf));
-
         let current = IndexedLeaf { index, leaf, header: item.and_then(|item| item.header.as_deref()) };
-        if let Some(kind) = find_misplaced_kind(index, leaf.kind, self.prologue.is_some()) {
-            self.report_invalid(&current, format!("misplaced or missing {kind} at leaf {index}"));
-        }
+        self.count_leaf(leaf);
+        self.check_leaf_position(&current);
 
         // First check the part that every hub sees. If that is broken, the record cannot be trusted.
         if let Err(fault) = self.check_public_entry(leaf, item) {
@@ -254,6 +250,20 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
             self.out.scope_end = index + 1;
         }
         Ok(())
+    }
+
+    /// Counts a leaf by its kind, and records the silence that it ends, if any.
+    fn count_leaf(&mut self, leaf: &Leaf) {
+        *self.out.counts.leaves.entry(leaf.kind.name()).or_default() += 1;
+        self.out.silences.extend(self.silence.observe(leaf));
+    }
+
+    /// Reports a leaf that breaks the fixed order in which a log starts.
+    fn check_leaf_position(&mut self, current: &IndexedLeaf<'_>) {
+        let index = current.index;
+        if let Some(kind) = find_misplaced_kind(index, current.leaf.kind, self.prologue.is_some()) {
+            self.report_invalid(current, format!("misplaced or missing {kind} at leaf {index}"));
+        }
     }
 
     /// Checks the entry as other hubs see it: with its header, and with its opening only if that is public.

@@ -34,6 +34,7 @@ impl RecordChecker<'_, '_> {
             return Ok(None);
         }
 
+        // The record must be of a kind that we know, and that this kind of log entry may carry.
         let kind = match RecordKind::of_share(&opening.share) {
             Some(kind) if current.leaf.kind.is_known() => kind,
             _ => {
@@ -46,7 +47,18 @@ impl RecordChecker<'_, '_> {
             return Ok(None);
         }
 
-        // The record is authentic. Count it, and check its content together with its auditor-only part.
+        self.check_authentic_record(current, kind, opening, tree)?;
+        Ok(Some(kind))
+    }
+
+    /// Counts an authentic record, and checks its content together with its auditor-only part.
+    fn check_authentic_record(
+        &mut self,
+        current: &IndexedLeaf<'_>,
+        kind: RecordKind,
+        opening: &Opening,
+        tree: &TreeBuilder<'_>,
+    ) -> Result<(), BundleReadError> {
         *self.out.counts.private_openings.entry(format!("{kind:?}")).or_default() += 1;
         match self.read_audit_part(current, opening)? {
             Ok(part) => {
@@ -55,7 +67,7 @@ impl RecordChecker<'_, '_> {
             }
             Err(fault) => self.report_invalid(current, fault),
         }
-        Ok(Some(kind))
+        Ok(())
     }
 
     /// Checks a record from a newer version. It cannot be interpreted, but its audit part must still match.

@@ -38,14 +38,24 @@ impl RecordChecker<'_, '_> {
             *self.out.transfers.files.entry(share.receiver.consortium).or_default() += 1;
         }
 
-        // Withdrawals may be transferred even without an agreement.
-        let has_objects = items.iter().any(|item| matches!(item, TransferItem::Object(_)));
-        let agreed_ceiling = if has_objects { self.check_export_agreement(current, &share) } else { None };
-        let ceiling = agreed_ceiling.unwrap_or(share.link.ceiling_max());
+        let ceiling = self.determine_export_ceiling(current, &share, &items);
 
         for item in items {
             self.record_export(current, &share, item, ceiling);
         }
+    }
+
+    /// Returns the highest TLP that a transfer file may carry, and reports objects that left without an agreement.
+    fn determine_export_ceiling(
+        &mut self,
+        current: &IndexedLeaf<'_>,
+        share: &TransferShare,
+        items: &[TransferItem],
+    ) -> Tlp {
+        // Withdrawals may be transferred even without an agreement.
+        let has_objects = items.iter().any(|item| matches!(item, TransferItem::Object(_)));
+        let agreed_ceiling = if has_objects { self.check_export_agreement(current, share) } else { None };
+        agreed_ceiling.unwrap_or(share.link.ceiling_max())
     }
 
     /// Returns the strictest label that the agreement with the receiver allows, and reports if there is no agreement.

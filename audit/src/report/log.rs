@@ -63,15 +63,7 @@ impl LogReport {
         confirmed_until: Option<u64>,
         worst_finding: Option<Verdict>,
     ) -> Self {
-        // The confirmations decide the best verdict that the log can get. Findings can only make it worse.
-        let best_possible = if confirmations.confirmed_size < replay.records.scope_end {
-            Verdict::SignedOnly
-        } else if replay.prologue.is_some() {
-            Verdict::Recovered
-        } else {
-            Verdict::Witnessed
-        };
-        let verdict = worst_finding.map_or(best_possible, |finding| finding.max(best_possible));
+        let verdict = judge_log(replay, &confirmations, worst_finding);
 
         Self {
             log: replay.listed.log.to_string(),
@@ -123,4 +115,16 @@ impl LogReport {
             judged: verdict,
         }
     }
+}
+
+/// Returns a log's verdict. The confirmations decide the best that it can get, and findings can only make it worse.
+fn judge_log(replay: &LogReplay, confirmations: &ConfirmationTally, worst_finding: Option<Verdict>) -> Verdict {
+    let best_possible = if confirmations.confirmed_size < replay.records.scope_end {
+        Verdict::SignedOnly
+    } else if replay.prologue.is_some() {
+        Verdict::Recovered
+    } else {
+        Verdict::Witnessed
+    };
+    worst_finding.map_or(best_possible, |finding| finding.max(best_possible))
 }

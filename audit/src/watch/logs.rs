@@ -42,17 +42,21 @@ pub(super) fn check_newest_checkpoint(
         record_exported_size(reader, log, time);
     }
 
-    // A later export with fewer leaves means that the hub has dropped leaves that it had signed.
-    if log.exported.size < log.largest.size && log.exported.time > log.largest.time {
-        let message = format!("its hub exported {} leaves after it had signed {}", log.exported.size, log.largest.size);
-        findings.push((FindingKind::Rollback, reader.entry.origin.clone(), message));
-    }
+    report_rollback(reader, log, findings);
 
     // Another root for a size that is already verified means that the hub signed two histories.
     if size <= log.verified.size && tree.root_at(size)? != signed.checkpoint.root {
         return Err(IntakeError::Fork);
     }
     Ok(())
+}
+
+/// Reports a later export with fewer leaves, which means that the hub has dropped leaves that it had signed.
+fn report_rollback(reader: &LogReader<'_>, log: &WatchedLog, findings: &mut NewFindings) {
+    if log.exported.size < log.largest.size && log.exported.time > log.largest.time {
+        let message = format!("its hub exported {} leaves after it had signed {}", log.exported.size, log.largest.size);
+        findings.push((FindingKind::Rollback, reader.entry.origin.clone(), message));
+    }
 }
 
 /// Remembers the largest signed size, and a time by which the hub must have stored that checkpoint.
@@ -114,12 +118,7 @@ pub(super) fn append_new_leaves(
         apply_entries(reader, &mut updated_log, entries, &mut pending_findings)?;
     }
 
-    if tree.root_at(end)? != signed.checkpoint.root {
-        // Without this check, a hub could make another look forked by exporting false leaves under a genuine checkpoint.
-        let bundled_root = compute_root_from_bundle(reader, known_size, end)?;
-        ensure_valid(bundled_root == Some(signed.checkpoint.root), "the leaves do not match their checkpoint")?;
-        return Err(IntakeError::Fork);
-    }
+    check_new_root(reader, tree, known_size, end, signed.checkpoint.root)?;
 
     // The leaves are authentic: make them durable, and adopt the new state.
     tree.sync()?;
@@ -127,6 +126,24 @@ pub(super) fn append_new_leaves(
     *log = updated_log;
     findings.append(&mut pending_findings);
     Ok(())
+}
+
+/// Checks that the tree, grown from `known_size` to `end`, has the signed root. If not, tells a fork from false leaves.
+fn check_new_root(
+    reader: &LogReader<'_>,
+    tree: &StoredTree,
+    known_size: u64,
+    end: u64,
+    signed_root: NodeHash,
+) -> IntakeResult<()> {
+    if tree.root_at(end)? == signed_root {
+        return Ok(());
+    }
+
+    // Without this check, a hub could make another look forked by exporting false leaves under a genuine checkpoint.
+    let bundled_root = compute_root_from_bundle(reader, known_size, end)?;
+    ensure_valid(bundled_root == Some(signed_root), "the leaves do not match their checkpoint")?;
+    Err(IntakeError::Fork)
 }
 
 /// Checks the public part of each entry, and updates `log` with it.
@@ -196,6 +213,7 @@ fn apply_public_record(
         return report(FindingKind::NotReplayed, UNKNOWN.to_owned());
     }
 
+    // Three kinds of record matter here: what the hub saw of other logs, the end of its own, and proof of a fork.
     let Some(opening) = &entry.opening else { return };
     match PublicShare::decode(&entry.leaf, &reader.listed.log, &opening.share) {
         Ok(PublicShare::Heads(share)) => log.heads.extend(share.heads.iter().map(|head| (head.log, *head))),

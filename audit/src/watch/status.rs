@@ -121,6 +121,12 @@ impl WatchStatus {
             return text;
         }
 
+        text + &self.format_logs()
+    }
+
+    /// Formats one line for each watched log.
+    fn format_logs(&self) -> String {
+        let mut text = String::new();
         for LogStatus { origin, size, confirmed_size, releases, newest } in &self.logs {
             let releases = format_count(*releases, "release");
             text += &format!(
@@ -201,18 +207,22 @@ fn format_gauge(name: &str, help: &str, samples: &[String]) -> String {
 /// Returns the findings that describe the present, and end with their cause.
 fn find_current_problems(state: &WatchState, roster: Option<&VerifiedRoster>, limits: &WatchLimits) -> NewFindings {
     let mut findings = Vec::new();
+
+    // Files that could not be processed yet.
     for (name, file) in &state.files {
         if let Some(problem) = &file.problem {
             findings.push((FindingKind::Waiting, name.clone(), problem.clone()));
         }
     }
 
+    // At least one hub must have exported its log recently.
     let latest_export = state.exports.values().copied().max();
     if latest_export.is_none_or(|time| limits.is_overdue(time)) {
         let message = "no recent signed bundle has been verified".to_owned();
         findings.push((FindingKind::Overdue, "all hubs".to_owned(), message));
     }
 
+    // The member list must still be valid, and each hub on it up to date.
     let Some(roster) = roster else { return findings };
     if roster.body().expires <= limits.now {
         let message = format!("version {} expired at {}", roster.version(), format_rfc3339(roster.body().expires.0));

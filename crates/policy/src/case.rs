@@ -62,20 +62,24 @@ impl PolicyTestCase {
         let mut situation = read_context(context)?;
         let marking = read_resource(resource, &mut situation)?;
 
-        // The action determines which kind of principal the table describes.
-        let principal = match question {
-            PolicyAction::Release | PolicyAction::Admit | PolicyAction::Withdraw => {
-                Principal::Hub(read_hub_principal(principal)?)
-            }
-            PolicyAction::Relay => Principal::Carrier(read_carrier_scope(principal)?),
-            PolicyAction::Serve | PolicyAction::Export | PolicyAction::Train | PolicyAction::Read => {
-                Principal::Client(read_client(principal)?)
-            }
-        };
+        let principal = read_principal(question, principal)?;
 
         let input = DecisionInput { question, marking, principal, situation };
         check_export(&input)?;
         Ok(Self { what, input, expected })
+    }
+}
+
+/// Reads the `principal` table. The action determines which kind of principal it describes.
+fn read_principal(action: PolicyAction, table: CaseTableReader<'_>) -> Result<Principal, CaseError> {
+    match action {
+        PolicyAction::Release | PolicyAction::Admit | PolicyAction::Withdraw => {
+            read_hub_principal(table).map(Principal::Hub)
+        }
+        PolicyAction::Relay => read_carrier_scope(table).map(Principal::Carrier),
+        PolicyAction::Serve | PolicyAction::Export | PolicyAction::Train | PolicyAction::Read => {
+            read_client(table).map(Principal::Client)
+        }
     }
 }
 

@@ -62,17 +62,7 @@ pub fn check(
             checker.check_statement(statement);
         }
 
-        // Then compare the rules that loaded with each other.
-        let PolicyChecker { builder, policies, mut findings, .. } = checker;
-        findings.extend(dead::find_dead_rules(&policies, &parse_baseline_policies(below)));
-        findings.extend(one_sided::find_one_sided_rules(&policies));
-        findings.sort_by_key(|finding| finding.range.start);
-
-        let ids = policies.iter().filter_map(|parsed| parsed.policy.annotation("id"));
-        Ok(PolicyCheckReport {
-            rules: ids.filter_map(|id| builder.find_rule(layer, id)).collect(),
-            findings: findings.into_iter().map(|finding| finding.into_located(source)).collect(),
-        })
+        Ok(checker.into_report(source, below))
     })
 }
 
@@ -143,6 +133,20 @@ impl<'a> PolicyChecker<'a> {
             self.add_cedar_diagnostic(Severity::Warning, statement, &DetailedError::from(warning));
         }
         self.policies.extend(parsed.policies().map(|policy| ParsedPolicy { statement, policy: policy.clone() }));
+    }
+
+    /// Compares the rules that loaded with each other and with the baseline, and locates all findings in `source`.
+    fn into_report(self, source: &PolicySourceText, below: &[PolicyBundle]) -> PolicyCheckReport {
+        let Self { layer, builder, policies, mut findings } = self;
+        findings.extend(dead::find_dead_rules(&policies, &parse_baseline_policies(below)));
+        findings.extend(one_sided::find_one_sided_rules(&policies));
+        findings.sort_by_key(|finding| finding.range.start);
+
+        let ids = policies.iter().filter_map(|parsed| parsed.policy.annotation("id"));
+        PolicyCheckReport {
+            rules: ids.filter_map(|id| builder.find_rule(layer, id)).collect(),
+            findings: findings.into_iter().map(|finding| finding.into_located(source)).collect(),
+        }
     }
 
     /// Records the validator's errors, and its warnings that a rule never applies.

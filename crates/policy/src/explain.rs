@@ -51,6 +51,7 @@ pub fn explain(engine: &Engine, table: &ReleaseAudit, recipient: usize) -> Vec<D
     let mut released_answers = released.iter().filter_map(|class| table.answer(*class, recipient));
     let strips_attribution = released_answers.any(|answer| answer.obligations.contains(&STRIP));
 
+    // Parts of the object that look the same to policy form a class, and share one explanation.
     let mut explanations = Vec::new();
     for (class, units) in group_units_by_class(table) {
         let Some(answer) = table.answer(class, recipient) else { continue };

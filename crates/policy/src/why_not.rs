@@ -113,10 +113,7 @@ fn find_minimal_change_sets(
     groups: &BTreeSet<GroupId>,
     budget: &mut SuggestionBudget,
 ) -> Vec<Vec<SuggestedChange>> {
-    // The set removes duplicates, and sorts the changes from least to most effort.
-    let distinct: BTreeSet<SuggestedChange> =
-        inputs.iter().flat_map(|input| list_candidate_changes(input, groups)).collect();
-    let sorted_changes: Vec<SuggestedChange> = distinct.into_iter().collect();
+    let sorted_changes = list_distinct_changes(inputs, groups);
 
     // Try single changes first, then pairs, and so on. Each try uses up some of the budget.
     let mut solutions: Vec<Vec<SuggestedChange>> = Vec::new();
@@ -126,6 +123,7 @@ fn find_minimal_change_sets(
                 return solutions;
             }
 
+            // A set that contains a smaller solution is not minimal.
             if includes_known_solution(&changes, &solutions) {
                 continue;
             }
@@ -138,6 +136,13 @@ fn find_minimal_change_sets(
     }
 
     solutions
+}
+
+/// Lists the candidate changes for all `inputs`, each once, from least to most effort.
+fn list_distinct_changes(inputs: &[DecisionInput], groups: &BTreeSet<GroupId>) -> Vec<SuggestedChange> {
+    let distinct: BTreeSet<SuggestedChange> =
+        inputs.iter().flat_map(|input| list_candidate_changes(input, groups)).collect();
+    distinct.into_iter().collect()
 }
 
 /// Returns whether `changes` has all the changes of one of `solutions`, and so is not minimal.
@@ -190,7 +195,13 @@ fn list_candidate_changes(input: &DecisionInput, groups: &BTreeSet<GroupId>) -> 
         changes.push(SuggestedChange::WholeExercise);
     }
 
-    // Change the recipient's memberships.
+    changes.extend(list_membership_changes(marking, hub));
+    changes
+}
+
+/// Lists the changes to the memberships of `hub` that could let it receive the content.
+fn list_membership_changes(marking: &MarkingClass, hub: &HubPrincipal) -> Vec<SuggestedChange> {
+    let mut changes = Vec::new();
     if let Some(marked_groups) = &marking.groups {
         for group in marked_groups.difference(&hub.groups).take(GROUPS_MAX) {
             changes.push(SuggestedChange::JoinGroup(*group));
@@ -219,7 +230,19 @@ fn list_marking_changes(
         changes.push(SuggestedChange::CorrectLabel);
     }
 
-    // Widen the audience.
+    changes.extend(list_audience_changes(marking, hub));
+
+    let is_expired = marking.destroy_by.is_some_and(|deadline| deadline <= situation.now);
+    if is_expired {
+        changes.push(SuggestedChange::KeepLonger);
+    }
+
+    changes
+}
+
+/// Lists the ways to widen the audience of `marking` towards `hub`.
+fn list_audience_changes(marking: &MarkingClass, hub: &HubPrincipal) -> Vec<SuggestedChange> {
+    let mut changes = Vec::new();
     let is_for_other_countries = marking.releasable_to.as_ref().is_some_and(|list| !list.contains(&hub.country));
     if is_for_other_countries || marking.not_releasable_to.contains(&hub.country) {
         changes.push(SuggestedChange::AllowCountry(hub.country));
@@ -230,17 +253,12 @@ fn list_marking_changes(
     if marking.groups.is_some() {
         changes.push(SuggestedChange::LiftGroups);
     }
+
     for tlp in Tlp::ALL {
         if tlp < marking.tlp {
             changes.push(SuggestedChange::Relabel(Reverse(tlp)));
         }
     }
-
-    let is_expired = marking.destroy_by.is_some_and(|deadline| deadline <= situation.now);
-    if is_expired {
-        changes.push(SuggestedChange::KeepLonger);
-    }
-
     changes
 }
 

@@ -13,7 +13,7 @@ use cresset_protocol::diagnostic::Diagnostic;
 use cresset_token::KeyStoreConfig;
 use serde::Serialize;
 
-use crate::cli::error::NodeCommandResult;
+use crate::cli::error::{NodeCommandResult, NodeError};
 use crate::cli::run::preflight;
 use crate::config::{Config, ConfigError};
 
@@ -33,6 +33,7 @@ struct ConfigCheckReport {
 
 /// Validates the configuration at `path`, and prints its effective settings with any warnings.
 pub(crate) fn check_config(path: &Path, output: Output) -> NodeCommandResult {
+    // Load the file and the files that it names. Any error here fails the check.
     let config = Config::load(path)?;
     let detectors = config.load_detectors()?;
     cresset_notify::check_files(&config.notify).map_err(ConfigError::from)?;
@@ -40,9 +41,7 @@ pub(crate) fn check_config(path: &Path, output: Output) -> NodeCommandResult {
     let routing = config.hub.network.routing().map_err(ConfigError::from)?;
 
     let mut settings = list_settings(&config, &detectors, &routing);
-    let databases = crate::storage::check_databases(&config.hub)?;
-    settings.push(("storage.backend", if databases.is_empty() { "embedded" } else { "postgres" }.to_owned()));
-    settings.extend(["storage.database", "storage.key_database"].into_iter().zip(databases));
+    settings.extend(check_storage_settings(&config)?);
 
     cresset_lake::check_config(&config.lake).map_err(ConfigError::from)?;
     settings.extend(list_optional_services(&config));
@@ -64,6 +63,16 @@ pub(crate) fn check_config(path: &Path, output: Output) -> NodeCommandResult {
     let report = ConfigCheckReport { config: path.display().to_string(), settings, warnings };
     output.print(&report, format_report);
     Ok(ExitCode::Ok)
+}
+
+/// Checks the configured databases, and returns the storage settings to show.
+fn check_storage_settings(config: &Config) -> Result<Vec<(&'static str, String)>, NodeError> {
+    let databases = crate::storage::check_databases(&config.hub)?;
+    let backend = if databases.is_empty() { "embedded" } else { "postgres" };
+
+    let mut settings = vec![("storage.backend", backend.to_owned())];
+    settings.extend(["storage.database", "storage.key_database"].into_iter().zip(databases));
+    Ok(settings)
 }
 
 /// Lists the configured data lakes, SIEMs, private matching and time-stamp authorities.

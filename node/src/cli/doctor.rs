@@ -42,11 +42,7 @@ pub(crate) fn run(path: &Path, output: Output) -> NodeCommandResult {
 
     // The daemon and its stored data.
     let mut checks = vec![environment::check_daemon(&daemon)];
-    checks.extend(status.and_then(environment::check_store));
-    checks.extend(storage::check_storage(&config));
-    checks.extend(environment::check_data_keys(&config, status));
-    checks.extend(status.and_then(environment::check_contributions));
-    checks.extend(status.and_then(environment::check_attachments));
+    checks.extend(check_stored_data(&config, status));
 
     // Keys and membership.
     checks.extend(token::check_token(&config, &data_dir));
@@ -79,6 +75,17 @@ pub(crate) fn run(path: &Path, output: Output) -> NodeCommandResult {
     let failed = checks.iter().any(|finding| finding.verdict == TokenCheckStatus::Fail);
     output.print(&DoctorOutput { config: path.display().to_string(), checks }, format_report);
     Ok(if failed { ExitCode::Failure } else { ExitCode::Ok })
+}
+
+/// Checks the store, its keys, and what it holds. `status` is `None` if the daemon does not answer.
+fn check_stored_data(config: &Config, status: Option<&StatusResponse>) -> Vec<Finding> {
+    let mut checks = Vec::new();
+    checks.extend(status.and_then(environment::check_store));
+    checks.extend(storage::check_storage(config));
+    checks.extend(environment::check_data_keys(config, status));
+    checks.extend(status.and_then(environment::check_contributions));
+    checks.extend(status.and_then(environment::check_attachments));
+    checks
 }
 
 /// Checks the systems that the hub feeds. A running daemon reports on them itself; otherwise the SIEMs are probed.

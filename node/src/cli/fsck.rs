@@ -14,8 +14,8 @@ use cresset_hub::state::data_dir::{DataDir, wrapping_key};
 use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::sync::directory::LogDirectory;
 use cresset_provenance::erasure::DataKeys;
-use cresset_provenance::fsck::{FsckProgress, StorePart};
-use cresset_provenance::unreadable::{KeyAccess, UnreadableCounts};
+use cresset_provenance::fsck::{FsckProgress, RepairOutcome, StorePart};
+use cresset_provenance::unreadable::KeyAccess;
 use cresset_provenance::{Store, StoreError, StoreOptions};
 use indicatif::{ProgressBar, ProgressStyle};
 
@@ -99,23 +99,21 @@ fn check_embedded_store(
     let (keys, not_decrypted) = try_open_data_keys(config)?;
     let report = if arguments.repair {
         let (store, mut repair) = scope.repair(&path, keys, &progress)?;
-        let mut discarded = UnreadableCounts::default();
-        if arguments.discard_unreadable {
-            discarded = store.discard_unreadable()?;
-
-            // What was discarded is no longer a finding.
-            repair
-                .left
-                .findings
-                .retain(|finding| !matches!(finding.part, StorePart::Objects | StorePart::Rows("document")));
-        }
-        build_repair_response(&store, &repair, discarded.objects + discarded.documents)
+        let discarded = if arguments.discard_unreadable { discard_unreadable(&store, &mut repair)? } else { 0 };
+        build_repair_response(&store, &repair, discarded)
     } else {
         let store = Store::open(&path, &StoreOptions::default())?;
         store.attach_key_access(keys);
         build_fsck_response(&store, &scope.check_store(&store, &progress)?)
     };
     Ok(FsckResponse { not_decrypted, ..report })
+}
+
+/// Discards the objects and documents that cannot be read, and their findings in `repair`. Returns their number.
+fn discard_unreadable(store: &Store, repair: &mut RepairOutcome) -> Result<u64, NodeError> {
+    let discarded = store.discard_unreadable()?;
+    repair.left.findings.retain(|finding| !matches!(finding.part, StorePart::Objects | StorePart::Rows("document")));
+    Ok(discarded.objects + discarded.documents)
 }
 
 /// Opens the data keys, or returns why they stay locked, so that a store can be checked even if the token is lost.

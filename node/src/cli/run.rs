@@ -108,6 +108,7 @@ async fn serve(
     let mut standby_cause = StandbyCause::Start;
 
     loop {
+        // Run until something stops the hub. A gateway process only reads the database; the writer owns it.
         let started = Instant::now();
         let result = if arguments.gateway {
             run_as_gateway(&config, keys.clone(), &mut signals).await
@@ -131,6 +132,7 @@ async fn serve(
             }
         };
 
+        // Exit, or prepare the next start.
         match stop_reason {
             StopReason::Asked => return Ok(ExitCode::Ok),
             StopReason::Failed(error) => return Err(error),
@@ -169,6 +171,11 @@ enum StopReason {
 }
 
 impl StopReason {
+    /// How long open requests may take to finish.
+    fn drain_deadline(&self) -> Duration {
+        if matches!(self, Self::LeaseLost(_)) { LOST_DRAIN_DEADLINE } else { DRAIN_DEADLINE }
+    }
+
     fn from_signal(next: Option<Config>) -> Self {
         next.map_or(Self::Asked, |next| Self::Reload(Box::new(next)))
     }
@@ -283,15 +290,19 @@ async fn run_node(
         }
     };
 
-    // Tell systemd and the monitoring, and let open requests finish before the node stops.
-    let will_exit = matches!(stop_reason, StopReason::Asked | StopReason::Failed(_));
-    notify(if will_exit { "STOPPING=1" } else { "RELOADING=1" });
-    role.send_replace(ProcessRole::Changing);
-    let deadline = if matches!(stop_reason, StopReason::LeaseLost(_)) { LOST_DRAIN_DEADLINE } else { DRAIN_DEADLINE };
-    tasks.shut_down(deadline).await;
+    // Let open requests finish before the node stops.
+    announce_stop(&stop_reason, role);
+    tasks.shut_down(stop_reason.drain_deadline()).await;
     node.stop().await;
     tracing::info!("the hub has stopped");
     Ok(stop_reason)
+}
+
+/// Tells systemd and the monitoring that the hub is about to exit or to start again.
+fn announce_stop(reason: &StopReason, role: &watch::Sender<ProcessRole>) {
+    let will_exit = matches!(reason, StopReason::Asked | StopReason::Failed(_));
+    notify(if will_exit { "STOPPING=1" } else { "RELOADING=1" });
+    role.send_replace(ProcessRole::Changing);
 }
 
 /// Starts the control API, the HTTPS listener and all background work. Returns their tasks and the hub's domain.

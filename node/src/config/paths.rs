@@ -17,18 +17,8 @@ impl Config {
         let mut paths = collect_paths_mut(self);
         paths.retain(|path| path.is_relative());
 
-        let count_existing = |base: &Path| {
-            paths.iter().map(|path| &**path).chain([&roster]).filter(|path| base.join(path).exists()).count()
-        };
-        let base = if count_existing(working_directory) > count_existing(directory) {
-            tracing::warn!(
-                directory = %working_directory.display(),
-                "relative paths in the configuration were found in the working directory, not next to the file; make them absolute"
-            );
-            working_directory
-        } else {
-            directory
-        };
+        let expected: Vec<&PathBuf> = paths.iter().map(|path| &**path).chain([&roster]).collect();
+        let base = choose_base(&expected, directory, working_directory);
 
         for path in paths {
             *path = base.join(&*path);
@@ -39,6 +29,20 @@ impl Config {
             resolve_profile_path(keys, base);
         }
     }
+}
+
+/// Returns `directory`, unless more of the relative `paths` exist in the working directory.
+fn choose_base<'a>(paths: &[&PathBuf], directory: &'a Path, working_directory: &'a Path) -> &'a Path {
+    let count_existing = |base: &Path| paths.iter().filter(|path| base.join(path).exists()).count();
+    if count_existing(working_directory) <= count_existing(directory) {
+        return directory;
+    }
+
+    tracing::warn!(
+        directory = %working_directory.display(),
+        "relative paths in the configuration were found in the working directory, not next to the file; make them absolute"
+    );
+    working_directory
 }
 
 /// Resolves a token's profile against `base` if it is an existing file. Without a slash, it is a name.

@@ -82,6 +82,17 @@ impl Timestamper {
             ConnectorHandle::new(&HubInfo::new(&log), "timestamps", "authority", ConnectorDirection::Push, schedule);
         Self { authority: Arc::new(authority), log, store, status, handle, has_started: false }
     }
+
+    /// Resumes from the `last` stored time stamp, so that a restart neither buys an extra one nor delays the next.
+    /// Returns the time until the next is due.
+    fn resume_schedule(&self, last: u64) -> Duration {
+        self.status.last.store(last, Ordering::Relaxed);
+        self.handle.set_last_success(Some(last));
+
+        let interval_s = self.authority.every;
+        let due = last.saturating_add(interval_s);
+        Duration::from_secs(due.saturating_sub(self.log.now().0).min(interval_s))
+    }
 }
 
 impl HubFeature for Timestamper {
@@ -102,11 +113,7 @@ impl Connector for Timestamper {
         self.has_started = true;
 
         if is_first_step && let Some(last) = find_last_stamp_time(&self.store, &self.log.id) {
-            // Resume the schedule from the last stored time stamp, so that a restart neither buys an extra one nor delays the next.
-            self.status.last.store(last, Ordering::Relaxed);
-            self.handle.set_last_success(Some(last));
-            let pause = last.saturating_add(interval_s).saturating_sub(self.log.now().0).min(interval_s);
-            return Ok(StepProgress::Postponed(Duration::from_secs(pause)));
+            return Ok(StepProgress::Postponed(self.resume_schedule(last)));
         }
 
         let outcome = self.authority.stamp_newest_checkpoint(&self.log, &self.store).await;
@@ -137,6 +144,7 @@ impl AuthorityClient {
             return Ok(None);
         }
 
+        // Ask the RFC 3161 authority to sign the checkpoint together with a random nonce.
         let (_, nonce) = uuid::Uuid::new_v4().as_u64_pair();
         let query = cresset_timestamp::encode_request(&checkpoint, nonce)?;
         let request = self.remote.post().header(CONTENT_TYPE, "application/timestamp-query").body(query);

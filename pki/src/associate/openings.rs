@@ -49,10 +49,12 @@ pub(super) fn run(arguments: &OpeningsArguments) -> Result<CommandReport> {
         return Err(PkiError::Exists { path: arguments.out.clone() });
     }
 
+    // Find the audited hub's log in the member list.
     let roster = membership::load(&arguments.chain)?.current();
     let hub = roster.find(&arguments.hub)?;
     let log = hub.current_log().ok_or_else(|| PkiError::NotListed(hub.domain.clone()))?.id;
 
+    // The backups are encrypted to the auditor, whose key reveals that log's private records.
     let bundle = AuditBundleDirectory::open(&arguments.bundle, &roster.consortium())?;
     let auditor_key = encryption_key::open(&Keyholder::open(&arguments.member)?)?;
     let DecryptedBackups { leaves, backups, unreadable } = bundle.open_backups(&log, &auditor_key)?;

@@ -54,19 +54,23 @@ impl CeremonyPlan {
             return Err(term_error("name", &file.name));
         }
 
+        // Who signs the member list, and how many of them must agree.
         let mut officers = file.officers;
         officers.sort_unstable();
         check_officers(&officers)?;
         let quorum = resolve_quorum(file.quorum, &officers)?;
 
+        // How long the first member list is valid.
         if file.days == 0 || file.days.saturating_mul(SECONDS_PER_DAY) > ROSTER_LIFETIME_SECONDS_MAX {
             return Err(term_error("validity in days", file.days));
         }
+
         let renewal = match &file.desk {
             Some(desk) => Some(desk.parse().map_err(|_| term_error("desk (HOST:PORT or `manual`)", desk))?),
             None => None,
         };
 
+        // The consortium starts with a protocol version that this program speaks.
         let wire_version = file.wire_version.unwrap_or(1);
         if !(WIRE_VERSIONS.min..=WIRE_VERSIONS.max).contains(&wire_version) {
             return Err(term_error("wire version (this program does not support it)", wire_version));

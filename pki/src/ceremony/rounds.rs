@@ -28,7 +28,8 @@ pub(super) struct CeremonyKeys {
 }
 
 impl CeremonyKeys {
-    /// Checks the first round: officers' steps in ascending role, and that of the issuing CA.
+    /// Checks the first round of the founding ceremony, in which each officer and the issuing CA announce their
+    /// public keys in a signed step. `officer_steps` must be sorted by role, as in the plan.
     pub(super) fn check(
         plan: CeremonyPlan,
         officer_steps: &[SignedCeremonyStep],

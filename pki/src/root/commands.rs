@@ -54,6 +54,7 @@ pub(crate) fn run(command: &RootCommand) -> Result<CommandReport> {
 
     match command {
         RootCommand::Offer(_) => {
+            // The holder of the new root writes an offer of its keys.
             let new = handover::create_offer(&holder, &chain, &old)?;
             files::write(&arguments.out, &codec::encode(&new))?;
 

@@ -37,6 +37,11 @@ pub(super) fn run(arguments: &AssembleArguments) -> Result<CommandReport> {
     };
     files::write(&arguments.out, &chain.to_file().to_bytes())?;
 
+    Ok(report_assembled(&newest, &signed, arguments))
+}
+
+/// Describes the roster that was assembled, and says what to do next.
+fn report_assembled(newest: &VerifiedRoster, signed: &SignedRoster, arguments: &AssembleArguments) -> CommandReport {
     let roles: Vec<_> = signed.signatures.iter().map(|signature| signature.role.as_str()).collect();
     let lines = vec![
         format!("Version {} is valid, signed by {}.", newest.version(), roles.join(", ")),
@@ -48,7 +53,7 @@ pub(super) fn run(arguments: &AssembleArguments) -> Result<CommandReport> {
     let json = json!({
         "version": newest.version().0, "digest": newest.digest().to_string(), "signed_by": roles, "file": arguments.out,
     });
-    Ok(CommandReport::new(lines, json))
+    CommandReport::new(lines, json)
 }
 
 /// Reads the root's endorsement and the hubs' consents, which authorise a roster when too few officers are left.

@@ -53,6 +53,7 @@ pub(super) fn decrypt_changed_groups(
     let stays_in_office =
         body.officers.iter().any(|officer| officer.role == role && officer.encryption == *pair.public());
 
+    // Sharing groups are encrypted to the officers of the proposed version, so one who leaves cannot read them.
     let mut reviews = Vec::new();
     for entry in body.groups.iter().filter(|entry| is_changed(prev.body(), entry)) {
         let content = if stays_in_office {

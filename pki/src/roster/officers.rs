@@ -15,16 +15,11 @@ use crate::{clock, files};
 /// Removes, replaces and adds officers. Like any change, this needs the previous version's quorum.
 pub(super) fn apply_changes(body: &mut RosterBody, consortium: &ConsortiumId, changes: &OfficerChanges) -> Result<()> {
     for role in &changes.remove_officer {
-        let index = body.officers.iter().position(|officer| officer.role == *role);
-        body.officers.remove(index.ok_or_else(|| PkiError::NoSeat(role.clone()))?);
+        remove_officer(body, role)?;
     }
 
     for path in &changes.replace_officer {
-        let offered = read_offer(path, consortium)?;
-        let Some(officer) = body.officers.iter_mut().find(|officer| officer.role == offered.role) else {
-            return Err(PkiError::NoSeat(offered.role));
-        };
-        *officer = offered;
+        replace_officer(body, path, consortium)?;
     }
 
     for path in &changes.add_officer {
@@ -37,6 +32,23 @@ pub(super) fn apply_changes(body: &mut RosterBody, consortium: &ConsortiumId, ch
 
     body.officers.sort_by(|a, b| a.role.cmp(&b.role));
     body.quorum = changes.quorum.unwrap_or(body.quorum);
+    Ok(())
+}
+
+/// Removes the officer who has `role`.
+fn remove_officer(body: &mut RosterBody, role: &str) -> Result<()> {
+    let index = body.officers.iter().position(|officer| officer.role == role);
+    body.officers.remove(index.ok_or_else(|| PkiError::NoSeat(role.to_owned()))?);
+    Ok(())
+}
+
+/// Gives an officer the new keys in the offer at `path`.
+fn replace_officer(body: &mut RosterBody, path: &Path, consortium: &ConsortiumId) -> Result<()> {
+    let offered = read_offer(path, consortium)?;
+    let Some(officer) = body.officers.iter_mut().find(|officer| officer.role == offered.role) else {
+        return Err(PkiError::NoSeat(offered.role));
+    };
+    *officer = offered;
     Ok(())
 }
 

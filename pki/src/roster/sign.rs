@@ -24,7 +24,8 @@ pub(crate) struct ReviewedProposal {
     groups: Vec<GroupChangeReview>,
 }
 
-/// Checks a body and the officer's right to sign it, and shows on stderr everything that it changes.
+/// Checks a proposed roster (the member list) and the officer's right to sign it, and shows on stderr everything
+/// that it changes.
 pub(crate) fn review_proposal(
     chain: &RosterChain,
     holder: &Keyholder,
@@ -48,14 +49,19 @@ pub(crate) fn review_proposal(
     for line in groups.iter().flat_map(GroupChangeReview::format_lines) {
         eprintln!("  {line}");
     }
-    if let Some((hub, from)) = passed_changeover(prev.body(), &body, clock::now()) {
+    warn_of_passed_changeover(prev.body(), &body);
+
+    Ok(ReviewedProposal { body, digest, changes, groups })
+}
+
+/// Warns if the proposal changes a hub's log keys at a time that has already passed.
+fn warn_of_passed_changeover(previous: &RosterBody, proposed: &RosterBody) {
+    if let Some((hub, from)) = passed_changeover(previous, proposed, clock::now()) {
         eprintln!(
             "  warning: the log keys of hub {hub} change at {}, which has passed; its checkpoints are invalid until it receives this version",
             clock::format_time(from)
         );
     }
-
-    Ok(ReviewedProposal { body, digest, changes, groups })
 }
 
 /// Shows an officer what a proposal changes, and after confirmation signs it and writes the signature to a file.

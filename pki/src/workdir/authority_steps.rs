@@ -39,13 +39,7 @@ pub(super) fn issue_due_certificates(
     state: &mut ConsortiumState,
     outcome: &mut StepOutcome,
 ) -> Result<()> {
-    // The CA's own certificate comes from the root, so it can only be requested here.
-    if state.certificates.is_issuing_due() && state.certificates.issuing_request.is_none() {
-        let request = certificate_request(holder.store()?, &KeyName::new(ISSUING_KEY)?, "issuing CA")?;
-        state.certificates.issuing_request = Some(request);
-        state.save(workdir)?;
-        outcome.done.push("Requested the issuing CA's next certificate from the root.".to_owned());
-    }
+    request_own_certificate_if_due(workdir, &holder, state, outcome)?;
 
     // Find the hubs that wait for a certificate. An expired CA cannot give them one.
     let roster = state.roster();
@@ -62,6 +56,24 @@ pub(super) fn issue_due_certificates(
     for (hub, key) in due {
         issue_hub_certificate(&authority, state, hub, &key, outcome)?;
     }
+    Ok(())
+}
+
+/// Requests the issuing CA's next certificate, which only the root can issue, unless a request is already open.
+fn request_own_certificate_if_due(
+    workdir: &Workdir,
+    holder: &Keyholder,
+    state: &mut ConsortiumState,
+    outcome: &mut StepOutcome,
+) -> Result<()> {
+    if !state.certificates.is_issuing_due() || state.certificates.issuing_request.is_some() {
+        return Ok(());
+    }
+
+    let request = certificate_request(holder.store()?, &KeyName::new(ISSUING_KEY)?, "issuing CA")?;
+    state.certificates.issuing_request = Some(request);
+    state.save(workdir)?;
+    outcome.done.push("Requested the issuing CA's next certificate from the root.".to_owned());
     Ok(())
 }
 

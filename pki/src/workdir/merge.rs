@@ -116,7 +116,8 @@ fn resolve_trusted_id(workdir: &Workdir, argument: Option<&str>) -> Result<Optio
     }
 }
 
-/// Returns the longest chain, drops the sources that contradict it, and marks those that are behind it.
+/// Merges the stored history of the member list (the roster chain) with those in the inbox's files, and returns the
+/// longest. Drops the files that contradict it, and marks those that are behind it.
 fn merge_roster_chains(
     workdir: &Workdir,
     id: &ConsortiumId,

@@ -86,6 +86,8 @@ impl OfficerSteps<'_> {
         evidence: &[EvidenceDocument],
     ) -> Result<()> {
         let Some(pending) = self.state.pending.requests.get_mut(index) else { return Ok(()) };
+
+        // Skip a request that is settled, or that this officer has already approved.
         let is_decided = pending.rejection().is_some() || pending.is_approved(roster);
         if is_decided || pending.approver_roles().contains(role) {
             return Ok(());
@@ -94,6 +96,7 @@ impl OfficerSteps<'_> {
         let review = review::review_request(&pending.bytes, roster, evidence)?;
         review.lines.iter().for_each(|line| eprintln!("{line}"));
 
+        // Anybody can write a request. Only the digest, read out by the applicant, shows whose it is.
         let name = pending.applicant.name();
         if !review.is_fit {
             self.done.push(format!("Not approved: {name} fails a check. Resolve it and repeat the same command, or use `cresset-pki reject`."));

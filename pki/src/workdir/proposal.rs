@@ -20,7 +20,8 @@ use crate::{consent, root, roster};
 /// Time until new log keys take over; the default of `roster next --changeover`.
 const CHANGEOVER_SECONDS: u64 = 7 * SECONDS_PER_DAY;
 
-/// Returns an unsigned proposal, or `None` if nothing calls for one. Asks the officer to confirm each request for new keys.
+/// Drafts the next roster (the signed member list) from the requests that wait. Returns the unsigned proposal, or
+/// `None` if nothing calls for one. Asks the officer to confirm each request for new keys.
 pub(super) fn draft_proposal(
     state: &ConsortiumState,
     holder: &Keyholder,
@@ -52,6 +53,7 @@ pub(super) fn draft_proposal(
         return Ok(None);
     }
 
+    // Encode the draft, and check that it may follow the current version.
     let history_from = compute_history_start(&current, builder.body.issued, history_days);
     let extensions = ExtensionChanges { root, history_from, ..Default::default() };
     let bytes = encode_with_changes(chain, &builder.body, &extensions)?;
@@ -99,10 +101,8 @@ impl ProposalBuilder<'_> {
                 continue;
             }
 
-            // A thief of the hub's keys could sign a request too, so it is compared over a second channel.
             let domain = &renewal.domain;
-            eprintln!("{domain} requests new keys\n  digest {}", HEXLOWER.encode(&renewal.digest));
-            if !consent::ask_yes_no(&format!("Did {domain} read you this digest?")) {
+            if !confirm_renewal(domain, &renewal.digest) {
                 continue;
             }
             confirmed_hubs.insert(hub);
@@ -148,6 +148,12 @@ impl ProposalBuilder<'_> {
         }
         Ok(())
     }
+}
+
+/// Has the officer compare a request for new keys over a second channel, since a thief of the hub's keys could sign one too.
+fn confirm_renewal(domain: &str, digest: &[u8]) -> bool {
+    eprintln!("{domain} requests new keys\n  digest {}", HEXLOWER.encode(digest));
+    consent::ask_yes_no(&format!("Did {domain} read you this digest?"))
 }
 
 /// Shows each handover to a new root, and returns the first that the officer confirms.

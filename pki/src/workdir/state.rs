@@ -126,6 +126,7 @@ impl ConsortiumState {
             }
             let Some(key) = hub.encryption_key_at(now).or(hub.encryption_keys.first()) else { continue };
 
+            // Reuse a welcome that is already encrypted to this key.
             let key_id = encryption_key_id(&key.key);
             let welcome = match reusable.iter().find(|welcome| welcome.hub == hub.id && welcome.key == key_id) {
                 Some(welcome) => welcome.clone(),

@@ -46,6 +46,7 @@ pub(crate) fn run() -> Result<CommandReport> {
         }
     }
 
+    // What waits for whom, and this key holder's next step.
     lines.extend(overview.format_lines());
     lines.push(overview.format_next_step());
     let json = json!({

@@ -47,14 +47,9 @@ pub(crate) fn run(arguments: &ContinueArguments) -> Result<CommandReport> {
     let input = online::fetch_and_verify(&workdir, inbox, arguments.consortium.as_deref())?;
     let mut outcome = StepOutcome::default();
 
-    // Before the issuing CA saves a consortium id, it checks that this consortium has certified its key.
-    if workdir.role == ISSUING
-        && arguments.consortium.is_some()
-        && let Some(state) = &input.state
-    {
-        outcome.done.extend(authority_steps::confirm_founding(&holder, state)?);
-    }
+    confirm_named_consortium(arguments, &workdir, &holder, &input, &mut outcome)?;
 
+    // Officers and CAs have work only once the consortium is founded.
     if let Some(mut state) = store_input_and_run_founding(&workdir, &holder, input, &mut outcome)? {
         let officer = OfficerSteps {
             workdir: &workdir,
@@ -74,6 +69,23 @@ pub(crate) fn run(arguments: &ContinueArguments) -> Result<CommandReport> {
     add_remaining_tasks(&workdir, &mut outcome)?;
     online::post_packet(&workdir, &mut outcome)?;
     Ok(outcome.into_report(&workdir.packet_path()))
+}
+
+/// Before the issuing CA saves a consortium id, checks that this consortium has certified its key.
+fn confirm_named_consortium(
+    arguments: &ContinueArguments,
+    workdir: &Workdir,
+    holder: &Keyholder,
+    input: &MergedInput,
+    outcome: &mut StepOutcome,
+) -> Result<()> {
+    if workdir.role == ISSUING
+        && arguments.consortium.is_some()
+        && let Some(state) = &input.state
+    {
+        outcome.done.extend(authority_steps::confirm_founding(holder, state)?);
+    }
+    Ok(())
 }
 
 /// Runs the steps of the issuing CA or of the root. Does nothing for an officer.
@@ -113,7 +125,22 @@ pub(super) fn store_input_and_run_founding(
 
     input.store(workdir)?;
     outcome.warnings.append(&mut input.warnings);
+    advance_founding(workdir, holder, &mut input, outcome)?;
 
+    match &input.state {
+        Some(state) => state.save(workdir)?,
+        None => save_founding_packet(workdir)?,
+    }
+    Ok(input.state)
+}
+
+/// Runs the holder's due steps of the founding ceremony. If that founds the consortium, reloads `input`.
+fn advance_founding(
+    workdir: &Workdir,
+    holder: &Keyholder,
+    input: &mut MergedInput,
+    outcome: &mut StepOutcome,
+) -> Result<()> {
     // Whoever has confirmed a consortium id takes part in no other founding.
     if super::load_consortium_id()?.is_none() {
         outcome.done.extend(ceremony::run_due_steps(&workdir.exchange, &workdir.role, holder)?);
@@ -125,14 +152,10 @@ pub(super) fn store_input_and_run_founding(
         && input.state.is_none()
     {
         report_founding(workdir, &id, outcome);
-        input = MergedInput::load(workdir)?;
+        *input = MergedInput::load(workdir)?;
     }
 
-    match &input.state {
-        Some(state) => state.save(workdir)?,
-        None => save_founding_packet(workdir)?,
-    }
-    Ok(input.state)
+    Ok(())
 }
 
 /// Says that the consortium is founded, and that the issuing CA needs the packet.

@@ -177,6 +177,8 @@ impl TaskOverview {
 
         for proposal in proposals {
             let title = format!("version {} ({:.16})", proposal.body.version, proposal.digest.to_string());
+
+            // With a quorum, any officer can assemble it. Until then, it waits for those who may still sign.
             let roles = if proposal.has_quorum(roster) {
                 list_officers_except(roster, &BTreeSet::new())
             } else {
@@ -190,6 +192,7 @@ impl TaskOverview {
             );
         }
 
+        // The first proposal has the most signatures, so if it cannot reach a quorum, none can.
         if let Some(leading) = proposals.first()
             && leading.signatures.len() + uncommitted.len() < roster.body().quorum as usize
         {

@@ -192,19 +192,7 @@ fn normalise_words(text: &str) -> String {
     normalised.push(' ');
 
     for c in text.chars().filter(|c| !super::phrases::is_invisible(*c)) {
-        let folded = match c {
-            'à'..='å' => 'a',
-            'À'..='Å' => 'A',
-            'è'..='ë' => 'e',
-            'È'..='Ë' => 'E',
-            'ù'..='ü' => 'u',
-            'Ù'..='Ü' => 'U',
-            c if c.is_ascii_alphanumeric() => c,
-            // Other letters must not act as word separators.
-            c if c.is_alphanumeric() => '0',
-            _ => ' ',
-        };
-
+        let folded = fold_character(c);
         if folded != ' ' || !normalised.ends_with(' ') {
             normalised.push(folded);
         }
@@ -214,6 +202,22 @@ fn normalise_words(text: &str) -> String {
         normalised.push(' ');
     }
     normalised
+}
+
+/// Maps a letter to its form without an accent, and any separator to a space.
+fn fold_character(c: char) -> char {
+    match c {
+        'à'..='å' => 'a',
+        'À'..='Å' => 'A',
+        'è'..='ë' => 'e',
+        'È'..='Ë' => 'E',
+        'ù'..='ü' => 'u',
+        'Ù'..='Ü' => 'U',
+        c if c.is_ascii_alphanumeric() => c,
+        // Other letters must not act as word separators.
+        c if c.is_alphanumeric() => '0',
+        _ => ' ',
+    }
 }
 
 #[cfg(test)]

@@ -50,7 +50,9 @@ impl Detectors {
         Ok(self.rewrite_units(schema, object, unchanged, splitter))
     }
 
-    /// Marks and splits all but the first `unchanged` units of `object`, and reports those that repeat a restricted value.
+    /// Rebuilds the units (separately marked parts) of `object`, so that each sensitive field gets a unit with a
+    /// stricter marking. The first `unchanged` units stay as they are. Reports the units that repeat a restricted
+    /// value.
     fn rewrite_units(
         &self,
         schema: &dyn Schema,

@@ -74,6 +74,7 @@ impl RestrictedValues {
             return Ok(restricted);
         }
 
+        // First pass: index the values of each restricted unit (a separately marked part of the object).
         for (position, unit) in (0..).zip(object.units.iter()) {
             if let Some(restriction) = restrictions.get(&unit.marking)
                 && !restriction.is_empty()
@@ -142,14 +143,19 @@ impl RestrictedValues {
             }
 
             self.phrase_index.add(&phrase);
-            let sources = match occurrence {
-                ValueOccurrence::Subject => &mut self.subjects,
-                ValueOccurrence::Mention => &mut self.mentions,
-            };
-            sources.entry(phrase.key).and_modify(|existing| existing.merge(source)).or_insert_with(|| source.clone());
+            self.record_source(occurrence, phrase.key, source);
         });
 
         if is_full { Err(TooManyValues) } else { Ok(()) }
+    }
+
+    /// Records that `source` restricts the value with the hash `key`, in addition to any earlier source.
+    fn record_source(&mut self, occurrence: ValueOccurrence, key: u64, source: &RestrictionSource) {
+        let sources = match occurrence {
+            ValueOccurrence::Subject => &mut self.subjects,
+            ValueOccurrence::Mention => &mut self.mentions,
+        };
+        sources.entry(key).and_modify(|existing| existing.merge(source)).or_insert_with(|| source.clone());
     }
 
     /// Lets an indicator's own label override that of prose which mentions it: an AMBER report must not restrict a GREEN indicator.
@@ -229,6 +235,11 @@ impl RestrictedValues {
             }
         }
 
+        self.scan_value(schema, unit, attribute, on_candidate);
+    }
+
+    /// Scans an attribute's value in the way that suits its field: as a file, as free text, or as a fixed term.
+    fn scan_value(&self, schema: &dyn Schema, unit: &Unit, attribute: &Attribute, on_candidate: &mut dyn FnMut(u64)) {
         let Some(text) = scalar_text(attribute) else { return };
         let roles = schema.roles(unit, attribute);
         let is_uuid_reference = roles.has(FieldRoles::REFERENCE) && text.len() == UUID_BYTES;

@@ -79,24 +79,7 @@ impl Restriction {
 
     /// A short description for the publisher.
     pub(super) fn describe(&self) -> String {
-        let mut parts = Vec::new();
-        if let Some(limits) = &self.limits {
-            if limits.tlp > Tlp::Clear {
-                parts.push(limits.tlp.label());
-            }
-            if limits.pap > Pap::Clear {
-                parts.push(limits.pap.label());
-            }
-            if let Some(groups) = &limits.groups {
-                parts.push(if groups.is_empty() { "own organisation only" } else { "sharing group" });
-            }
-            if limits.not_before.is_some() {
-                parts.push("embargo");
-            }
-            if limits.held.is_some() {
-                parts.push("held for review");
-            }
-        }
+        let mut parts = self.limits.as_ref().map(describe_limits).unwrap_or_default();
 
         match self.role {
             IdentifierRole::Attacker => {}
@@ -107,6 +90,27 @@ impl Restriction {
 
         if parts.is_empty() { "restricted".to_owned() } else { parts.join(", ") }
     }
+}
+
+/// Names the main ways in which a marking limits distribution.
+fn describe_limits(limits: &Marking) -> Vec<&'static str> {
+    let mut parts = Vec::new();
+    if limits.tlp > Tlp::Clear {
+        parts.push(limits.tlp.label());
+    }
+    if limits.pap > Pap::Clear {
+        parts.push(limits.pap.label());
+    }
+    if let Some(groups) = &limits.groups {
+        parts.push(if groups.is_empty() { "own organisation only" } else { "sharing group" });
+    }
+    if limits.not_before.is_some() {
+        parts.push("embargo");
+    }
+    if limits.held.is_some() {
+        parts.push("held for review");
+    }
+    parts
 }
 
 /// Merges two markings so that only recipients allowed by both remain.

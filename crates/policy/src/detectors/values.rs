@@ -171,6 +171,22 @@ impl ValueCollector<'_> {
 
     /// Adds the IP and email addresses, host names, hashes and similar tokens found in one word.
     fn add_from_word(&mut self, word: &str) {
+        let has_personal_identifier = self.add_identifiers(word);
+
+        // The domain of an email address is shared with others, so it is not added by itself.
+        if !has_personal_identifier {
+            for host in find_host_names(word).filter(|host| is_host(host)) {
+                self.add(ValueOccurrence::Mention, &host);
+            }
+        }
+
+        if is_token(word) {
+            self.add(ValueOccurrence::Mention, word);
+        }
+    }
+
+    /// Adds the addresses and numbers in `word`. Returns whether any of them is more than an IP address.
+    fn add_identifiers(&mut self, word: &str) -> bool {
         let mut has_personal_identifier = false;
         scan_identifiers(word, &mut |identifier| {
             match identifier {
@@ -186,17 +202,7 @@ impl ValueCollector<'_> {
             // Keep searching.
             false
         });
-
-        // The domain of an email address is shared with others, so it is not added by itself.
-        if !has_personal_identifier {
-            for host in find_host_names(word).filter(|host| is_host(host)) {
-                self.add(ValueOccurrence::Mention, &host);
-            }
-        }
-
-        if is_token(word) {
-            self.add(ValueOccurrence::Mention, word);
-        }
+        has_personal_identifier
     }
 
     fn add(&mut self, occurrence: ValueOccurrence, value: &str) {

@@ -134,8 +134,13 @@ impl EngineBuilder {
         }
         self.record_used_attributes(&json);
 
+        self.add_to_action_sets(bundle, policy, &id)
+    }
+
+    /// Adds a policy to the set of each action that it covers.
+    fn add_to_action_sets(&mut self, bundle: &PolicyBundle, policy: &Policy, rule_id: &str) -> Result<(), EngineError> {
         // Cedar reports deciding policies by id, so the policy takes the id of its rule.
-        let renamed = policy.new_id(PolicyId::new(&id));
+        let renamed = policy.new_id(PolicyId::new(rule_id));
         let actions = policy.action_constraint();
         for set in self.engine.policies_by_action.values_mut() {
             if includes_action(&actions, &set.action) {

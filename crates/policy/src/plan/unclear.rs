@@ -22,10 +22,24 @@ impl ReleasePlan {
     /// The units that a review could release, listed under each rule that holds them. Excludes units that some hub already gets,
     /// and units that other rules deny to every hub.
     pub fn unclear(&self) -> Vec<UnitsAwaitingReview> {
+        let mut by_rule: BTreeMap<(u32, &str), UnitsAwaitingReview> = BTreeMap::new();
+        for (unit, rule) in self.list_reviewable_holds() {
+            let new_group = || UnitsAwaitingReview { rule: rule.clone(), units: Vec::new() };
+            by_rule.entry((rule.rank, &rule.id)).or_insert_with(new_group).units.push(unit);
+        }
+
+        for group in by_rule.values_mut() {
+            group.units.sort_unstable();
+        }
+        by_rule.into_values().collect()
+    }
+
+    /// Pairs each unit that a review could release with each rule that holds it.
+    fn list_reviewable_holds(&self) -> Vec<(u32, &Arc<Rule>)> {
         // Each unit is listed for one hub at most, and not at all if any hub receives it.
         let mut skip = self.flag_released_units();
 
-        let mut by_rule: BTreeMap<(u32, &str), UnitsAwaitingReview> = BTreeMap::new();
+        let mut holds = Vec::new();
         for held in self.hubs.iter().flat_map(|hub| hub.held.iter()) {
             let Some(unit) = self.units.get(held.unit as usize) else { continue };
             let Some(is_skipped) = skip.get_mut(held.unit as usize) else { continue };
@@ -33,21 +47,12 @@ impl ReleasePlan {
             // An unreadable label is treated as TLP:RED only pending review, so the TLP:RED rule is not a final denial here.
             let is_pending_review = unit.marking.held.is_some();
             let rules = held.rules.iter().filter(|rule| !(is_pending_review && rule.id == RED));
-            if *is_skipped || !rules.clone().all(|rule| is_reviewable(rule)) {
-                continue;
-            }
-
-            *is_skipped = true;
-            for rule in rules {
-                let new_group = || UnitsAwaitingReview { rule: rule.clone(), units: Vec::new() };
-                by_rule.entry((rule.rank, &rule.id)).or_insert_with(new_group).units.push(held.unit);
+            if !*is_skipped && rules.clone().all(|rule| is_reviewable(rule)) {
+                *is_skipped = true;
+                holds.extend(rules.map(|rule| (held.unit, rule)));
             }
         }
-
-        for group in by_rule.values_mut() {
-            group.units.sort_unstable();
-        }
-        by_rule.into_values().collect()
+        holds
     }
 
     /// Returns, for each unit, whether any hub receives it.

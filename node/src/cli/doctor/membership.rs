@@ -27,13 +27,8 @@ pub(super) fn check_membership(data_dir: &DataDir, networks: &[String]) -> Vec<F
     // All further checks need the roster.
     let chain = match data_dir.load_roster_chain(now, &Verifier) {
         Ok(chain) => chain,
-        Err(DataDirError::Missing { .. }) => {
-            findings.push(Finding::fail("roster", "not enrolled yet", ENROL));
-            return findings;
-        }
         Err(error) => {
-            let remedy = "docs/reference/data-directory.md: import the chain again";
-            findings.push(Finding::fail("roster", error.to_string(), remedy));
+            findings.push(describe_unusable_roster(&error));
             return findings;
         }
     };
@@ -43,6 +38,7 @@ pub(super) fn check_membership(data_dir: &DataDir, networks: &[String]) -> Vec<F
         findings.push(Finding::fail("roster", problem, remedy));
     }
 
+    // Check this hub's own standing in the roster (the signed member list) that is in force.
     let roster = chain.effective();
     findings.push(check_hub_status(data_dir, &roster));
     findings.extend(check_reachability(data_dir, &roster, networks));
@@ -50,6 +46,14 @@ pub(super) fn check_membership(data_dir: &DataDir, networks: &[String]) -> Vec<F
     findings.extend(check_emergency_stops(data_dir));
     findings.extend(check_certificate(data_dir, &roster));
     findings
+}
+
+/// Returns the finding for a roster that is missing or does not load.
+fn describe_unusable_roster(error: &DataDirError) -> Finding {
+    match error {
+        DataDirError::Missing { .. } => Finding::fail("roster", "not enrolled yet", ENROL),
+        _ => Finding::fail("roster", error.to_string(), "docs/reference/data-directory.md: import the chain again"),
+    }
 }
 
 fn check_hub_status(home: &DataDir, roster: &VerifiedRoster) -> Finding {

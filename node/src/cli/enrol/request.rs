@@ -11,10 +11,11 @@ use cresset_hub::lifecycle::enrol::request::{self as requests, EnrolmentParams, 
 use cresset_hub::lifecycle::enrol::{EnrolError, recovery};
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key};
-use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
+use cresset_protocol::ids::{ConsortiumId, Country, UnixSeconds};
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 use cresset_protocol::log::checkpoint::Origin;
 use cresset_protocol::membership::chain::{RosterChain, RosterFile};
+use cresset_protocol::membership::enrolment::CheckedEnrolment;
 use cresset_protocol::membership::roster::Endpoint;
 use cresset_protocol::membership::snapshot::VerifiedRoster;
 use cresset_token::KeyStore;
@@ -124,8 +125,20 @@ pub(super) fn request_enrolment(
     }
 
     files::write(&arguments.out, &request.to_bytes())?;
+    let report = build_report(arguments, &checked, &consortium, country, is_in_file);
+    Ok(output.print_success(&report, format_report)?)
+}
+
+/// Describes the request that was written. `is_in_file` says whether the recovery key is in the named file.
+fn build_report(
+    arguments: &EnrolRequestArguments,
+    checked: &CheckedEnrolment,
+    consortium: &ConsortiumId,
+    country: Country,
+    is_in_file: bool,
+) -> EnrolRequestReport {
     let recovery_file = arguments.recovery_key_out.display().to_string();
-    let report = EnrolRequestReport {
+    EnrolRequestReport {
         request: arguments.out.display().to_string(),
         digest: HEXLOWER.encode(checked.digest()),
         hub: checked.body().hub.to_string(),
@@ -136,8 +149,7 @@ pub(super) fn request_enrolment(
         consortium: consortium.to_string(),
         recovery_key: is_in_file.then_some(recovery_file),
         recovery_key_fingerprint: recovery::fingerprint(&checked.body().recovery_key),
-    };
-    Ok(output.print_success(&report, format_report)?)
+    }
 }
 
 /// Reads and verifies the roster of `--founding`, if that is given.

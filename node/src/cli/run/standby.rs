@@ -33,7 +33,8 @@ pub(super) enum StandbyCause {
     LostLease,
 }
 
-/// Returns the back end once this process may write to it. The embedded one is returned at once.
+/// Waits until this process holds the lease, which makes it the only one that may write to PostgreSQL, and returns
+/// the back end. Until then it is a standby, and tries again periodically. An embedded store needs no lease.
 pub(super) async fn wait_for_lease(
     config: &HubConfig,
     control: &UnixListener,
@@ -72,6 +73,7 @@ pub(super) async fn wait_for_lease(
         };
         is_verified |= fault.is_none();
 
+        // Log only changes of state, not every attempt.
         if last_logged.as_ref() != Some(&fault) {
             report_standby_state(config, fault.as_ref());
             last_logged = Some(fault.clone());
