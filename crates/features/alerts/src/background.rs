@@ -27,6 +27,7 @@ impl AlertService {
         let mut next_deadline = None::<u64>;
 
         loop {
+            // A change is a new state (generation) of the alert index, or a deadline that has passed.
             let change =
                 self.run_blocking_with_service(move |alerts| alerts.detect_change(announced_generation, next_deadline));
             match change.await {

@@ -60,7 +60,6 @@ impl AlertFormParser {
 
     /// Builds the next version of an alert. Fields that the form leaves empty keep their values.
     pub(crate) fn apply_update(&mut self, previous: Alert, form: &UpdateForm) -> Alert {
-        let new_or_old = |new: Vec<String>, old: Vec<String>| if new.is_empty() { old } else { new };
         let severity = self.parse_severity(&form.severity).unwrap_or(previous.severity);
 
         // Raising the severity sets a new deadline, so recipients must acknowledge again.
@@ -73,8 +72,11 @@ impl AlertFormParser {
             title: trim_non_empty(&form.title).map_or(previous.title, str::to_owned),
             description: trim_non_empty(&form.description).map_or(previous.description, str::to_owned),
             note: form.note.trim().to_owned(),
-            sectors: new_or_old(split_comma_lists(&form.sectors, str::to_lowercase), previous.sectors),
-            countries: new_or_old(split_comma_lists(&form.countries, normalise_country_code), previous.countries),
+            sectors: keep_old_if_empty(split_comma_lists(&form.sectors, str::to_lowercase), previous.sectors),
+            countries: keep_old_if_empty(
+                split_comma_lists(&form.countries, normalise_country_code),
+                previous.countries,
+            ),
             acknowledge_by: self.parse_deadline(&form.acknowledge_by).unwrap_or(deadline.or(previous.acknowledge_by)),
             related: split_comma_lists(&[previous.related, form.related.clone()].concat(), str::to_lowercase),
             sensor: form.sensor.as_ref().map(|sensor| self.parse_sensor_report(sensor)).or(previous.sensor),
@@ -168,6 +170,11 @@ impl AlertFormParser {
             form.imagery.iter().filter_map(|reference| self::trim_non_empty(reference)).map(str::to_owned).collect();
         SensorReport { kind: form.kind.trim().to_owned(), asset: form.asset.trim().to_owned(), geometry, imagery }
     }
+}
+
+/// Returns the `new` list, unless the form has left it empty.
+fn keep_old_if_empty(new: Vec<String>, old: Vec<String>) -> Vec<String> {
+    if new.is_empty() { old } else { new }
 }
 
 /// Generates a time-ordered UUID, so that alerts sent within the same second sort correctly.

@@ -75,6 +75,9 @@ impl AlertService {
 
     /// Drafts and plans the early warning for the alert `id`. If it may not be sent, the draft's `obstacle` says
     /// why.
+    ///
+    /// An early warning forwards an alert about a large-scale incident to the EU's crisis networks. It reaches them
+    /// as member hubs, or through mail and webhook channels. Nothing is sent here.
     fn draft_early_warning(
         &self,
         author: &AlertAuthor,

@@ -25,11 +25,14 @@ pub(crate) struct FalsePositiveTarget {
 
 impl AlertService {
     /// Stores a false-positive sighting of the reported indicator. Returns a warning if indicators stay in detection.
+    ///
+    /// The sighting takes the indicator out of this hub's block lists, without waiting for the hub that published it.
     pub(crate) fn add_false_positive(
         &self,
         author: &AlertAuthor,
         target: &FalsePositiveTarget,
     ) -> Result<Option<&'static str>, ServiceError> {
+        // Find the indicators in use for detection, in the reported part (unit) or else in the whole object.
         let Some(opened) = self.reader(author).get(&target.object)? else { return Ok(None) };
         let schema = self.access.formats().schema(&opened.view().share().media_type);
         let mut matching = indicators(schema, opened.view())

@@ -181,6 +181,9 @@ impl AlertService {
     }
 
     /// Validates and sends a message. Once it is sent, a failure of a later step is only a warning in the result.
+    ///
+    /// A message is a request for information, an answer or a false-positive report. Its subject, if it has one, is
+    /// the shared object that it is about.
     fn send_message_form(&self, author: &AlertAuthor, form: &MessageForm) -> Result<AlertSendResult, AlertError> {
         let ParsedMessage { mut message, mut addressing, about, unit, label } = self.parse_message_form(form)?;
 
@@ -327,6 +330,7 @@ impl AlertService {
         answer: &Message,
         release: &AlertRelease,
     ) -> Result<Option<AnswerCopy>, AlertError> {
+        // Follow the answer to its request, and the request to its object.
         let (request, about) = self.load_answered_request(author, answer)?;
         let unit = parse_optional_uuid(request.unit.as_deref());
         let subject = self.load_message_subject(author, MessageKind::Request, &about, unit.as_ref())?;
@@ -407,6 +411,9 @@ impl AlertService {
 
     /// Works out the marking and the audience that a message inherits from the object `id`, or from one `unit` of
     /// it.
+    ///
+    /// A unit is a part of an object, such as one attribute. The marking has its TLP label and handling rules, and
+    /// its holders are the hubs that are known to have it.
     fn load_message_subject(
         &self,
         author: &AlertAuthor,

@@ -108,6 +108,7 @@ impl AlertService {
             _ => reader.derive_cached(&row.handle, |opened| Alert::from_view(opened.view()).map(CachedAlert))?,
         };
 
+        // Only the hub's own staff see whether an alert is acknowledged or overdue.
         let index = self.index.lock();
         let acknowledgement = if is_staff(reader) { index.find_acknowledgement(row, &self.hub.id()) } else { None };
 

@@ -115,7 +115,9 @@ impl AlertService {
         names
     }
 
-    /// Applies all pending changes and returns the locked index.
+    /// Brings the in-memory index of alerts and messages up to date, and returns it locked.
+    ///
+    /// The index remembers its position in the store's feed of changes, and the policy rules that it was built under.
     pub(crate) fn refresh_index(&self) -> Result<MutexGuard<'_, AlertIndex>, ServiceError> {
         let mut index = self.index.lock();
         let reader = self.reader(&AlertAuthor::service()).as_author(true);

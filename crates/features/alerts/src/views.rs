@@ -79,7 +79,7 @@ pub struct AlertEntry {
     pub acknowledged: Option<u64>,
     /// Whether the alert is open and past its deadline without an acknowledgement from this hub or, if `own`, from some recipient.
     pub overdue: bool,
-    /// The content. Lists omit TLP:RED content; [`AlertService::read_detail`](crate::AlertService::show) returns it and logs the read.
+    /// The content. Lists omit TLP:RED content; [`AlertService::read_detail`](crate::AlertService::read_detail) returns it and logs the read.
     pub alert: Option<Alert>,
 }
 
@@ -171,7 +171,7 @@ pub struct MessageEntry {
     pub stored: u64,
     /// The UUID of the object that the message is about, or of the request that it answers.
     pub about: Option<String>,
-    /// The content. Lists omit TLP:RED content; [`AlertService::read_thread`](crate::AlertService::thread) returns it and logs the read.
+    /// The content. Lists omit TLP:RED content; [`AlertService::read_thread`](crate::AlertService::read_thread) returns it and logs the read.
     pub message: Option<Message>,
 }
 

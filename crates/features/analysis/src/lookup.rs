@@ -83,7 +83,7 @@ struct ValueReport {
     reported_at: u64,
 }
 
-/// Looks up each value of a list. Blocks. `reader` must be created with the request's [`output`](crate::export::output).
+/// Looks up each value of a list. Blocks. `reader` must be created with the request's [`output`](crate::export::select_output_target).
 pub fn look_up_values(
     context: &GatewayContext,
     reader: &Reader<'_>,
@@ -156,11 +156,13 @@ fn find_reports(
             return Ok(Vec::new());
         }
 
+        // One object can report several of the values. Each is identified by its position in `terms`.
         let value_indices = reader.find_matching_values(&object, matcher, terms.len());
         if value_indices.is_empty() {
             return Ok(Vec::new());
         }
 
+        // Say who reported them and when, as far as this reader may know.
         let grant = object.grant();
         let report = ValueReport {
             imported_from: reader.import_origin_label(handle, grant)?,

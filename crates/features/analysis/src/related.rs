@@ -137,6 +137,7 @@ fn describe_feature(feature: &ObjectFeature, objects: usize, subjects: Option<&R
 impl RelatedObject {
     /// Describes a hit: how many values, names and techniques it shares, and the first few of each.
     fn from_hit(object: ObjectRow, hit: &CorrelationHit, subjects: Option<&ReportSubjects<'_>>) -> Self {
+        // Sort what the two objects have in common into three groups.
         let mut values = Vec::new();
         let mut names = Vec::new();
         let mut techniques = Vec::new();

@@ -46,28 +46,33 @@ pub fn register_directory(store: &Store, backups: &Path) -> Result<(), StoreErro
 pub fn back_up(store: &Store, directory: &Path, backups: &Path) -> Result<AttachmentBackupStats, StoreError> {
     let _guard = ONE_AT_A_TIME.lock();
     let folder = backups.join(FOLDER);
-    let mut stats = AttachmentBackupStats::default();
 
     let own_ids = list_own_files(directory)?;
     if !own_ids.is_empty() {
         register_directory(store, backups)?;
     }
+    let mut stats = AttachmentBackupStats::default();
     for id in &own_ids {
         stats.new_bytes += copy_if_missing(directory, &folder, id)?;
     }
 
     // Delete after copying, because a manifest may be destroyed while its file is being copied.
-    for id in list_own_files(&folder)? {
-        let path = FileStage::Own.path(&folder, &id);
+    prune_and_count(store, &folder, &mut stats)?;
+    Ok(stats)
+}
+
+/// Deletes the destroyed attachments in a backup `folder`, and adds the others to `stats`.
+fn prune_and_count(store: &Store, folder: &Path, stats: &mut AttachmentBackupStats) -> Result<(), StoreError> {
+    for id in list_own_files(folder)? {
+        let path = FileStage::Own.path(folder, &id);
         if manifest_status(store, &id)? == ManifestStatus::Destroyed {
-            delete(&folder, &id).map_err(io_error_at(&path))?;
+            delete(folder, &id).map_err(io_error_at(&path))?;
         } else if let Ok(metadata) = fs::metadata(&path) {
             stats.files += 1;
             stats.bytes += metadata.len();
         }
     }
-
-    Ok(stats)
+    Ok(())
 }
 
 /// Restores content from a backup directory into `directory`, keeping existing files.

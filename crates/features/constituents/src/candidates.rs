@@ -28,6 +28,12 @@ pub(crate) fn find_for_assets(
     exploited: &ExploitedProducts,
     stored: RangeInclusive<u64>,
 ) -> Result<Candidates, StoreError> {
+    let queries = build_asset_queries(assets, exploited, stored);
+    collect_candidates(queries.iter().flat_map(|query| reader.scan(query)))
+}
+
+/// Builds the index queries for objects that may name one of an organisation's hosts, products or AS numbers.
+fn build_asset_queries(assets: &Assets, exploited: &ExploitedProducts, stored: RangeInclusive<u64>) -> Vec<Query> {
     let (host_terms, products) = split_assets(assets);
 
     // Hosts count in any format. Products count in advisories, and in reports through their exploited vulnerabilities.
@@ -50,7 +56,7 @@ pub(crate) fn find_for_assets(
     if assets.entries().iter().any(|asset| matches!(asset, Asset::AutonomousSystem(_))) {
         queries.push(Query { format: Some(INTELMQ_MEDIA_TYPE.to_owned()), stored, ..Query::default() });
     }
-    collect_candidates(queries.iter().flat_map(|query| reader.scan(query)))
+    queries
 }
 
 /// Splits assets into search terms for their hosts, and their products.

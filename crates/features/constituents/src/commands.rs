@@ -92,6 +92,7 @@ pub fn print_registration<T: Serialize>(
         return output.print_success(answer, |_| text);
     }
 
+    // Ask the hub what the first few products match, so that the user notices a misspelt name.
     let request = PreviewRequest { products: products.iter().take(PREVIEWED_MAX).cloned().collect() };
     let matches = match client.post::<PreviewResponse>(PREVIEW_ROUTE, &request) {
         Ok(found) => found.matches,
@@ -174,16 +175,23 @@ fn format_concerns(response: &ConcernsResponse) -> String {
         );
     }
 
+    text += &format_exploited_section(response);
+
+    if response.found.more {
+        text += &format!("\nTo see older objects, add --cursor {}\n", response.found.cursor);
+    }
+    text
+}
+
+/// Lists the exploited vulnerabilities of an account's products under a heading. Empty if there are none.
+fn format_exploited_section(response: &ConcernsResponse) -> String {
+    let mut text = String::new();
     if !response.found.exploited.is_empty() {
         text += "\nKnown exploited vulnerabilities. The lists give no versions, so check the vendor's advisory.\n";
     }
     for reason in response.found.exploited.iter().map(|concern| &concern.reason) {
         let line = format!("{}: {} (registered: {})", reason.value, reason.vulnerability_ids(), reason.asset);
         text += &format!("  {}\n", escape_untrusted(&line));
-    }
-
-    if response.found.more {
-        text += &format!("\nTo see older objects, add --cursor {}\n", response.found.cursor);
     }
     text
 }

@@ -83,7 +83,8 @@ impl ConcernListBuilder {
 }
 
 impl ConcernService {
-    /// Lists the newest objects first, for display. `reader` is the account's own or an operator's.
+    /// Lists one page of the objects that name an asset of `account`, newest first. `reader` is the account's own
+    /// or an operator's. The cursor is the storage time and the id of the last object on the previous page.
     pub fn list_newest_first(
         &self,
         reader: &Reader<'_>,
@@ -101,6 +102,7 @@ impl ConcernService {
             builder.page.exploited = self.list_exploited_since(account, selection.since)?;
         }
 
+        // The index gives candidates. Match each exactly, until the page is full.
         let until = before.map_or(u64::MAX, |(time, _)| time);
         let candidates = self.find_candidates(reader, account, selection.since, until)?;
         for (&(time, id), handle) in candidates.iter().rev() {
@@ -167,6 +169,9 @@ impl ConcernService {
 
     /// Lists a page of the objects that concern an account, in the order of the change feed, after the selection's
     /// cursor.
+    ///
+    /// The change feed lists everything in the order in which it was stored, so a client that polls misses nothing.
+    /// Candidates are the objects that may name one of the account's assets, according to the index.
     fn list_objects_in_feed_order(
         &self,
         reader: &Reader<'_>,

@@ -87,6 +87,9 @@ impl HostsExtract {
     /// Extracts the hosts and vulnerabilities of each unit.
     ///
     /// `emit` gets the index of the unit, the index of another unit that the row draws on, and the row.
+    ///
+    /// A unit is one part of a shared object, such as an attribute. The container is the unit for the object as a
+    /// whole, and a batch is an object that holds many IntelMQ events.
     fn for_each_row(formats: &Formats, view: &VerifiedView, mut emit: impl FnMut(usize, Option<usize>, HostRow)) {
         let schema = formats.schema(&view.share().media_type);
         let container = view.units().iter().enumerate().find(|(_, unit)| unit.kind == UnitKind::Container);
@@ -112,6 +115,7 @@ impl HostsExtract {
                 }
             }
 
+            // The hosts of a unit about a victim are the victim's identifiers. Otherwise they are its values.
             let values = match identifiers {
                 Some(identifiers) => identifiers.to_vec(),
                 None => list_unit_values(schema, &unit, is_batch),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use cresset_analysis::exploited::Day;
 use cresset_gateway::accounts::Account;
-use cresset_hub::access::{AccountId, ObjectHandle};
+use cresset_hub::access::{AccountId, ObjectHandle, Reader};
 use cresset_provenance::StoreError;
 
 use crate::exploited::{ExploitedConcern, ExploitedEntry};
@@ -84,12 +84,9 @@ impl ConcernService {
             return Ok(Vec::new());
         }
 
-        // Find the newest earlier version that was not withdrawn.
-        let versions = reader.versions(&handle.object.uuid)?;
-        let previous =
-            versions.iter().rfind(|other| other.object.version < handle.object.version && !other.is_withdrawn);
+        let previous = Self::find_previous_version(&reader, handle)?;
         let mut previous_views =
-            previous.map(|previous| ObjectViewCache::new(&self.access, &products, previous, false));
+            previous.as_ref().map(|previous| ObjectViewCache::new(&self.access, &products, previous, false));
 
         // Compare both versions as each account sees them, so that a hidden change notifies nobody.
         let mut recipients = Vec::new();
@@ -99,6 +96,12 @@ impl ConcernService {
             }
         }
         Ok(recipients)
+    }
+
+    /// Finds the newest version before `handle` that was not withdrawn.
+    fn find_previous_version(reader: &Reader<'_>, handle: &ObjectHandle) -> Result<Option<ObjectHandle>, StoreError> {
+        let versions = reader.versions(&handle.object.uuid)?;
+        Ok(versions.into_iter().rfind(|other| other.object.version < handle.object.version && !other.is_withdrawn))
     }
 }
 

@@ -89,7 +89,9 @@ impl ProductPreview {
 
 /// The result in a sentence or two, without the product.
 impl Display for ProductPreview {
+    /// Tells a user what a product name matches, as in "Matches 3 advisories (2 as affected) and 1 exploited CVE."
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        // A name without matches may be misspelt, so suggest similar ones.
         if self.is_unknown() {
             f.write_str("Matches nothing yet.")?;
             if !self.suggestions.is_empty() {
@@ -98,6 +100,7 @@ impl Display for ProductPreview {
             return Ok(());
         }
 
+        // Build the sentence, leaving out the clauses that have nothing to report.
         let advisories = |count: usize| format!("{count} advisor{}", if count == 1 { "y" } else { "ies" });
         write!(f, "Matches {}{}", if self.more { "at least " } else { "" }, advisories(self.advisories))?;
         if self.advisories > 0 {

@@ -69,6 +69,9 @@ impl<'a> ObjectViewCache<'a> {
     }
 
     /// Matches `assets` against the view that policy shows to `principal`.
+    ///
+    /// Assets are an organisation's hosts and products. A view is the part of the object that somebody may see, and
+    /// its `subjects` are what it names. Returns a reason for each match.
     pub(crate) fn match_assets(
         &mut self,
         principal: &Principal,

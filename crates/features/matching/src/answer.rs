@@ -72,6 +72,9 @@ impl MatchingService {
     }
 
     /// Processes another hub's query. Returns `true` if it is finished, or `false` if it must be retried later.
+    ///
+    /// A query asks whether this hub knows some values, which are blinded so that it cannot read them. Each hub has a
+    /// daily quota of values, and an operator may have to approve the answer.
     pub(crate) fn process_query(&self, handle: &ObjectHandle) -> Result<bool, ServiceError> {
         // Retry later: the querying hub may take part according to a roster that this hub does not have yet.
         if !self.is_participant(&handle.origin) {
@@ -92,6 +95,7 @@ impl MatchingService {
             _ => self.check_ready()?,
         }
 
+        // Read the query, decide on the reply, and carry that out.
         let Some(MatchMessage { id, at, body: MatchBody::Query { elements }, .. }) = self.open_message(handle)? else {
             return Ok(true);
         };
@@ -130,6 +134,7 @@ impl MatchingService {
                 let outgoing =
                     self.plan_message(reply_uuid, MatchBody::Refusal { query: id, cause }, [asker].into())?;
 
+                // Likewise, count a refusal only once.
                 let is_counted = matches!(query.decision, QueryDecision::Refused(_));
                 let usage = QuotaUsage { refusals: usage.refusals + u64::from(!is_counted), ..usage };
                 let decision = QueryDecision::Refused(cause.name().to_owned());
@@ -154,6 +159,10 @@ impl MatchingService {
     }
 
     /// Decides whether to answer a query, refuse it, ask an operator, or wait for this hub's offer.
+    ///
+    /// In private matching, `elements` are the asker's blinded values. The offer is the set of keyed hashes that this
+    /// hub has published of its own values. An answer applies the same key to the elements, so that the asker can
+    /// compare the two.
     fn choose_reply_action(
         &self,
         asker: &HubId,

@@ -26,6 +26,8 @@ impl MatchingService {
     }
 
     /// Blinds the values of `form`, stores what is needed to unblind the answers, and sends the query.
+    ///
+    /// The query asks other hubs, the holders, whether they know these values, without showing them. Returns its id.
     fn send_query(&self, by: String, form: &MatchQueryForm) -> Result<ObjectUuid, ServiceError> {
         let question = parse_question(form)?;
         let holders = self.resolve_holders(&form.to)?;
@@ -147,6 +149,9 @@ impl MatchingService {
     }
 
     /// Unblinds a hub's answer and looks up each value in that hub's offer. `None` if the query's secrets are already destroyed.
+    ///
+    /// The offer is the set of keyed hashes (tags) of the values that the hub `holder` knows. Unblinding the
+    /// `elements` of its answer gives the tags of the queried values under the same key.
     fn evaluate_answer(
         &self,
         query: &SentQuery,

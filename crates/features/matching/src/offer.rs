@@ -112,6 +112,8 @@ impl MatchingService {
     }
 
     /// Whether the offer must be rebuilt, because it is a day old or its source objects have changed.
+    ///
+    /// The offer is the set of keyed hashes that this hub publishes of its values, for private matching.
     fn is_offer_outdated(
         &self,
         config: &MatchingConfig,
@@ -129,6 +131,7 @@ impl MatchingService {
             return Ok(false);
         }
 
+        // The objects behind the offer may have changed, or newer ones may have arrived.
         let sources = self.list_offer_sources(&self.offer_reader(config.account.as_deref())?, candidates)?;
         let id = ObjectUuid::parse_hyphenated(&offer.id).map_err(ServiceError::internal)?;
         let has_changed = self.digest_offer_inputs(&sources, offer.newest) != offer.basis
@@ -141,6 +144,9 @@ impl MatchingService {
     }
 
     /// Builds and sends a new offer. Queries are answered with the old key while the new keyed hashes are computed.
+    ///
+    /// The offer is the set of keyed hashes (tags) of this hub's values. With it, `recipients` can learn through a
+    /// blinded query whether this hub knows a value, and neither side shows its values.
     fn replace_offer(
         &self,
         config: &MatchingConfig,
@@ -162,6 +168,7 @@ impl MatchingService {
         let tags = pad_and_sort_tags(tags)?;
         let size = tags.len();
 
+        // Ask policy which of the recipients may get it.
         let id = new_id();
         let per_day = config.per_day;
         let needs_approval = self.needs_approval();

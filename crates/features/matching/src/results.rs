@@ -80,6 +80,9 @@ impl MatchingService {
     }
 
     /// Combines a stored query with its plaintext, and gives the results by value and by hub.
+    ///
+    /// The query has asked other hubs, the holders, whether they know some values. A reveal is a matched value that
+    /// was later disclosed to such a hub.
     fn build_query_view(&self, query: &SentQuery, question: QueryPlaintext) -> Result<QueryView, ServiceError> {
         // The offer of a hub that has not answered says whether a person there must approve the query.
         let is_awaited = self.is_awaiting_replies(query);

@@ -71,6 +71,9 @@ impl MatchingService {
 
     /// Publishes one value of the query `id` to a hub at which it matched, unless that hub has already been sent
     /// it.
+    ///
+    /// A private query shows this hub that another one knows a value, but tells that hub nothing. Revealing the value
+    /// lets the two discuss it.
     fn publish_value(
         &self,
         by: &AlertAuthor,

@@ -90,7 +90,8 @@ impl MatchingService {
         Ok(reader(account.principal()))
     }
 
-    /// The objects to offer, the most recently stored first.
+    /// Lists the objects whose values other hubs may match privately, the most recently stored first. `candidates`
+    /// caches their ids between calls, and loses those that no longer qualify.
     pub(crate) fn list_offer_sources(
         &self,
         reader: &Reader<'_>,
@@ -161,6 +162,9 @@ impl MatchingService {
     }
 
     /// Computes the keyed hashes (tags) of up to `limit` distinct values, holding one object in memory at a time.
+    ///
+    /// The values come from the objects in `sources`. A value is left out unless its marking (TLP label and handling
+    /// rules) allows offering it to all `recipients`. The result's `is_cut` says that the limit has left some out.
     pub(crate) fn compute_offer_tags(
         &self,
         (reader, sources): (&Reader<'_>, &[OfferSource]),

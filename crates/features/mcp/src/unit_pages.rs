@@ -59,6 +59,9 @@ struct UnitPageCursor {
 }
 
 /// Returns one page of an object's visible units, starting at `cursor`, with the cursor of the next page.
+///
+/// A unit is one part of an object, such as an attribute. Pages are limited in bytes, so a cursor names a unit, a
+/// field in it, and a byte in that field.
 pub(crate) fn read_units_page(
     context: &GatewayContext,
     authorised: &AuthorisedView,
@@ -75,6 +78,7 @@ pub(crate) fn read_units_page(
     let mut page = ObjectUnitsPage { object, total_units: units.len(), units: Vec::new(), next: None };
     let mut room = PAGE_BYTES;
     for (number, unit) in (start.unit..).zip(units.at(start.unit..units.len())) {
+        // Only the page's first unit can begin in the middle.
         let from = if number == start.unit { start } else { UnitPageCursor { unit: number, field: 0, byte: 0 } };
         let (part, rest) = UnitPart::read(schema, &unit, from, &mut room).ok_or_else(stale_cursor_error)?;
         if !part.fields.is_empty() {
@@ -110,7 +114,9 @@ impl UnitPageCursor {
 }
 
 impl UnitPart {
-    /// Adds fields until `room` is used up, and returns where to continue. Returns `None` if `from` has an invalid byte offset.
+    /// Renders the fields of `unit`, one part of an object, as `name: value` lines, starting at `from`. `room` is
+    /// the number of bytes left on the page. Returns the rendered part and, if the room ran out, where to continue.
+    /// Returns `None` if `from` has an invalid byte offset.
     fn read(
         schema: &dyn Schema,
         unit: &Unit,
@@ -136,6 +142,7 @@ impl UnitPart {
             let cost = std::mem::take(&mut heading_bytes) + FIELD_BYTES + name.len();
             let fitting = count_fitting_bytes(value, cost, *room);
 
+            // Add as much of the value as fits, and leave the rest for the next page.
             if fitting > 0 {
                 part.fields.push(format!("{name}: {}", value.get(..fitting)?));
                 *room = room.saturating_sub(cost + fitting);

@@ -101,7 +101,9 @@ async fn send_test(channel: &Channel) -> Result<(), DeliveryError> {
     Ok(block_in_place(|| channel.record_success())?)
 }
 
-/// Sends an entry to the recipients that have not yet accepted it.
+/// Composes the notice for a queued `entry`, and sends it to the recipients that have not yet accepted it.
+///
+/// Succeeds without sending if the notice has become obsolete. If sending fails, the last failure is returned.
 async fn deliver_entry(channel: &Channel, transport: &Transport, entry: &mut OutboxEntry) -> Result<(), DeliveryError> {
     let Some(notice) = block_in_place(|| compose_notice(&channel.config, &channel.sources, &entry.item))? else {
         return Ok(());

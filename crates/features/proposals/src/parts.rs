@@ -78,6 +78,9 @@ impl OpenParts {
 
     /// Verifies a part and stores it in its slot. It replaces the part in that slot only if it is newer, so a
     /// replay changes nothing.
+    ///
+    /// A part is one document of a pending change to the membership, such as a request to join or an officer's
+    /// signature. Its slot is its key in the map for its kind. Unknown kinds are ignored.
     fn verify_and_add(&mut self, part: &PacketPart, verifier: &PartVerifier) -> Result<(), Refusal> {
         let bytes = part.bytes.as_slice();
         match part.kind {

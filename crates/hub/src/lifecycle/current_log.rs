@@ -17,7 +17,8 @@ use crate::state::data_dir::{DataDir, DataDirError};
 
 const LOOK_PERIOD: Duration = Duration::from_millis(500);
 
-/// Asks peers until one answers, and stores the manifest for the next start. The log must not be open.
+/// Finds out from peers which log the roster (the signed member list) names for this hub, and stores that log's
+/// manifest for the next start. Retries until a peer answers. The log must not be open.
 pub async fn discover_from_peers(
     data_dir: &DataDir,
     membership: &Membership,
@@ -28,6 +29,7 @@ pub async fn discover_from_peers(
         for peer in network.peers() {
             let Some(log) = fetch_listed_log(membership, network, peer.hub, clock).await else { continue };
 
+            // The manifest on this disk may be the right one already.
             let stored_manifest = data_dir.manifest()?;
             if LogManifest::log_id(&stored_manifest) == log {
                 return data_dir.mark_log_begun(&stored_manifest.value().origin);

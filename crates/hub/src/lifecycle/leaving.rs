@@ -131,6 +131,9 @@ fn destroy_received_data(
 }
 
 /// Destroys the objects of other hubs, except those under a legal hold, and queues a statement on each for the log.
+///
+/// This runs when the hub leaves the consortium. A legal hold is a duty to keep an object, and the result says
+/// whether any was kept. It is safe to repeat.
 fn destroy_received_objects(
     lifecycle: &LifecycleService,
     leaving: &LeaveDecision,
@@ -154,6 +157,7 @@ fn destroy_received_objects(
         build_disposition(target, hold, at)
     })?;
 
+    // Remember for a retry that the kept objects have their statements.
     lifecycle.store.cursors.set_cursor(STATED, &[])?;
     Ok(destruction)
 }

@@ -89,18 +89,27 @@ pub async fn run(lifecycle: Arc<LifecycleService>) {
             continue;
         }
 
-        match load_pending_range(&lifecycle.store) {
-            Ok(Some((first, end))) if first < end => {
-                queried_hubs.extend(connected);
-                if let Err(error) = recover_range(&lifecycle, first..end, &queried_hubs).await {
-                    tracing::error!(%error, "cannot recover published objects from peers yet");
-                    // Ask all hubs again: a gap in the leaves may be filled by then.
-                    queried_hubs.clear();
-                }
+        recover_pending_range(&lifecycle, connected, &mut queried_hubs).await;
+    }
+}
+
+/// Tries to recover the pending range of leaves, if there is one, and adds the `connected` hubs to `queried_hubs`.
+async fn recover_pending_range(
+    lifecycle: &Arc<LifecycleService>,
+    connected: BTreeSet<HubId>,
+    queried_hubs: &mut BTreeSet<HubId>,
+) {
+    match load_pending_range(&lifecycle.store) {
+        Ok(Some((first, end))) if first < end => {
+            queried_hubs.extend(connected);
+            if let Err(error) = recover_range(lifecycle, first..end, queried_hubs).await {
+                tracing::error!(%error, "cannot recover published objects from peers yet");
+                // Ask all hubs again: a gap in the leaves may be filled by then.
+                queried_hubs.clear();
             }
-            Ok(_) => {}
-            Err(error) => tracing::error!(%error, "the range of recovered leaves cannot be read"),
         }
+        Ok(_) => {}
+        Err(error) => tracing::error!(%error, "the range of recovered leaves cannot be read"),
     }
 }
 
@@ -170,6 +179,9 @@ async fn recover_envelopes(
 }
 
 /// Fetches the envelope of one leaf if necessary, and stores its content. Returns whether the envelope is back.
+///
+/// A leaf is an entry of this hub's log, and its envelope is the encrypted content that the entry commits to.
+/// `false` means that an intact copy is still missing.
 async fn recover_envelope(
     lifecycle: &Arc<LifecycleService>,
     index: LeafIndex,

@@ -98,7 +98,8 @@ async fn resume_writer(lifecycle: &LifecycleService) {
     }
 }
 
-/// Retries until the log is complete or has ended. False if another node signs it, which an operator must resolve.
+/// Recovers this hub's own log from its peers' copies, retrying until the log is complete or has ended. Returns
+/// `false` if another node signs the same log, which an operator must resolve.
 async fn retry_until_recovered(lifecycle: &Arc<LifecycleService>) -> bool {
     while !matches!(lifecycle.log.data_dir.awaits_next_generation(), Ok(true)) {
         match recover_log(lifecycle).await {
@@ -292,7 +293,8 @@ fn key_period_start(lifecycle: &LifecycleService, head: &SignedCheckpoint) -> Op
     periods.rev().find(|period| period.covers(head.timestamp)).map(|period| period.from)
 }
 
-/// Fetches the leaves that a peer has and this disk lacks.
+/// Downloads entries (leaves) of this hub's own log from the peer `hub`, until the local log is as long as the
+/// signed checkpoint `head`. Each batch is verified before it is stored.
 async fn fetch_leaves_from_peer(
     lifecycle: &Arc<LifecycleService>,
     hub: HubId,
@@ -304,6 +306,7 @@ async fn fetch_leaves_from_peer(
             return Ok(());
         }
 
+        // Request the next range, up to the limit for one request.
         let to = LeafIndex(head.checkpoint.size.0.min(from.0.saturating_add(ENTRIES_REQUEST_LEAVES_MAX)));
         let request = EntriesRequest { log: lifecycle.log.id, from: LeafIndex(from.0), to, head: head.checkpoint.size };
         let mut packages = lifecycle.network.fetch_entries(hub, request).await?;

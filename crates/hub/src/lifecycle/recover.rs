@@ -59,6 +59,9 @@ pub struct HubRecoveryReport {
 
 /// Waits until the log is back and can be signed, then recovers envelopes and openings. `report_progress` receives progress
 /// messages.
+///
+/// This is the recovery of a hub that has lost its data. Envelopes are the encrypted objects that it published.
+/// Openings are the secrets that reveal its private log entries, and `recovery_key` decrypts their backups.
 pub async fn recover_hub(
     lifecycle: &Arc<LifecycleService>,
     recovery_key: &EncryptionKeyPair,
@@ -77,6 +80,13 @@ pub async fn recover_hub(
 
     // What could not be recovered does not fail the recovery, but the operator has to know of it.
     let leaves = lifecycle.store.logs.log_size(&lifecycle.log.id)?.0;
+    let warnings = describe_losses(lifecycle)?;
+
+    Ok(HubRecoveryReport { origin: lifecycle.log.origin.to_string(), leaves, openings, envelopes, warnings })
+}
+
+/// Returns a warning for each kind of data that the recovery could not bring back.
+fn describe_losses(lifecycle: &LifecycleService) -> Result<Vec<String>, StoreError> {
     let mut warnings = cresset_tasks::block_in_place(|| losses::collect_warnings(lifecycle.publisher.catalog()))?;
     warnings.extend(describe_lost_statements(lifecycle)?);
     if let Some(PolicyError::NationalMissing(digest)) = lifecycle.publisher.policy().fault() {
@@ -85,8 +95,7 @@ pub async fn recover_hub(
              policy before it"
         ));
     }
-
-    Ok(HubRecoveryReport { origin: lifecycle.log.origin.to_string(), leaves, openings, envelopes, warnings })
+    Ok(warnings)
 }
 
 /// Waits until the log is back and may be signed, and reports each change of its status.
@@ -124,6 +133,9 @@ fn has_untried_patch(lifecycle: &LifecycleService) -> Result<bool, StoreError> {
 }
 
 /// The warning about time slots that are back without their statements. Backups of releases up to 0.4.0 lack those of the last one.
+///
+/// A time slot is a periodic log entry (leaf) that commits to the hub's statements, such as receipts. An auditor
+/// needs the statements themselves. Returns `None` if none is lost.
 fn describe_lost_statements(lifecycle: &LifecycleService) -> Result<Option<String>, StoreError> {
     let logs = &lifecycle.store.logs;
     let log = &lifecycle.log.id;
@@ -241,13 +253,9 @@ async fn restore_backup(
     candidate: &BackupCandidate,
     recovery_key: &EncryptionKeyPair,
 ) -> Result<bool, StoreError> {
-    // Fetch the envelope, and check that it is the one that the log names.
-    let bytes_max = DELIVERY_BYTES_MAX + HEADER_BYTES_MAX as u64 + 2;
-    let mut envelope = Vec::new();
-    if let Err(error) = lifecycle.network.fetch_envelope(hub, candidate.header, bytes_max, &mut envelope).await {
-        tracing::warn!(%hub, index = %candidate.index, %error, "cannot fetch a backup from the hub that stores it");
-        return Ok(false);
-    }
+    let Some(envelope) = fetch_backup(lifecycle, hub, candidate).await else { return Ok(false) };
+
+    // Check that the envelope is the one that the log names.
     let Some((header, body)) = opening_backup::from_stored_bytes(&lifecycle.log, &candidate.header, &envelope) else {
         tracing::warn!(%hub, index = %candidate.index, "a hub sent data that is not the requested backup");
         return Ok(false);
@@ -278,6 +286,17 @@ async fn restore_backup(
     leaves.push(BackedUpLeaf { index: candidate.index, opening, audit });
     lifecycle.store.logs.put_backed_up(&lifecycle.log.id, &leaves)?;
     Ok(true)
+}
+
+/// Downloads an encrypted backup from `hub`. A failure is logged, and gives `None`.
+async fn fetch_backup(lifecycle: &LifecycleService, hub: HubId, candidate: &BackupCandidate) -> Option<Vec<u8>> {
+    let bytes_max = DELIVERY_BYTES_MAX + HEADER_BYTES_MAX as u64 + 2;
+    let mut envelope = Vec::new();
+    if let Err(error) = lifecycle.network.fetch_envelope(hub, candidate.header, bytes_max, &mut envelope).await {
+        tracing::warn!(%hub, index = %candidate.index, %error, "cannot fetch a backup from the hub that stores it");
+        return None;
+    }
+    Some(envelope)
 }
 
 /// Drops the backed-up openings that do not match the log.

@@ -68,6 +68,9 @@ fn republish_pending(lifecycle: &LifecycleService) -> Result<usize, StoreError> 
 
 /// Plans a cut-off publish again with its original parameters, under the current roster and policy, and executes
 /// it.
+///
+/// A publish is cut off if its log has ended, or a restored hub decided it under an outdated policy. Its audit
+/// record still says how it was released.
 fn republish_object(lifecycle: &LifecycleService, closed: &ClosedPublish) -> Result<(), RepublishError> {
     let view = stored_view::read(lifecycle.publisher.catalog(), &closed.object).map_err(permanent_error)?;
     let original = ReleaseAudit::from_bytes(&closed.audit.audit).map_err(permanent_error)?;
@@ -78,12 +81,14 @@ fn republish_object(lifecycle: &LifecycleService, closed: &ClosedPublish) -> Res
         return republish_import(lifecycle, closed, &parameters);
     }
 
+    // Rebuild the object from what is stored.
     let object = publish::versions::stored::rebuild_stored_object(&lifecycle.publisher, &view, &original);
     let mut object = object.ok_or_else(|| RepublishError::Permanent("the object is not complete".to_owned()))?;
     let was_kept_at_home = original.groups_of_recipients().is_empty();
     // The default TLP for unlabelled objects may have changed.
     lifecycle.publisher.policy().current_engine().label(&mut object);
 
+    // Drop the plans that now reach no hub, unless the original reached none either.
     let parsed = ParsedObject { object, warnings: Vec::new() };
     let mut plans =
         publish::plan_as_marked(&lifecycle.publisher, parsed, &parameters).map_err(classify_publish_error)?;

@@ -10,6 +10,7 @@ use cresset_protocol::log::manifest::{EndReason, LogManifest, PreviousGeneration
 use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::succession::SuccessionRequest;
 use cresset_provenance::StoreError;
+use cresset_provenance::log_writer::LogKeyNames;
 use cresset_token::{KeyStore, KeyStoreError};
 use thiserror::Error;
 
@@ -59,6 +60,9 @@ pub async fn request_next_generation(
 
 /// Generates the keys and the manifest of the next log generation, signs the request for it, and stores the
 /// manifest.
+///
+/// A hub that cannot continue its log starts a new one, its next generation. The manifest names the new log's
+/// keys and the point at which the old log ends.
 async fn build_request(
     lifecycle: &Arc<LifecycleService>,
     keys: &dyn KeyStore,
@@ -80,6 +84,19 @@ async fn build_request(
         created: lifecycle.log.now(),
     });
 
+    let request = sign_manifest(lifecycle, keys, &names, &manifest)?;
+
+    lifecycle.log.data_dir.add_next_manifest(&manifest)?;
+    Ok(NextGeneration { request: request.to_bytes(), manifest, before })
+}
+
+/// Signs the request for the log that `manifest` describes, whose keys have these `names`.
+fn sign_manifest(
+    lifecycle: &LifecycleService,
+    keys: &dyn KeyStore,
+    names: &LogKeyNames,
+    manifest: &Canonical<LogManifest>,
+) -> Result<SuccessionRequest, SuccessionError> {
     // The listed authentication key shows who asks, and the new log keys prove their possession.
     let message = SuccessionRequest::signing_bytes(manifest.bytes());
     let authentication = cresset_tasks::block_in_place(|| authentication_name(lifecycle, keys))?;
@@ -87,12 +104,10 @@ async fn build_request(
         Ok(SuccessionRequest {
             manifest: manifest.bytes().to_vec(),
             authentication: keys.sign_ml_dsa_65(&authentication, &message)?,
-            log: log_keys::sign(keys, &names, &message)?,
+            log: log_keys::sign(keys, names, &message)?,
         })
     })?;
-
-    lifecycle.log.data_dir.add_next_manifest(&manifest)?;
-    Ok(NextGeneration { request: request.to_bytes(), manifest, before })
+    Ok(request)
 }
 
 /// Returns once the roster lists the requested next log generation.

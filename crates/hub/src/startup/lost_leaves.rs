@@ -46,13 +46,18 @@ pub(super) async fn fill_own_gaps(
             return Ok(());
         }
 
-        // A peer with a newer roster sends no leaves until this hub has that roster too.
-        for peer in network.peers() {
-            if peer.limited && Instant::now() < deadline {
-                current_log::fetch_listed_log(membership, network, peer.hub, clock).await;
-            }
-        }
+        catch_up_with_rosters(network, membership, clock, deadline).await;
         tokio::time::sleep(RETRY_PERIOD).await;
+    }
+}
+
+/// Asks each peer whose session is limited for its rosters, until `deadline`.
+async fn catch_up_with_rosters(network: &NetworkHandle, membership: &Membership, clock: &Clock, deadline: Instant) {
+    // A peer with a newer roster sends no leaves until this hub has that roster too.
+    for peer in network.peers() {
+        if peer.limited && Instant::now() < deadline {
+            current_log::fetch_listed_log(membership, network, peer.hub, clock).await;
+        }
     }
 }
 

@@ -55,6 +55,9 @@ const CLOSE_LOOK_PERIOD: Duration = Duration::from_millis(20);
 
 impl HubServices {
     /// Opens the store and the network, builds the services, and starts every task. Returns once the hub may serve.
+    ///
+    /// The order matters: the disk may have been restored from a backup, so whatever was withdrawn, erased or revoked
+    /// since then is applied again before anything is served or signed.
     pub async fn start(config: &HubConfig, dependencies: HubDependencies) -> Result<Self, StartError> {
         self_test()?;
         let keys = dependencies.keys.clone();
@@ -73,6 +76,7 @@ impl HubServices {
         let manifest = credentials.data_dir.manifest()?;
         let store = store::open(config, &dependencies.backend, &*keys, snapshot.consortium(), &manifest)?;
 
+        // Replay the journal, which has the restrictions that a restored database may lack.
         let accounts_folder = dependencies.backend.national_directory(config);
         let was_restored =
             replay::attach_journal(config, &data_dir, &accounts_folder, &store, &*keys, &dependencies.clock)?;
@@ -105,6 +109,7 @@ impl HubServices {
         server.attach(services.sync.clone());
         writer::start(&services.lifecycle, &manifest)?;
 
+        // Start the background work.
         let key_check = services.spawn_essential_tasks(&mut tasks, config, channels, network.events)?;
         background::spawn_loops(&mut tasks, &services, config, peers);
         background::spawn_jobs(&mut tasks, &services, unapplied);

@@ -16,6 +16,9 @@ use crate::state::data_dir::wrapping_key;
 
 /// Opens the store on `backend` and attaches its data keys. Unless the store is a read-only replica, what is
 /// missing is created.
+///
+/// Data keys encrypt the stored content, and are themselves encrypted (wrapped) by a key on the HSM token `keys`.
+/// `manifest` identifies this hub and its log.
 pub(super) fn open(
     config: &HubConfig,
     backend: &StorageBackend,
@@ -48,6 +51,7 @@ pub(super) fn open(
     }
     store.attach_data_keys(store.open_data_keys(&key_dir, keys, &wrapping)?);
 
+    // The built-in policy is always available in the store.
     let baseline = PolicyBundle::baseline();
     store.policies.put_policy(&baseline.digest(), &baseline.to_bytes())?;
     Ok(Arc::new(store))

@@ -77,6 +77,7 @@ pub(super) fn build_services(
     let HubDependencies { backend, keys, clock, formats, detectors, checks, drafts } = dependencies;
     let secret = credentials.data_dir.pseudonym_key(&*keys)?;
 
+    // The hub's own log, and the publisher that writes to it.
     let (events, writer_events) = mpsc::channel(WRITER_EVENTS_MAX);
     let log = build_local_log(config, credentials, manifest, &store, keys.clone(), clock, events)?;
     let publishing = PublisherDependencies { formats, detectors, checks, drafts };
@@ -84,6 +85,7 @@ pub(super) fn build_services(
     let catalog = publisher.catalog().clone();
     let review = publisher.review().clone();
 
+    // The services that publish, withdraw or erase through the publisher.
     let ledger = Arc::new(ErasureLedger::open(backend.fence_directory(config), backend.lease().is_some())?);
     let withdrawals = Arc::new(Withdrawals::new(publisher.clone(), review.clone(), config.withdrawal.destroy_after));
     let sites = Arc::new(SiteDeclarationService::new(publisher.clone()));
@@ -91,6 +93,7 @@ pub(super) fn build_services(
     let imports = Arc::new(ImportService::new(publisher.clone(), withdrawals.clone()));
     let sightings = Arc::new(SightingService::new(log.clone(), catalog.clone(), publisher.clone()));
 
+    // Receiving from other hubs, and the upkeep of this hub's keys and log.
     let (notes, seen_notes) = mpsc::channel(SEEN_NOTES_MAX);
     let ingest = build_ingest(config, &publisher, &withdrawals, &subjects);
     let sync = build_replicator(&publisher, &ingest, notes);

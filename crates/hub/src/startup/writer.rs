@@ -150,11 +150,12 @@ fn append_first_leaves(lifecycle: &LifecycleService, manifest: &Canonical<LogMan
     Ok(())
 }
 
-/// What a log begins with: GENESIS twice, CONTINUES (after the first generation), the policy if known, and the roster.
+/// Returns the public contents (shares) of the entries with which every new log begins, in their order.
 fn build_first_shares(lifecycle: &LifecycleService, manifest: &Canonical<LogManifest>) -> Vec<PublicShare> {
     let suite = Suite::Hybrid2026;
     let roster = lifecycle.membership.snapshot().roster.clone();
 
+    // The manifest, which identifies the log and its keys, is logged twice.
     let mut shares = Vec::new();
     for copy in [0, 1] {
         shares.push(PublicShare::Genesis(GenesisShare {
@@ -165,6 +166,7 @@ fn build_first_shares(lifecycle: &LifecycleService, manifest: &Canonical<LogMani
         }));
     }
 
+    // A log that replaces an earlier one says where and why that one ended.
     if let Some(before) = manifest.value().prologue.clone() {
         shares.push(PublicShare::Continues(ContinuesShare {
             kind: KindTag,
@@ -179,6 +181,7 @@ fn build_first_shares(lifecycle: &LifecycleService, manifest: &Canonical<LogMani
         }));
     }
 
+    // Then the sharing policy, if it is known, and the member list in force.
     if let Some(engine) = lifecycle.publisher.policy().initial_engine() {
         shares.push(PublicShare::Policy(policy::build_policy_share(&engine)));
     }

@@ -37,12 +37,14 @@ impl RemainderAction {
 
 impl DataSubjectService {
     /// Erases the value from the objects and items of a request, for the Unix user `user`. It can be repeated after an error.
+    ///
+    /// The value is personal data, such as an address. A request with a replacement is a correction. Suppressing a
+    /// value keeps it from entering the hub again.
     pub fn erase(&self, request: &SubjectEraseRequest, user: u32) -> Result<ErasureReport, ServiceError> {
         let needle = SubjectValueMatcher::new(&request.value)?;
         request.rest.check(&needle)?;
         check_reason(&request.reason, &needle)?;
-        let parse = |uuid: &String| ObjectUuid::parse_hyphenated(uuid).map_err(|_| ServiceError::usage("invalid UUID"));
-        let objects = request.objects.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
+        let objects = parse_object_ids(request)?;
 
         let is_correction = matches!(request.rest, RemainderAction::Replace(_));
         if !is_correction {
@@ -51,6 +53,7 @@ impl DataSubjectService {
             self.publisher.suppressions().suppress_value(&request.value, true)?;
         }
 
+        // Erase it from what the operator has selected.
         let mut report = ErasureReport::default();
         self.erase_items(&request.items, &needle, &mut report)?;
         for uuid in objects {
@@ -67,6 +70,9 @@ impl DataSubjectService {
     }
 
     /// Erases the chosen items that are not stored objects, except those under a legal hold.
+    ///
+    /// An item is another place that holds the personal data `needle`, such as a queued publish or a review case.
+    /// `report` receives both the erased items and those that had to be kept.
     fn erase_items(
         &self,
         items: &BTreeSet<SubjectDataItem>,
@@ -120,6 +126,7 @@ impl DataSubjectService {
         let is_correction = matches!(request.rest, RemainderAction::Replace(_));
         let mut erased = ErasedObject { uuid: uuid.hyphenated(), ..ErasedObject::default() };
 
+        // Find the versions that contain the value, and separate this hub's own from received ones.
         let mut unreadable_copies = 0;
         let hits = self.find_matching_versions(uuid, needle, &mut unreadable_copies)?;
         let is_served = self.is_served(uuid, &hits)?;
@@ -316,4 +323,10 @@ fn check_reason(reason: &str, needle: &SubjectValueMatcher) -> Result<(), Servic
             .hint("give the number of the request instead")),
         false => Ok(()),
     }
+}
+
+/// Parses the UUIDs of the objects that `request` selects.
+fn parse_object_ids(request: &SubjectEraseRequest) -> Result<Vec<ObjectUuid>, ServiceError> {
+    let parse = |uuid: &String| ObjectUuid::parse_hyphenated(uuid).map_err(|_| ServiceError::usage("invalid UUID"));
+    request.objects.iter().map(parse).collect()
 }

@@ -92,6 +92,9 @@ impl DataSubjectService {
     }
 
     /// Searches the objects from the UUID `from` on. Sets `findings.next` if the time since `started` runs out.
+    ///
+    /// `needle` is the personal data to find, and `rest` is what an erasure would do with the remainder of a matching
+    /// object. The caller continues a long search by passing `findings.next` as `from`.
     fn search_objects(
         &self,
         from: &ObjectUuid,
@@ -247,7 +250,9 @@ impl DataSubjectService {
         Ok(())
     }
 
-    /// The hubs that were given a unit with the value, from the matching copies of an own object.
+    /// Returns the hubs to which this hub sent the personal data that was found in `own_hits`, the matching
+    /// versions of one of its objects. Hubs can get different parts (units) of an object, so only those that got a
+    /// matching part count.
     fn find_receiving_hubs(
         &self,
         uuid: &ObjectUuid,
@@ -268,6 +273,7 @@ impl DataSubjectService {
                 }
             };
 
+            // Add those that got it at first, and those that were sent it later as history.
             hit.add_recipients(&first_release, &mut hubs);
             for release in ReleaseRecord::read_history_releases(publisher, &hit.record)? {
                 hit.add_recipients(&release, &mut hubs);

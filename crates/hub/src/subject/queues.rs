@@ -31,6 +31,9 @@ pub(super) fn search(
 }
 
 /// Visits the publishes on hold that contain the value. A selected one is cancelled, and what is left of it is held instead.
+///
+/// A publish on hold is a document that waits to be sent. `needle` is the personal data to find, and `visit`
+/// selects a publish for erasure by returning `true`.
 fn search_held_publishes(
     publisher: &Publisher,
     needle: &SubjectValueMatcher,
@@ -38,9 +41,9 @@ fn search_held_publishes(
 ) -> Result<(), ServiceError> {
     let store = publisher.store();
     for (number, held) in queue::list(publisher)? {
-        if !ignore_unreadable(store.queues.document(Queue::Hold, number))?
-            .is_some_and(|packed| needle.is_in_document(&packed))
-        {
+        let packed = ignore_unreadable(store.queues.document(Queue::Hold, number))?;
+        let has_value = packed.is_some_and(|packed| needle.is_in_document(&packed));
+        if !has_value {
             continue;
         }
 
@@ -67,6 +70,9 @@ fn search_held_publishes(
 }
 
 /// Visits the review cases of own objects that contain the value. A selected one is redacted, or else removed.
+///
+/// A review case is a document that waits for a person's approval. `needle` is the personal data to find, and
+/// `visit` selects a case for erasure by returning `true`.
 fn search_review_cases(
     publisher: &Publisher,
     needle: &SubjectValueMatcher,
@@ -92,11 +98,15 @@ fn search_review_cases(
             _ => None,
         };
 
-        if visit(SubjectDataItem::new("review case", number.0, Some(&case.uuid)).with_rest_kept(rest.is_some()))? {
-            match rest {
-                Some(rest) => requeue::replace_review_case(publisher, number, &case, rest)?,
-                None => store.queues.remove(Queue::Review, &[number])?,
-            }
+        let item = SubjectDataItem::new("review case", number.0, Some(&case.uuid));
+        let is_selected = visit(item.with_rest_kept(rest.is_some()))?;
+        if !is_selected {
+            continue;
+        }
+
+        match rest {
+            Some(rest) => requeue::replace_review_case(publisher, number, &case, rest)?,
+            None => store.queues.remove(Queue::Review, &[number])?,
         }
     }
     Ok(())

@@ -49,10 +49,12 @@ impl DataSubjectService {
         needle: &SubjectValueMatcher,
         trigger: ErasureTrigger,
     ) -> Result<Option<CopyErasureOutcome>, ServiceError> {
+        // One erasure at a time. The flag under the lock says that the last one stopped halfway.
         let mut is_unfinished = self.ledger.erasing.lock();
         let catalog = self.publisher.catalog();
         self.finish_interrupted(&mut is_unfinished)?;
 
+        // Open the copy, and try to build a version without the value.
         let Some(record) = catalog.store.objects.object(object)? else { return Ok(None) };
         let is_hit = |view: &VerifiedView| has_value(&catalog.formats, view, needle);
         let Some(view) = catalog.open_if_readable(object)?.filter(is_hit) else { return Ok(None) };

@@ -127,9 +127,14 @@ fn erase_stale_cards(sync: &Replicator) -> Result<(), ContactsError> {
 }
 
 /// Sends this hub's contact card to the hubs that lack it, and destroys the envelopes of the card that it replaces.
+///
+/// The card says how to reach this hub's staff. It travels in envelopes (encrypted messages), each of which is
+/// recorded by an entry (leaf) in this hub's log.
 fn send_own_card(sync: &Replicator) -> Result<(), ContactsError> {
     let Some(mut card) = load_own_card(sync)? else { return Ok(()) };
     let snapshot = sync.membership.snapshot();
+
+    // Even while nothing may be sent, a replaced card must be destroyed.
     if sync.log.may_release().is_err() || sync.first_contact.check(sync.log.now()).is_err() {
         return Ok(erase_replaced(sync, &card)?);
     }
@@ -144,8 +149,8 @@ fn send_own_card(sync: &Replicator) -> Result<(), ContactsError> {
     } else {
         previous.clone()
     };
-    let lacking: Vec<HubId> =
-        recipients(&snapshot, &sync.me).into_iter().filter(|hub| !next.to.contains(hub)).collect();
+    let mut lacking = recipients(&snapshot, &sync.me);
+    lacking.retain(|hub| !next.to.contains(hub));
     if lacking.is_empty() && !is_new {
         return Ok(());
     }
@@ -178,6 +183,8 @@ fn reissue_card_if_due(
 }
 
 /// Appends the `leaves` that carry a contact card to the log, and moves the stored state from `previous` to `next`.
+///
+/// Each state lists the envelopes (encrypted copies) of its card. Those that only `previous` lists are destroyed.
 fn commit_card_leaves(
     sync: &Replicator,
     leaves: Vec<NewLeaf>,
@@ -191,9 +198,9 @@ fn commit_card_leaves(
     sync.store.cursors.set_cursor(SENT, &codec::encode(&interim))?;
 
     if !leaves.is_empty() {
-        match sync.log.writer.append_and_wait(leaves, Lane::Normal) {
-            response if is_durable(&response) => {}
-            response => return Err(ContactsError::NotWritten(format!("{response:?}"))),
+        let response = sync.log.writer.append_and_wait(leaves, Lane::Normal);
+        if !is_durable(&response) {
+            return Err(ContactsError::NotWritten(format!("{response:?}")));
         }
     }
 

@@ -34,6 +34,9 @@ const URGENT_PAUSES_MS: [u64; 4] = [50, 100, 200, 400];
 const BACKOFF_S_MAX: u64 = 300;
 
 /// Empties the outbox for as long as the node runs.
+///
+/// The outbox is the stored queue of messages for single hubs. This loop sends nothing itself: it wakes a sender
+/// task for each connected hub, whenever something is queued and at regular intervals.
 pub async fn run(sync: Arc<Replicator>) {
     let start = Instant::now();
     let mut connected = BTreeSet::new();
@@ -207,12 +210,17 @@ fn record_delivery_outcome(
         // Any other failure is retried, with a pause that doubles each time.
         Err(error) => {
             tracing::debug!(%to, %error, "a delivery failed; retrying later");
-            let attempts = queued.attempts.saturating_add(1);
-            let backoff_s = 1u64.checked_shl(attempts.saturating_sub(1)).unwrap_or(BACKOFF_S_MAX).min(BACKOFF_S_MAX);
-            let next_try = UnixSeconds(sync.log.now().0 + backoff_s);
-            sync.store.queues.update_delivery(number, &Queued { attempts, next_try, ..queued })
+            schedule_retry(sync, number, queued)
         }
     }
+}
+
+/// Counts a failed attempt at a delivery, and sets the time of the next one with exponential backoff.
+fn schedule_retry(sync: &Replicator, number: QueueNumber, queued: Queued) -> Result<(), StoreError> {
+    let attempts = queued.attempts.saturating_add(1);
+    let backoff_s = 1u64.checked_shl(attempts.saturating_sub(1)).unwrap_or(BACKOFF_S_MAX).min(BACKOFF_S_MAX);
+    let next_try = UnixSeconds(sync.log.now().0 + backoff_s);
+    sync.store.queues.update_delivery(number, &Queued { attempts, next_try, ..queued })
 }
 
 /// Builds a delivery from its leaf, envelope header, newest checkpoint and inclusion proof; `None` until the leaf is signed.
@@ -257,6 +265,9 @@ pub fn accept(sync: &Replicator, from: HubId, delivery: Delivery) -> Result<Deli
 }
 
 /// Verifies that the sender has logged and signed exactly this envelope. Returns its header, if this version can read it.
+///
+/// A delivery has an envelope (encrypted content), the entry (leaf) of the sender's log that commits to it, and a
+/// Merkle proof from that leaf to a signed tree head (checkpoint).
 fn verify_delivery(
     sync: &Replicator,
     from: HubId,
@@ -269,21 +280,7 @@ fn verify_delivery(
     let sender_log =
         snapshot.directory.log(&head.log).filter(|log| log.hub == from).ok_or(RequestRejection::NotAllowed)?;
 
-    let kind = head.leaf.kind;
-    if delivery.envelope.len() as u64 > ENVELOPE_BYTES_MAX || (kind != LeafKind::Private && kind.is_known()) {
-        return Err(RequestRejection::Invalid);
-    }
-
-    // The leaf commits to the header, and the header to the body.
-    let digest = header_digest_of_wire(&head.header, &sync.log.consortium, &head.log)
-        .map_err(|_| RequestRejection::DoesNotVerify)?;
-    // `None` for a header from a later version: its digest can be checked, the body cannot.
-    let header = EnvelopeHeader::from_wire(&head.header, &sync.log.consortium, &head.log).ok();
-    if header.as_ref().is_some_and(|header| !matches!(header.terms().addressing, Addressing::Direct { .. })) {
-        return Err(RequestRejection::Invalid);
-    }
-    let leaf_binds_envelope = digest.0 == head.leaf.binding.0
-        && header.as_ref().is_none_or(|header| header.check_body(&delivery.envelope).is_ok());
+    let (header, leaf_binds_envelope) = inspect_envelope(sync, delivery)?;
 
     // The leaf must be under a checkpoint that the sender has signed.
     let note = sender_log.parse_note(&head.note).map_err(|error| match error {
@@ -307,6 +304,31 @@ fn verify_delivery(
     Ok(header)
 }
 
+/// Refuses an envelope that may not be delivered directly. Returns its header, if readable, and whether the
+/// delivery's leaf commits to this envelope.
+fn inspect_envelope(
+    sync: &Replicator,
+    delivery: &Delivery,
+) -> Result<(Option<EnvelopeHeader>, bool), RequestRejection> {
+    let head = &delivery.head;
+    let kind = head.leaf.kind;
+    if delivery.envelope.len() as u64 > ENVELOPE_BYTES_MAX || (kind != LeafKind::Private && kind.is_known()) {
+        return Err(RequestRejection::Invalid);
+    }
+
+    // The leaf commits to the header, and the header to the body.
+    let digest = header_digest_of_wire(&head.header, &sync.log.consortium, &head.log)
+        .map_err(|_| RequestRejection::DoesNotVerify)?;
+    // `None` for a header from a later version: its digest can be checked, the body cannot.
+    let header = EnvelopeHeader::from_wire(&head.header, &sync.log.consortium, &head.log).ok();
+    if header.as_ref().is_some_and(|header| !matches!(header.terms().addressing, Addressing::Direct { .. })) {
+        return Err(RequestRejection::Invalid);
+    }
+    let leaf_binds_envelope = digest.0 == head.leaf.binding.0
+        && header.as_ref().is_none_or(|header| header.check_body(&delivery.envelope).is_ok());
+    Ok((header, leaf_binds_envelope))
+}
+
 /// Checks that a delivered leaf is the one in this hub's copy of the sender's log.
 fn check_against_mirror(sync: &Replicator, head: &DeliveryHead) -> Result<(), RequestRejection> {
     // A leaf after a fork is not trusted, and the mirror may never reach it.
@@ -322,7 +344,8 @@ fn check_against_mirror(sync: &Replicator, head: &DeliveryHead) -> Result<(), Re
     Ok(())
 }
 
-/// Passes a verified delivery to ingest, and turns the outcome into the response for its sender.
+/// Decrypts and stores (ingests) a verified message that another hub has sent directly, and turns the outcome into
+/// the response for that hub. An acknowledgement tells it to stop sending the message.
 fn ingest_delivery(
     sync: &Replicator,
     delivery: Delivery,

@@ -52,6 +52,9 @@ struct EnvelopeFetchResponse {
 impl EnvelopeFetcher {
     /// Fetches and ingests the envelopes that `inputs` asks for, until the node stops. With `has_inbox`, it also
     /// retries those that wait in the inbox.
+    ///
+    /// An envelope is the encrypted content of an entry in another hub's log, and to ingest it is to verify, decrypt
+    /// and store it. The inbox is the stored list of those that are still to be processed.
     pub(super) async fn run(
         sync: Arc<Replicator>,
         mut inputs: mpsc::Receiver<Vec<QueueInput>>,
@@ -67,6 +70,7 @@ impl EnvelopeFetcher {
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
 
         loop {
+            // Wait for new work, a peer's response, or the retry timer.
             tokio::select! {
                 Some(next) = inputs.recv() => fetcher.apply_inputs(next),
                 Some(response) = responses.recv() => block_in_place(|| fetcher.handle_response(response)),
@@ -221,7 +225,9 @@ fn attach_logged_headers(sync: &Replicator, fetched: Vec<(LeafPosition, SpooledB
     batch
 }
 
-/// Ingests a batch, and returns the leaves whose envelopes did not match their headers. An urgent batch bypasses the thread pool.
+/// Verifies, decrypts and stores a batch of envelopes (encrypted objects) from peers. Returns the log positions of
+/// those whose bytes did not match their headers, so that they can be fetched elsewhere. An urgent batch bypasses
+/// the thread pool.
 pub(super) fn ingest_batch(
     ingest: &IngestService,
     batch: Vec<ReceivedEnvelope>,

@@ -27,7 +27,7 @@ use super::{Replicator, gate};
 use crate::log::is_durable;
 use crate::log::opening_backup::{self, LogBackupError};
 use crate::log::opening_journal;
-use crate::log::records::build_blinded_record;
+use crate::log::records::{BlindedRecord, build_blinded_record};
 
 const TICK: Duration = Duration::from_secs(1);
 /// Random delay of heartbeat leaves. Two nodes with the same keys would otherwise sign the same size in the same
@@ -90,6 +90,9 @@ impl HeartbeatWriter {
 
     /// Writes the periodic leaves as they become due, until the node stops. `noteworthy` signals that another hub's
     /// log has new content to witness.
+    ///
+    /// These leaves (log entries) are of two kinds: one records how far the other hubs' logs have grown, and the
+    /// other commits to this hub's receipts of a time slot.
     pub async fn run(self, mut noteworthy: mpsc::Receiver<()>) {
         let last_slot = self.sync.store.cursors.number(LAST_SLOT).ok().flatten().map(UnixSeconds);
         let mut heartbeat = Heartbeat::resume(None, last_slot);
@@ -156,7 +159,9 @@ impl HeartbeatWriter {
         }
     }
 
-    /// Writes a HEADS leaf with the tree heads that moved since the last one, or returns true if it has more to read first.
+    /// Appends a HEADS leaf: a log entry in which this hub witnesses the tree heads of the other logs that have
+    /// grown since the last such entry. Returns `true`, without writing, if more of the earlier entries must be
+    /// read first. The caller then calls again.
     fn write_heads_leaf(&self) -> Result<bool, HeartbeatError> {
         // Each HEADS leaf builds on the previous one, so wait until that has its place in the log.
         if self.sync.log.writer.status().heads_wait {
@@ -228,6 +233,17 @@ impl HeartbeatWriter {
         let share = Slot::build(start, &audit.seed, audit.statements)?.share(Suite::Hybrid2026);
         let record = build_blinded_record(codec::encode(&share), audit_bytes)?;
 
+        self.append_slot_with_backup(start, record, numbers)
+    }
+
+    /// Appends the log entry (leaf) for the time slot at `start`. Its `record` covers the queued receipts with these
+    /// `numbers`. Returns whether another leaf has to follow, because the backup did not fit into this one.
+    fn append_slot_with_backup(
+        &self,
+        start: UnixSeconds,
+        record: BlindedRecord,
+        numbers: Vec<QueueNumber>,
+    ) -> Result<bool, HeartbeatError> {
         // The leaf also carries a backup of this log's private records to the hubs that keep it.
         let backing_up = self.sync.log.state.backing_up.lock();
         let covered = opening_backup::backed_up_size(&self.sync.log)?;

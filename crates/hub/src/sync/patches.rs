@@ -79,6 +79,9 @@ struct PassProgress {
 }
 
 /// Works off waiting patches for as long as the node runs.
+///
+/// A patch is a new version of an object that was sent as its difference from an earlier one. It waits in the
+/// store until the whole version has been rebuilt or fetched.
 pub(crate) async fn run(sync: Arc<Replicator>) {
     let expander =
         Arc::new(PatchExpander { sync: sync.clone(), turn: Mutex::new(()), downloads: Semaphore::new(DOWNLOADS_MAX) });
@@ -96,6 +99,7 @@ pub(crate) async fn run(sync: Arc<Replicator>) {
             }
         };
 
+        // Wake the worker of each log that has patches, starting it on first use.
         for log in logs {
             let wake = workers.entry(log).or_insert_with(|| {
                 let wake = Arc::new(Notify::new());
@@ -117,13 +121,16 @@ impl PatchExpander {
         }
     }
 
-    /// Tries the patches that are due, in leaf order, so that one whole view completes the chain after it.
+    /// Makes one pass over the waiting patches of `log`. A patch is a version of an object that was sent as its
+    /// difference from an earlier one, its base. They are tried in log order, because each result may be the base
+    /// of the next.
     async fn expand_due_patches(&self, log: &LogId) -> Result<(), StoreError> {
         let sync = &*self.sync;
         let mut progress = PassProgress::default();
         let mut next_index = 0;
 
         loop {
+            // Read the next page, and note the newest patch of each object in it.
             let page = block_in_place(|| WaitingPatch::load_for_log(&sync.store, log, next_index, PATCHES_PER_READ))?;
             let Some(last) = page.last() else { return Ok(()) };
             next_index = last.object.index.0 + 1;
@@ -146,6 +153,9 @@ impl PatchExpander {
     }
 
     /// Makes one attempt to turn a patch into the whole version of its object, and records the result.
+    ///
+    /// A patch is the difference from an earlier version, so an object's patches form a chain. `progress` holds the
+    /// objects for which this pass has already completed a patch, or downloaded a whole version (view).
     async fn attempt_patch(
         &self,
         log: &LogId,
@@ -174,8 +184,9 @@ impl PatchExpander {
         block_in_place(|| waiting.remove(&sync.store))
     }
 
-    /// Turns a patch into its whole view and admits that. Returns whether the view had to be fetched. A dispensable
-    /// patch is dropped instead of fetched.
+    /// Stores the whole version (view) of an object that arrived as a patch, a difference from its base version.
+    /// Applies the patch if possible, and otherwise downloads the whole version, unless `is_dispensable` allows
+    /// dropping it. Returns whether it was downloaded.
     async fn expand_or_fetch(&self, waiting: &WaitingPatch, is_dispensable: bool) -> Result<bool, AttemptError> {
         let sync = &*self.sync;
         let ObjectRef { log, index, .. } = waiting.object;
@@ -201,6 +212,7 @@ impl PatchExpander {
             return Err(AttemptError::BasePending);
         }
 
+        // Download the whole version, if a download slot is free.
         let _download = self.downloads.try_acquire().map_err(|_| AttemptError::Queued)?;
         let request = ViewRequest { log, index, target: opened.patch.target };
         let whole = fetch_whole_view(sync, &request).await?;

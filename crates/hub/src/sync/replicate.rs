@@ -55,6 +55,9 @@ impl ReplicationTask {
     }
 
     /// Feeds the sync engine with network events, responses, membership changes and ticks, until the network ends.
+    ///
+    /// The engine is the state machine that decides how the other hubs' logs are copied and checked. It does no I/O
+    /// of its own.
     pub async fn run(
         mut self,
         mut events: mpsc::Receiver<NetworkEvent>,
@@ -88,6 +91,9 @@ impl ReplicationTask {
     }
 
     /// Passes a network event to the sync engine, and keeps one roster push running for each connected peer.
+    ///
+    /// The engine copies the other hubs' logs, and the lanes fetch the content of their entries. A roster push is a
+    /// task that keeps a peer's member list in step with this hub's.
     async fn handle_network_event(&mut self, event: NetworkEvent, roster_pushes: &mut BTreeMap<HubId, PushTask>) {
         match event {
             NetworkEvent::PeerUp(peer) => {
@@ -157,6 +163,7 @@ impl ReplicationTask {
                 }
             }
 
+            // A peer has broken the protocol, or a hub has signed two histories of its log (a fork).
             SyncEngineOutput::Misbehaviour { peer, what } => self.handle_violation(peer, what).await,
             SyncEngineOutput::Convicted { at, evidence } => self.freeze_forked_log(at, &evidence),
             SyncEngineOutput::Testify(evidence) => {

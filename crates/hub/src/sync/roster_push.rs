@@ -46,6 +46,9 @@ struct RosterPusher {
 
 impl RosterPusher {
     /// Synchronises the membership state with the peer after each change, and periodically.
+    ///
+    /// That state is the signed member list (roster) and the suspensions. A round returns `true` once both hubs
+    /// agree.
     async fn run(mut self) {
         let mut changes = self.sync.membership.subscribe();
         let mut retry = RETRY_MIN;
@@ -71,6 +74,7 @@ impl RosterPusher {
                 }
             }
 
+            // Wait for the next round. A local change starts it at once.
             tokio::select! {
                 changed = changes.changed() => match changed {
                     Ok(()) => retry = RETRY_MIN,

@@ -139,6 +139,9 @@ fn read_envelope_range(
 }
 
 /// Answers a peer that asks for rosters or a policy, or pushes rosters or suspensions.
+///
+/// A roster is a signed version of the member list, and a suspension shuts one member out. An accepted push is
+/// answered with this hub's resulting state, so that the peer can see whether the two agree.
 fn handle_roster_request(sync: &Replicator, request: RosterRequest) -> Result<RosterResponse, RequestRejection> {
     let membership = &sync.membership;
 

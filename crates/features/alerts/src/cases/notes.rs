@@ -143,7 +143,9 @@ pub(super) fn publisher_name(hub: &HubInfo, handle: &ObjectHandle, grant: &ReadG
     if grant.is_anonymous() { HubName::default() } else { HubName::from_roster(hub, &handle.origin) }
 }
 
-/// The entries of one annotation event. The MISP API stores all of an organisation's annotations about an object in one event.
+/// Turns one MISP event of annotations into time line entries for the object or joint case `about`. A `Note`
+/// element is a comment, and a `Relationship` adds an object to a case. The MISP API stores all of an
+/// organisation's annotations about an object in one event, so there may be many.
 pub(super) fn read_timeline_entries(
     hub: &HubInfo,
     reader: &Reader<'_>,

@@ -59,6 +59,9 @@ impl ProfileEvidence {
 
     /// Records the indicators of `object` that cover the subject, for its score. The first suitable one becomes the target for
     /// new sightings.
+    ///
+    /// The subject is what the user has looked up, such as an address. A sighting is somebody's statement of having
+    /// seen an indicator, or of having found it false.
     fn add_indicators(
         &mut self,
         context: &GatewayContext,

@@ -88,16 +88,16 @@ impl<'c> ProfileScan<'c> {
 }
 
 /// Builds the profile of a value, a tag or a topic from the newest objects that the reader may see. Blocks.
+///
+/// A profile answers "what do we know about this subject?": a verdict with its explanation, who reported the
+/// subject and when, and what was seen together with it.
 pub fn build_profile(
     context: &GatewayContext,
     reader: &Reader<'_>,
     request: &ProfileRequest,
 ) -> Result<SubjectProfile, AnalysisError> {
     let subject = ProfileSubject::from_request(request)?;
-    let limit = request.limit.unwrap_or(LISTED);
-    if limit > OBJECTS_MAX {
-        return Err(QueryError::new("limit", format!("at most {OBJECTS_MAX} objects can be listed")).into());
-    }
+    let limit = read_list_limit(request)?;
 
     // Read the objects that contain the subject.
     let reader = &reader.with_all_formats().for_unmarked_output();
@@ -147,13 +147,26 @@ pub fn build_profile(
     })
 }
 
+/// Returns how many objects the profile is to list, and refuses a number above the maximum.
+fn read_list_limit(request: &ProfileRequest) -> Result<usize, AnalysisError> {
+    let limit = request.limit.unwrap_or(LISTED);
+    if limit > OBJECTS_MAX {
+        return Err(QueryError::new("limit", format!("at most {OBJECTS_MAX} objects can be listed")).into());
+    }
+    Ok(limit)
+}
+
 /// Reads the objects that contain `subject`, newest first, until the limit on objects or on units is reached.
+///
+/// The subject is the value, tag or topic that the user has looked up. Units are the parts of an object, such as
+/// its attributes, and measure the cost of reading it.
 fn scan_objects<'c>(
     context: &GatewayContext,
     reader: &Reader<'_>,
     catalogue: &'c ReferenceCatalogue,
     subject: &ProfileSubject,
 ) -> Result<ProfileScan<'c>, StoreError> {
+    // One matcher finds the subject in any form. The other ignores free text.
     let terms = subject.to_search_terms(catalogue);
     let topic_terms = [Vec::from_iter(terms.iter().filter(|term| !matches!(term, SearchTerm::Words(_))).cloned())];
     let topic_matcher = TermMatcher::new(&topic_terms);
@@ -180,6 +193,7 @@ fn scan_objects<'c>(
             return Ok(ControlFlow::Break(()));
         }
 
+        // Record the report's indicators and sightings, what else it names, and its row in the list.
         scan.evidence.add_object(context, reader, subject, schema, &object)?;
         let names = scan.seen_with.add_object(subject, &matcher, schema, object.view());
         scan.spellings.insert(listed.handle.object.uuid.hyphenated(), names);
@@ -278,6 +292,7 @@ fn identify_subject(
         None => scan.seen_with.spelling.as_deref().unwrap_or(subject.name()).to_owned(),
     };
 
+    // Only some kinds of topic have a profile as an entity.
     let kind = match topic {
         Some(topic) if topic.kind == TopicKind::Technique || NAMED_KINDS.contains(&topic.kind) => topic.kind,
         _ => return Ok((name, None)),

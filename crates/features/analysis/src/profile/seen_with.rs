@@ -159,6 +159,9 @@ impl<'c> Cooccurrences<'c> {
     }
 
     /// Collects the values and topics that an object states beside the subject.
+    ///
+    /// The subject is what the user has looked up. Values are observables such as addresses, and topics are names
+    /// such as actors or techniques. The object is read one part (unit) at a time.
     fn read_contents(
         &mut self,
         subject: &ProfileSubject,
@@ -181,6 +184,7 @@ impl<'c> Cooccurrences<'c> {
                 contents.add_values(subject, schema, &unit);
             }
 
+            // Collect the topics, and remember the names that this object uses for them.
             let unit_topics = topics(schema, &unit);
             if let Some(entity) = entity {
                 self.record_subject_names(&mut contents, entity, schema, &unit, &unit_topics);

@@ -47,6 +47,9 @@ pub(super) fn build_catalogue(mut sources: Vec<ReferenceSource>, decisions: Vec<
 
 impl CatalogueBuilder {
     /// Adds the records of one catalogue. Each joins the entity that it describes, or becomes a new entity.
+    ///
+    /// A catalogue is MITRE ATT&CK or a MISP galaxy, whose records are called clusters. An entity is one actor,
+    /// malware or technique, merged from all catalogues and identified by its position.
     fn add_records(&mut self, source: &ReferenceSource) {
         let (revoked, current): (Vec<KeyedRecord<'_>>, Vec<_>) =
             source.records.iter().partition(|(key, _)| source.successors.contains_key(*key));

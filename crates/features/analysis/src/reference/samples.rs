@@ -50,8 +50,9 @@ fn build_relationship(number: u8, from: &Value, kind: &str, to: &Value) -> Value
     build_stix_object("relationship", number, &fields)
 }
 
-/// ATT&CK without its collection. `Marsh Owl` uses 15 techniques, more than a short list holds.
+/// Builds a small, invented ATT&CK catalogue for tests, without the collection object that marks a whole release.
 pub(crate) fn build_attack_objects() -> Vec<Value> {
+    // Four threat groups, two of which share an alias.
     let group = |number, id, name, aliases: Value| {
         build_attack_entry("intrusion-set", number, id, name, &json!({ "aliases": aliases }))
     };
@@ -60,9 +61,11 @@ pub(crate) fn build_attack_objects() -> Vec<Value> {
     let tribe = group(3, "G9003", "Glass Tribe", json!(["APT93"]));
     let branch = group(4, "G9004", "Heron Finance", json!([]));
 
+    // A sub-technique, and the revoked technique that it replaces.
     let shell = build_technique(11, "T1601.001", "Shell", "execution");
     let former = build_technique(12, "T1686", "Shell", "execution");
 
+    // Two tactics, which are the columns of the matrix.
     let tactic = |number, name, short| {
         build_attack_entry("x-mitre-tactic", number, "TA9000", name, &json!({ "x_mitre_shortname": short }))
     };
@@ -75,6 +78,8 @@ pub(crate) fn build_attack_objects() -> Vec<Value> {
         build_relationship(100, &former, "revoked-by", &shell),
         build_relationship(101, &owl, "uses", &shell),
     ];
+
+    // With these, `Marsh Owl` uses 15 techniques, more than a short list holds.
     for number in 20..34 {
         let used = build_technique(number, &format!("T16{number}"), "Lure", "initial-access");
         objects.extend([build_relationship(100 + number, &owl, "uses", &used), used]);

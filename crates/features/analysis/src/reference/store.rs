@@ -120,6 +120,9 @@ impl ReferenceStore {
     }
 
     /// Adds or rejects an alias, or takes such a decision back.
+    ///
+    /// An alias is another name of an entity, such as a threat actor. An operator's decisions override what the
+    /// imported catalogues say. Names are compared by their normalised `key`.
     pub fn record_alias_decision(&self, request: &AliasRequest) -> Result<ReferenceStatus, ServiceError> {
         let topic = parse_named_topic(&request.topic)?;
         let (alias, key) = parse_alias(&topic, &request.alias)?;
@@ -144,6 +147,8 @@ impl ReferenceStore {
                 known_aliases.iter().any(|known| name_identity_key(topic.kind, &known.name).as_ref() == Some(&key));
             check_first_decision(request.action, &topic, &alias, is_alias)?;
         }
+
+        // Adding and rejecting then record the new decision.
         if request.action != AliasAction::Reset {
             check_room_for_decision(&decisions)?;
             decisions.push(AliasDecision {

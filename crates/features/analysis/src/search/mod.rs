@@ -29,7 +29,7 @@ pub use self::text::{CONDITIONS_MAX, TEXT_BYTES_MAX};
 use crate::error::{AnalysisError, QueryError};
 use crate::reference::ReferenceStore;
 
-/// Runs a search. Blocks. `reader` must be created with the request's [`output`](crate::export::output).
+/// Runs a search. Blocks. `reader` must be created with the request's [`output`](crate::export::select_output_target).
 pub fn search(
     context: &GatewayContext,
     reader: &Reader<'_>,

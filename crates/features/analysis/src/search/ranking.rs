@@ -80,6 +80,9 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
 
     /// Reads up to `limit` hits. It begins in the group at `start`, after the hit with the rank `below`, and goes
     /// on into later groups.
+    ///
+    /// Ranking all hits of a search would cost too much, so they are read in groups of a fixed size, and sorted by
+    /// relevance within each group.
     pub(super) fn read_page(
         &self,
         mut start: GroupStart,
@@ -133,6 +136,9 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
 
     /// Scores the hits of `timeline` and adds them until the group is full. Skips those that meet all of the
     /// `excluded` conditions.
+    ///
+    /// A group is a batch of search hits that are ranked together. `in_headlines` says whether `timeline` is the
+    /// query for matches in headlines.
     fn fill_group(
         &self,
         group: &mut RankedGroup,
@@ -148,9 +154,9 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
         let timeline = TimelineQuery { accepts_beginning: excluded.is_empty(), ..timeline };
         self.scan.visit_matches(self.mode, timeline, expected, |listed, opened| {
             let Some(opened) = opened else { return Ok(ControlFlow::Continue(())) };
-            if excluded_count > 0
-                && self.scan.reader.find_matching_values(&opened, &matcher, excluded_count).len() == excluded_count
-            {
+            let is_excluded = excluded_count > 0
+                && self.scan.reader.find_matching_values(&opened, &matcher, excluded_count).len() == excluded_count;
+            if is_excluded {
                 return Ok(ControlFlow::Continue(()));
             }
 

@@ -62,6 +62,9 @@ impl Snippet {
 
     /// Builds a snippet from the passage that matches the most `groups` of terms. Stops reading once each group has
     /// matched somewhere.
+    ///
+    /// A snippet is the excerpt that is shown under a search hit. `units` are the parts of the object, and a passage
+    /// is one text in such a part. Each group holds the alternative terms for one condition of the search.
     fn from_best_passage(schema: &dyn Schema, units: &Units, groups: &[Vec<SearchTerm>]) -> Option<Self> {
         let groups = Vec::from_iter(groups.iter().filter(|terms| terms.iter().any(is_textual)));
         let mut best = None;

@@ -184,6 +184,9 @@ fn parse_condition(part: &str) -> Result<Option<SearchTextCondition>, SyntaxErro
 }
 
 /// Decides whether `part`, whose words are `phrase`, is searched for as words, as a prefix or as a value.
+///
+/// `part` is one word or quoted phrase of the user's search text. A value is an observable, such as an address or
+/// a hash. An error has the position of the mistake in `part`, and advice.
 fn parse_phrase_condition(part: &str, phrase: Phrase) -> Result<SearchTextCondition, SyntaxError> {
     let bare = part.trim_matches(QUOTES);
     let value_term = || SearchTerm::Value(SearchValue::read(bare));
@@ -203,6 +206,7 @@ fn parse_phrase_condition(part: &str, phrase: Phrase) -> Result<SearchTextCondit
         return Err((at, "`*` can only end a word, as in `ransom*`; remove it here".to_owned()));
     }
 
+    // Choose the index terms. An ordinary, unquoted word is left for the caller to match.
     let is_plain = !part.contains(QUOTES) && is_long_enough && last_word.chars().all(char::is_alphabetic);
     let terms = match observable {
         _ if is_prefix => vec![SearchTerm::Words(phrase.to_prefix(usize::MAX))],

@@ -101,6 +101,8 @@ fn kind_parser() -> impl TypedValueParser<Value = AttachmentKind> {
 }
 
 /// Uploads a file to the hub, then publishes it or saves its release plan.
+///
+/// A release plan says which hubs would get the file, so that a person can approve it before it is published.
 pub(super) fn run(client: &ControlClient, arguments: &AddArguments, output: Output) -> CommandResult {
     let path = arguments.file.as_path();
     let file_error = |source| CommandError::file_error(path, source);
@@ -110,11 +112,13 @@ pub(super) fn run(client: &ControlClient, arguments: &AddArguments, output: Outp
         require_object(client, about)?;
     }
 
+    // A dry run needs only the description, so no content is sent.
     if arguments.dry_run {
         let response = client.post(&format!("{UPLOADS}/dry-run"), &request)?;
         return Ok(print_response(&response, output));
     }
 
+    // Read the plan first, so that a wrong path fails before a long upload.
     let approved_plan = match &arguments.plan {
         Some(plan_path) => Some(files::read(plan_path, PLAN_FILE_BYTES_MAX)?),
         None => None,
@@ -267,17 +271,7 @@ fn upload_content(
 
 /// Builds the request that starts an upload, from the command line and the file's metadata.
 fn build_upload_request(arguments: &AddArguments, metadata: &Metadata) -> Result<NewUpload, CommandError> {
-    let name = arguments.file.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    let description = AttachmentDescription {
-        title: arguments.title.clone().unwrap_or_else(|| name.clone()),
-        name,
-        media_type: arguments.media_type.clone(),
-        kind: arguments.kind,
-        about: arguments.about.as_deref().map(str::to_lowercase),
-        recorded_at: arguments.recorded.map(|time| time.0),
-        licence: arguments.licence.clone(),
-        geometry: arguments.geometry.as_deref().map(read_geometry).transpose()?,
-    };
+    let description = describe_file(arguments)?;
 
     let query = PublishQuery {
         label: Some(arguments.label.clone()),
@@ -296,6 +290,21 @@ fn build_upload_request(arguments: &AddArguments, metadata: &Metadata) -> Result
     // The fingerprint lets a repeated command resume the upload, as long as the file is unchanged.
     let fingerprint = Some(compute_fingerprint(metadata));
     Ok(NewUpload { description, size: metadata.len(), query, fingerprint, tus_metadata: None })
+}
+
+/// Builds the attachment's description from the command line. Its title defaults to the file's name.
+fn describe_file(arguments: &AddArguments) -> Result<AttachmentDescription, CommandError> {
+    let name = arguments.file.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    Ok(AttachmentDescription {
+        title: arguments.title.clone().unwrap_or_else(|| name.clone()),
+        name,
+        media_type: arguments.media_type.clone(),
+        kind: arguments.kind,
+        about: arguments.about.as_deref().map(str::to_lowercase),
+        recorded_at: arguments.recorded.map(|time| time.0),
+        licence: arguments.licence.clone(),
+        geometry: arguments.geometry.as_deref().map(read_geometry).transpose()?,
+    })
 }
 
 /// Identifies the file and detects writes to it from its metadata. Hashing it here as well would halve the upload speed.

@@ -121,14 +121,19 @@ fn fetch_and_wait(
             return Err(still_fetching_error(&status));
         }
 
-        // Each poll for TLP:RED adds an entry to the access log, so those polls slow down over time.
-        let pause = if status.manifest.tlp == Tlp::Red { started_at.elapsed().clamp(PAUSE, RED_PAUSE) } else { PAUSE };
+        let pause = choose_poll_pause(status.manifest.tlp, started_at);
         std::thread::sleep(pause.min(time_left));
         status = client.get(target)?;
         bar.set_position(status.bytes_here);
     }
 
     if status.state == ContentState::Here { Ok(status) } else { Err(fetch_failed_error(status)) }
+}
+
+/// Returns the time between two polls for an attachment with the label `tlp`.
+fn choose_poll_pause(tlp: Tlp, started_at: Instant) -> Duration {
+    // Each poll for TLP:RED adds an entry to the access log, so those polls slow down over time.
+    if tlp == Tlp::Red { started_at.elapsed().clamp(PAUSE, RED_PAUSE) } else { PAUSE }
 }
 
 fn still_fetching_error(status: &AttachmentSummary) -> CommandError {

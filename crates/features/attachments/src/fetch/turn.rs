@@ -41,6 +41,9 @@ impl From<WriteError> for FetchInterruption {
 }
 
 /// Fetches missing chunks, and returns whether the file is complete. Calls `on_answer` when the first chunk arrives.
+///
+/// An attachment is downloaded from its origin hub in turns of limited time, and this is one turn. The manifest
+/// is the attachment's published description.
 pub(super) async fn fetch_missing_chunks(
     context: &AttachmentContext,
     item: &FileEntry,
@@ -134,6 +137,9 @@ impl MissingChunks {
 }
 
 /// Requests chunks until none is missing or the turn is over, and has `writer` verify and store each one.
+///
+/// A turn is the time for which one download may run. Requests are sent ahead of the chunk that is being read,
+/// and `on_answer` is called when the first chunk arrives.
 async fn receive_chunks(
     context: &AttachmentContext,
     stream: &mut AttachmentStream,

@@ -16,11 +16,7 @@ const QUOTED_CHARS_MAX: usize = 40;
 /// Builds an upload request, or an error message for the client. Accounts cannot override the hub's delay before sending.
 pub(super) fn parse_upload_request(header: &str, size: u64) -> Result<NewUpload, String> {
     let mut pairs = parse_metadata(header)?;
-    let only = match pairs.remove("only").as_deref() {
-        None | Some("false") => false,
-        Some("" | "true") => true,
-        Some(_) => return Err("`only` must be true or false.".to_owned()),
-    };
+    let only = take_only_flag(&mut pairs)?;
     let description = take_description(&mut pairs)?;
 
     let label = take_value(&mut pairs, "label")
@@ -44,6 +40,15 @@ pub(super) fn parse_upload_request(header: &str, size: u64) -> Result<NewUpload,
     Ok(NewUpload { description, size, query, fingerprint: None, tus_metadata: Some(header.to_owned()) })
 }
 
+/// Removes and parses the flag `only`, which is set even if it has no value.
+fn take_only_flag(pairs: &mut BTreeMap<&str, String>) -> Result<bool, &'static str> {
+    match pairs.remove("only").as_deref() {
+        None | Some("false") => Ok(false),
+        Some("" | "true") => Ok(true),
+        Some(_) => Err("`only` must be true or false."),
+    }
+}
+
 /// Removes the keys that describe the file from `pairs`, and parses their values.
 fn take_description(pairs: &mut BTreeMap<&str, String>) -> Result<AttachmentDescription, &'static str> {
     // Browser clients send both spellings, and a `relativePath` that is ignored.
@@ -56,6 +61,7 @@ fn take_description(pairs: &mut BTreeMap<&str, String>) -> Result<AttachmentDesc
     let media_type =
         media_type.as_deref().and_then(|text| text.split(';').next()).unwrap_or("application/octet-stream");
 
+    // The kind is required. The time and the place of the recording are optional.
     let Some(kind) = take_value(pairs, "kind").as_deref().and_then(AttachmentKind::from_name) else {
         return Err("Upload-Metadata needs `kind`: imagery, capture, sensor, sample or other.");
     };

@@ -193,7 +193,12 @@ impl AttachmentRoutes {
 
         let offset = parse_byte_count(headers, OFFSET)?;
         let appended = self.attachments.uploads().append(owner, id, offset, body.into_data_stream()).await;
-        appended.map_err(|error| match error {
+        appended.map_err(Self::convert_append_error)
+    }
+
+    /// Converts a failed append to the response that tus prescribes.
+    fn convert_append_error(error: AppendError) -> HttpError {
+        match error {
             // Tell the client where to resume.
             AppendError::Offset(durable_offset) | AppendError::Interrupted(durable_offset) => {
                 HttpError::new(StatusCode::CONFLICT, format!("The upload continues at byte {durable_offset}."))
@@ -205,7 +210,7 @@ impl AttachmentRoutes {
                 HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message)
             }
             AppendError::Service(error) => to_http_error(error),
-        })
+        }
     }
 
     /// Publishes an upload that has all its bytes. A tus client treats the final offset as success, so this must happen first.

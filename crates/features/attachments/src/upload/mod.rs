@@ -311,6 +311,9 @@ impl UploadService {
     }
 
     /// Stores `body` at `offset` of a locked upload, and returns the upload's new status.
+    ///
+    /// Uploads are resumable: the client sends a file in one or more bodies. After a wrong offset or an interruption,
+    /// the error says where to continue.
     async fn receive_body(
         self: Arc<Self>,
         uploader: Uploader,
@@ -391,12 +394,15 @@ impl UploadService {
     }
 
     /// Publishes the manifest of a complete upload. Safe to repeat after a crash, because a second publication changes nothing.
+    ///
+    /// The manifest describes the file and carries its key. Other hubs receive it, and fetch the content separately.
     fn publish(
         &self,
         uploader: Uploader,
         guard: &mut UploadGuard,
         options: &FinishUploadOptions,
     ) -> Result<PublishResponse, ServiceError> {
+        // A repeated request gets the stored response.
         if let Some(response) = guard.slot.entry().answer {
             return Ok(response);
         }

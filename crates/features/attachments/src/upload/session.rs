@@ -78,6 +78,8 @@ impl UploadSession {
         interrupt: &CancellationToken,
     ) -> io::Result<UploadBodyEnd> {
         block_in_place(|| self.directory.check_free_space())?;
+
+        // The pipeline hashes, encrypts and writes the chunks, continuing after those that are stored.
         let mut pipeline = UploadPipeline {
             writer: ChunkWriter::new(self.directory.clone(), self.item.clone(), self.file.clone(), self.chunks),
             cipher: self.cipher.clone(),
@@ -94,6 +96,7 @@ impl UploadSession {
         flushed?;
         let chunks = written?;
 
+        // Keep what has arrived, even after an interruption, so that the client can resume.
         block_in_place(|| match end {
             UploadBodyEnd::TooLong => self.roll_back(chunks),
             UploadBodyEnd::Complete | UploadBodyEnd::Interrupted => self.commit(chunks, pipeline.hash, partial_chunk),

@@ -180,9 +180,7 @@ impl AdvisoryProductTree {
         let versioned_name = branch.product.unwrap_or(full_name);
         let (name, version) = split_version(versioned_name);
         let mut listed = ListedProduct::from_names(&name, full_name, branch);
-        for text in [branch.vendor, branch.family.unwrap_or_default(), versioned_name, full_name] {
-            self.keys.extend(build_lookup_keys(text));
-        }
+        self.add_lookup_keys(&[branch.vendor, branch.family.unwrap_or_default(), versioned_name, full_name]);
         self.add_order_numbers(product, &mut listed);
 
         // A version in the product's name is a series, or just a part of the name, as in `Windows 8.1`. Keep both readings.
@@ -194,11 +192,19 @@ impl AdvisoryProductTree {
             listed.series = Some(ProductVersionSet::parse(version));
         }
 
+        // Keep a version that the advisory states apart from one that is only guessed from a name.
         let stated_version = branch.stated_version(full_name, version.as_deref());
         let version_in_full_name = if branch.version.is_none() { split_version(full_name).1 } else { None };
         let guessed_version = version.as_deref().or(version_in_full_name.as_deref());
         let parts = self.add_listed_product(product, listed, stated_version, guessed_version);
         self.insert_entry(product, parts);
+    }
+
+    /// Makes the advisory findable by each of these names.
+    fn add_lookup_keys(&mut self, names: &[&str]) {
+        for name in names {
+            self.keys.extend(build_lookup_keys(name));
+        }
     }
 
     /// Adds the order numbers from a product's identification helper, and from brackets in its own name.

@@ -90,6 +90,9 @@ impl MatchUncertainty {
 }
 
 /// Returns the most severe verdict among the hits of one vulnerability, and the entries of the product tree that cause it.
+///
+/// A hit is an entry of a CSAF advisory that matches a product which an organisation has registered. A verdict is
+/// a status, such as affected, with the reason for any doubt. Verdicts sort with the most severe first.
 pub(super) fn most_severe_verdict(hits: &[Hit<'_>]) -> Option<(ProductVerdict, BTreeSet<usize>)> {
     // In a direct hit, the registered product is the component itself, and not something that contains or hosts it.
     let direct = Vec::from_iter(hits.iter().filter(|hit| hit.relation == ComponentRelation::Itself));
@@ -99,6 +102,8 @@ pub(super) fn most_severe_verdict(hits: &[Hit<'_>]) -> Option<(ProductVerdict, B
     let mut contradictions = HashMap::new();
     for hit in select_decisive_hits(hits, &direct) {
         let Some((mut status, mut doubt)) = decide_verdict(hit.status, hit.relation, hit.comparison) else { continue };
+
+        // "Affected" becomes uncertain if another entry contradicts it.
         if status == AssetMatchStatus::Affected && doubt.is_none() {
             // The doubt depends only on these two properties, and an advisory may list thousands of versions.
             let cached = contradictions.entry((hit.comparison.is_bounded, hit.comparison.nearness));
@@ -172,6 +177,10 @@ fn suggests_fix(affected: ProductComparison<'_>, hit: &Hit<'_>) -> bool {
 
 /// Decides what the `status` of a listed product means for the registered one. Returns `None` if that is not
 /// concerned.
+///
+/// The listed product is in a security advisory, and the registered one is what an organisation uses. `is_inside`
+/// says whether the registered version is among the listed ones, and `is_older` whether it precedes them. Each is
+/// `None` if that is unknown. The first arm that fits wins.
 fn decide_verdict(
     status: ProductStatus,
     relation: ComponentRelation,

@@ -124,24 +124,30 @@ fn split_words_and_numbers(product: &str) -> (Vec<Word>, Vec<String>) {
             continue;
         }
 
-        // What follows a word such as "except" is not part of the product.
-        let mut part_words = split_words(part);
-        if let Some(exclusion) = part_words.iter().position(|word| word.is_any_of(&EXCLUSIONS)) {
-            part_words.truncate(exclusion);
-        }
-
-        // A remark or an abbreviation in brackets need not be in the registered name.
-        if is_bracketed
-            && let Some(first) = part_words.first()
-            && (first.is_any_of(&REMARKS) || is_abbreviation(&strip_case_and_punctuation(part), &name))
-        {
-            for word in &mut part_words {
-                word.is_optional = true;
-            }
-        }
-        name.append(&mut part_words);
+        let part_words = split_name_part(part, is_bracketed, &name);
+        name.extend(part_words);
     }
     (name, numbers)
+}
+
+/// Splits one part of a product's name into words. `preceding` has the words of the earlier parts.
+fn split_name_part(part: &str, is_bracketed: bool, preceding: &[Word]) -> Vec<Word> {
+    // What follows a word such as "except" is not part of the product.
+    let mut part_words = split_words(part);
+    if let Some(exclusion) = part_words.iter().position(|word| word.is_any_of(&EXCLUSIONS)) {
+        part_words.truncate(exclusion);
+    }
+
+    // A remark or an abbreviation in brackets need not be in the registered name.
+    if is_bracketed
+        && let Some(first) = part_words.first()
+        && (first.is_any_of(&REMARKS) || is_abbreviation(&strip_case_and_punctuation(part), preceding))
+    {
+        for word in &mut part_words {
+            word.is_optional = true;
+        }
+    }
+    part_words
 }
 
 /// Reads a text in brackets as an order number, if it is long, is no list, and at least two fifths of it are digits.

@@ -143,7 +143,7 @@ impl RegisteredProduct {
         self.vendor.iter().chain(&self.written.words).map(|word| word.text.as_str())
     }
 
-    /// Look-up keys, of which every advisory that names the product has one among its [`keys_of`](super::words::keys_of).
+    /// Look-up keys, of which every advisory that names the product has one among its [`keys_of`](super::words::build_lookup_keys).
     pub(crate) fn lookup_keys(&self) -> BTreeSet<String> {
         self.spellings()
             .filter(|spelling| !spelling.may_be_model)

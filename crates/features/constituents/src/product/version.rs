@@ -209,6 +209,9 @@ fn parse_constraints(text: &str) -> Option<Vec<(VersionOperator, String)>> {
 }
 
 /// Adds one word of a version range, such as `<=`, `8.2` or `earlier`, to `bounds`. `None` if it is not understood.
+///
+/// Advisories state ranges in free text, which is read from left to right. So `8.2` first becomes the exact bound
+/// `(Is, "8.2")`, and a following `earlier` changes that to `(UpTo, "8.2")`.
 fn add_range_word(
     bounds: &mut Vec<(VersionOperator, String)>,
     pending_operator: &mut Option<VersionOperator>,

@@ -89,6 +89,8 @@ pub(super) fn join_words(words: &[Word]) -> String {
 }
 
 /// If `name` begins with `vendor`, returns each position in `name` at which the product's own words may begin.
+///
+/// For the vendor "Siemens" and the name "Siemens AG Simatic", these are 1 and 2.
 pub(super) fn find_vendor_ends(name: &[Word], vendor: &[Word]) -> Vec<usize> {
     if name.first().and_then(Word::first_byte) != vendor.first().and_then(Word::first_byte) {
         return Vec::new();

@@ -22,6 +22,18 @@ pub(super) fn format_query(query: &QueryView) -> String {
     let count = pluralise_count(query.values.len(), "value");
     let mut out = format!("Query {}: {verdict}\n  {count}, asked at {}{reason}\n", query.id, format_utc_time(query.at));
 
+    out += &format_queried_hubs(query);
+    out += &format_values(query);
+    out += &format_reveals(query);
+
+    if query.hubs.iter().any(|holder| holder.state == HolderState::Waiting) {
+        out += &format!("\nFor later answers: cresset match show {}\n", query.id);
+    }
+    out
+}
+
+/// Formats the section with each queried hub's result.
+fn format_queried_hubs(query: &QueryView) -> String {
     let mut hubs = Table::new(4);
     for holder in &query.hubs {
         hubs.add_row([
@@ -30,9 +42,11 @@ pub(super) fn format_query(query: &QueryView) -> String {
             &format_remarks(holder, query.at),
         ]);
     }
-    out += &hubs.render_section("Hubs");
-    out += &format_values(query);
+    hubs.render_section("Hubs")
+}
 
+/// Formats the section with the values that were revealed to other hubs.
+fn format_reveals(query: &QueryView) -> String {
     let mut reveals = Table::new(4);
     for reveal in &query.revealed {
         reveals.add_row([
@@ -41,12 +55,7 @@ pub(super) fn format_query(query: &QueryView) -> String {
             &reveal.value,
         ]);
     }
-    out += &reveals.render_section("Revealed");
-
-    if query.hubs.iter().any(|holder| holder.state == HolderState::Waiting) {
-        out += &format!("\nFor later answers: cresset match show {}\n", query.id);
-    }
-    out
+    reveals.render_section("Revealed")
 }
 
 fn format_remarks(holder: &HolderView, queried_at: u64) -> String {

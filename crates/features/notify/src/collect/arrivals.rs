@@ -58,6 +58,8 @@ fn collect_alerts<'a>(
         if !handled.insert(id.clone()) {
             continue;
         }
+
+        // An alert that cannot be read now is remembered for a retry.
         let Some(entry) = channel.sources.load_alert(&id)? else {
             if hidden.len() < HIDDEN_MAX {
                 hidden.insert(id, since);
@@ -65,6 +67,7 @@ fn collect_alerts<'a>(
             continue;
         };
 
+        // Queue a notice, and record the version so that it is not reported twice.
         let reported_key = format!("reported/{id}");
         if is_report_due(channel, &reported_key, &entry)? {
             state.push(encode_state_row(reported_key, &entry.version));

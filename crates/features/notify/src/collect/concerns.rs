@@ -52,6 +52,9 @@ pub(super) fn collect_digests(channel: &Channel) -> Result<bool, ServiceError> {
 }
 
 /// Queues one summary (digest) for each account that has news. Returns whether more changes remain.
+///
+/// News is a report or a vulnerability that names one of the account's assets. An embargo hides content until a
+/// set time, so such objects are remembered, and looked at again when it ends.
 fn run_digest_round(channel: &Channel, now: u64) -> Result<bool, ServiceError> {
     let embargoed_before: BTreeMap<String, PendingEmbargo<String>> =
         channel.outbox.load_state(EMBARGOED)?.unwrap_or_default();

@@ -22,6 +22,9 @@ const BACKLOG_MAX: u64 = 10_000;
 
 /// Queues notices for the objects in one page of the change feed that contain a watched value. Returns whether
 /// there are more pages.
+///
+/// A channel is a mail or webhook destination with a watch list of values. Objects under an embargo, which hides
+/// content until a set time, are remembered for a later check.
 pub(super) fn collect_watched_objects(channel: &Channel) -> Result<bool, ServiceError> {
     if !channel.config.is_subscribed_to(NotificationTopic::Watch) {
         delete_topic_state(channel, EMBARGOED)?;
@@ -132,8 +135,17 @@ fn adds_watched_value(
         return Ok(!found.is_subset(&earlier_embargo.told));
     }
 
-    // Otherwise, compare with the previous version.
-    let versions = reader.versions(uuid)?;
+    has_more_than_previous_version(sources, reader, handle, &found)
+}
+
+/// Whether the version before `handle` lacks any of the watched values in `found`. True if there is none.
+fn has_more_than_previous_version(
+    sources: &ChannelSources,
+    reader: &Reader<'_>,
+    handle: &ObjectHandle,
+    found: &BTreeSet<usize>,
+) -> Result<bool, ServiceError> {
+    let versions = reader.versions(&handle.object.uuid)?;
     let previous = versions.iter().rfind(|other| other.object.version < handle.object.version && !other.is_withdrawn);
     let Some(previous) = previous else { return Ok(true) };
     Ok(!found.is_subset(&find_watched_in_version(sources, reader, previous)?))

@@ -18,6 +18,9 @@ const FIXES_MAX: usize = 5;
 const AGE_MAX_S: u64 = 7 * SECONDS_PER_DAY;
 
 /// Composes a digest of what the account may see. An object with a visible part above the TLP ceiling is listed by id only.
+///
+/// A digest sums up the `objects` that concern the account `id`. A channel for that one account sends it to the
+/// channel's own recipients, and a channel for all accounts to the account's address. `None` drops the digest.
 pub(super) fn compose_digest(
     config: &ChannelConfig,
     sources: &ChannelSources,
@@ -76,6 +79,7 @@ fn compose_content(
     notice.is_withheld = carried_tlp.is_none();
     notice.set_title(&account.organisation.name);
 
+    // The text for people lists every match.
     let mut entries: Vec<String> = items.iter().map(|item| format_item(item, config.ceiling)).collect();
     entries.extend(exploited.iter().map(|vulnerability| sanitise_text(&vulnerability.reason.to_string())));
     notice.add_list(&entries);
@@ -83,6 +87,7 @@ fn compose_content(
         "Full details are on the hub at /feeds/mine/page, and machine-readable at /feeds/mine. Use your API key.",
     );
 
+    // The machine-readable content has only what the channel may carry.
     if !notice.is_withheld {
         notice.content = json!({ "account": id, "items": carried, "exploited": exploited });
     }

@@ -100,6 +100,7 @@ async fn handle_action(State(notifier): Service, viewer: Viewer, Path(name): Pat
         _ => return Err(PageError::bad_request("Choose whether to save, reset or test the subscription.")),
     };
 
+    // Store a valid change. Without a new subscription, the configured one applies again.
     if fields.is_valid() {
         let operator = viewer.account.id;
         let channel = name.clone();

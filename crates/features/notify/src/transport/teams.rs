@@ -11,18 +11,7 @@ const LINES_MAX: usize = 80;
 /// Builds a Teams message with the notice as an Adaptive Card. Uses text runs only, because a `TextBlock` would
 /// render Markdown.
 pub(super) fn build_card_message(notice: &Notice) -> Value {
-    let headline = json!({ "type": "TextRun", "text": neutralise_markup(&notice.headline()), "weight": "Bolder" });
-    let mut blocks = vec![json!({ "type": "RichTextBlock", "inlines": [headline] })];
-
-    let body = neutralise_markup(&notice.render_truncated_body(TEXT_CHARS_MAX, LINES_MAX));
-    for paragraph in body.split("\n\n") {
-        // Each line gets its own block, because clients differ in how they show a line break within a run.
-        for (number, line) in paragraph.lines().enumerate() {
-            let spacing = if number == 0 { "Default" } else { "None" };
-            let run = json!({ "type": "TextRun", "text": line });
-            blocks.push(json!({ "type": "RichTextBlock", "spacing": spacing, "inlines": [run] }));
-        }
-    }
+    let blocks = build_text_blocks(notice);
 
     json!({
         "type": "message",
@@ -38,6 +27,23 @@ pub(super) fn build_card_message(notice: &Notice) -> Value {
             },
         }],
     })
+}
+
+/// Builds the body of the card: a bold headline, and a block for each line of text.
+fn build_text_blocks(notice: &Notice) -> Vec<Value> {
+    let headline = json!({ "type": "TextRun", "text": neutralise_markup(&notice.headline()), "weight": "Bolder" });
+    let mut blocks = vec![json!({ "type": "RichTextBlock", "inlines": [headline] })];
+
+    let body = neutralise_markup(&notice.render_truncated_body(TEXT_CHARS_MAX, LINES_MAX));
+    for paragraph in body.split("\n\n") {
+        // Each line gets its own block, because clients differ in how they show a line break within a run.
+        for (number, line) in paragraph.lines().enumerate() {
+            let spacing = if number == 0 { "Default" } else { "None" };
+            let run = json!({ "type": "TextRun", "text": line });
+            blocks.push(json!({ "type": "RichTextBlock", "spacing": spacing, "inlines": [run] }));
+        }
+    }
+    blocks
 }
 
 /// Breaks up mentions (`<at>`), date functions (`{{DATE()}}`), and links in case a client renders Markdown after all.

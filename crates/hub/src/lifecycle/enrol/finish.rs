@@ -133,6 +133,9 @@ fn find_roster_policy(file: &[u8], roster: &VerifiedRoster) -> Option<PolicyBund
 
 /// Decrypts and verifies a welcome bundle, or the packet that contains it. Returns the merged roster chain and the
 /// certificates to install, if they fit this hub's keys. Nothing is stored.
+///
+/// A welcome bundle is the consortium's encrypted answer to a request to join. It holds the hub's certificates
+/// and the rosters, which are the signed versions of the member list.
 fn verify_welcome(
     data_dir: &DataDir,
     keys: &dyn KeyStore,
@@ -144,6 +147,7 @@ fn verify_welcome(
     let manifest = data_dir.manifest()?;
     let me = manifest.value().hub;
 
+    // Open the bundle, which must be addressed to this hub.
     let (welcome, packet) = unpack_welcome(bundle, &me)?;
     check_addressee(&welcome, consortium, me)?;
 
@@ -163,10 +167,7 @@ fn verify_welcome(
     // Every listed key must be ours. In a recovery the log may differ, since it may have ended meanwhile.
     let encryption: Vec<_> = pairs.iter().map(|(_, pair)| pair.public().clone()).collect();
     let holdings = HeldKeyMaterial { keys, manifest: &manifest, encryption: &encryption };
-    let mismatches = holdings.find_mismatches(entry, now)?;
-    if let Some(what) = mismatches.iter().find(|what| purpose == WelcomePurpose::Enrolment || **what != LOG) {
-        return Err(EnrolError::Mismatch(what));
-    }
+    check_listed_keys(&holdings, entry, purpose, now)?;
     check_certificates(&chain, entry, &content.certificates, now)?;
 
     // An old packet must not bring back an earlier certificate, which may be for a replaced key.
@@ -176,6 +177,20 @@ fn verify_welcome(
         return Ok((chain, installed));
     }
     Ok((chain, content.certificates))
+}
+
+/// Fails if the roster's `entry` lists something that this hub does not hold. A recovery tolerates another log.
+fn check_listed_keys(
+    holdings: &HeldKeyMaterial<'_>,
+    entry: &HubEntry,
+    purpose: WelcomePurpose,
+    now: UnixSeconds,
+) -> Result<(), EnrolError> {
+    let mismatches = holdings.find_mismatches(entry, now)?;
+    if let Some(what) = mismatches.iter().find(|what| purpose == WelcomePurpose::Enrolment || **what != LOG) {
+        return Err(EnrolError::Mismatch(what));
+    }
+    Ok(())
 }
 
 /// Parses this hub's welcome from a file that is either that bundle or a packet of several.

@@ -59,7 +59,8 @@ pub fn read(path: &Path) -> Result<RecoveryFile, RecoveryError> {
     parse(&text).ok_or_else(|| RecoveryError::NoKey(path.to_owned()))
 }
 
-/// Adds the keys and the manifest once they exist, without changing what the file has.
+/// Appends to the recovery file at `path` whichever of the given keys and log manifest it still lacks, one hex line
+/// each. What the file already has is never changed.
 pub fn append_missing_parts(
     path: &Path,
     encryption_keys: &[(KeyPeriod, EncryptionKeyPair)],
@@ -68,6 +69,7 @@ pub fn append_missing_parts(
 ) -> Result<(), RecoveryError> {
     let existing = read(path)?;
 
+    // Allocate once, because a growing buffer would leave copies of the keys in freed memory.
     let mut lines = Zeroizing::new(String::with_capacity(FILE_BYTES_MAX as usize));
     for (period, pair) in encryption_keys {
         if existing.encryption_keys.iter().all(|(held, _)| held != period) {
@@ -86,6 +88,11 @@ pub fn append_missing_parts(
         lines.push_str(&format!("{SOFTWARE_KEYS}{}\n", HEXLOWER.encode(&codec::encode(snapshot))));
     }
 
+    append_durably(path, &lines)
+}
+
+/// Appends `lines` to an existing file, and waits until they are on disk.
+fn append_durably(path: &Path, lines: &str) -> Result<(), RecoveryError> {
     let io_error = |source| RecoveryError::Io { path: path.to_owned(), source };
     let mut file = OpenOptions::new().append(true).open(path).map_err(io_error)?;
     file.write_all(lines.as_bytes()).and_then(|()| file.sync_all()).map_err(io_error)

@@ -38,7 +38,8 @@ pub struct EnrolmentParams {
     pub recovery_key: EncryptionPublicKey,
 }
 
-/// Generates missing keys, signs the request with each key, and validates it as an officer will.
+/// Builds this hub's request to join the consortium, generating any keys that are missing. Returns the signed
+/// request, and the result of validating it as the consortium's officers will.
 pub fn build_enrolment_request(
     data_dir: &DataDir,
     keys: &dyn KeyStore,

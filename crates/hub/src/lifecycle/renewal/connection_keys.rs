@@ -159,6 +159,9 @@ pub(super) fn next_authentication_key(
 }
 
 /// Reuses a key that no roster has listed yet, or generates one. If all three names are taken, destroys a retired key first.
+///
+/// Keys rotate through three names in the key store, derived from `standard`. `held` has the keys under those
+/// names, and `was_listed` tells whether a key was ever published in the member list (roster).
 fn reuse_or_generate_key<K>(
     keys: &dyn KeyStore,
     standard: &KeyName,
@@ -171,6 +174,7 @@ fn reuse_or_generate_key<K>(
         return Ok(held.swap_remove(waiting));
     }
 
+    // Prefer a free name to that of a retired key.
     let free = rotation_key_names(standard)?.into_iter().find(|place| held.iter().all(|(name, _)| name != place));
     let name = match (free, held.iter().find(|key| !in_use(key))) {
         (Some(free), _) => free,

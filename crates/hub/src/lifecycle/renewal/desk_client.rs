@@ -128,10 +128,12 @@ impl DeskClient {
         let request = Request::builder().method(method).uri(path).header(hyper::header::HOST, authority);
         let request = request.body(Full::new(Bytes::from(body))).map_err(|_| DeskError::Address)?;
 
+        // Connect, through the proxy if there is one, and wait a limited time for the response.
         let stream =
             proxy::connect(self.proxy.as_ref(), &self.host, self.port).await.map_err(DeskError::Unreachable)?;
         let response = tokio::time::timeout(CALL_TIMEOUT, send_single_request(stream, request, bytes_max)).await;
 
+        // The text of a rejection comes from the server, so it is cleaned before anybody sees it.
         match response.map_err(|_| DeskError::Timeout)?.map_err(DeskError::Http)? {
             None => Err(DeskError::InvalidResponse),
             Some((StatusCode::OK, body)) => Ok(body.into()),

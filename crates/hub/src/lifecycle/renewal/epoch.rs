@@ -45,6 +45,9 @@ pub(super) fn log_key_changes(lifecycle: &LifecycleService, snapshot: &Membershi
 }
 
 /// Logs that the keys of period `number` are in use, unless the cursor `name` shows that this is logged already.
+///
+/// Keys change from period to period. The public log entry (leaf) that this appends tells auditors when a change
+/// took effect. The cursor is a stored mark of the last period that was logged.
 fn append_key_epoch(
     lifecycle: &LifecycleService,
     snapshot: &MembershipSnapshot,
@@ -59,6 +62,7 @@ fn append_key_epoch(
         return Ok(());
     }
 
+    // The entry names the new keys, and the version of the member list that is in force.
     let share = PublicShare::KeyEpoch(KeyEpochShare {
         kind: KindTag,
         suite: Suite::Hybrid2026,

@@ -67,7 +67,8 @@ impl DeskSettings {
     }
 }
 
-/// Calls the service at the start, when the membership changes, daily, and after a failure until a call succeeds.
+/// Keeps in touch with the service that issues this hub's TLS certificate. Calls it at the start, when the
+/// membership changes, daily, and after a failure until a call succeeds.
 pub(crate) async fn run(lifecycle: Arc<LifecycleService>, settings: DeskSettings) {
     let mut changes = lifecycle.membership.subscribe();
     let mut pause = PAUSE_MIN;
@@ -148,6 +149,7 @@ async fn synchronise(
     let client = DeskClient::new(address, network)?;
     let mut status = client.fetch_status().await?;
 
+    // If the member lists (rosters) differ, exchange them, and read the status that results.
     let mut roster_result = Ok(());
     if let Some(initial_status) = &status {
         if initial_status.consortium != lifecycle.log.consortium.to_string() {
@@ -159,6 +161,7 @@ async fn synchronise(
         }
     }
 
+    // A service that reports a problem is not asked for a certificate.
     let issuer = status.as_ref().and_then(|status| status.issuing_certificate.as_deref());
     let certificate_result = match status.as_ref().and_then(|status| status.problem.clone()) {
         Some(problem) => Err(IssuerError::NotReady(problem)),
@@ -196,15 +199,27 @@ async fn exchange_rosters(
     }
 
     if local_version <= remote_version {
-        let request = block_in_place(|| request::proof_of_membership(lifecycle))?;
-        for version in (local_version.0..=remote_version.0).map(RosterVersion) {
-            let rosters = client.fetch_rosters(version, &request).await?;
-            block_in_place(|| membership.accept(&rosters, lifecycle.log.now()))?;
+        fetch_newer_rosters(lifecycle, client, local_version, remote_version).await?;
+    }
+    Ok(())
+}
 
-            // Without progress, a forged status could keep this loop running.
-            if membership.newest_version() < version {
-                return Err(DeskError::InvalidResponse.into());
-            }
+/// Fetches and accepts each roster from `local_version` to `remote_version`, inclusive.
+async fn fetch_newer_rosters(
+    lifecycle: &LifecycleService,
+    client: &DeskClient,
+    local_version: RosterVersion,
+    remote_version: RosterVersion,
+) -> Result<(), IssuerError> {
+    let membership = &lifecycle.membership;
+    let request = block_in_place(|| request::proof_of_membership(lifecycle))?;
+    for version in (local_version.0..=remote_version.0).map(RosterVersion) {
+        let rosters = client.fetch_rosters(version, &request).await?;
+        block_in_place(|| membership.accept(&rosters, lifecycle.log.now()))?;
+
+        // Without progress, a forged status could keep this loop running.
+        if membership.newest_version() < version {
+            return Err(DeskError::InvalidResponse.into());
         }
     }
     Ok(())

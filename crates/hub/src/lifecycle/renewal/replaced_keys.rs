@@ -22,6 +22,9 @@ pub(super) struct ReplacedKeyCleaner {
 
 impl ReplacedKeyCleaner {
     /// Destroys the TLS and authentication keys that a roster once listed for `hub`, and that are no longer needed.
+    ///
+    /// The roster is the signed list of members and their keys. This is called repeatedly, so it remembers the roster
+    /// for which nothing is left to destroy.
     pub(super) fn destroy_replaced_keys(
         &mut self,
         lifecycle: &LifecycleService,

@@ -128,7 +128,8 @@ pub(super) fn build_certificate_request_for_keys(
     )?)
 }
 
-/// Generates the keys and builds the request. Blocks on the HSM token.
+/// Builds the signed request to list new keys of this hub in the roster, the consortium's member list. `options`
+/// selects which kinds of key are renewed. Blocks on the HSM token.
 pub fn prepare_renewal(
     lifecycle: &LifecycleService,
     options: &RenewalOptions,
@@ -136,6 +137,8 @@ pub fn prepare_renewal(
     let _guard = lifecycle.renewal.key_generation.lock();
     let snapshot = lifecycle.membership.snapshot();
     let hub = snapshot.roster.hub(&lifecycle.me).ok_or(RenewalError::NotListed)?;
+
+    // New keys must be protected at least as well as the roster states.
     if !meets_listed_custody(hub.pq, &*lifecycle.keys) {
         return Err(RenewalError::WeakerCustody);
     }

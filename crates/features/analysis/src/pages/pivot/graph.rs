@@ -63,6 +63,8 @@ pub(super) struct ReportChartPoint {
 impl RelatedGraph {
     /// Lays out the best related objects in one column and the features that they share in another, joined by
     /// edges.
+    ///
+    /// A feature is a value or a topic, such as an address or a malware family. Positions are in pixels from the top.
     pub(super) fn new(page: &Page, result: &RelatedObjects) -> Self {
         let hits = result.related.get(..OBJECTS_MAX).unwrap_or(&result.related);
         let chosen = select_features(hits);
@@ -146,6 +148,7 @@ impl ReportChart {
         let countries = list_sources_by_first_report(objects.clone());
         let row_y = |row: usize| TOP + row * CHART_ROW;
 
+        // One mark for each object: its time gives the horizontal position, and its country the row.
         let mut marks = Vec::new();
         for object in objects {
             let row = countries.iter().position(|country| *country == display_source(object)).unwrap_or(0);

@@ -103,8 +103,13 @@ pub(super) async fn handle_search(viewer: Viewer, mut form: FormFields) -> PageR
         return export_hits(&results.found, format);
     }
 
+    render_search_page(&viewer, form, results).await
+}
+
+/// Renders the search form with its `results`, or with its errors.
+async fn render_search_page(viewer: &Viewer, form: FormFields, results: Option<TextSearchResults>) -> PageResult {
     // The start page's results omit TLP:RED, so a cleared viewer gets links to the newest such objects.
-    let mut page = TextSearchPage::new(&viewer, form, results);
+    let mut page = TextSearchPage::new(viewer, form, results);
     if page.is_cleared && page.is_start_page() {
         page.closed = viewer.read(|reader| Ok(list_newest_red(&reader.with_red())?)).await?;
     }

@@ -134,6 +134,8 @@ impl AttackObjects {
     }
 
     /// Adds an object that describes ATT&CK itself: a tactic, a matrix or the collection. Other types are ignored.
+    ///
+    /// Returns `None` if a field that is needed is missing or invalid.
     fn add_structure(&mut self, uuid: String, object: &AttackObject) -> Option<()> {
         match object.type_name.as_str() {
             "x-mitre-tactic" => {
@@ -142,6 +144,7 @@ impl AttackObjects {
                 self.source.tactics.insert(uuid, (short_name, name));
             }
 
+            // A matrix orders the tactics of one domain, such as Enterprise, into columns.
             "x-mitre-matrix" if object.x_mitre_deprecated != Some(true) => {
                 let stated = object.x_mitre_domains.iter().flatten().map(String::as_str);
                 let domain = object.attack_id().into_iter().chain(stated).find_map(parse_domain)?;
