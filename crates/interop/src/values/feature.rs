@@ -140,14 +140,9 @@ fn collect_unit_features(schema: &dyn Schema, unit: &Unit) -> Vec<(ObjectFeature
     }
 
     for topic in topics(schema, unit) {
-        let relates = match topic.kind {
-            TopicKind::Vulnerability | TopicKind::Product => continue,
-            // STIX's `tool` is legitimate software, but ATT&CK and MISP's galaxies also list malware under that type.
-            TopicKind::Malware => !is_public_tool(&topic) && (unit.type_name != "tool" || is_background(unit)),
-            TopicKind::Actor | TopicKind::Campaign | TopicKind::Technique => true,
-        };
-        let effect = if relates { OccurrenceEffect::Relates } else { OccurrenceEffect::Counts };
-        features.push((ObjectFeature::Topic(topic), effect));
+        if let Some(effect) = weigh_topic(&topic, unit) {
+            features.push((ObjectFeature::Topic(topic), effect));
+        }
     }
 
     // A unit that is deleted or exempt from correlation links nothing, but still shows how common its features are.
@@ -159,16 +154,22 @@ fn collect_unit_features(schema: &dyn Schema, unit: &Unit) -> Vec<(ObjectFeature
     features
 }
 
+/// Says how strongly a topic relates the unit's object to others. `None` for vulnerabilities and products.
+fn weigh_topic(topic: &Topic, unit: &Unit) -> Option<OccurrenceEffect> {
+    let relates = match topic.kind {
+        TopicKind::Vulnerability | TopicKind::Product => return None,
+        // STIX's `tool` is legitimate software, but ATT&CK and MISP's galaxies also list malware under that type.
+        TopicKind::Malware => !is_public_tool(topic) && (unit.type_name != "tool" || is_background(unit)),
+        TopicKind::Actor | TopicKind::Campaign | TopicKind::Technique => true,
+    };
+    Some(if relates { OccurrenceEffect::Relates } else { OccurrenceEffect::Counts })
+}
+
 /// Lists an indicator's value and its parts, each with how strongly it relates the unit's object to others.
 fn collect_stated_features(schema: &dyn Schema, unit: &Unit) -> Vec<(ObjectFeature, OccurrenceEffect)> {
     let values = Vec::from_iter(stated_values(schema, unit));
 
-    // The domain of a mailbox is its provider's, and a URL that STIX merely observes is often an article.
-    let has_foreign_host = values.iter().any(|value| match value {
-        Observable::Mailbox(_) => true,
-        Observable::Url(_) => stix_object_of(unit).is_some() && !schema.is_for_detection(unit),
-        _ => false,
-    });
+    let has_foreign_host = values.iter().any(|value| has_third_party_host(schema, unit, value));
     let has_url = values.iter().any(|value| matches!(value, Observable::Url(_)));
 
     let mut features = Vec::new();
@@ -185,6 +186,15 @@ fn collect_stated_features(schema: &dyn Schema, unit: &Unit) -> Vec<(ObjectFeatu
         features.push((ObjectFeature::Value(value), effect));
     }
     features
+}
+
+/// Whether a value's host is probably a third party's: a mail provider, or the site of a URL that STIX merely observes.
+fn has_third_party_host(schema: &dyn Schema, unit: &Unit, value: &Observable) -> bool {
+    match value {
+        Observable::Mailbox(_) => true,
+        Observable::Url(_) => stix_object_of(unit).is_some() && !schema.is_for_detection(unit),
+        _ => false,
+    }
 }
 
 /// An indicator's value and its parts, such as the host of a URL. Omits free text and generalised values.

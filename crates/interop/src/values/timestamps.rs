@@ -26,7 +26,11 @@ pub(crate) fn parse_search_time(value: &Value, now: u64) -> Option<u64> {
         return Some(seconds);
     }
 
-    // What remains can only be a duration: a count, and one letter for its unit.
+    Some(now.saturating_sub(parse_duration_seconds(text)?))
+}
+
+/// Parses a duration such as `7d`: a count, and one letter for its unit.
+fn parse_duration_seconds(text: &str) -> Option<u64> {
     let unit_seconds: u32 = match text.chars().last()?.to_ascii_lowercase() {
         's' => 1,
         'm' => 60,
@@ -36,7 +40,7 @@ pub(crate) fn parse_search_time(value: &Value, now: u64) -> Option<u64> {
         _ => return None,
     };
     let count: f64 = text.get(..text.len() - 1)?.parse().ok()?;
-    Some(now.saturating_sub(to_whole_seconds(count * f64::from(unit_seconds))?))
+    to_whole_seconds(count * f64::from(unit_seconds))
 }
 
 /// Parses a user-entered time into POSIX seconds: a number, ISO 8601, or a duration before `now` such as `7d`.

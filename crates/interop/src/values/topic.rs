@@ -87,14 +87,7 @@ impl Topic {
                 let id = split_id_candidates(name).find_map(parse_cve_id)?;
                 (id.clone(), id)
             }
-            TopicKind::Technique => {
-                // Display the id first, wherever the name has it.
-                let written = split_id_candidates(name).find(|token| is_technique_id(token))?;
-                let id = written.to_ascii_uppercase();
-                let rest = name.replace(written, "");
-                let rest = rest.trim_matches([' ', '-', ':', '[', ']']).trim_end_matches("()");
-                (format!("{id} {rest}").trim_end().to_owned(), id)
-            }
+            TopicKind::Technique => Self::parse_technique(name)?,
             _ => {
                 let name = strip_name_affixes(kind, name);
                 let mut identity = String::new();
@@ -107,6 +100,15 @@ impl Topic {
             return None;
         }
         Some(Self { kind, name: display_name, key: format!("{}:{identity}", kind.name()) })
+    }
+
+    /// Returns a technique's display name, with its ATT&CK id moved to the front, and that id.
+    fn parse_technique(name: &str) -> Option<(String, String)> {
+        let written = split_id_candidates(name).find(|token| is_technique_id(token))?;
+        let id = written.to_ascii_uppercase();
+        let rest = name.replace(written, "");
+        let rest = rest.trim_matches([' ', '-', ':', '[', ']']).trim_end_matches("()");
+        Some((format!("{id} {rest}").trim_end().to_owned(), id))
     }
 
     /// Parses `KIND:NAME`, such as `actor:Cozy Bear`, or a [key](Self::key).

@@ -153,27 +153,29 @@ fn fold_character(character: char, mut emit: impl FnMut(char)) {
     // Decomposing separates a letter from its accents, which are then dropped.
     decompose_compatible(character, |part| {
         for letter in part.to_lowercase().filter(|letter| !is_combining_mark(*letter)) {
-            // These letters have no Unicode decomposition.
-            let plain = match letter {
-                'ß' => "ss",
-                'æ' => "ae",
-                'œ' => "oe",
-                'þ' => "th",
-                'ø' => "o",
-                'ł' => "l",
-                'đ' | 'ð' => "d",
-                'ħ' => "h",
-                'ı' => "i",
-                'ς' => "σ",
-                _ => {
-                    emit(letter);
-                    continue;
-                }
-            };
-
-            plain.chars().for_each(&mut emit);
+            match transliterate_letter(letter) {
+                Some(plain) => plain.chars().for_each(&mut emit),
+                None => emit(letter),
+            }
         }
     });
+}
+
+/// Returns the plain spelling of a special letter that has no Unicode decomposition.
+fn transliterate_letter(letter: char) -> Option<&'static str> {
+    Some(match letter {
+        'ß' => "ss",
+        'æ' => "ae",
+        'œ' => "oe",
+        'þ' => "th",
+        'ø' => "o",
+        'ł' => "l",
+        'đ' | 'ð' => "d",
+        'ħ' => "h",
+        'ı' => "i",
+        'ς' => "σ",
+        _ => return None,
+    })
 }
 
 /// Chinese and Japanese have no spaces, so each character counts as a word, and a word is found as a phrase.

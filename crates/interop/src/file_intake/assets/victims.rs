@@ -62,7 +62,10 @@ struct ElementVictims {
 }
 
 impl VictimUnits {
-    /// Collects the victim units. Only fields accepted by `is_shown` are read, so that hidden data cannot affect the result.
+    /// Indexes the units (separately shareable parts of a document) that describe victims, so that each
+    /// organisation can later be shown only its own. A unit is matched by its identifiers, such as an address or a
+    /// domain, or else by those of an element that encloses it. Only fields accepted by `is_shown` are read, so
+    /// that hidden data cannot affect the result.
     pub fn of(schema: &dyn Schema, view: &VerifiedView, is_shown: impl Fn(usize, &Unit, &Attribute) -> bool) -> Self {
         let scope = VictimScope::from_view(view);
 
@@ -74,6 +77,7 @@ impl VictimUnits {
                 continue;
             }
 
+            // Skip a unit of which the reader sees nothing.
             let visible = retain_fields(unit, |field| is_shown(number, unit, field));
             let Some(first_field) = visible.attributes.first() else { continue };
             let mut enclosing = scope.list_enclosing_elements(first_field, schema.unit_role(unit));
@@ -169,13 +173,9 @@ impl VictimUnits {
             match exposures.get(index) {
                 Some(UnitVisibility::Whole) => {
                     // A text about the organisation's own victim may also name the victim of another.
-                    let is_text =
-                        schema.roles(unit, field).has(FieldRoles::FREE_TEXT | FieldRoles::PROSE | FieldRoles::TITLE);
-                    !(is_text && entry.mentions_other_victim(field, &hidden_hosts))
+                    !(is_text_field(schema, unit, field) && entry.mentions_other_victim(field, &hidden_hosts))
                 }
-                Some(UnitVisibility::Structure) => {
-                    schema.roles(unit, field).has(FieldRoles::STRUCTURE | FieldRoles::VOCABULARY)
-                }
+                Some(UnitVisibility::Structure) => is_structural_field(schema, unit, field),
                 Some(UnitVisibility::Hidden) | None => false,
             }
         }
@@ -243,6 +243,16 @@ impl VictimScope {
         enclosing.extend(uuids_in_path(first_field).map(Some));
         enclosing
     }
+}
+
+/// Whether a field holds text that a person wrote.
+fn is_text_field(schema: &dyn Schema, unit: &Unit, field: &Attribute) -> bool {
+    schema.roles(unit, field).has(FieldRoles::FREE_TEXT | FieldRoles::PROSE | FieldRoles::TITLE)
+}
+
+/// Whether a field holds the document's structure or a term of a fixed vocabulary.
+fn is_structural_field(schema: &dyn Schema, unit: &Unit, field: &Attribute) -> bool {
+    schema.roles(unit, field).has(FieldRoles::STRUCTURE | FieldRoles::VOCABULARY)
 }
 
 fn is_protected(unit: &Unit) -> bool {

@@ -257,7 +257,9 @@ impl Prefix<'_> {
     }
 }
 
-/// Parses the values in `rest` if the prefix introduces them, and then records in `row` what the prefix says.
+/// Parses a line such as `C2 server: 192.0.2.1`, already split into its `prefix` and the `rest`. Returns the
+/// indicator values at the start of `rest`, and records in `row` what the prefix says about them. Returns `None` if
+/// the prefix does not introduce indicators.
 fn parse_after_prefix<'t>(
     prefix: Prefix<'_>,
     rest: &'t str,
@@ -284,14 +286,19 @@ fn parse_after_prefix<'t>(
     }
 
     // The prefix is accepted, so what it says applies to the values and their row.
-    for entry in &mut values.entries {
-        entry.is_announced = true;
-    }
+    mark_as_announced(&mut values.entries);
     if is_victim {
         values.entries = values.entries.into_iter().map(ListValue::into_victim).collect();
     }
     prefix.annotate_row(&words, row);
     Some(values)
+}
+
+/// Records that the text introduces these values explicitly.
+fn mark_as_announced(values: &mut [ListValue]) {
+    for value in values {
+        value.is_announced = true;
+    }
 }
 
 fn choose_hint(prefix: Option<TypeHint>, heading: TypeHint) -> TypeHint {

@@ -147,9 +147,7 @@ impl<'r> RowReader<'r> {
             signs = self.read_distribution(column, cell, signs);
         }
 
-        // A cell such as `Amber (Austria only)` restricts more than its TLP level does, so a person must read it.
-        let is_label = column.is_some_and(|column| column.is_label_field);
-        if is_label && signs.tlp >= Some(Tlp::Amber) && prose::is_unread_remark(cell) {
+        if is_label_with_remark(column, cell, signs) {
             self.row.unread.push(cell.to_owned());
         }
         self.add_signs(signs);
@@ -277,6 +275,12 @@ impl<'r> RowReader<'r> {
     }
 }
 
+/// Whether a label cell, such as `Amber (Austria only)`, may restrict more than its TLP level does.
+fn is_label_with_remark(column: Option<&Column>, cell: &str, signs: RestrictionSigns) -> bool {
+    let is_label = column.is_some_and(|column| column.is_label_field);
+    is_label && signs.tlp >= Some(Tlp::Amber) && prose::is_unread_remark(cell)
+}
+
 /// Reads the first filled cell in a column of types.
 fn find_stated_type(columns: &[Column], cells: &[String]) -> StatedRowType {
     let type_cell =
@@ -341,12 +345,7 @@ fn parse_values(
     stated: StatedRowType,
     heading_hint: TypeHint,
 ) -> (Vec<ListValue>, String) {
-    // The type that the row states refines that of the column.
-    let hint = match (column_hint, stated.exact) {
-        (TypeHint::Any, Some(stated)) => stated,
-        (TypeHint::Digest | TypeHint::Address, Some(stated)) if stated != TypeHint::File => stated,
-        _ => column_hint,
-    };
+    let hint = refine_column_hint(column_hint, stated);
 
     // An address range can span this cell and the next.
     if let Some(end) = range_end {
@@ -360,6 +359,15 @@ fn parse_values(
     let entries = values.entries.into_iter().filter(|entry| hint != TypeHint::Certificate || entry.is_digest());
     let announced = entries.map(|entry| ListValue { is_announced: true, ..entry });
     (announced.collect(), values.rest.to_owned())
+}
+
+/// Narrows the type of a column to the type that the row states.
+fn refine_column_hint(column_hint: TypeHint, stated: StatedRowType) -> TypeHint {
+    match (column_hint, stated.exact) {
+        (TypeHint::Any, Some(stated)) => stated,
+        (TypeHint::Digest | TypeHint::Address, Some(stated)) if stated != TypeHint::File => stated,
+        _ => column_hint,
+    }
 }
 
 /// Parses values of the type `hint`. If that is vague, the topic of the row or heading narrows it.

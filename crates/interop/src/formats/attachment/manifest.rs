@@ -80,12 +80,7 @@ impl AttachmentDescription {
         let mut faults = FieldErrors::default();
         faults.check_line("title", &self.title, TITLE_CHARS_MAX);
 
-        faults.check_line("name", &self.name, NAME_BYTES_MAX);
-        if self.name.len() > NAME_BYTES_MAX {
-            faults.add("name", format!("has {} bytes; at most {NAME_BYTES_MAX} are allowed", self.name.len()));
-        }
-        let is_path = self.name.contains(['/', '\\']) || matches!(self.name.as_str(), "." | "..");
-        faults.require("name", !is_path, "must be a file name without a directory");
+        self.validate_name(&mut faults);
 
         faults.require(
             "media_type",
@@ -100,6 +95,17 @@ impl AttachmentDescription {
             faults.add("geometry", reason);
         }
         faults
+    }
+
+    /// Checks that the name is a file name of limited length, and not a path.
+    fn validate_name(&self, faults: &mut FieldErrors) {
+        faults.check_line("name", &self.name, NAME_BYTES_MAX);
+        if self.name.len() > NAME_BYTES_MAX {
+            faults.add("name", format!("has {} bytes; at most {NAME_BYTES_MAX} are allowed", self.name.len()));
+        }
+
+        let is_path = self.name.contains(['/', '\\']) || matches!(self.name.as_str(), "." | "..");
+        faults.require("name", !is_path, "must be a file name without a directory");
     }
 }
 

@@ -65,20 +65,7 @@ impl SiteChecker {
 
     /// Checks that a domain belongs to one organisation, and is not for another member state to declare.
     fn check_domain(&mut self, name: &str) -> Result<(), SiteError> {
-        if suffix_len(name) >= name.len() {
-            return Err(SiteError::Shared(BenignCategory::PublicSuffix));
-        }
-
-        // Look up a dummy subdomain, because the index reports shared hosting only for subdomains of the hosting domain.
-        let subdomain = format!("_.{name}");
-        let mut matches = NameMatches::default();
-        BUILT_IN.match_name(&subdomain, &mut matches);
-        if matches.shared_len == name.len() {
-            return Err(SiteError::Shared(BenignCategory::SharedHosting));
-        }
-        if matches.urls.is_some() {
-            return Err(SiteError::Shared(BenignCategory::SpecialPurpose));
-        }
+        refuse_shared_domain(name)?;
 
         let top_level = name.rsplit('.').next().unwrap_or(name).to_ascii_uppercase();
         // The EU writes EL for Greece.
@@ -106,6 +93,25 @@ impl SiteChecker {
         }
         count_against_limit(&mut self.networks, NETWORKS_MAX, "addresses and networks")
     }
+}
+
+/// Refuses a domain that many parties use, such as a public suffix or a hosting service.
+fn refuse_shared_domain(name: &str) -> Result<(), SiteError> {
+    if suffix_len(name) >= name.len() {
+        return Err(SiteError::Shared(BenignCategory::PublicSuffix));
+    }
+
+    // Look up a dummy subdomain, because the index reports shared hosting only for subdomains of the hosting domain.
+    let subdomain = format!("_.{name}");
+    let mut matches = NameMatches::default();
+    BUILT_IN.match_name(&subdomain, &mut matches);
+    if matches.shared_len == name.len() {
+        return Err(SiteError::Shared(BenignCategory::SharedHosting));
+    }
+    if matches.urls.is_some() {
+        return Err(SiteError::Shared(BenignCategory::SpecialPurpose));
+    }
+    Ok(())
 }
 
 fn count_against_limit(counter: &mut usize, limit: usize, what: &'static str) -> Result<(), SiteError> {

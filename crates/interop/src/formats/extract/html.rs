@@ -28,20 +28,7 @@ pub(crate) fn extract_text(markup: &str) -> Result<HtmlText> {
 
     while let Some((text, after_bracket)) = rest.split_once('<') {
         append_text(reader.grid.text(), text, reader.is_preformatted);
-
-        if let Some(comment) = after_bracket.strip_prefix("!--") {
-            let (comment, after_comment) = comment.split_once("-->").unwrap_or((comment, ""));
-            reader.hidden.extend([comment, "\n"]);
-            rest = after_comment;
-        } else if after_bracket.starts_with(|c: char| c.is_ascii_alphabetic() || "/!?".contains(c)) {
-            let (tag, after_tag) = after_bracket.split_once('>').unwrap_or((after_bracket, ""));
-            rest = after_tag;
-            reader.apply_tag(tag, &mut rest)?;
-        } else {
-            // A bracket that opens no tag is text, as in `a < b`.
-            reader.grid.text().push('<');
-            rest = after_bracket;
-        }
+        rest = reader.read_markup(after_bracket)?;
     }
 
     append_text(reader.grid.text(), rest, reader.is_preformatted);
@@ -56,6 +43,25 @@ struct HtmlReader {
 }
 
 impl HtmlReader {
+    /// Reads the comment or tag that follows a `<`, and returns the text after it.
+    fn read_markup<'t>(&mut self, after_bracket: &'t str) -> Result<&'t str> {
+        if let Some(comment) = after_bracket.strip_prefix("!--") {
+            let (comment, rest) = comment.split_once("-->").unwrap_or((comment, ""));
+            self.hidden.extend([comment, "\n"]);
+            return Ok(rest);
+        }
+
+        if after_bracket.starts_with(|c: char| c.is_ascii_alphabetic() || "/!?".contains(c)) {
+            let (tag, mut rest) = after_bracket.split_once('>').unwrap_or((after_bracket, ""));
+            self.apply_tag(tag, &mut rest)?;
+            return Ok(rest);
+        }
+
+        // A bracket that opens no tag is text, as in `a < b`.
+        self.grid.text().push('<');
+        Ok(after_bracket)
+    }
+
     /// Applies a start or end tag to the layout of the text.
     ///
     /// `tag` is what stands between the angle brackets. `rest` follows it, and is advanced past a script or style sheet.

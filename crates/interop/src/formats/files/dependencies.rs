@@ -61,13 +61,20 @@ fn propagate_markings(
         let Some(direct_dependents) = dependents.get(&uuid) else { continue };
         for dependent in direct_dependents {
             let Some(marking) = markings.get_mut(dependent) else { continue };
-            let merged = marking.merge(&inherited);
-            merged.check_limits()?;
-            if *marking != merged {
+            if tighten_marking(marking, &inherited)? {
                 pending.insert(*dependent);
             }
-            *marking = merged;
         }
     }
     Ok(())
+}
+
+/// Adds the restrictions of `inherited` to `marking`, and returns whether that changed it.
+fn tighten_marking(marking: &mut Marking, inherited: &Marking) -> Result<bool, ParseError> {
+    let merged = marking.merge(inherited);
+    merged.check_limits()?;
+
+    let has_changed = *marking != merged;
+    *marking = merged;
+    Ok(has_changed)
 }

@@ -343,7 +343,22 @@ fn collect_references(text: &str, item: &mut SigmaItem, root: &YamlNode) -> Resu
         return Ok(());
     }
 
-    // Rules are named under `rules`, and in a correlation also under `aliases`.
+    collect_listed_references(text, item, section, rules)?;
+
+    // A correlation's condition can be an expression of rule names.
+    match section.get("condition") {
+        Some(node) if !item.is_filter && node.is_string() => collect_condition_references(text, item, node),
+        _ => Ok(()),
+    }
+}
+
+/// Records the rules that `section` names under `rules`, and in a correlation also under `aliases`.
+fn collect_listed_references(
+    text: &str,
+    item: &mut SigmaItem,
+    section: &YamlNode,
+    rules: &[YamlNode],
+) -> Result<(), RuleError> {
     let mut named: Vec<&YamlNode> = rules.iter().collect();
     if !item.is_filter {
         named.extend(list_aliased_rules(section));
@@ -354,12 +369,7 @@ fn collect_references(text: &str, item: &mut SigmaItem, root: &YamlNode) -> Resu
     if let Some(node) = named.iter().find(|node| !node.is_string()) {
         item.part.set_unloadable(invalid_rule_error(node.at, "the name of the rule needs quotes"));
     }
-
-    // A correlation's condition can be an expression of rule names.
-    match section.get("condition") {
-        Some(node) if !item.is_filter && node.is_string() => collect_condition_references(text, item, node),
-        _ => Ok(()),
-    }
+    Ok(())
 }
 
 /// Lists the rule names in a correlation's field aliases.

@@ -289,17 +289,27 @@ impl<'t> YaraFileParser<'t> {
         read_labels_and_values(&mut item.part, &rule);
         self.check_rule_name(&rule, item.name.start)?;
 
-        // Link the names in the condition to the rule's strings, to modules and to earlier rules.
-        let condition = condition.split_last().map_or(&[][..], |(_closing_brace, condition)| condition);
-        item.condition = find_token_span(condition);
-        strings::check_references(&rule.variables, extent.code.start, condition)?;
-        self.resolve_names(item, condition)?;
+        self.link_condition(item, &rule, extent.code.start, condition)?;
 
         // A rule that does not compile everywhere is still shared, but is left out of rule sets.
         if let Err(fault) = self.check_compiles(item, &rule, &code, &extent.code) {
             item.part.set_unloadable(fault.shift_offset(extent.code.start));
         }
         Ok(())
+    }
+
+    /// Links the names in a condition to the strings of its rule, to modules and to earlier rules.
+    fn link_condition(
+        &mut self,
+        item: &mut YaraItem,
+        rule: &Rule,
+        rule_start: usize,
+        tokens: &[Token<'_>],
+    ) -> Result<(), RuleError> {
+        let condition = tokens.split_last().map_or(&[][..], |(_closing_brace, condition)| condition);
+        item.condition = find_token_span(condition);
+        strings::check_references(&rule.variables, rule_start, condition)?;
+        self.resolve_names(item, condition)
     }
 
     fn check_rule_name(&self, rule: &Rule, offset: usize) -> Result<(), RuleError> {

@@ -32,6 +32,11 @@ pub fn decode(mut bytes: Vec<u8>, bytes_max: usize) -> Result<Vec<u8>, IntakeErr
         return Err(IntakeError::new(format!("it is a {name} archive"), hint));
     }
 
+    convert_to_utf8(bytes, bytes_max)
+}
+
+/// Converts UTF-16 to UTF-8, and drops a byte order mark. Refuses UTF-32.
+fn convert_to_utf8(mut bytes: Vec<u8>, bytes_max: usize) -> Result<Vec<u8>, IntakeError> {
     // JSON begins with an ASCII character, so a zero byte there indicates UTF-16 without a byte order mark.
     match bytes.as_slice() {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, ..] | [_, 0, 0, 0, ..] => {

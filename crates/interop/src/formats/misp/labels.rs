@@ -124,28 +124,13 @@ const LABEL_BYTES_MAX: usize = 4096;
 /// Reads the restrictions from distribution and sharing group. Numeric group IDs are server-local and ignored.
 fn read_distribution(element: &Value<'_>, place: &str, warnings: &mut Vec<Warning>) -> StatedHandling {
     let group = read_sharing_group(element);
-    let level = element.get("distribution");
-
-    // A level that cannot be understood counts as the narrowest one.
-    let distribution = match level.and_then(Value::text_or_number).as_deref() {
-        Some("0") => Distribution::Organisation,
-        Some("1") => Distribution::Community,
-        Some("2") => Distribution::ConnectedCommunities,
-        Some("3") => Distribution::All,
-        Some("4") => match group {
-            Some(group) => Distribution::SharingGroup(group),
-            None => {
-                warnings.push(Warning::SharingGroupWithoutUuid { place: place.to_owned() });
+    let distribution =
+        parse_distribution_level(element.get("distribution"), group.map(Distribution::SharingGroup), place)
+            .unwrap_or_else(|warning| {
+                // A level that cannot be understood counts as the narrowest one.
+                warnings.push(warning);
                 Distribution::Organisation
-            }
-        },
-        Some("5" | "") => Distribution::Inherit,
-        None if level.is_none_or(|level| level.raw == "null") => Distribution::Inherit,
-        _ => {
-            warnings.push(Warning::UnknownDistribution { place: place.to_owned() });
-            Distribution::Organisation
-        }
-    };
+            });
 
     // A sharing group restricts the element even if the level does not refer to it.
     match (group, distribution) {
@@ -154,6 +139,24 @@ fn read_distribution(element: &Value<'_>, place: &str, warnings: &mut Vec<Warnin
             warnings.push(Warning::UnusedSharingGroup { place: place.to_owned() });
             distribution.to_handling().merge(&Distribution::SharingGroup(group).to_handling())
         }
+    }
+}
+
+/// Parses MISP's numeric distribution level. Level 4 stands for the element's sharing `group`.
+fn parse_distribution_level(
+    level: Option<&Value<'_>>,
+    group: Option<Distribution>,
+    place: &str,
+) -> Result<Distribution, Warning> {
+    match level.and_then(Value::text_or_number).as_deref() {
+        Some("0") => Ok(Distribution::Organisation),
+        Some("1") => Ok(Distribution::Community),
+        Some("2") => Ok(Distribution::ConnectedCommunities),
+        Some("3") => Ok(Distribution::All),
+        Some("4") => group.ok_or_else(|| Warning::SharingGroupWithoutUuid { place: place.to_owned() }),
+        Some("5" | "") => Ok(Distribution::Inherit),
+        None if level.is_none_or(|level| level.raw == "null") => Ok(Distribution::Inherit),
+        _ => Err(Warning::UnknownDistribution { place: place.to_owned() }),
     }
 }
 

@@ -435,22 +435,10 @@ impl EventSplitter {
     /// Adds a JSON value to the open unit with index `unit`, as one attribute for each leaf.
     fn add_value_to_unit(&mut self, value: &Value<'_>, unit: usize) -> Result<(), ParseError> {
         match &value.kind {
-            Kind::Array(_) | Kind::Long(_) if !is_empty_value(value) => {
-                let mut steps = MispStepAllocator::default();
-
-                // All members go into the same unit, so one marking serves to number them all.
-                let marking = Marking::unlabelled();
-                for member in value.members() {
-                    self.path.push(steps.allocate_step(&member, &marking, None));
-                    self.add_value_to_unit(&member, unit)?;
-                    self.path.pop();
-                }
-            }
+            Kind::Array(_) | Kind::Long(_) if !is_empty_value(value) => self.add_array_to_unit(value, unit)?,
             Kind::Object(members) if !members.is_empty() => {
                 for (key, member) in members {
-                    self.path.push(PathStep::Key(key.as_ref().into()));
-                    self.add_value_to_unit(member, unit)?;
-                    self.path.pop();
+                    self.add_child_to_unit(PathStep::Key(key.as_ref().into()), member, unit)?;
                 }
             }
 
@@ -459,6 +447,26 @@ impl EventSplitter {
             Kind::Object(_) => self.add_leaf(unit, "{}")?,
             Kind::Scalar => self.add_leaf(unit, value.raw)?,
         }
+        Ok(())
+    }
+
+    /// Adds each member of an array to the open unit with index `unit`.
+    fn add_array_to_unit(&mut self, array: &Value<'_>, unit: usize) -> Result<(), ParseError> {
+        let mut steps = MispStepAllocator::default();
+
+        // All members go into the same unit, so one marking serves to number them all.
+        let marking = Marking::unlabelled();
+        for member in array.members() {
+            self.add_child_to_unit(steps.allocate_step(&member, &marking, None), &member, unit)?;
+        }
+        Ok(())
+    }
+
+    /// Adds a value that lies one `step` below the current path.
+    fn add_child_to_unit(&mut self, step: PathStep, child: &Value<'_>, unit: usize) -> Result<(), ParseError> {
+        self.path.push(step);
+        self.add_value_to_unit(child, unit)?;
+        self.path.pop();
         Ok(())
     }
 

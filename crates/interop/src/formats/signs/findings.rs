@@ -253,21 +253,31 @@ impl<'f> RestrictionScanner<'f> {
         if roles.has(FieldRoles::ATTACHMENT)
             && let Ok(file) = BASE64_MIME.decode(value.as_bytes())
         {
-            signs = match self.attachments.extract_text(&file) {
-                Some(text) => in_text(&text),
-                // Earlier attachments used up the budget, so this one could have any label.
-                None => RestrictionSigns::from_suspected_tlp(Tlp::Red),
-            };
+            signs = self.find_signs_in_attachment(&file);
         }
 
         // "Confidential" in an attacker's file name or mail is part of the lure, not a restriction.
-        let is_file = || self.schema.value_type(unit).is_some_and(|value_type| value_type.kind == ValueKind::FileName);
-        if roles.has(FieldRoles::VALUE) && (unit.type_name.ends_with("subject") || is_file()) {
+        if roles.has(FieldRoles::VALUE) && self.is_subject_or_file_name(unit) {
             signs = RestrictionSigns { suspected: None, victim: false, ..signs };
         }
 
         // What the unit's marking already says can be dropped, unless it also restricts other units.
         if applies_beyond_unit(signs, roles, unit) { signs } else { remove_covered_signs(signs, &unit.marking) }
+    }
+
+    /// Searches the text of an attached file for restrictions.
+    fn find_signs_in_attachment(&mut self, file: &[u8]) -> RestrictionSigns {
+        match self.attachments.extract_text(file) {
+            Some(text) => in_text(&text),
+            // Earlier attachments used up the budget, so this one could have any label.
+            None => RestrictionSigns::from_suspected_tlp(Tlp::Red),
+        }
+    }
+
+    /// Whether a unit's value is a subject line or the name of a file.
+    fn is_subject_or_file_name(&self, unit: &Unit) -> bool {
+        unit.type_name.ends_with("subject")
+            || self.schema.value_type(unit).is_some_and(|value_type| value_type.kind == ValueKind::FileName)
     }
 }
 

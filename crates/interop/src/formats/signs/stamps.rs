@@ -11,7 +11,9 @@ use super::words::{has_identifier, is_in_capitals, is_letter, split_words};
 /// Maximum words after a request such as "do not share" that are searched for its audience.
 const AUDIENCE_WORDS_MAX: usize = 5;
 
-/// Reads a request ("do not share") or stamp ("confidential"). `is_whole` means that the text has nothing else.
+/// Decides whether a request ("do not share") or stamp ("confidential") restricts the text around it, and returns
+/// the TLP level that it suggests. Returns `None` if the words are merely mentioned. `is_whole` means that the text
+/// has nothing else, and `is_in_list` that it comes from a list of indicators.
 pub(super) fn read_request_or_stamp(
     term: HintKeyword,
     context: TermContext<'_>,

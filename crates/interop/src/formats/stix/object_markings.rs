@@ -120,15 +120,24 @@ fn resolve_granular_markings(
             return None;
         }
 
-        let stated = match marking.get("marking_ref") {
-            Some(id) => definitions.resolve(&id.text()?, warnings),
-            // A granular marking of language alone.
-            None if marking.get("lang").is_some() => StatedHandling::default(),
-            None => return None,
-        };
+        let stated = resolve_granular_entry(&marking, definitions, warnings)?;
         selected.extend(selectors.into_iter().map(|selector| (stated.clone(), selector)));
     }
     Some(selected)
+}
+
+/// Returns the restrictions of one entry of `granular_markings`, or `None` if it is malformed.
+fn resolve_granular_entry(
+    entry: &Value<'_>,
+    definitions: &mut MarkingDefinitions,
+    warnings: &mut Vec<Warning>,
+) -> Option<StatedHandling> {
+    match entry.get("marking_ref") {
+        Some(id) => Some(definitions.resolve(&id.text()?, warnings)),
+        // An entry that only states a language restricts nothing.
+        None if entry.get("lang").is_some() => Some(StatedHandling::default()),
+        None => None,
+    }
 }
 
 /// Maximum number of selectors per object. Each lookup scans the properties, so the cost could otherwise be quadratic.

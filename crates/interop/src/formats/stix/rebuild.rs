@@ -72,8 +72,12 @@ pub(crate) fn for_each_valid_object(
         visit(&json::parse(definition.as_bytes()).map_err(RebuildError::Value)?, marking);
     }
 
-    let loss = |(type_name, count)| Loss { what: format!("`{type_name}` ({count}): a required property is withheld") };
-    Ok(invalid_counts.into_iter().map(loss).collect())
+    Ok(invalid_counts.into_iter().map(|(type_name, count)| describe_invalid_objects(&type_name, count)).collect())
+}
+
+/// Reports that `count` objects of a type are left out.
+fn describe_invalid_objects(type_name: &str, count: usize) -> Loss {
+    Loss { what: format!("`{type_name}` ({count}): a required property is withheld") }
 }
 
 /// Returns whether an object can be served. If not, it is counted under its type.

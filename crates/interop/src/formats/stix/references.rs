@@ -166,7 +166,8 @@ impl Translations {
     }
 }
 
-/// Propagates markings along sorted edges to a fixed point. Returns whether anything changed.
+/// Makes the target of each edge at least as restricted as its source, directly or through other edges. `edges` are
+/// sorted `(source, target)` indices into `markings`. Returns whether any marking changed.
 fn propagate_markings(markings: &mut [Marking], edges: &[(usize, usize)]) -> Result<bool, ParseError> {
     let mut queue = VertexQueue::with_all_vertices(markings.len());
     let mut passes = 0;

@@ -24,13 +24,7 @@ impl Schema for StixSchema {
         }
 
         let ("objects", Some(property)) = (outermost, keys(field).nth(1)) else {
-            // The field belongs to the bundle itself.
-            return match (outermost, last) {
-                (CREATOR, "name") => FieldRoles::ATTRIBUTION | FieldRoles::CREATOR_NAME | FieldRoles::PUBLIC,
-                (CREATOR, _) => FieldRoles::ATTRIBUTION | FieldRoles::CREATOR_ID | identifier_roles(),
-                ("type" | "id" | "spec_version", _) => FieldRoles::STRUCTURE | identifier_roles(),
-                _ => FieldRoles::NONE,
-            };
+            return bundle_field_roles(outermost, last);
         };
 
         let roles = property_roles(unit, property, field);
@@ -151,6 +145,16 @@ pub(super) fn property_roles(unit: &Unit, property: &str, field: &Attribute) -> 
         }
         "extensions" => FieldRoles::NONE,
         _ => FieldRoles::PLAIN.when(is_observable(type_name) || type_name == "location"),
+    }
+}
+
+/// The roles of a field of the bundle itself, by the first and last keys of its path.
+fn bundle_field_roles(outermost: &str, last: &str) -> FieldRoles {
+    match (outermost, last) {
+        (CREATOR, "name") => FieldRoles::ATTRIBUTION | FieldRoles::CREATOR_NAME | FieldRoles::PUBLIC,
+        (CREATOR, _) => FieldRoles::ATTRIBUTION | FieldRoles::CREATOR_ID | identifier_roles(),
+        ("type" | "id" | "spec_version", _) => FieldRoles::STRUCTURE | identifier_roles(),
+        _ => FieldRoles::NONE,
     }
 }
 

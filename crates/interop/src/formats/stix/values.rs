@@ -89,9 +89,7 @@ fn extract_pattern_values(source: Cow<'_, str>) -> Vec<StixValue> {
     }
 
     // A hash identifies a file, regardless of other conditions on that file.
-    let is_one_file = !pattern.has_other_terms
-        && pattern.comparisons.iter().all(|comparison| comparison.type_name == "file")
-        && source.matches("[file").count() <= 1;
+    let is_one_file = describes_one_file(&pattern, &source);
 
     let mut values = Vec::new();
     let mut is_complete = !pattern.is_conjunction && !pattern.has_other_terms;
@@ -114,6 +112,13 @@ fn extract_pattern_values(source: Cow<'_, str>) -> Vec<StixValue> {
         values.push(new_detection_value(PATTERN, source.into_owned()));
     }
     values
+}
+
+/// Whether a pattern, parsed from `source`, only compares the properties of a single file.
+fn describes_one_file(pattern: &Pattern, source: &str) -> bool {
+    !pattern.has_other_terms
+        && pattern.comparisons.iter().all(|comparison| comparison.type_name == "file")
+        && source.matches("[file").count() <= 1
 }
 
 /// A pattern for one port of one host, as MISP writes `ip-dst|port`.

@@ -40,13 +40,7 @@ impl DocumentBuilder {
 
         // Accept only leaves. Otherwise a peer could inject members that appear in no unit.
         let token = parse(value.as_bytes()).map_err(RebuildError::Value)?;
-        let is_leaf = match &token.kind {
-            Kind::Scalar => true,
-            Kind::Array(members) => members.is_empty(),
-            Kind::Object(members) => members.is_empty(),
-            Kind::Long(_) => false,
-        };
-        if !is_leaf {
+        if !Self::is_leaf(&token.kind) {
             return Err(RebuildError::Container);
         }
 
@@ -62,6 +56,16 @@ impl DocumentBuilder {
         match self.root.get_or_insert_with(|| JsonNode::Container(JsonContainer::for_step(first))) {
             JsonNode::Container(container) => container.insert(first, rest, token.raw),
             JsonNode::Token(_) => Err(RebuildError::Conflict),
+        }
+    }
+
+    /// Whether a value is a scalar, an empty array or an empty object.
+    fn is_leaf(kind: &Kind<'_>) -> bool {
+        match kind {
+            Kind::Scalar => true,
+            Kind::Array(members) => members.is_empty(),
+            Kind::Object(members) => members.is_empty(),
+            Kind::Long(_) => false,
         }
     }
 

@@ -40,19 +40,25 @@ fn write_value(fields: &[Attribute], depth: usize, out: &mut String) -> Option<(
         }
         seen.push(step);
 
-        match step {
-            PathStep::Key(key) if is_object => {
-                write_key(key, out);
-                out.push(':');
-            }
-            PathStep::Ordinal(_) if !is_object => {}
-            _ => return None,
-        }
+        begin_member(step, is_object, out)?;
         write_value(member, depth + 1, out)?;
     }
 
     out.push(if is_object { '}' } else { ']' });
     Some(())
+}
+
+/// Writes the key of an object's member, or nothing for an array's. `None` if `step` does not fit the container.
+fn begin_member(step: &PathStep, is_object: bool, out: &mut String) -> Option<()> {
+    match step {
+        PathStep::Key(key) if is_object => {
+            write_key(key, out);
+            out.push(':');
+            Some(())
+        }
+        PathStep::Ordinal(_) if !is_object => Some(()),
+        _ => None,
+    }
 }
 
 /// Writes the value at the end of a path, which must be exactly one scalar.

@@ -157,12 +157,18 @@ impl JsonSplitter<'_> {
 
             self.path.extend([PathStep::Tag(DERIVED.into()), step]);
             for (key, token) in derived.fields {
-                self.path.push(PathStep::Key(key.into()));
-                self.add_field(derived_unit, token)?;
-                self.path.pop();
+                self.add_keyed_field(derived_unit, key, token)?;
             }
             self.path.truncate(self.path.len() - 2);
         }
+        Ok(())
+    }
+
+    /// Adds a field to `unit`, under `key` below the current path.
+    fn add_keyed_field(&mut self, unit: usize, key: &str, token: String) -> Result<(), ParseError> {
+        self.path.push(PathStep::Key(key.into()));
+        self.add_field(unit, token)?;
+        self.path.pop();
         Ok(())
     }
 

@@ -97,14 +97,7 @@ impl StatedHandling {
 
     /// Fills in the defaults and returns the effective marking. Fails if that exceeds a size limit.
     pub(crate) fn to_marking(&self) -> Result<Marking, MarkingError> {
-        let base = match (self.held, self.tlp, self.floor) {
-            (Some(reason), ..) => HandlingRules::held(reason),
-            (None, Some(tlp), floor) => HandlingRules::new(tlp.max(floor.unwrap_or(tlp))),
-            // Mark it as labelled, so that a default TLP agreed for the source cannot override the floor.
-            (None, None, Some(floor)) if floor >= Tlp::Amber => HandlingRules::new(floor.max(Tlp::AmberStrict)),
-            (None, None, _) => HandlingRules::unlabelled(),
-        };
-
+        let base = self.choose_base_rules();
         let marking = Marking::stated(HandlingRules {
             pap: self.pap.unwrap_or(base.pap),
             groups: self.groups.clone(),
@@ -120,6 +113,17 @@ impl StatedHandling {
         let merged = marking.merge(conditions);
         merged.check_limits()?;
         Ok(merged)
+    }
+
+    /// Chooses the rules that follow from the TLP, its lower bound (`floor`), and any hold for review.
+    fn choose_base_rules(&self) -> HandlingRules {
+        match (self.held, self.tlp, self.floor) {
+            (Some(reason), ..) => HandlingRules::held(reason),
+            (None, Some(tlp), floor) => HandlingRules::new(tlp.max(floor.unwrap_or(tlp))),
+            // Mark it as labelled, so that a default TLP agreed for the source cannot override the floor.
+            (None, None, Some(floor)) if floor >= Tlp::Amber => HandlingRules::new(floor.max(Tlp::AmberStrict)),
+            (None, None, _) => HandlingRules::unlabelled(),
+        }
     }
 }
 
@@ -157,16 +161,7 @@ impl<'r> LabelCollector<'r> {
     pub(crate) fn add_label(&mut self, label: Label<'_>, written: &str) {
         match label {
             Label::Tlp(tlp) => self.add(&StatedHandling { tlp: Some(tlp), ..StatedHandling::default() }),
-            Label::AtLeast(floor) => {
-                self.stated.floor = self.stated.floor.max(Some(floor));
-                if floor >= Tlp::Amber {
-                    self.warn(Warning::ColourInTag {
-                        label: escape_for_display(written),
-                        place: self.place.to_owned(),
-                        floor,
-                    });
-                }
-            }
+            Label::AtLeast(floor) => self.raise_floor(floor, written),
             Label::NoSync => self.add(&StatedHandling::default().limit_to_own_organisation()),
             Label::Pap(pap) => self.add(&StatedHandling { pap: Some(pap), ..StatedHandling::default() }),
 
@@ -191,6 +186,14 @@ impl<'r> LabelCollector<'r> {
 
             // Any other tag may still be a condition of use, such as an embargo.
             Label::Other => self.add_condition(written),
+        }
+    }
+
+    /// Raises the lowest TLP that the element can get, with a warning from TLP:AMBER upwards.
+    fn raise_floor(&mut self, floor: Tlp, written: &str) {
+        self.stated.floor = self.stated.floor.max(Some(floor));
+        if floor >= Tlp::Amber {
+            self.warn(Warning::ColourInTag { label: escape_for_display(written), place: self.place.to_owned(), floor });
         }
     }
 

@@ -28,27 +28,37 @@ pub(super) fn join_wrapped_values(text: &str) -> String {
     let mut joined = String::with_capacity(text.len());
     let mut expects_sha256 = false;
 
-    while let Some(mut line) = lines.next() {
-        loop {
-            expects_sha256 = is_sha256_context(line, expects_sha256);
-            joined.push_str(line);
-
-            let continuation = take_continuations(line, &mut lines, expects_sha256);
-            let Some((end, middle)) = continuation.split_last() else { break };
-
-            joined.extend(middle.iter().copied());
-            if !end.contains(char::is_whitespace) {
-                joined.push_str(end);
-                break;
-            }
-            // The next cell of the row may be wrapped too.
-            line = end;
-        }
+    while let Some(first_line) = lines.next() {
+        let line = append_row(first_line, &mut lines, &mut expects_sha256, &mut joined);
 
         let is_wrapped = lines.clone().next().is_some_and(|next| continues_sentence(line, next));
         joined.push(if is_wrapped { ' ' } else { '\n' });
     }
     joined
+}
+
+/// Appends `line` and the lines that continue its values to `joined`. Returns the line in which its last cell begins.
+fn append_row<'t>(
+    mut line: &'t str,
+    lines: &mut (impl Iterator<Item = &'t str> + Clone),
+    expects_sha256: &mut bool,
+    joined: &mut String,
+) -> &'t str {
+    loop {
+        *expects_sha256 = is_sha256_context(line, *expects_sha256);
+        joined.push_str(line);
+
+        let continuation = take_continuations(line, lines, *expects_sha256);
+        let Some((end, middle)) = continuation.split_last() else { return line };
+
+        joined.extend(middle.iter().copied());
+        if !end.contains(char::is_whitespace) {
+            joined.push_str(end);
+            return line;
+        }
+        // The next cell of the row may be wrapped too.
+        line = end;
+    }
 }
 
 /// Strips white space and leading bullets. Symbol fonts put their bullets into the private use area.

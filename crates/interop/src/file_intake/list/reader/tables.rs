@@ -69,10 +69,8 @@ impl ListReader<'_> {
         parsed: TableRow,
         signs: RestrictionSigns,
     ) -> Result<(), IntakeError> {
-        // Do not mistake a heading or footer for an entry in a column of names.
         let lone_cell = find_lone_cell(record);
-        let is_text = |cell: &str| !ListLabels::from(signs).is_empty() || prose::is_sentence(cell);
-        let is_heading = has_only_names(&parsed) && lone_cell.is_some_and(is_text);
+        let is_heading = lone_cell.is_some_and(|cell| is_heading_among_names(cell, &parsed, signs));
 
         if !parsed.row.entries.is_empty() && !is_heading {
             return self.add_table_row(cursor, record, parsed);
@@ -228,6 +226,11 @@ impl ListReader<'_> {
             }
         }
     }
+}
+
+/// Whether a row's only cell, though parsed as a name, is a heading or footer: it has a label or is a sentence.
+fn is_heading_among_names(cell: &str, parsed: &TableRow, signs: RestrictionSigns) -> bool {
+    has_only_names(parsed) && (!ListLabels::from(signs).is_empty() || prose::is_sentence(cell))
 }
 
 /// Whether all values of a row are names of files or organisations.

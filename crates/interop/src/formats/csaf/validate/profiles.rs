@@ -72,10 +72,7 @@ fn forbid_member(node: &LocatedValue<'_>, path: &str, test: &'static str, report
 
 /// Checks a vulnerability against the VEX profile, which demands a status and a statement for each product.
 fn check_vex<'a>(vulnerability: &LocatedValue<'a>, tree: &ProductGroups<'a>, report: &mut ValidationReport) {
-    const STATUSES: [&str; 4] = ["fixed", "known_affected", "known_not_affected", "under_investigation"];
-    let has_status =
-        vulnerability.get("product_status").is_some_and(|all| STATUSES.iter().any(|status| all.has(status)));
-    report.require(has_status, "6.1.27.7", vulnerability, "lacks a VEX product status");
+    check_vex_status(vulnerability, report);
 
     // A product that is not affected needs a justification.
     let mut impacts = vulnerability.find_all("threats/*");
@@ -96,6 +93,14 @@ fn check_vex<'a>(vulnerability: &LocatedValue<'a>, tree: &ProductGroups<'a>, rep
     if !vulnerability.has("cve") {
         check_vulnerability_ids(vulnerability, tree, report);
     }
+}
+
+/// Checks that a vulnerability has at least one of the product statuses of VEX.
+fn check_vex_status(vulnerability: &LocatedValue<'_>, report: &mut ValidationReport) {
+    const STATUSES: [&str; 4] = ["fixed", "known_affected", "known_not_affected", "under_investigation"];
+    let has_status =
+        vulnerability.get("product_status").is_some_and(|all| STATUSES.iter().any(|status| all.has(status)));
+    report.require(has_status, "6.1.27.7", vulnerability, "lacks a VEX product status");
 }
 
 /// Checks that some ID applies to each product. An ID that names no product applies to all.

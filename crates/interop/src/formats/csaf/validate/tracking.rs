@@ -24,12 +24,7 @@ pub(super) fn check(root: &LocatedValue<'_>, report: &mut ValidationReport) -> O
     let is_draft = tracking.has_text_at("status", "draft");
     let mut current = parse_version(&document_version)?;
 
-    // Version 0 and pre-releases are for drafts only. Each test is named by its section of the CSAF standard.
-    let is_unreleased = current.major == 0 || !current.pre.is_empty();
-    let status = tracking.get("status")?;
-    report.require(is_draft || !is_unreleased, "6.1.17", &status, "this version needs the status draft");
-    let is_allowed = is_draft || current.pre.is_empty();
-    report.require(is_allowed, "6.1.20", &document_version, "only a draft may have a pre-release version");
+    check_draft_status(&current, &document_version, &tracking.get("status")?, is_draft, report);
 
     // Revision numbers must rise with their dates.
     let mut history = read_history(&tracking, &document_version, report)?;
@@ -49,6 +44,21 @@ pub(super) fn check(root: &LocatedValue<'_>, report: &mut ValidationReport) -> O
     );
 
     if is_draft { None } else { Some(newest.date) }
+}
+
+/// Checks that only a draft has version 0 or a pre-release version. Tests are named by their section of CSAF.
+fn check_draft_status(
+    version: &Version,
+    version_node: &LocatedValue<'_>,
+    status: &LocatedValue<'_>,
+    is_draft: bool,
+    report: &mut ValidationReport,
+) {
+    let is_unreleased = version.major == 0 || !version.pre.is_empty();
+    report.require(is_draft || !is_unreleased, "6.1.17", status, "this version needs the status draft");
+
+    let is_allowed = is_draft || version.pre.is_empty();
+    report.require(is_allowed, "6.1.20", version_node, "only a draft may have a pre-release version");
 }
 
 /// An entry of the revision history.

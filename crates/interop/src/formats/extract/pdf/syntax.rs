@@ -55,16 +55,19 @@ impl<'b> Lexer<'b> {
             b"%" => return Ok(Some(Token::Comment(self.take_while(|byte| !b"\r\n".contains(&byte))))),
             b"/" => Object::Name(decode_name(self.take_while(is_regular))),
             b"(" => Object::string_literal(self.read_string_literal()?),
-            b"<" => {
-                let digits = self.take_while(|byte| byte != b'>');
-                self.take(1);
-                Object::string_literal(decode_hex(digits))
-            }
+            b"<" => Object::string_literal(self.read_hex_string()),
             b"[" => Object::Array(self.read_items(b"]", depth)?),
             b"<<" => Object::Dictionary(self.read_dictionary(depth)?),
             other => return Ok(Some(Token::Keyword(other))),
         };
         Ok(Some(Token::Value(value)))
+    }
+
+    /// Reads and decodes a hexadecimal string, up to and including its closing `>`.
+    fn read_hex_string(&mut self) -> Vec<u8> {
+        let digits = self.take_while(|byte| byte != b'>');
+        self.take(1);
+        decode_hex(digits)
     }
 
     fn read_dictionary(&mut self, depth: usize) -> Result<lopdf::Dictionary> {
@@ -88,7 +91,9 @@ impl<'b> Lexer<'b> {
         loop {
             let item = match self.next_token_at_depth(depth + 1)?.ok_or(ExtractionError::Damaged)? {
                 Token::Keyword(word) if word == end => break,
+                // The object ends before its bracket is closed.
                 Token::Keyword(b"endobj") => return Err(ExtractionError::Damaged),
+                // In `12 0 R`, the two numbers just read are a reference to another object.
                 Token::Keyword(b"R") => {
                     fold_reference(&mut items)?;
                     continue;
@@ -99,6 +104,7 @@ impl<'b> Lexer<'b> {
                 Token::Value(value) => value,
             };
 
+            // Limit the number of values, so that a hostile file cannot exhaust memory.
             self.count_value()?;
             items.push(item);
         }

@@ -159,15 +159,18 @@ fn fold_constants(
     left: Option<i64>,
     right: Option<i64>,
 ) -> Result<Option<i64>, &'static str> {
-    let (left, right) = match (operator, left, right) {
-        (E::Div(..) | E::Mod(..), _, Some(0)) => return Err("division by zero"),
-        (E::ShiftLeft(..) | E::ShiftRight(..), _, Some(..0)) => return Err("a shift by a negative number"),
-        (_, Some(left), Some(right)) => (left, right),
-        _ => return Ok(None),
-    };
+    match (operator, left, right) {
+        (E::Div(..) | E::Mod(..), _, Some(0)) => Err("division by zero"),
+        (E::ShiftLeft(..) | E::ShiftRight(..), _, Some(..0)) => Err("a shift by a negative number"),
+        (_, Some(left), Some(right)) => evaluate_operator(operator, left, right).map(Some).ok_or("integer overflow"),
+        _ => Ok(None),
+    }
+}
 
+/// Applies an arithmetic or bitwise operator to integers. Returns `None` on overflow.
+fn evaluate_operator(operator: &ExpressionKind, left: i64, right: i64) -> Option<i64> {
     let bits = u32::try_from(right).unwrap_or(u32::MAX);
-    let value = match operator {
+    match operator {
         E::Neg(_) => left.checked_neg(),
         E::Add(..) => left.checked_add(right),
         E::Sub(..) => left.checked_sub(right),
@@ -182,8 +185,7 @@ fn fold_constants(
 
         // Only the bitwise `~` is left.
         _ => Some(!left),
-    };
-    value.map(Some).ok_or("integer overflow")
+    }
 }
 
 const fn is_truth_value(found: &YaraType) -> bool {

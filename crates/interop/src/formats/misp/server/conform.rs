@@ -46,11 +46,7 @@ pub(super) fn conform_tags(element: &mut Fields) {
 
 /// Repairs an element. Returns `false` if a required field has no default. `timestamp` is the event's.
 fn repair_element(element: &mut Fields, kind: RecordSchema, timestamp: u64) -> bool {
-    // Clients would misinterpret fields with these names.
-    let reserved: Vec<String> = element.keys().filter(|key| kind.is_reserved(key)).cloned().collect();
-    for key in &reserved {
-        replace_field(element, key, None);
-    }
+    remove_reserved_fields(element, kind);
 
     // Repair each field by its rule, descending into nested records.
     let mut is_usable = true;
@@ -69,6 +65,14 @@ fn repair_element(element: &mut Fields, kind: RecordSchema, timestamp: u64) -> b
         _ => {}
     }
     is_usable
+}
+
+/// Removes the fields whose names clients would misinterpret.
+fn remove_reserved_fields(element: &mut Fields, kind: RecordSchema) {
+    let reserved: Vec<String> = element.keys().filter(|key| kind.is_reserved(key)).cloned().collect();
+    for key in &reserved {
+        replace_field(element, key, None);
+    }
 }
 
 /// Repairs one field, list or nested record. Returns whether the element stays usable.

@@ -69,19 +69,22 @@ impl ElementAddition {
             return Err(not_misp_error("expected an element or a list of elements"));
         }
 
-        // The update is an event that has only these elements.
+        let change = Self::write_update(elements, list, NewElementWriter::new(uuid_seed, now.0));
+
+        // Read the UUIDs back from the update, because the writer has filled in the missing ones.
+        Ok(Self { uuids: read_element_uuids(&change, list)?, change })
+    }
+
+    /// Writes an event that has only these elements.
+    fn write_update(elements: &[Value<'_>], list: ElementKind, mut element_writer: NewElementWriter) -> Vec<u8> {
         let mut out = RawJsonWriter::begin_event();
-        let mut element_writer = NewElementWriter::new(uuid_seed, now.0);
         out.write_key(list.key());
         out.open('[');
         for element in elements {
             element_writer.write(element, &mut out);
         }
         out.close(']');
-        let change = out.end_event().finish();
-
-        // Read the UUIDs back from the update, because the writer has filled in the missing ones.
-        Ok(Self { uuids: read_element_uuids(&change, list)?, change })
+        out.end_event().finish()
     }
 }
 

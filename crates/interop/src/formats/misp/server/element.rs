@@ -63,7 +63,16 @@ fn complete_common_fields<'m>(
         derived_uuid(&[b"element", &parent.event.0, content.as_bytes()])
     });
 
-    // IDs and sharing groups are local to a server, so those of the source are replaced.
+    set_local_fields(element, uuid, labels, parent);
+    set_common_defaults(element, parent);
+
+    // MISP has no tags on objects, so its clients read those of an attribute and of its event only.
+    add_label_tags(element, labels, Some(markings.container()));
+    (uuid, labels)
+}
+
+/// Replaces the source's IDs, distribution and sharing group, which are local to a server.
+fn set_local_fields(element: &mut Fields, uuid: ObjectUuid, labels: &ElementLabels, parent: &ElementContext<'_>) {
     let overrides: [(&str, Value); 5] = [
         ("uuid", uuid.hyphenated().into()),
         ("id", parent.numbering.number_of(&uuid).to_string().into()),
@@ -73,7 +82,10 @@ fn complete_common_fields<'m>(
     ];
     element.extend(overrides.map(|(key, value)| (key.to_owned(), value)));
     element.remove("SharingGroup");
+}
 
+/// Fills in the missing fields that every attribute and object has.
+fn set_common_defaults(element: &mut Fields, parent: &ElementContext<'_>) {
     let defaults: [(&str, Value); 6] = [
         ("timestamp", parent.timestamp.clone()),
         ("comment", "".into()),
@@ -83,10 +95,6 @@ fn complete_common_fields<'m>(
         ("last_seen", Value::Null),
     ];
     set_defaults(element, defaults);
-
-    // MISP has no tags on objects, so its clients read those of an attribute and of its event only.
-    add_label_tags(element, labels, Some(markings.container()));
-    (uuid, labels)
 }
 
 /// Adds a tag for each label that a client would otherwise miss, and fills in tag defaults. `event` is `None` for the event itself.

@@ -285,10 +285,15 @@ impl EventHistory {
         // A MISP object contains elements of its own.
         if list == "Object" {
             element.template = Some(Box::new(copy_template_fields(fields)));
-            for inner_list in IN_OBJECT {
-                for inner in members(fields, inner_list) {
-                    self.add_element(inner_list, Some(uuid), inner, was_fetched);
-                }
+            self.add_inner_elements(uuid, fields, was_fetched);
+        }
+    }
+
+    /// Records the elements inside a MISP object.
+    fn add_inner_elements(&mut self, object_uuid: ObjectUuid, object: &Fields, was_fetched: bool) {
+        for list in IN_OBJECT {
+            for inner in members(object, list) {
+                self.add_element(list, Some(object_uuid), inner, was_fetched);
             }
         }
     }

@@ -41,6 +41,11 @@ fn set_distribution_from_marking(element: &mut Fields, markings: &EventLabels) {
     };
 
     element.insert("distribution".into(), level.into());
+    clear_sharing_group(element);
+}
+
+/// Removes an element's references to a sharing group.
+fn clear_sharing_group(element: &mut Fields) {
     element.remove("SharingGroup");
     if let Some(group) = element.get_mut("sharing_group_id") {
         // The source's ID would identify a different group here.

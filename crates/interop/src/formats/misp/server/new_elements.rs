@@ -51,8 +51,7 @@ impl NewElementWriter {
 
         out.open('{');
         if needs_uuid {
-            self.uuid_count += 1;
-            out.write_text_field("uuid", &new_uuid(&[&self.uuid_seed.0, &self.uuid_count.to_be_bytes()]).hyphenated());
+            out.write_text_field("uuid", &self.derive_next_uuid().hyphenated());
         }
         if needs_timestamp {
             out.write_text_field("timestamp", &self.timestamp.to_string());
@@ -63,5 +62,11 @@ impl NewElementWriter {
             self.write_field(key, value, out);
         }
         out.close('}');
+    }
+
+    /// Derives a new UUID from the seed and a counter.
+    fn derive_next_uuid(&mut self) -> ObjectUuid {
+        self.uuid_count += 1;
+        new_uuid(&[&self.uuid_seed.0, &self.uuid_count.to_be_bytes()])
     }
 }

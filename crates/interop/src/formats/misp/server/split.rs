@@ -52,6 +52,7 @@ impl<'a> SplitEvent<'a> {
             return None;
         }
 
+        // Collect the attributes and objects, and copy every other field to the outline.
         let mut outline = RawJsonWriter::begin_event();
         let mut members = Vec::new();
         for (key, value) in event.fields() {
@@ -59,10 +60,12 @@ impl<'a> SplitEvent<'a> {
                 Some(list) if value.is_array() => {
                     // An empty list marks where the members belong.
                     outline.write_field(key, "[]");
-                    for member in value.members() {
-                        let names_target = AttackTargets::are_named_by(&member);
-                        members.push(EventMember { list, uuid: uuid_of(&member), names_target, text: member.raw });
-                    }
+                    members.extend(value.members().map(|member| EventMember {
+                        list,
+                        names_target: AttackTargets::are_named_by(&member),
+                        uuid: uuid_of(&member),
+                        text: member.raw,
+                    }));
                 }
                 Some(_) => return None,
                 None => outline.write_field(key, value.raw),

@@ -130,7 +130,8 @@ impl ServedEvent {
         visit_descendants_mut(&mut self.fields, ElementKind::Event, visit);
     }
 
-    /// Replaces the ids that reports, notes and the like had at their source: here they would name other elements.
+    /// Gives the event's reports, references, proposals and notes their numeric ids on this server. MISP's ids are
+    /// local to a server, so those from the source would name other elements here.
     pub(super) fn renumber_other_elements(&mut self) {
         let numbering = self.numbering.clone();
         let id_of = |uuid: &ObjectUuid| Value::from(numbering.number_of(uuid).to_string());

@@ -269,16 +269,19 @@ impl<'g> MarkingContext<'g> {
 
         examine(parsed)?;
 
-        // Remove the marker and the stored units again.
-        for (number, unit) in take(&mut parsed.object.units).into_iter().enumerate() {
+        Self::remove_stored_units(&mut parsed.object.units);
+        replace_warnings_about_stored_units(parsed);
+        Ok(())
+    }
+
+    /// Removes the marker, which is the second container, and the stored units after it.
+    fn remove_stored_units(units: &mut Units) {
+        for (number, unit) in take(units).into_iter().enumerate() {
             if number > 0 && unit.kind == UnitKind::Container {
                 break;
             }
-            parsed.object.units.push(unit);
+            units.push(unit);
         }
-
-        replace_warnings_about_stored_units(parsed);
-        Ok(())
     }
 
     /// Propagates restrictions from detectors and other versions, as
