@@ -81,7 +81,8 @@ impl WeeklySeries {
 }
 
 impl Bursts {
-    /// Evaluates `weeks` seven-day weeks of reported times, ending on `last_day`. Each count links to its objects within `scope`.
+    /// Finds bursts: weeks with far more objects than usual. Examines the last `weeks` weeks up to `last_day`, and
+    /// lists the newest and largest bursts first. Each count links to its objects within `scope`.
     pub fn find(
         counts: &[DailyCount],
         countries: &HubCountries,
@@ -89,6 +90,7 @@ impl Bursts {
         weeks: usize,
         scope: &ActivitySelection,
     ) -> Self {
+        // Sum the daily counts by week, for each subject and in total.
         let series_by_name = build_series(counts, countries, last_day);
         let mut total = WeeklySeries::default();
         for count in counts {

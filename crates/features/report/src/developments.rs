@@ -114,7 +114,8 @@ fn build_warning_entry(warning: &ReportedAlert, sectors: Sectors, concerned: BTr
     }
 }
 
-/// Lists the pinned objects, and the leading ones of the `total` reports in `period`. Call it after [`list_warnings`].
+/// Selects the objects that the situation report lists: first those that an analyst has pinned, then the
+/// highest-ranked of the `total` reports in `period`. Call it after [`list_warnings`].
 pub(crate) fn list_reports(
     entries: &mut EntryCollector<'_>,
     period: &ActivitySelection,

@@ -156,8 +156,8 @@ impl<'a> ReportObjectReader<'a> {
             .map_or(Ok(None), |authorised| self.filter_for_audience(authorised))
     }
 
-    /// Narrows an object that the reader may see to the units that the audience may see. Returns `None` if the
-    /// report may not use the object at all.
+    /// Narrows an object that the report's author may see to the units (separately labelled parts) that its
+    /// audience may see. Returns `None` if the report may not use the object at all.
     fn filter_for_audience(
         &self,
         authorised: AuthorisedView,
@@ -179,6 +179,7 @@ impl<'a> ReportObjectReader<'a> {
             return Ok(None);
         }
 
+        // Drop the units whose own marking is too strict for the audience.
         let is_whole = view.units().markings().all(may_use);
         let view = if is_whole { view } else { view.only(|_, unit, _| may_use(&unit.marking)) };
         Ok(Some(self.add_citation(view, &handle, origin)))

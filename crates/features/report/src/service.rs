@@ -81,7 +81,9 @@ impl ReportService {
         Ok(self.compose_with_draft(author, principal, request, None, wait).await?.report)
     }
 
-    /// Builds the report, and the view of its draft. With `pending`, it is built as if that change had been made.
+    /// Builds the situation report from the objects that `principal` may see, with the analysts' draft (their
+    /// texts, pins and comments) if the request asks for it. `pending` previews a change without saving it. Waits
+    /// up to `wait` for the objects to be counted.
     pub(crate) async fn compose_with_draft(
         self: &Arc<Self>,
         author: Author,
@@ -167,10 +169,12 @@ impl ReportService {
             _ => (None, Vec::new()),
         };
 
+        // An empty change needs no write.
         if !change.clear && change.texts.is_none() && entry.is_none() {
             return Ok(());
         }
 
+        // The store blocks, so update the draft on another thread.
         let reports = self.clone();
         let change = DraftChange { entry, ..change.clone() };
         let apply = move |draft: &mut Draft| apply_change(draft, &change, basis.as_ref(), &pins, now);

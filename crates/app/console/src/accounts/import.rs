@@ -129,7 +129,8 @@ fn require_file(form: &mut FormFields, files: Vec<Upload>) -> Vec<u8> {
     file
 }
 
-/// Imports the file of a confirmed dry run, and keeps the new API keys for one download.
+/// Creates and updates the accounts in a CSV file, once the operator has confirmed its dry run. The new API keys
+/// are kept in memory for one download. If the import is refused, the form shows why.
 async fn confirm_import(pending: &Arc<PendingImports>, viewer: &Viewer, mut form: FormFields) -> PageResult {
     let operator = viewer.account.clone();
     let accounts = viewer.context().accounts.clone();
@@ -139,6 +140,8 @@ async fn confirm_import(pending: &Arc<PendingImports>, viewer: &Viewer, mut form
         form.add_error("", "Download the keys of your last import first.");
         return render_form(pending, viewer, form, None);
     }
+
+    // The form's ticket names the file that the dry run checked. Taking it prevents a second import.
     let (file, options) = pending.files.take(&operator.id, form.text("ticket")).ok_or_else(|| {
         PageError::bad_request("This dry run was already confirmed, or has expired.").with_hint("Check the file again.")
     })?;

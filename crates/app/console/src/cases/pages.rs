@@ -99,7 +99,8 @@ async fn read_and_render(
     page
 }
 
-/// Renders a case. Its TLP:RED content is only announced, unless `red` says that the viewer has opened it.
+/// Renders a case (an investigation that hubs share), or "not found" if the viewer may see none of it. Reading
+/// TLP:RED content is logged, so the page only offers to open it, unless `red` says that the viewer has asked to.
 fn render_case(
     alerts: &AlertService,
     viewer: &Viewer,

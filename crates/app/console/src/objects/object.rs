@@ -138,11 +138,13 @@ fn render_object(
     id: &ObjectUuid,
     mut request: ObjectRequest,
 ) -> Result<Option<Response>, PageError> {
+    // Find the current version, and check whether what the viewer may see of it includes TLP:RED.
     let Some(handle) = reader.current_handle(id)? else { return Ok(None) };
     let red_reader = reader.with_red();
     let Some(grant) = red_reader.visibility(&handle)?.grant() else { return Ok(None) };
     let has_red = grant.strictest_tlp() == Tlp::Red;
 
+    // Some types have their own page, unless the viewer asks for the plain list of the object's parts.
     if !request.as_parts
         && let Some(path) = find_page_for_media_type(&handle, id, has_red)
     {

@@ -154,7 +154,20 @@ fn remove_false_positives(
     }
 
     // The value may have been reported in another object, which may no longer have it.
+    remove_false_positives_by_value(context, reader, object, attribute)
+}
+
+/// Removes this hub's false-positive reports on the value of the indicator `attribute`, whichever object they name.
+fn remove_false_positives_by_value(
+    context: &GatewayContext,
+    reader: &Reader<'_>,
+    object: &AuthorisedView,
+    attribute: ObjectUuid,
+) -> Result<(), PageError> {
+    let sightings = &context.sightings;
+    let principal = reader.principal();
     let schema = super::units::find_schema(context, object);
+
     for indicator in indicators(schema, object.view()).filter(|indicator| indicator.uuid == attribute) {
         for sighting in sightings.false_positives()?.find_excluding_sightings(reader, &indicator) {
             sightings.remove_own(principal, &sighting, |uuid| *uuid == sighting)?;

@@ -41,7 +41,8 @@ struct AccessPage {
     older: Option<u64>,
 }
 
-/// Shows one page of a provenance log, newest leaf first, and the leaf that the form searches for, if any.
+/// Shows one page of a hub's append-only log, newest leaf (entry) first. In the form, `origin` selects the log,
+/// `before` the page, and `leaf` an entry to look up.
 pub(super) async fn show_log(State(operations): Operations, viewer: Viewer, mut form: FormFields) -> PageResult {
     let origin = form.optional_text("origin");
     let index_or_hash = form.optional_text("leaf");
@@ -59,10 +60,14 @@ pub(super) async fn show_log(State(operations): Operations, viewer: Viewer, mut 
     let (log, leaves, confirmation, search_result) = viewer.run_blocking_for_page(read).await?;
     let found = accept_search_result(&mut form, search_result)?;
 
+    // Offer the logs of all hubs, with the current one selected.
     let roster = viewer.context().hub.membership().roster.clone();
     let logs = list_log_options(roster.hubs());
-    let older = leaves.last().map(|leaf| leaf.entry.index).filter(|index| *index > 0);
     let form = form.with_value("origin", &log.origin);
+
+    // Link to the next page, unless this one reaches the start of the log.
+    let older = leaves.last().map(|leaf| leaf.entry.index).filter(|index| *index > 0);
+
     let page = viewer.new_page(navigation::LOG, "Log");
     let consortium = roster.consortium().to_string();
     render_with_status(

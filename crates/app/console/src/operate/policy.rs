@@ -3,6 +3,7 @@
 use askama::Template;
 use axum::extract::State;
 use cresset_gateway::HubInfo;
+use cresset_hub::error::ServiceError;
 use cresset_ui::text::country;
 use cresset_ui::{FormFields, Page, PageResult, Viewer, render_with_status};
 
@@ -28,19 +29,13 @@ pub(super) async fn show_policy(State(operations): Operations, viewer: Viewer, m
     let hubs = list_other_hubs(hub);
     let recipient = form.optional_text("recipient").or_else(|| hubs.first().map(|(domain, _)| domain.clone()));
 
-    let OperatorServices { policies, .. } = operations;
     let read = move || {
-        let policy = policies.load_active_policy()?;
-        let previews = match recipient {
-            Some(domain) => policies.preview_releases(&domain),
-            None => Ok(Vec::new()),
-        };
-        Ok((policy, previews))
+        let policy = operations.policies.load_active_policy()?;
+        Ok((policy, preview_releases(&operations, recipient.as_deref())))
     };
     let (mut policy, previews) = viewer.run_blocking_for_page(read).await?;
 
-    // List national rules first, because this hub's staff wrote them.
-    policy.rules.sort_by_cached_key(|rule| (std::cmp::Reverse(rule.layer), rule.clause.is_none(), rule.clause.clone()));
+    sort_rules(&mut policy);
 
     let previews = match previews {
         Ok(previews) => previews,
@@ -52,6 +47,22 @@ pub(super) async fn show_policy(State(operations): Operations, viewer: Viewer, m
         }
     };
     render_with_status(form.status(), &PolicyPage { page, form, hubs, previews, policy })
+}
+
+/// Previews what the policy would release to the hub with the domain `recipient`, if there is one.
+fn preview_releases(
+    operations: &OperatorServices,
+    recipient: Option<&str>,
+) -> Result<Vec<TlpReleasePreview>, ServiceError> {
+    match recipient {
+        Some(domain) => operations.policies.preview_releases(domain),
+        None => Ok(Vec::new()),
+    }
+}
+
+/// Puts national rules first, because this hub's staff wrote them, and orders each layer by clause.
+fn sort_rules(policy: &mut PolicyInForce) {
+    policy.rules.sort_by_cached_key(|rule| (std::cmp::Reverse(rule.layer), rule.clause.is_none(), rule.clause.clone()));
 }
 
 /// Lists the other hubs as `(domain, label)`, sorted by label.

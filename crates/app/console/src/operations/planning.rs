@@ -145,7 +145,8 @@ impl ConsoleReleasePlanner {
         self.approvals.approve_as(reader_user_number(reader), method, query, &body).map(drop)
     }
 
-    /// Executes exactly the plan with this digest, or fails without releasing anything.
+    /// Publishes the release plan `id`, or fails without releasing anything. `digest` identifies the plan that the
+    /// operator saw, and `is_text_read` says that they have read any free text in it that the hub cannot interpret.
     pub(crate) fn release(
         &self,
         reader: &Reader<'_>,
@@ -159,6 +160,8 @@ impl ConsoleReleasePlanner {
             return Err(ServiceError::usage("the list has text that the hub does not understand")
                 .hint("read it and confirm that it allows this release, or discard the plan"));
         }
+
+        // The operator must be able to see all that the plan replaces, and the two-person rule must be met.
         self.check_replaces_nothing_hidden(reader, &plan.plan)?;
         self.check_two_people(method, &plan.plan)?;
 

@@ -109,7 +109,8 @@ impl DecisionQueues {
         Ok(())
     }
 
-    /// Opens one item other than a plan; `None` if it is absent or hidden.
+    /// Loads the content and details of an item that awaits an operator's decision. Returns `None` if it is absent
+    /// or hidden from `reader`. Release plans are opened elsewhere.
     pub(crate) fn open_item(
         &self,
         reader: &Reader<'_>,
@@ -300,6 +301,7 @@ impl DecisionQueues {
             None => CLOSED_TITLE.to_owned(),
         };
 
+        // Name the sending hub, unless it must stay anonymous to this reader.
         let snapshot = self.documents.publisher.membership().snapshot();
         let source = match snapshot.roster.hub(&handle.origin) {
             Some(hub) if !grant.is_anonymous() => format!("{} {}", hub.country, hub.domain),

@@ -128,14 +128,27 @@ async fn render_item(
             return render_with_status(form.status(), &TlpRedPromptPage { page, form });
         }
 
-        if kind == PendingKind::Plan {
-            let plan = operations.releases.open_plan(reader, id)?.ok_or_else(PageError::not_found)?;
-            return plan::render_plan(&person, plan, form, is_red);
-        }
-        let details = operations.queue.open_item(reader, kind, id)?.ok_or_else(PageError::not_found)?;
-        case::render_case(&person, details, form)
+        render_opened_item(&operations, &person, reader, (kind, id), form, is_red)
     };
     viewer.read(render_page).await
+}
+
+/// Opens a pending item, and renders the page for its kind.
+fn render_opened_item(
+    operations: &OperatorServices,
+    viewer: &Viewer,
+    reader: &Reader<'_>,
+    (kind, id): (PendingKind, u64),
+    form: FormFields,
+    is_red: bool,
+) -> PageResult {
+    if kind == PendingKind::Plan {
+        let plan = operations.releases.open_plan(reader, id)?.ok_or_else(PageError::not_found)?;
+        return plan::render_plan(viewer, plan, form, is_red);
+    }
+
+    let details = operations.queue.open_item(reader, kind, id)?.ok_or_else(PageError::not_found)?;
+    case::render_case(viewer, details, form)
 }
 
 /// Reads the digest with which a person confirms the plan that they have read. Its absence is an error in the form.
@@ -155,6 +168,7 @@ impl PendingItemAction {
             ("reject", PendingKind::Plan | PendingKind::Hold) => Self::Decide(QueueDecision::Reject, String::new()),
             ("reject", _) => Self::Decide(QueueDecision::Reject, form.require_reason()),
 
+            // Planning makes a dry run of the item's release, with the options in the form.
             ("plan", PendingKind::Review) => {
                 let source =
                     DocumentSource::Review { id, role: form.optional_text("role"), signs: form.optional_text("signs") };
@@ -167,6 +181,7 @@ impl PendingItemAction {
                 Self::Plan(DocumentSource::Plan(id), options_form::parse_release_options(form))
             }
 
+            // The digest ties an approval or a release to the exact plan that the operator saw.
             ("approve", PendingKind::Plan) => Self::Approve(read_confirmed_digest(form)),
             ("release", PendingKind::Plan) => {
                 Self::Release { digest: read_confirmed_digest(form), is_text_read: form.has("text_read", "yes") }

@@ -196,24 +196,25 @@ impl OidcProvider {
         }
 
         let verifier_config = self.build_verifier_config(document.jwks_uri);
-        let authorization = match Url::parse(&document.authorization_endpoint) {
-            Ok(url) if url.scheme() == "https" => url,
-            _ => return Err("the provider's authorization endpoint is not an HTTPS URL".to_owned()),
-        };
+        let authorization = parse_authorization_endpoint(&document.authorization_endpoint)?;
 
-        // The client secret goes in the request body only if the provider does not offer HTTP Basic.
         let methods = document.token_endpoint_auth_methods_supported.unwrap_or_default();
-        let offers = |name: &str| methods.iter().any(|method| method == name);
         Ok(OidcEndpoints {
-            wants_secret_in_body: offers("client_secret_post") && !offers("client_secret_basic"),
+            wants_secret_in_body: needs_secret_in_body(&methods),
             authorization,
-            token: OutboundClient::new(&document.token_endpoint, &self.egress).map_err(|error| error.to_string())?,
+            token: self.create_client(&document.token_endpoint)?,
+            // This endpoint is optional, so its error is kept until it is needed.
             user_info: match &document.userinfo_endpoint {
-                Some(url) => OutboundClient::new(url, &self.egress).map_err(|error| error.to_string()),
+                Some(url) => self.create_client(url),
                 None => Err("the provider has no `userinfo_endpoint`".to_owned()),
             },
             verifier: TokenVerifier::open(&verifier_config).map_err(|error| error.to_string())?,
         })
+    }
+
+    /// Creates an HTTP client for one of the provider's endpoints.
+    fn create_client(&self, url: &str) -> Result<OutboundClient, String> {
+        OutboundClient::new(url, &self.egress).map_err(|error| error.to_string())
     }
 
     /// Configures the verification of ID tokens with the keys that the provider publishes at `keys_url`.
@@ -232,6 +233,20 @@ impl OidcProvider {
             proxy,
         }
     }
+}
+
+/// Parses the URL to which browsers are sent to sign in, which must use HTTPS.
+fn parse_authorization_endpoint(endpoint: &str) -> Result<Url, String> {
+    match Url::parse(endpoint) {
+        Ok(url) if url.scheme() == "https" => Ok(url),
+        _ => Err("the provider's authorization endpoint is not an HTTPS URL".to_owned()),
+    }
+}
+
+/// Whether the client secret must go in the request body, because the provider does not offer HTTP Basic.
+fn needs_secret_in_body(methods: &[String]) -> bool {
+    let offers = |name: &str| methods.iter().any(|method| method == name);
+    offers("client_secret_post") && !offers("client_secret_basic")
 }
 
 /// The `Authorization` header or the form fields that identify the client, never both (RFC 6749 section 2.3).

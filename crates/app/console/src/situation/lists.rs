@@ -143,8 +143,7 @@ pub(super) async fn show_recent_changes(
         Some(time) if !is_day => time,
         _ => page.now.saturating_sub(SECONDS_PER_DAY),
     };
-    let history_start = (page.now / SECONDS_PER_DAY).saturating_sub(HISTORY_DAYS) * SECONDS_PER_DAY;
-    let since = requested_start.max(history_start);
+    let since = requested_start.max(compute_history_start(page.now));
 
     // Paging links must keep the chosen period.
     let base_url = format!("{NEW_PATH}?{}", if is_day { "hours=24&" } else { "" });
@@ -156,6 +155,11 @@ pub(super) async fn show_recent_changes(
     let is_first_visit = last_visit.is_none();
     let is_cut = since > requested_start;
     render(&RecentChangesPage { page, since, is_day, is_first_visit, is_cut, warnings, objects })
+}
+
+/// Computes the start of the oldest day whose activity is still kept.
+fn compute_history_start(now: u64) -> u64 {
+    (now / SECONDS_PER_DAY).saturating_sub(HISTORY_DAYS) * SECONDS_PER_DAY
 }
 
 /// Loads the alerts since a time. Real and open ones come first, and among them TLP:RED and then the most severe.

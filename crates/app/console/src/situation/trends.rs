@@ -62,7 +62,11 @@ impl Trends {
             ActivitySelection::default().reported_during(first * SECONDS_PER_DAY..(first + days) * SECONDS_PER_DAY);
         let period = TrendPeriod { counts: &counts, first, days, all: &all };
 
-        let bursts = Bursts::find(history, &hubs, today, 1, &all);
+        // A burst is a week with unusually many objects. Only the latest week is of interest here.
+        let burst_weeks = 1;
+        let bursts = Bursts::find(history, &hubs, today, burst_weeks, &all);
+
+        // Older reports that arrived in this period are counted separately.
         let late_arrivals = history.iter().filter(|count| period.is_late_arrival(count));
 
         Self {
@@ -208,23 +212,31 @@ impl TrendPeriod<'_> {
         let mut bars = BarChartTable::new(heading, "Objects");
         let mut rows = self.count_by_key(&keys);
 
-        // If there are too many rows, the last one stands for all that do not fit.
-        let rest = rows.split_off(if rows.len() > ROWS_MAX { ROWS_MAX - 1 } else { rows.len() });
-        let rest: Vec<K> = rest.into_iter().map(|(key, _)| key).collect();
+        let rest = split_off_overflow(&mut rows);
         for (key, sums) in rows {
             bars.push_linked(name(key), sums.current, Some(sums.previous), selection_url(&select(vec![key])));
         }
 
         // In the "others" row, count an object once even if it matches several keys, as the linked list does.
-        let others = self.count_by_key(|count| keys(count).into_iter().any(|key| rest.contains(&key)).then_some(()));
-        if let Some(((), sums)) = others.first() {
-            bars.push_linked(
-                format!("{} others", rest.len()),
-                sums.current,
-                Some(sums.previous),
-                selection_url(&select(rest)),
-            );
+        let has_other_key = |count: &DailyCount| keys(count).into_iter().any(|key| rest.contains(&key));
+        if let Some(sums) = self.count_matching(has_other_key) {
+            let label = format!("{} others", rest.len());
+            bars.push_linked(label, sums.current, Some(sums.previous), selection_url(&select(rest)));
         }
         bars
     }
+
+    /// Counts the matching objects as one group.
+    fn count_matching(&self, matches: impl Fn(&DailyCount) -> bool) -> Option<PeriodCountPair> {
+        let groups = self.count_by_key(|count| matches(count).then_some(()));
+        groups.first().map(|((), sums)| *sums)
+    }
+}
+
+/// Removes the rows that do not fit in a chart, leaving room for one that sums them up. Returns their keys.
+fn split_off_overflow<K>(rows: &mut Vec<(K, PeriodCountPair)>) -> Vec<K> {
+    if rows.len() <= ROWS_MAX {
+        return Vec::new();
+    }
+    rows.drain(ROWS_MAX - 1..).map(|(key, _)| key).collect()
 }

@@ -44,19 +44,11 @@ pub(super) async fn show_empty_editor(viewer: Viewer) -> PageResult {
 /// A correction also starts here, because opening TLP:RED requires a POST.
 pub(super) async fn submit_editor(State(operations): Operations, viewer: Viewer, form: Form) -> PageResult {
     viewer.require_operator()?;
-    let mut form = form.fields;
+    let form = form.fields;
     let now = viewer.context().hub.now().0;
 
     let stored = load_event_to_correct(&viewer, &form).await?;
-    let mut rows = Vec::new();
-    if let Some(stored) = &stored {
-        // The form has no version yet when a correction starts.
-        if form.optional_text("version").is_none() {
-            form = stored.prefill_form(form);
-        }
-        rows = AttributeRow::list_from_event(&stored.event, &form);
-    }
-
+    let (mut form, rows) = merge_stored_event(form, stored.as_ref());
     let pasted = read_pasted_text(&viewer, &mut form).await?;
 
     // A pasted text is planned only after the person has been shown the values that were found in it.
@@ -65,6 +57,7 @@ pub(super) async fn submit_editor(State(operations): Operations, viewer: Viewer,
         return render_editor(&viewer, form, rows, pasted);
     }
 
+    // Plan the release. Any error is added to the form, and shown in the editor.
     if let Some(draft) = draft_event(&viewer, &mut form, stored, &rows, pasted.as_ref(), now) {
         let layout = pasted.as_ref().and_then(|pasted| pasted.layout.clone());
         match viewer.read(move |reader| Ok(plan_draft(&operations, reader, draft, layout))).await? {
@@ -73,6 +66,18 @@ pub(super) async fn submit_editor(State(operations): Operations, viewer: Viewer,
         }
     }
     render_editor(&viewer, form, rows, pasted)
+}
+
+/// Returns the form and the editor's rows for the event that is being corrected. A new event has no rows.
+fn merge_stored_event(mut form: FormFields, stored: Option<&StoredEvent>) -> (FormFields, Vec<AttributeRow>) {
+    let Some(stored) = stored else { return (form, Vec::new()) };
+
+    // The form has no version yet when a correction starts.
+    if form.optional_text("version").is_none() {
+        form = stored.prefill_form(form);
+    }
+    let rows = AttributeRow::list_from_event(&stored.event, &form);
+    (form, rows)
 }
 
 /// Reads the form's pasted text. If it is refused, adds the reason to the form.

@@ -60,10 +60,7 @@ impl PastedText {
 
         // The form's ticks replace the hub's proposal only if they were made for this very text.
         if form.has("digest", &digest) {
-            for (number, value) in values.iter_mut().enumerate() {
-                value.is_picked = form.has("pick", number);
-                value.is_detected = form.has("pick_detect", number);
-            }
+            apply_ticks(form, &mut values);
         }
         Ok(Some(Self { values, tags: tag_names(&event), digest, layout, notes }))
     }
@@ -85,6 +82,14 @@ impl PastedText {
             }
             attribute
         })
+    }
+}
+
+/// Copies the form's check boxes to the values.
+fn apply_ticks(form: &FormFields, values: &mut [FoundValue]) {
+    for (number, value) in values.iter_mut().enumerate() {
+        value.is_picked = form.has("pick", number);
+        value.is_detected = form.has("pick_detect", number);
     }
 }
 

@@ -59,10 +59,9 @@ pub fn back_up(
     if !manifest.has_data_keys() {
         warnings
             .push("erase/kek is missing: no object in this backup can be read; keep the earlier backups".to_owned());
-    } else if attachment_copy.is_ok()
-        && let Err(error) = set_last_backup_time(store, now)
-    {
-        warnings.push(format!("the backup is complete, but its time cannot be recorded for monitoring: {error}"));
+    } else if attachment_copy.is_ok() {
+        // Monitoring counts only a backup that is both readable and complete.
+        warnings.extend(record_backup_time(store, now));
     }
     warnings.extend(back_up_decisions(store, data_dir, directory));
     warnings.extend(list_content_warnings(store, directory, &name)?);
@@ -76,6 +75,12 @@ pub fn back_up(
         bytes: response.bytes + attachment_copy.bytes,
         ..response
     })
+}
+
+/// Records the time of a complete backup. Returns a warning if that fails.
+fn record_backup_time(store: &Store, now: UnixSeconds) -> Option<String> {
+    let error = set_last_backup_time(store, now).err()?;
+    Some(format!("the backup is complete, but its time cannot be recorded for monitoring: {error}"))
 }
 
 /// Copies erasures and operator actions, so that they also survive the restore of an earlier backup in this

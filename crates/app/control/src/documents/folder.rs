@@ -42,6 +42,7 @@ fn find_files_by_ending(root: &Path, endings: &[&str], with_subfolders: bool) ->
     let mut folders = vec![root.to_owned()];
     let mut files = Vec::new();
 
+    // Walk the tree with a stack of the folders that are still to be read.
     while let Some(folder) = folders.pop() {
         let read_error = |source| CommandError::file_error(&folder, source);
         for entry in fs::read_dir(&folder).map_err(read_error)? {
@@ -55,15 +56,21 @@ fn find_files_by_ending(root: &Path, endings: &[&str], with_subfolders: bool) ->
                 files.push(entry.path());
             }
 
-            if files.len() > FILES_MAX {
-                let cause = format!("it has more than {FILES_MAX} files");
-                return Err(CommandError::input_error(root, cause, "publish it in parts"));
-            }
+            check_file_count(root, files.len())?;
         }
     }
 
     files.sort();
     Ok(files)
+}
+
+/// Refuses a folder with more files than one command may publish.
+fn check_file_count(root: &Path, count: usize) -> Result<(), CommandError> {
+    if count > FILES_MAX {
+        let cause = format!("it has more than {FILES_MAX} files");
+        return Err(CommandError::input_error(root, cause, "publish it in parts"));
+    }
+    Ok(())
 }
 
 /// Returns a name in lower case and without `.gz`, or `None` for a hidden file or a feed's manifest.

@@ -113,6 +113,7 @@ impl ValidatedFiles {
         let mut has_misp = false;
         let mut has_other_format = false;
         for path in files {
+            // Convert the file, and remember which kinds of format have been seen.
             let content = files::read(&path, DOCUMENT_BYTES_MAX)?;
             let imported = result.import(content, &path);
             match &imported {
@@ -121,6 +122,7 @@ impl ValidatedFiles {
                 Err(_) => {}
             }
 
+            // Sort it into the valid or the failed files.
             match imported.and_then(|imported| validate_document(&path, imported)) {
                 Ok(document) => {
                     total_bytes += document.bytes;
@@ -129,6 +131,7 @@ impl ValidatedFiles {
                 Err(error) => result.failed.push(file_intake_error(&path, &error)),
             }
 
+            // MISP files are published together or not at all.
             if has_misp && !result.failed.is_empty() {
                 return Err(result.failed.remove(0));
             }

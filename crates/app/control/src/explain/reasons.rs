@@ -16,7 +16,7 @@ use cresset_hub::publish::{self, PlannedPublish};
 use cresset_hub::text::format_utc_time;
 use cresset_policy::explain::{DecisionExplanation, RuleExplanation, explain};
 use cresset_policy::release::ReleaseAudit;
-use cresset_policy::why_not::{SuggestedChange, SuggestionBudget, why_not};
+use cresset_policy::why_not::{ReleaseSuggestions, SuggestedChange, SuggestionBudget, why_not};
 use cresset_policy::{Engine, Outcome, PolicyBundle};
 use cresset_protocol::ids::{GroupId, ObjectUuid};
 use cresset_protocol::membership::roster::HubEntry;
@@ -208,9 +208,12 @@ impl ExplainedRecipient {
         let table = &planned.plan.audit;
         let labels = label_units(&planned.parsed.object.units);
         let recipient_index = self.recipient_index(table).ok_or_else(|| ServiceError::not_found("that hub"))?;
+
+        // Ask the policy engine which changes would make it release more to this hub.
         let engine = load_deciding_engine(&self.explainer, table)?;
         let suggestions = why_not(&engine, table, recipient_index, &self.snapshot.groups_of(&self.hub), budget);
 
+        // Each decision covers a group of units (separately labelled parts of the object).
         let mut answers = Vec::new();
         for mut decision in explain(&engine, table, recipient_index) {
             let ways = match (decision.outcome, received) {
@@ -218,14 +221,10 @@ impl ExplainedRecipient {
 
                 // Policy permits these units now, though an earlier release may have withheld them.
                 (Outcome::Permit, Some(_)) => vec![vec!["you publish it again".to_owned()]],
-                (Outcome::Forbid, _) => suggestions
-                    .iter()
-                    .filter(|suggestion| suggestion.units == decision.units)
-                    .flat_map(|suggestion| &suggestion.ways)
-                    .map(|changes| changes.iter().map(|change| self.describe_change(change)).collect())
-                    .collect(),
+                (Outcome::Forbid, _) => self.describe_ways_to_release(&decision, &suggestions),
             };
 
+            // Units that the hub already has need no explanation.
             if let Some(received) = received {
                 decision.units.retain(|unit| !received.contains(unit));
             }
@@ -235,6 +234,20 @@ impl ExplainedRecipient {
         }
 
         Ok(ExplainedObject { published: received.is_some(), ..build_explained_object(table, &labels, answers) })
+    }
+
+    /// Describes each alternative set of changes that would release the units of a forbidding decision.
+    fn describe_ways_to_release(
+        &self,
+        decision: &DecisionExplanation,
+        suggestions: &[ReleaseSuggestions],
+    ) -> Vec<Vec<String>> {
+        suggestions
+            .iter()
+            .filter(|suggestion| suggestion.units == decision.units)
+            .flat_map(|suggestion| &suggestion.ways)
+            .map(|changes| changes.iter().map(|change| self.describe_change(change)).collect())
+            .collect()
     }
 
     /// Describes a suggested change, to complete the sentence "the hub would get this if ...".

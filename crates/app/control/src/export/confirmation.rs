@@ -104,7 +104,9 @@ impl<'l> ConfirmationSnapshot<'l> {
         Ok(Self { local, log: *log, confirmations })
     }
 
-    /// Computes how far the first `size` leaves are confirmed. Leaves dated after `until` need no confirmation.
+    /// Computes how many of the log's first `size` leaves (entries) other hubs have confirmed, and which is the
+    /// first that an auditor cannot yet rely on. Leaves dated after `until` are outside the audit, and need no
+    /// confirmation.
     pub fn compute_confirmation(&self, size: u64, until: Option<UnixSeconds>) -> Result<LogConfirmation, StoreError> {
         let majority = self.confirmations.majority_threshold();
         let confirmed_size = self.confirmations.size_confirmed_by(majority.unwrap_or(1)).min(size);

@@ -41,7 +41,7 @@ use cresset_provenance::export::{
     BackupSelection, BundleDestination, BundleScope, LogSelection, OpeningSelection, RecordSelection, UnfinishedBundle,
 };
 
-use self::confirmation::ConfirmationSnapshot;
+use self::confirmation::{ConfirmationSnapshot, LogConfirmation};
 use self::hub_filter::HubRecordFilter;
 use self::readme::BundleReadme;
 use self::titles::TitlesFile;
@@ -130,6 +130,7 @@ impl AuditExportService {
         let (mut bundle, released) = self.write_records(destination, &scope, &request, &export)?;
         timestamps::add_to_bundle(&self.store, &mut bundle)?;
 
+        // Work out how much of this hub's exported log the other hubs have confirmed.
         let confirmation = match bundle.logs().iter().find(|listed| listed.own) {
             Some(own_log) => Some(confirmations.compute_confirmation(own_log.size.0, export.period.until)?),
             None => None,
@@ -143,17 +144,7 @@ impl AuditExportService {
         let signed = self.add_partners_and_signature(&mut bundle, &request, &export, scope.created, &mut warnings)?;
 
         if request.archive {
-            let readme = BundleReadme {
-                file_name: &export.path.file_name().unwrap_or_default().to_string_lossy(),
-                exporter: log.origin.domain(),
-                created: scope.created,
-                period: export.period,
-                hubs: &export.hubs,
-                is_signed: signed,
-                confirmation: confirmation.as_ref(),
-                titles: request.titles,
-            };
-            bundle.add_unlisted(readme::PATH, readme.render().as_bytes())?;
+            self.add_readme(&mut bundle, &request, &export, scope.created, signed, confirmation.as_ref())?;
         }
 
         let manifest = bundle.finish()?;
@@ -161,6 +152,30 @@ impl AuditExportService {
         let leaves = manifest.logs.iter().map(|log| log.size.0).sum();
         let directory = request.directory;
         Ok(ExportResponse { directory, files, leaves, signed, warnings, confirmation, titles: title_count })
+    }
+
+    /// Adds the README that tells an auditor what an archive holds and how to verify it.
+    fn add_readme(
+        &self,
+        bundle: &mut UnfinishedBundle,
+        request: &ExportRequest,
+        export: &ValidatedExport,
+        created: UnixSeconds,
+        is_signed: bool,
+        confirmation: Option<&LogConfirmation>,
+    ) -> Result<(), ServiceError> {
+        let readme = BundleReadme {
+            file_name: &export.path.file_name().unwrap_or_default().to_string_lossy(),
+            exporter: self.lifecycle.log.origin.domain(),
+            created,
+            period: export.period,
+            hubs: &export.hubs,
+            is_signed,
+            confirmation,
+            titles: request.titles,
+        };
+        bundle.add_unlisted(readme::PATH, readme.render().as_bytes())?;
+        Ok(())
     }
 
     /// Logs the receipts that are waiting, so that the bundle has them, and returns the export's first warnings.
@@ -227,6 +242,8 @@ impl AuditExportService {
     ) -> Result<(UnfinishedBundle, BTreeSet<ObjectUuid>), ServiceError> {
         let mut hub_filter = HubRecordFilter::new(&self.store, export.own_log, &export.hubs);
         let mut released = BTreeSet::new();
+
+        // The store calls the filter for each record in the period. Noting releases there saves a second pass.
         let selection = RecordSelection {
             period: export.period,
             filter: &mut |index, leaf, opening| {

@@ -123,6 +123,7 @@ impl ImpactTotals {
         time: UnixSeconds,
         hub: &HubId,
     ) -> Result<(), StoreError> {
+        // The log holds only a commitment. Its opening, which is stored separately, says what kind of record it is.
         let opening = store.logs.opening(&log.id, index)?;
         if let Some(opening) = &opening
             && RecordKind::of_share(&opening.share) != Some(RecordKind::Release)
@@ -142,7 +143,9 @@ impl ImpactTotals {
         Ok(())
     }
 
-    /// Adds the units that one release gave to `hub` to the totals. A release that gave it nothing is not listed.
+    /// Adds the units (labelled parts of an object) that one release gave to `hub` to the totals, by class: their
+    /// TLP and their kind of personal data. `origin` and `index` locate the release in the log. A release that gave
+    /// the hub nothing is not listed.
     fn add_release(&mut self, table: &ReleaseAudit, hub: &HubId, time: UnixSeconds, origin: &str, index: LeafIndex) {
         let Some(recipient) = table.recipients.iter().position(|recipient| recipient.hub == *hub) else { return };
         let units_by_class = count_released_units(table, recipient);

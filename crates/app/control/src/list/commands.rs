@@ -67,16 +67,24 @@ fn follow_changes(client: &ControlClient, arguments: &ListArguments, output: Out
             lines += &format_line(&object, output)?;
         }
 
-        let mut stdout = io::stdout().lock();
-        if stdout.write_all(lines.as_bytes()).is_err() || stdout.flush().is_err() {
+        if print_and_flush(&lines).is_err() {
             // The reader closed the pipe, as `head` does.
             return Ok(ExitCode::Ok);
         }
 
+        // Continue after this page. From now on, the hub holds each request open for a while if nothing has
+        // changed.
         lines.clear();
         after = page.next.unwrap_or(page.latest);
         wait_s = FOLLOW_WAIT_S;
     }
+}
+
+/// Writes to standard output at once, so that a pipe sees each change as it happens.
+fn print_and_flush(text: &str) -> io::Result<()> {
+    let mut stdout = io::stdout().lock();
+    stdout.write_all(text.as_bytes())?;
+    stdout.flush()
 }
 
 /// Returns the objects to print first, and the cursor from which to follow changes.

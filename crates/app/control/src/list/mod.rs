@@ -213,14 +213,23 @@ impl ObjectListService {
         let Some(change_kind) = self.classify_if_current(change)? else { return Ok(None) };
         let summary = if is_stored { self.catalog.summary(record)? } else { None };
 
-        if is_stored && let Some(tag) = &filter.tag {
-            let Some(summary) = &summary else { return Ok(None) };
-            if !self.has_tag(record, summary, tag)? {
-                return Ok(None);
-            }
+        if is_stored && !self.passes_tag_filter(filter, change, summary.as_ref())? {
+            return Ok(None);
         }
 
         Ok(Some(self.build_entry(change, change_kind, tlp, summary)?))
+    }
+
+    /// Whether a stored object has the tag that the filter asks for, if any. An unreadable object has no tags.
+    fn passes_tag_filter(
+        &self,
+        filter: &ObjectListFilter,
+        change: &Change,
+        summary: Option<&CatalogSummary>,
+    ) -> Result<bool, ServiceError> {
+        let Some(tag) = &filter.tag else { return Ok(true) };
+        let Some(summary) = summary else { return Ok(false) };
+        self.has_tag(&change.record, summary, tag)
     }
 
     /// Returns the kind of a change, if it still describes the object's current state.

@@ -112,6 +112,7 @@ impl LogQueryService {
         let record = self.store.logs.log(log)?;
         let frontier = self.store.logs.frontier(log)?;
 
+        // Clamp the requested range to the page limit and to the end of the log.
         let size = frontier.size().0;
         let limit = limit.min(LOG_LEAVES_MAX);
         let from = from.unwrap_or_else(|| size.saturating_sub(limit)).min(size);
@@ -129,6 +130,7 @@ impl LogQueryService {
             });
         }
 
+        // Add the latest signed checkpoint, and the root of the Merkle tree.
         let note = self.store.logs.head(log)?.map(|head| head.note);
         let root = frontier.root().to_string();
         Ok(LogEntriesResponse { origin: record.origin, log_id: log.to_string(), size, root, note, leaves })

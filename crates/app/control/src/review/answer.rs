@@ -17,7 +17,8 @@ use super::ReviewService;
 use super::types::{AnsweredCase, ReviewAnswerRequest};
 
 impl ReviewService {
-    /// Applies a reviewer's answer to one of this hub's objects, and publishes the next version.
+    /// Resolves a review case: one of this hub's documents that was held back with open questions. Corrects the
+    /// document as the reviewer's answer says, and then publishes it, or returns it if the request asks for that.
     pub async fn answer_case(
         &self,
         caller: Caller,
@@ -55,6 +56,7 @@ impl ReviewService {
             return Ok(AnsweredCase { at_the_source, document: Some(document), published: None });
         }
 
+        // The release records what was overridden by hand, and by whom.
         let mode =
             PublishMode::Order(add_overrides(format, parameters, own, (&native, version), options, &request, uid)?);
         let release = ReleaseRequest {

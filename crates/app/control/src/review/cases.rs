@@ -80,17 +80,18 @@ impl ReviewService {
                 review::mark_reviewed(&self.review, &own.uuid, own.version)?;
                 self.store.queues.remove(Queue::Review, &[number])?;
             }
-            (ReviewQueueCase::Own(_), HeldObjectDecision::Admit) => {
-                return Err(ServiceError::usage(
-                    "this hub's own objects are released by answering their open questions",
-                )
-                .hint(format!("`cresset review show {id}` lists the open questions")));
-            }
+            (ReviewQueueCase::Own(_), HeldObjectDecision::Admit) => return Err(Self::unanswered_case_error(id)),
         }
 
         let verb = if decision == HeldObjectDecision::Admit { "release" } else { "drop" };
         self.record_review_action(uid, reason, verb, &case);
         Ok(self.summarise_case(number, &case))
+    }
+
+    /// The error for an attempt to release one of this hub's own objects without answering its questions.
+    fn unanswered_case_error(id: u64) -> ServiceError {
+        ServiceError::usage("this hub's own objects are released by answering their open questions")
+            .hint(format!("`cresset review show {id}` lists the open questions"))
     }
 
     /// Summarises, by source, the content that is held for a missing or unclear label.

@@ -32,7 +32,9 @@ pub(crate) fn routes(logs: LogQueryService) -> Router {
     Router::new().route("/v1/roster/consent", post(handle_consent)).with_state(logs)
 }
 
-/// Logs this hub's consent to a roster once two operators have approved it, and returns the proof for the officers. Idempotent.
+/// Records an operator's approval of a proposed roster (the list of member hubs) that lacks the old quorum of
+/// signatures. Once two operators have approved, appends this hub's consent to its log, and returns the proof of
+/// that. Idempotent.
 async fn handle_consent(
     State(logs): State<LogQueryService>,
     caller: Caller,

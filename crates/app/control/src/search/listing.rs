@@ -15,7 +15,7 @@ use cresset_hub::access::{CarriedMarkings, ObjectHandle, OutputTarget, Reader};
 use cresset_hub::benign::parse_value;
 use cresset_hub::detection::{IndicatorAssessor, SCORE_MAX};
 use cresset_hub::error::ServiceError;
-use cresset_interop::benign::is_checked;
+use cresset_interop::benign::{Guard, is_checked};
 use cresset_interop::indicator::{Indicator, indicators};
 use cresset_interop::observable::{Observable, SearchValue};
 use cresset_policy::{Client, ClientKind, ExportSurface};
@@ -71,6 +71,7 @@ impl BlockListExplainer {
             return Err(ServiceError::usage(format!("a score is a number from 0 to {SCORE_MAX}")));
         }
 
+        // Without an account, explain the lists of the hub's own organisation.
         let system = Client { need_to_know: true, ..Client::new(ClientKind::Organisation) };
         let principal = match &request.account {
             Some(name) => find_account_principal(&self.context, name)?,
@@ -87,19 +88,20 @@ impl BlockListExplainer {
             IndicatorAssessor::new(&reader, &self.context.sightings)?.with_scores().with_min_score(request.min_score);
 
         // Start with what is known about each value itself: whether it is protected as benign.
-        let mut explanations = Vec::new();
-        for sought in &found {
-            let benign_reason = parse_value(&sought.value).ok().and_then(|value| guard.check(&value));
-            explanations.push(BlockListExplanation {
-                value: sought.value.clone(),
-                listed: false,
-                guard: benign_reason.map(|reason| reason.to_string()),
-                reports: Vec::new(),
-            });
-        }
-
+        let mut explanations: Vec<_> = found.iter().map(|sought| Self::start_explanation(sought, &guard)).collect();
         self.explain_reports(&reader, &assessor, &found, &mut explanations)?;
         Ok(BlockListExplainResponse { explanations })
+    }
+
+    /// Creates a value's explanation, without any reports yet.
+    fn start_explanation(sought: &ValueSearchResult, guard: &Guard) -> BlockListExplanation {
+        let benign_reason = parse_value(&sought.value).ok().and_then(|value| guard.check(&value));
+        BlockListExplanation {
+            value: sought.value.clone(),
+            listed: false,
+            guard: benign_reason.map(|reason| reason.to_string()),
+            reports: Vec::new(),
+        }
     }
 
     /// Adds a verdict on each report of each value. `found` and `explanations` list the values in the same order.
@@ -163,7 +165,8 @@ impl BlockListExplainer {
         }))
     }
 
-    /// Whether an indicator with one value is listed, its score, and why.
+    /// Decides whether `value`, as reported by `indicator`, is in the block lists, and says why. It must be fit for
+    /// detection, be served to the account, and not be held back for an operator.
     fn decide_listing(
         &self,
         assessor: &IndicatorAssessor<'_>,

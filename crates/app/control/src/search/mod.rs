@@ -110,17 +110,31 @@ impl ValueSearchService {
 
         let mut values = Vec::with_capacity(found.len());
         let snapshot = self.objects.log.membership.snapshot();
-        for ((value, sought), ValueMatches { results, more }) in request.values.into_iter().zip(sought).zip(found) {
-            let (objects, non_exercise_records) = self.describe_matches(&snapshot, results)?;
-            let kind = sought.kind().to_owned();
-            let reported_by = reporting_hubs(&objects);
-            // Telling copies apart opens whole objects, which a search for many values must avoid.
-            let is_compared = terms.len() == 1 && reported_by.len() > 1;
-            let sources = if is_compared { self.count_independent_sources(non_exercise_records)? } else { None };
-            values.push(ValueSearchResult { value, kind, objects, reported_by, sources, more });
+        let is_only_value = terms.len() == 1;
+        for ((value, sought), matches) in request.values.into_iter().zip(sought).zip(found) {
+            values.push(self.build_value_result(&snapshot, value, &sought, matches, is_only_value)?);
         }
 
         Ok(ValueSearchResults { values, indexing: self.catalog.is_indexing() })
+    }
+
+    /// Describes the objects that contain one value, and who reported it.
+    fn build_value_result(
+        &self,
+        snapshot: &MembershipSnapshot,
+        value: String,
+        sought: &SearchValue,
+        matches: ValueMatches<ObjectMatch>,
+        is_only_value: bool,
+    ) -> Result<ValueSearchResult, ServiceError> {
+        let (objects, non_exercise_records) = self.describe_matches(snapshot, matches.results)?;
+        let kind = sought.kind().to_owned();
+        let reported_by = reporting_hubs(&objects);
+
+        // Telling copies apart opens whole objects, which a search for many values must avoid.
+        let is_compared = is_only_value && reported_by.len() > 1;
+        let sources = if is_compared { self.count_independent_sources(non_exercise_records)? } else { None };
+        Ok(ValueSearchResult { value, kind, objects, reported_by, sources, more: matches.more })
     }
 
     /// Returns the matches in all of these objects, each with the index of the searched value.

@@ -295,10 +295,12 @@ impl StatusService {
     fn collect_warnings(&self, now: UnixSeconds, operator_warnings: Option<Vec<String>>) -> Vec<String> {
         let snapshot = self.log.membership.snapshot();
 
+        // Problems of storage, membership and other hubs' logs come first.
         let mut warnings = self.collect_storage_warnings();
         warnings.extend(orders::list_restriction_warnings(&snapshot, &self.log.me));
         warnings.extend(snapshot.roster.hubs().iter().filter_map(|hub| self.describe_frozen_log(hub)));
 
+        // Next is what may keep this hub from signing, publishing or receiving.
         if let Some(trouble) = self.lifecycle.keys.trouble()
             && operator_warnings.is_some()
         {
@@ -313,6 +315,7 @@ impl StatusService {
             warnings.push(refusal.message);
         }
 
+        // Upkeep of rosters, certificates and contacts comes last.
         warnings.extend(self.describe_roster_mismatches());
         warnings.extend(certificate::revocation_warnings(&self.lifecycle));
         warnings.extend(self.contacts.contacts_warning(now));

@@ -18,8 +18,8 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::sync::{Replicator, withdrawals};
 use cresset_hub::withdrawal::{
-    ComplianceStatus, DestructionScope, LocalWithdrawalRequest, WithdrawalCase, WithdrawalRecord, Withdrawals,
-    class_name, parse_class,
+    Class, ComplianceStatus, DestructionScope, LocalWithdrawalOutcome, LocalWithdrawalRequest, WithdrawalCase,
+    WithdrawalRecord, Withdrawals, class_name, parse_class,
 };
 use cresset_misp::MispGateway;
 use cresset_network::Receipt;
@@ -124,7 +124,6 @@ impl WithdrawalService {
         let uuid = parse_uuid(&request.object)?;
         let class = parse_class(&request.class).map_err(ServiceError::usage)?;
         let reason = validate_operator_reason(request.reason)?;
-        let by = format!("user {uid}");
 
         // List these first: they are withdrawn together with the object.
         let derived = self.withdrawals.derived_objects(&uuid)?;
@@ -132,17 +131,7 @@ impl WithdrawalService {
         let outcome = if request.dry_run {
             self.withdrawals.preview(&uuid)?
         } else {
-            let outcome =
-                self.withdrawals.withdraw(&LocalWithdrawalRequest { uuid, class, reason: reason.clone(), by })?;
-            self.action_log.record_action(
-                uid,
-                format!("withdraw {} ({})", uuid.hyphenated(), class_name(class)),
-                reason,
-            );
-            if request.now {
-                self.withdrawals.confirm_destruction(DestructionScope::Object(uuid))?;
-            }
-            outcome
+            self.execute_withdrawal(uid, uuid, class, reason, request.now)?
         };
 
         // An earlier withdrawal of the object may have set another class.
@@ -164,6 +153,25 @@ impl WithdrawalService {
             dry_run: request.dry_run,
             here: self.own_copy_status(&uuid)?,
         })
+    }
+
+    /// Withdraws an object in the name of operator `uid`. `destroys_now` also confirms the destruction of this hub's copy.
+    fn execute_withdrawal(
+        &self,
+        uid: u32,
+        uuid: ObjectUuid,
+        class: Class,
+        reason: String,
+        destroys_now: bool,
+    ) -> Result<LocalWithdrawalOutcome, ServiceError> {
+        let by = format!("user {uid}");
+        let outcome = self.withdrawals.withdraw(&LocalWithdrawalRequest { uuid, class, reason: reason.clone(), by })?;
+        self.action_log.record_action(uid, format!("withdraw {} ({})", uuid.hyphenated(), class_name(class)), reason);
+
+        if destroys_now {
+            self.withdrawals.confirm_destruction(DestructionScope::Object(uuid))?;
+        }
+        Ok(outcome)
     }
 
     /// Lists withdrawals, after fetching current receipts from the other hubs.

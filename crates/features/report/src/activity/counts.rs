@@ -71,8 +71,8 @@ pub struct DailyCount {
 pub struct HubCountries(BTreeMap<HubId, String>);
 
 impl ActivitySnapshot {
-    /// Builds a snapshot from the statistics of all counted objects: sorts them by arrival, groups them into
-    /// classes and indexes their terms.
+    /// Builds the snapshot from which reports are computed. It sorts the objects by arrival, groups those that
+    /// every filter treats alike into classes, and indexes their terms (topics, vulnerabilities and values).
     pub(super) fn build<'f>(
         objects: impl Iterator<Item = &'f Arc<ObjectStats>>,
         sampling: u32,
@@ -96,18 +96,21 @@ impl ActivitySnapshot {
                 classes.len() - 1
             });
 
+            // Withdrawn objects are listed separately, and are not counted.
             let entry = CountedObject { stats: stats.clone(), class, id: hash(&stats.uuid), reported: stats.reported };
             if stats.withdrawn.is_some() {
                 withdrawn.push(entry);
                 continue;
             }
 
-            *sizes.entry((report_and_arrival_days(stats.reported, stats.time), class)).or_default() += 1;
+            let days = report_and_arrival_days(stats.reported, stats.time);
+            *sizes.entry((days, class)).or_default() += 1;
             term_count += stats.terms.len();
             live.push(entry);
         }
         withdrawn.sort_by_key(|entry| entry.stats.withdrawn);
 
+        // Build the inverted index, from each term to the objects that mention it.
         let hub_of = |object: u32| class_of(&live, &classes, object).and_then(|class| class.source.hub);
         let postings = Postings::build(live.iter().map(|entry| &entry.stats), term_count, hub_of);
         Self { at, participation, live, withdrawn, classes, sizes, postings, checkpoint }

@@ -109,6 +109,7 @@ impl Extract for ActivityExtract {
             return rows.declare_dependencies(container_number, 0..view.units().len());
         }
 
+        // An early warning only refers to its alert, which is counted instead.
         let alert = read_alert(formats, view, container_number, rows);
         if alert.as_ref().is_some_and(|alert| alert.kind == AlertKind::EarlyWarning) {
             return;
@@ -190,7 +191,11 @@ fn add_unit_rows(schema: &dyn Schema, number: usize, unit: &Unit, rows: &mut Row
     for key in topics(schema, unit).iter().filter_map(ActivityTermKey::from_topic) {
         rows.push_distinct(number, &ActivityRow::Topic(label, key.0));
     }
+    add_provenance_row(schema, number, unit, rows);
+}
 
+/// Writes a row if the unit tags its object as a situation report, or names its creator.
+fn add_provenance_row(schema: &dyn Schema, number: usize, unit: &Unit, rows: &mut RowWriter<'_, ActivityRow>) {
     match unit.kind {
         UnitKind::Tag if texts(schema, unit, FieldRoles::LABEL).any(|tag| tag == REPORT_TAG) => {
             rows.push_distinct(number, &ActivityRow::Report);

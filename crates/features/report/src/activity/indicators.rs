@@ -85,17 +85,21 @@ struct MetricsAccumulator<'f> {
 }
 
 impl Participation {
-    /// Computes the metrics from `objects`, sorted by time. Objects before the first week only mark their values as known.
+    /// Computes how much each hub, and each organisation that contributes through it, has shared week by week.
+    /// `objects` must be sorted by arrival. If `sampling` is above 0, only a sample of the values was kept, and
+    /// their counts are estimates.
     pub(super) fn compute(objects: &[Arc<ObjectStats>], sampling: u32, today: u64) -> Self {
         let mut known_values = HashSet::new();
         let mut hubs = BTreeMap::<_, MetricsAccumulator<'_>>::new();
         let mut contributors = BTreeMap::<_, MetricsAccumulator<'_>>::new();
 
         for stats in objects {
+            // The first object with a value gets the credit for it, even if that object is too old to be counted.
             let first_reported = credit_new_values(stats, &mut known_values);
             let Some(week) = find_arrival_week(stats, today) else { continue };
             let Some(hub) = stats.source.hub else { continue };
 
+            // Count the object for its hub, and for its contributor if it names one.
             hubs.entry(hub).or_default().add(stats, week, first_reported);
             let contributor = stats.source.contributor.as_str();
             if !contributor.is_empty() {
@@ -103,6 +107,7 @@ impl Participation {
             }
         }
 
+        // Turn the running sums into the final metrics.
         let contributors =
             contributors.into_iter().map(|((hub, name), sums)| ((hub, name.to_owned()), sums.finish(sampling)));
         Self {

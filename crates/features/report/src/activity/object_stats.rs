@@ -85,7 +85,8 @@ pub(super) enum SharingDelay {
 }
 
 impl ObjectStats {
-    /// Computes an object's statistics. Returns `None` if it only refers to another object, as an early warning does to its alert.
+    /// Sums up the `rows` that were extracted from an object into its statistics. Returns `None` if the object only
+    /// refers to another, as an early warning does to its alert.
     pub(super) fn from_rows(
         arrival: &Arrival<'_>,
         rows: Vec<ActivityRow>,
@@ -100,6 +101,8 @@ impl ObjectStats {
         for row in rows {
             totals.add_row(row, lists);
         }
+
+        // A part is all the content with one label. Remember which part states the report's date.
         let dated_part = match dated_by.and_then(|label| find_or_add_part(&mut totals.parts, label)) {
             Some((number, _)) => number,
             None => 0,

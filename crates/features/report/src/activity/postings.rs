@@ -21,7 +21,9 @@ pub(crate) struct Posting {
 pub(crate) struct Postings(Vec<Posting>);
 
 impl Postings {
-    /// Indexes the terms of `objects`, given in arrival order. `hub_of` maps an object's index to its hub.
+    /// Builds an inverted index: a sorted list of postings, each of which says that one object mentions one term.
+    /// `objects` come in arrival order and have `term_count` terms in all. `hub_of` maps an object's index to its
+    /// hub.
     pub(super) fn build<'f, H: PartialEq>(
         objects: impl Iterator<Item = &'f Arc<ObjectStats>> + Clone,
         term_count: usize,
@@ -41,11 +43,13 @@ impl Postings {
             }
             candidates.sort_unstable_by_key(sort_key);
 
+            // Sorting has put the postings of each term together. Keep only the terms that a report can use.
             for group in group_by_key(&candidates).filter(|group| is_worth_indexing(group, &hub_of)) {
                 indexed.extend_from_slice(group);
             }
         }
 
+        // Merge the results of the passes.
         indexed.sort_unstable_by_key(sort_key);
         indexed.shrink_to_fit();
         Self(indexed)

@@ -69,6 +69,7 @@ impl Tally for ActivityTally {
         let (last_checkpoint, last_day) = self.state.take().unzip();
         let (checkpoint, changed) = reader.find_changes_since(last_checkpoint.as_ref())?;
 
+        // Gather what is needed to count each object in this round.
         let now = context.hub.now();
         let today = now.0 / SECONDS_PER_DAY;
         let since = UnixSeconds(today.saturating_sub(HISTORY_DAYS) * SECONDS_PER_DAY);
@@ -82,6 +83,8 @@ impl Tally for ActivityTally {
             Some(changed) => changed,
             None => self.scan(&round)?,
         };
+
+        // Reread the changed objects, and those that an earlier round left unsettled.
         changed.append(&mut self.unsettled);
         for uuid in changed {
             if reader.is_cancelled() {

@@ -145,7 +145,8 @@ impl<T: Tally> ViewerTallies<T> {
         self.find_or_create_tally(principal).unwrap().tally.clone().lock_owned().await
     }
 
-    /// Finds or creates the principal's tally. Returns `None` if all tally slots are currently in use.
+    /// Looks up the principal's tally (the running counts of the objects that it may see) in a bounded cache, and
+    /// creates it if it is missing. Returns `None` if the cache is full and no tally can be evicted.
     fn find_or_create_tally(&self, principal: Principal) -> Option<Arc<ViewerTally<T>>> {
         // Viewers that policy treats alike share a tally, unless their access depends on their own assets.
         let client = Client { cleared: false, ..principal.client };
@@ -153,6 +154,7 @@ impl<T: Tally> ViewerTallies<T> {
         let key = (client.clone(), needs_own_tally.then_some(principal.account));
         let principal = Principal { account: AccountId::from_connector_name("console"), client, ..principal };
 
+        // Take the cached tally out of the list, or make room for a new one.
         let mut viewers = self.viewers.lock();
         let viewer = match viewers.iter().position(|(viewer, _)| viewer.key == key) {
             Some(position) => {

@@ -154,16 +154,22 @@ impl EntryChange {
         let mut new_index = if choice.state == EntryState::Pinned { old_index } else { None };
         self.update_choice(&mut choice, basis, draft.texts.label)?;
 
-        // A requested position counts from 1 among the visible pins: insert before the pin that has it now.
         if let Some(position) = self.position {
-            let next_pin = pins.iter().filter(|id| **id != self.id).nth(position.saturating_sub(1));
-            new_index = draft.choices.iter().position(|choice| Some(&choice.entry) == next_pin);
+            new_index = self.find_insertion_index(draft, pins, position);
         }
+
+        // Put the choice back, unless it no longer changes anything in the report.
         if !choice.has_no_effect() {
             draft.choices.insert(new_index.unwrap_or(draft.choices.len()), choice);
         }
 
         check_draft_limits(draft)
+    }
+
+    /// Finds the index in the draft of the other pin that now has `position`, counted from 1 among the visible `pins`.
+    fn find_insertion_index(&self, draft: &Draft, pins: &[String], position: usize) -> Option<usize> {
+        let next_pin = pins.iter().filter(|id| **id != self.id).nth(position.saturating_sub(1))?;
+        draft.choices.iter().position(|choice| choice.entry == *next_pin)
     }
 
     /// Sets the new state and comment of a choice. `draft_label` is the TLP of the draft's texts.

@@ -112,10 +112,13 @@ async fn handle_submit(
     if !form.is_valid() {
         return render_page(&reports, can_release, &viewer, form).await;
     }
+
+    // After a plain edit, return to the page.
     if !is_shared && !form.has("action", "download") {
         return Ok(Redirect::to(&build_page_url(&form, change.entry.as_ref())).into_response());
     }
 
+    // Sharing always uses the edition for other hubs, whichever one the page shows.
     let request = ReportRequest { shared: is_shared || change.report.shared, ..change.report };
     download_or_share(&reports, planner, &viewer, form, &request).await
 }

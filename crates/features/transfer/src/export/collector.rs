@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use cresset_federation::{DraftError, FileNumberRange, TransferDraft, Withdrawal};
+use cresset_federation::{DraftError, FileNumberRange, LoggedLeaf, TransferDraft, Withdrawal};
 use cresset_hub::access::{
     AccessService, ChangePage, DeliveredVersions, Feed, OpenOfferOutcome, TransferOffer, TransferReader, VerifiableView,
 };
@@ -12,6 +12,7 @@ use cresset_hub::membership::MembershipSnapshot;
 use cresset_hub::withdrawal::Class;
 use cresset_protocol::hash::sha256;
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY, UnixSeconds};
+use cresset_protocol::object::publish_share::PublishShare;
 use cresset_protocol::object::redact::with_explicit_salts;
 use cresset_provenance::StoreError;
 
@@ -159,8 +160,9 @@ impl ExportCollector<'_, '_> {
         Ok(true)
     }
 
-    /// Adds an object's pending withdrawals and permitted content to the file. Returns `false` if some of that must
-    /// wait for the next file.
+    /// Brings the receiver up to date on one object: adds the withdrawals and the permitted content that it lacks
+    /// to the transfer file, and updates the ledger (the record of what was sent). Returns `false` if some of that
+    /// must wait for the next file.
     fn examine_object(&mut self, uuid: &ObjectUuid) -> Result<bool, ServiceError> {
         let old = self.ledger.load_entry(uuid)?;
         let file_number = self.next_file_number();
@@ -324,18 +326,29 @@ impl ExportCollector<'_, '_> {
             };
         }
 
+        Ok(self.add_to_draft(offer, share, payload, origin_proof))
+    }
+
+    /// Adds an opened view to the file if it fits, and counts it.
+    fn add_to_draft(
+        &mut self,
+        offer: &TransferOffer,
+        share: PublishShare,
+        payload: Vec<u8>,
+        origin_proof: Option<LoggedLeaf>,
+    ) -> AddObjectOutcome {
         let record_bytes = origin_proof.as_ref().map_or(0, |proof| proof.opening.share.len());
         let bytes = payload.len() + record_bytes + OBJECT_OVERHEAD_BYTES;
         match self.gathered.draft.add_object(share, payload, origin_proof) {
             Ok(()) => {
                 self.gathered.objects += 1;
                 self.gathered.bytes += bytes as u64;
-                Ok(AddObjectOutcome::Sent)
+                AddObjectOutcome::Sent
             }
-            Err(DraftError::Full) => Ok(AddObjectOutcome::NoRoom),
+            Err(DraftError::Full) => AddObjectOutcome::NoRoom,
             Err(error) => {
                 self.gathered.refused = Some(format!("object {}: {error}", offer.handle.object.uuid.hyphenated()));
-                Ok(AddObjectOutcome::Withheld)
+                AddObjectOutcome::Withheld
             }
         }
     }

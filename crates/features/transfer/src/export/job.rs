@@ -206,6 +206,7 @@ impl ExportJob {
             .reader(permissions.principal, target, Arc::downgrade(&request))
             .into_transfer_reader(permissions.boundary);
 
+        // Fill the file: first the rosters that the receiver needs, then withdrawals and objects.
         let mut gathered = CollectedFile::default();
         let rosters = add_rosters(&mut gathered, &chain, ledger.state.rosters, now).map_err(Problem::new)?;
         let collector = ExportCollector {
@@ -223,6 +224,7 @@ impl ExportJob {
         let gathered = collector.collect_file(!memory.has_swept)?;
         drop(permit);
 
+        // Write the file, and only then commit its success to the ledger (the record of what was sent).
         let progress = if gathered.is_complete { StepProgress::Idle } else { StepProgress::More };
         let file =
             OutgoingFile { key, link: permissions.link, chain: &chain, directory: &directory, checkpoints, gathered };

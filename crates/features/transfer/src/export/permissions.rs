@@ -37,7 +37,9 @@ pub(super) struct PermissionInputs<'a> {
 }
 
 impl PermissionInputs<'_> {
-    /// Works out what may be sent now. If the settings became invalid, the last valid ones still let withdrawals be sent.
+    /// Works out what a transfer may send now, from two settings: the receiver's entry in the roster, which sets
+    /// the boundary (the limit on what may cross), and the local account that reads the objects. If they have
+    /// become invalid, the last valid ones still let withdrawals be sent.
     pub(super) fn resolve_permissions(&self, state: &mut ExportState) -> Result<ExportPermissions, Problem> {
         let roster = self.chain.effective();
         let hub = roster.hub(&self.log.me).ok_or_else(|| Problem::new("this hub is not in the roster"))?;

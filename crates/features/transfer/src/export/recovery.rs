@@ -20,7 +20,9 @@ use super::ledger::{ExportLedger, ExportState, UnrecordedPeriod};
 
 const PAGE: usize = 4_096;
 
-/// Replays the next page of leaves into the ledger, and returns whether it has caught up. The start-up check must have passed.
+/// Rebuilds the ledger (the record of what was sent) from this hub's log, because a restore may have rolled it
+/// back. Each call replays one page of log entries, and returns whether the ledger has caught up. The start-up
+/// check must have passed.
 pub(super) fn replay_next_page(
     ledger: &mut ExportLedger,
     local: &LocalLog,
@@ -79,7 +81,8 @@ fn resend_unrecorded_files(state: &mut ExportState, local: &LocalLog, directory:
     state.accounted = state.number;
 }
 
-/// Replays one page of log leaves into the ledger, and returns how many were read.
+/// Reads one page of `log`, and adds each transfer file for `receiver` that it records to the ledger of sent files.
+/// Returns how many leaves (log entries) were read.
 fn replay_leaves(
     ledger: &mut ExportLedger,
     local: &LocalLog,
@@ -91,6 +94,7 @@ fn replay_leaves(
     let entries = logs.entries(log, from.0..from.0 + PAGE as u64)?;
     let openings = BTreeMap::from_iter(logs.openings(log, from, entries.len())?);
 
+    // Files are logged as private leaves, whose content (the opening) is stored beside the log.
     for (index, entry) in (from.0..).map(LeafIndex).zip(&entries) {
         if entry.leaf.kind != LeafKind::Private {
             continue;

@@ -47,6 +47,7 @@ impl Importer<'_> {
             sender.numbering.mark_missing_from(first);
         }
 
+        // Each sender numbers its files, which tells a new or missing file from a duplicate.
         let is_needed = sender.numbering.register_file(number, file.time.0);
         let mut changes = if is_needed { self.select_items(&mut file, sender)? } else { ImportChanges::default() };
 
@@ -108,6 +109,16 @@ impl Importer<'_> {
             return result;
         }
 
+        self.record_imported_file(&file, state, is_complete)
+    }
+
+    /// Counts an applied file, and stores which file numbers are no longer missing.
+    fn record_imported_file(
+        &self,
+        file: &Transfer,
+        mut state: PartnerImportState,
+        is_complete: bool,
+    ) -> Result<(), ServiceError> {
         let number = file.number;
         let numbering = &mut state.senders.entry(file.sender.hub.to_string()).or_default().numbering;
         if is_complete {
@@ -222,6 +233,7 @@ impl Importer<'_> {
                 .hint("the file's objects are imported when the suspension ends; delete the file to prevent that"));
         }
 
+        // The operator may have named a sharing group for the partner's TLP:AMBER content.
         let amber_to = match self.amber_to {
             Some(setting) => Some(self.resolve_group(setting)?),
             None => None,

@@ -23,7 +23,9 @@ pub(super) fn resolve_withdrawals(
     Ok(changed)
 }
 
-/// Turns each withdrawal that names its object by digest into an ordinary one, if that object has arrived.
+/// Resolves a file's blind withdrawals, in which a sender that was restored from backup names an object only by its
+/// digest. One whose object has arrived becomes an ordinary withdrawal. One with an unknown digest goes into
+/// `changed`, for the caller to store.
 fn resolve_digests(
     store: &PartnerStore,
     file: &mut Transfer,
@@ -31,6 +33,7 @@ fn resolve_digests(
     changed: &mut BTreeMap<PublicationDigest, PublicationState>,
 ) -> Result<(), ServiceError> {
     for withdrawals in file.blind_withdrawals.chunks(CHUNK) {
+        // Load each chunk's rows in one read.
         let _prefetch = store.values.prefetch(withdrawals.iter().map(|blind| publication_row_key(&blind.publication)));
         for blind in withdrawals {
             match store.load_publication(&blind.publication)? {

@@ -232,6 +232,7 @@ impl ImportJob {
             self.extend_chain(stored_chain, &store.partner, bytes, now)?
         };
 
+        // Work out which of the partner's hubs are now excluded, and store that with the chain.
         let mut members = store.load_members()?;
         members.update(&chain, suspension.as_slice(), now).map_err(|error| self.invalid_roster_error(&error))?;
         store.set_members(&members)?;
@@ -290,6 +291,7 @@ impl ImportJob {
             work.chain = store.load_chain()?;
         }
 
+        // Decrypt the file, and verify it against the partner's rosters and the last known heads of its logs.
         let partner = &agreement.partner;
         let heads = store.load_heads()?;
         let now = self.hub.now();
@@ -311,15 +313,26 @@ impl ImportJob {
                 let root = known_head.map(|head| head.root.to_string()).unwrap_or_default();
                 let log = log.to_string();
                 let file = format!("{name}{EVIDENCE}");
-                let fork =
-                    PartnerLogFork { origin, log, size: size.0, root, file: file.clone(), time: now.0, resumed: None };
-                return self.record_and_rename(work, store, (name, &file), |state| {
-                    push_newest(&mut state.forks, fork, LISTED_MAX)
-                });
+                let fork = PartnerLogFork { origin, log, size: size.0, root, file, time: now.0, resumed: None };
+                return self.record_fork(work, store, name, fork);
             }
             Err(error) => self.classify_file_error(store, error)?,
         };
         self.retry_or_reject(work, store, (name, stamp), problem, max_wait, now)
+    }
+
+    /// Records a fork of the partner's log, and renames the file `name`, which revealed it, to keep it as evidence.
+    fn record_fork(
+        &self,
+        work: &mut ImportWorkState,
+        store: &PartnerStore,
+        name: &str,
+        fork: PartnerLogFork,
+    ) -> Result<bool, ServiceError> {
+        let evidence_name = fork.file.clone();
+        self.record_and_rename(work, store, (name, &evidence_name), |state| {
+            push_newest(&mut state.forks, fork, LISTED_MAX)
+        })
     }
 
     /// Schedules another attempt at a failed file, or sets it aside after `max_wait` seconds. Returns whether it has

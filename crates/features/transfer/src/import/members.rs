@@ -48,7 +48,8 @@ impl PartnerMembers {
         self.exclusions.iter().find(applies).map(|exclusion| exclusion.reason.as_str())
     }
 
-    /// Applies the partner's roster chain and new suspensions. An invalid suspension is reported, but the others still apply.
+    /// Updates which of a partner consortium's hubs are excluded, from its chain of rosters (member lists) and from
+    /// new signed suspensions. An invalid suspension is reported, but the others still apply.
     pub(super) fn update(
         &mut self,
         chain: &RosterChain,
@@ -71,6 +72,7 @@ impl PartnerMembers {
             outcome = outcome.and(verify_and_accept(&mut suspensions, statement, chain, now));
         }
 
+        // Forget old suspensions, and derive the exclusions from the rest.
         suspensions.retain(|stored| now.0.saturating_sub(stored.body().issued.0) < SUSPENSION_INTERVAL_SECONDS);
         self.statements = suspensions.iter().map(|stored| stored.signed().clone()).collect();
         self.exclusions = derive_exclusions(chain, &suspensions);
