@@ -139,11 +139,7 @@ impl RuleSet {
                 continue;
             }
 
-            edits.extend(
-                item.references
-                    .iter()
-                    .filter_map(|reference| rename_reference(&reference.text, &reference.range, &names)),
-            );
+            edits.extend(Self::rename_sigma_references(item, &names));
 
             // The file's header, with its licence, goes above the first rule that is included.
             out.push_str(&format!("---\n# {source}\n"));
@@ -156,6 +152,14 @@ impl RuleSet {
             out.push_str("---\naction: reset\n");
         }
         out
+    }
+
+    /// Returns the edits that make a rule refer to other rules by their new `names`.
+    fn rename_sigma_references(item: &sigma::SigmaItem, names: &BTreeMap<&str, SigmaNameUse>) -> Vec<Edit> {
+        item.references
+            .iter()
+            .filter_map(|reference| rename_reference(&reference.text, &reference.range, names))
+            .collect()
     }
 
     /// Claims a rule's id and name, and returns the edits for those that had to change.

@@ -57,13 +57,8 @@ pub(super) fn read_member_labels(
         }
     };
 
-    // Whether the member identifies an attacker or a victim. The more protected role wins.
-    let own_role = match model {
-        MispModel::Object => parent.attack_targets.role_of_object(member),
-        MispModel::Attribute | MispModel::Proposal => Some(attribute_role(member, parent)),
-        _ => None,
-    };
-    labels.role = labels.role.max(own_role);
+    // The more protected role wins.
+    labels.role = labels.role.max(find_member_role(member, model, parent));
 
     // MISP shows a galaxy only to those who see one of its clusters.
     if model == MispModel::Galaxy {
@@ -76,6 +71,15 @@ pub(super) fn read_member_labels(
     // Do not share what MISP itself would keep, or what the event's marking does not cover.
     let is_local = is_never_synchronised(member, model) || parent.foreign_reason(member, model).is_some();
     Ok(if is_local { labels.limit_to_own_organisation() } else { labels })
+}
+
+/// Says whom a list member identifies, such as an attacker or a victim.
+fn find_member_role(member: &Value<'_>, model: MispModel, parent: &ListContext<'_>) -> Option<IdentifierRole> {
+    match model {
+        MispModel::Object => parent.attack_targets.role_of_object(member),
+        MispModel::Attribute | MispModel::Proposal => Some(attribute_role(member, parent)),
+        _ => None,
+    }
 }
 
 /// The labels that all clusters of a galaxy have. MISP shows a galaxy only to those who see one of its clusters.

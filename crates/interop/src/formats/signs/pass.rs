@@ -179,14 +179,15 @@ impl<'v> RestrictionPass<'v> {
             finding.signs.victim &= !is_known_victim;
             let text = unit.attributes.get(finding.field).map_or("", |field| field.value.as_str());
             let id = sign_id(unit_fingerprint, &finding.element, text);
-            let place = format!(
-                "`{}` of a unit of type `{}`",
-                escape_for_display(&finding.key),
-                escape_for_display(&unit.type_name)
-            );
+            let place = Self::describe_field(&finding.key, unit);
             let element = std::mem::take(&mut finding.element);
             self.findings_by_element.entry(element).or_default().findings.push((finding, id, place));
         }
+    }
+
+    /// Says where a field is, in words for a person.
+    fn describe_field(key: &str, unit: &Unit) -> String {
+        format!("`{}` of a unit of type `{}`", escape_for_display(key), escape_for_display(&unit.type_name))
     }
 
     /// Hashes the content of elements without a UUID into their sign ids, so that a verdict cannot apply to another element.
@@ -285,10 +286,14 @@ impl<'v> RestrictionPass<'v> {
             self.apply_verdict(id, signs, contradicts, &mut limit);
         }
 
-        let is_new_condition = limit.held.is_some()
-            || limit.identifier_role.is_some()
-            || limit.strip_attribution && !stated.strip_attribution;
-        (limit.tlp > stated.tlp || limit.pap > stated.pap || is_new_condition).then_some(limit)
+        Self::adds_restriction(&limit, stated).then_some(limit)
+    }
+
+    /// Whether `limit` has a stricter TLP or PAP than the `stated` marking, or brings a further condition.
+    fn adds_restriction(limit: &HandlingRules, stated: &Marking) -> bool {
+        let hides_source = limit.strip_attribution && !stated.strip_attribution;
+        let is_new_condition = limit.held.is_some() || limit.identifier_role.is_some() || hides_source;
+        limit.tlp > stated.tlp || limit.pap > stated.pap || is_new_condition
     }
 
     /// Corrects a limit by the reviewer's verdict. Until there is one, the element is held at the strictest level.

@@ -233,15 +233,11 @@ impl InheritanceGraph {
                 passes += 1;
                 let Some(member_labels) = labels.get_mut(edge.to) else { continue };
 
-                // Members do not inherit the container's identifier role.
-                let merged = StatedHandling { role: member_labels.role, ..member_labels.merge(&container_labels) };
-                if merged == **member_labels {
-                    continue;
+                // If the member becomes stricter, its own members must be visited again.
+                if let Some(merged) = Self::tighten_member_labels(member_labels, &container_labels) {
+                    *member_labels = intern(&merged)?;
+                    queue.push(edge.to);
                 }
-
-                // The member has become stricter, so its own members must be visited again.
-                *member_labels = intern(&merged)?;
-                queue.push(edge.to);
             }
 
             // Bound the work that a crafted document can cause.
@@ -250,6 +246,12 @@ impl InheritanceGraph {
             }
         }
         Ok(labels)
+    }
+
+    /// Adds a container's labels, except its identifier role, to those of a member. `None` if that changes nothing.
+    fn tighten_member_labels(member: &StatedHandling, container: &StatedHandling) -> Option<StatedHandling> {
+        let merged = StatedHandling { role: member.role, ..member.merge(container) };
+        if merged == *member { None } else { Some(merged) }
     }
 
     /// Gives each authoring organisation the marking of its least restricted labelled report, so that they are shared together.

@@ -158,7 +158,8 @@ impl<'a> MarkingAnalysis<'a> {
         VersionGroups::new(self.objects.len(), groups)
     }
 
-    /// Applies inherited markings to objects without their own label.
+    /// Gives each STIX object that has no label of its own the restrictions of the objects that contain it or refer
+    /// to it. A `floor` is the lowest TLP that an object may get.
     fn apply_inherited_markings(
         &mut self,
         versions: &VersionGroups,
@@ -210,26 +211,34 @@ impl<'a> MarkingAnalysis<'a> {
                 continue;
             }
 
-            // Another owner's object can restrict ours, but never label them.
-            let stated = if object.is_foreign {
-                markings.intern(&keep_only_restrictions(&object.stated))?.0
-            } else {
-                object.stated.clone()
-            };
-            let node = InheritanceNode {
-                type_name: object.type_name(),
-                stated,
-                is_foreign: object.is_foreign,
-                has_own_label: object.has_own_label,
-                is_personal: object.is_personal,
-                imposed: object.imposed.as_ref().and_then(restricting_tlp),
-            };
+            let node = Self::build_inheritance_node(object, markings)?;
 
             // References to unknown ids are left out.
             let links = object.links.iter().filter_map(|link| Some((find_vertex(&link.target)?, link)));
             graph.add_version(versions.vertex_index(position), versions.current_position(position), node, links);
         }
         Ok(graph)
+    }
+
+    /// Collects what the inheritance of markings needs to know about an object.
+    fn build_inheritance_node<'o>(
+        object: &'o ObjectAnalysis<'a>,
+        markings: &mut StatedMarkingCache,
+    ) -> Result<InheritanceNode<'o>, ParseError> {
+        // Another owner's object can restrict ours, but never label them.
+        let stated = if object.is_foreign {
+            markings.intern(&keep_only_restrictions(&object.stated))?.0
+        } else {
+            object.stated.clone()
+        };
+        Ok(InheritanceNode {
+            type_name: object.type_name(),
+            stated,
+            is_foreign: object.is_foreign,
+            has_own_label: object.has_own_label,
+            is_personal: object.is_personal,
+            imposed: object.imposed.as_ref().and_then(restricting_tlp),
+        })
     }
 
     /// Applies imposed markings. Skips unlabelled definitions, and uses only the identifier role of a default marking.

@@ -279,11 +279,7 @@ impl<'a> ObjectAnalyser<'a> {
         let mut parts = BTreeMap::new();
         for (selector, part) in granular {
             if is_removable(type_name, &selector) {
-                // It only adds to the object's marking, so the strict defaults for unlabelled objects must not apply.
-                let limits =
-                    StatedHandling { tlp: part.tlp.or(Some(Tlp::Clear)), pap: part.pap.or(Some(Pap::Clear)), ..part };
-                let (_, marking) = self.markings.intern(&limits)?;
-                parts.insert(selector, marking);
+                parts.insert(selector, self.intern_property_marking(part)?);
             } else if selector.is_empty() {
                 *whole = whole.merge(&part);
             } else {
@@ -297,6 +293,14 @@ impl<'a> ObjectAnalyser<'a> {
             return Err(ParseError::TooMany { what: "properties with a granular marking", max: MARKED_PROPERTIES_MAX });
         }
         Ok(parts)
+    }
+
+    /// Builds the marking of a property that can be withheld by itself.
+    fn intern_property_marking(&mut self, part: StatedHandling) -> Result<Marking, ParseError> {
+        // It only adds to the object's marking, so the strict defaults for unlabelled objects must not apply.
+        let limits = StatedHandling { tlp: part.tlp.or(Some(Tlp::Clear)), pap: part.pap.or(Some(Pap::Clear)), ..part };
+        let (_, marking) = self.markings.intern(&limits)?;
+        Ok(marking)
     }
 }
 

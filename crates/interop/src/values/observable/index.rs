@@ -109,12 +109,7 @@ impl Observable {
     /// The observable's key in a hashed index. Different observables can share a key.
     pub fn index_key(&self) -> IndexKey {
         match self {
-            Self::Address(address) => {
-                let host = IpNet::from(*address);
-                let family = FamilyLayout::for_network(&host);
-                let levels = [family.outer, family.inner, host.prefix_len()].map(|length| encode_prefix(&host, length));
-                IndexKey::new(family.addresses, levels, &family.widths)
-            }
+            Self::Address(address) => Self::build_address_key(IpNet::from(*address)),
 
             Self::Network(network) => {
                 let family = FamilyLayout::for_network(network);
@@ -131,6 +126,13 @@ impl Observable {
             Self::FileName(name) => Self::read_value(name).index_key(),
             other => IndexKey::new(IndexKind::Value, [other.key().to_lowercase().into_bytes()], &[INDEX_KEY_BYTES]),
         }
+    }
+
+    /// Builds the key of a single host from three levels: two enclosing networks, and its address.
+    fn build_address_key(host: IpNet) -> IndexKey {
+        let family = FamilyLayout::for_network(&host);
+        let levels = [family.outer, family.inner, host.prefix_len()].map(|length| encode_prefix(&host, length));
+        IndexKey::new(family.addresses, levels, &family.widths)
     }
 }
 

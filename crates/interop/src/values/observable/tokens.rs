@@ -105,6 +105,17 @@ impl<'t> Tokens<'t> {
         Self::parse_longest_address(&candidate, possible_ends)
     }
 
+    /// Consumes an address in IPv6 notation, and returns its first token.
+    fn tokenise_address(&mut self, address: IpAddr, range: Range<usize>) -> Option<Token> {
+        // An IPv4 address in IPv6 notation must give the same tokens as its usual spelling.
+        if address.is_ipv4() {
+            return self.tokenise_decoded(&address.to_string(), range);
+        }
+
+        self.offset = range.end;
+        Some(Token { text: address.to_string(), kind: TokenKind::Word, range })
+    }
+
     /// Takes the longest prefix that parses. Without a digit, as in `add::face`, it is more likely source code.
     fn parse_longest_address(candidate: &str, possible_ends: Vec<(usize, usize)>) -> Option<(IpAddr, usize)> {
         for (length, end) in possible_ends.into_iter().rev() {
@@ -209,12 +220,7 @@ impl Iterator for Tokens<'_> {
 
         let may_start_address = first.is_ascii_hexdigit() || first == ':';
         if may_start_address && let Some((address, end)) = self.scan_ipv6_address(start) {
-            // An IPv4 address in IPv6 notation must give the same tokens as its usual spelling.
-            if address.is_ipv4() {
-                return self.tokenise_decoded(&address.to_string(), start..end);
-            }
-            self.offset = end;
-            return Some(Token { text: address.to_string(), kind: TokenKind::Word, range: start..end });
+            return self.tokenise_address(address, start..end);
         }
 
         if let Some((decoded, end)) = self.scan_encoded_text(start) {

@@ -62,9 +62,7 @@ pub(super) fn check<'a>(
         for cve in vulnerability.find_all("cve") {
             report.require(cves.insert(cve.text()), "6.1.23", &cve, "another vulnerability has this CVE");
         }
-        for weakness in vulnerability.find_all("cwe").iter().chain(&vulnerability.find_all("cwes/*")) {
-            cwe::check(weakness, report);
-        }
+        check_weaknesses(vulnerability, report);
 
         let statuses = check_statuses(vulnerability, report);
         check_statements(vulnerability, tree, report);
@@ -76,6 +74,13 @@ pub(super) fn check<'a>(
             check_times(vulnerability, released, is_clear, report);
             check_ssvc_targets(vulnerability, &tracking_id, vulnerabilities.len(), report);
         }
+    }
+}
+
+/// Checks each CWE entry of a vulnerability.
+fn check_weaknesses(vulnerability: &LocatedValue<'_>, report: &mut ValidationReport) {
+    for weakness in vulnerability.find_all("cwe").iter().chain(&vulnerability.find_all("cwes/*")) {
+        cwe::check(weakness, report);
     }
 }
 

@@ -121,10 +121,7 @@ impl CustomCluster {
         // Copy only known fields, because the others are local to the sending server.
         let mut fields = pick_fields(input, &CLUSTER_FIELDS);
         raise_distribution(&mut fields, is_lowered);
-        if let Some(Json::Array(authors)) = fields.get_mut("authors") {
-            // A mailbox identifies a person, and would hold the cluster for review.
-            authors.retain(|author| author.as_str().is_some_and(|author| !author.contains('@')));
-        }
+        Self::remove_author_mailboxes(&mut fields);
 
         // Add the nested lists, filtered likewise, and the fields that the hub sets itself.
         let elements = members(input, ELEMENTS).map(|element| Json::from(pick_fields(element, &["key", "value"])));
@@ -138,6 +135,13 @@ impl CustomCluster {
         ];
         fields.extend(assigned_fields.map(|(key, value): (&str, Json)| (key.to_owned(), value)));
         Ok(fields)
+    }
+
+    /// Removes mailboxes from `authors`. They identify a person, and would hold the cluster for review.
+    fn remove_author_mailboxes(fields: &mut Fields) {
+        if let Some(Json::Array(authors)) = fields.get_mut("authors") {
+            authors.retain(|author| author.as_str().is_some_and(|author| !author.contains('@')));
+        }
     }
 
     /// Reads a custom cluster. Returns `None` for MISP's built-in clusters, whose tags contain a name and not a UUID.

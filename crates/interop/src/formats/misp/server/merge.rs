@@ -244,8 +244,7 @@ impl EventMerger {
 
         // MISP omits empty lists, so drop the stored list if a server did not send it.
         let is_omitted_by_server = shown.is_to_server && change.is_none();
-        let is_label = TAG_KEYS.contains(&key) || GROUP.contains(&key);
-        if is_omitted_by_server && (is_element_list(key) || (is_label && is_updated)) {
+        if is_omitted_by_server && Self::is_removed_by_omission(key, is_updated) {
             return;
         }
 
@@ -262,6 +261,12 @@ impl EventMerger {
         } else {
             self.out.write_field(key, value.raw);
         }
+    }
+
+    /// Whether a server removes a field by leaving it out: a list of elements always, labels only in a newer version.
+    fn is_removed_by_omission(key: &str, is_updated: bool) -> bool {
+        let is_label = TAG_KEYS.contains(&key) || GROUP.contains(&key);
+        is_element_list(key) || (is_label && is_updated)
     }
 
     /// Writes a field that only the update has, if it counts as a change.
