@@ -131,8 +131,10 @@ fn check_second_verifier_agrees(arguments: &[OsString], verdict: &str, code: i32
     Ok(())
 }
 
-/// Exports every hub's bundle into `directory` (`at`, `lu`, ...) until the hubs' heartbeats have confirmed everything up to
-/// `until`, so that the replay of all bundles is WITNESSED.
+/// Waits until the offline audit gives the verdict WITNESSED: other hubs have confirmed every log up to the time
+/// `until`.
+///
+/// Each attempt exports every hub's bundle (its copy of the logs) into `directory`. Returns the bundles' paths.
 pub(crate) fn wait_until_witnessed(
     programs: &Programs,
     network: &Network<'_>,

@@ -36,11 +36,10 @@ pub(crate) enum DetachedHubAction {
     },
 }
 
-/// Acts on the hub of a country, and prints its description.
+/// Stops, starts or reconfigures one hub of the background network in `directory`, and prints the hub as JSON.
 pub(crate) fn run_hub_action(directory: &Path, country: &str, action: &DetachedHubAction) -> Result<()> {
     let mut topology = Topology::load(&absolute_path(directory)?)?;
-    let index = topology.hubs.iter().position(|site| site.country.eq_ignore_ascii_case(country));
-    let index = index.with_context(|| format!("the network in `{}` has no hub `{country}`", directory.display()))?;
+    let index = find_hub_index(&topology, directory, country)?;
     let mut site = topology.hubs[index].clone();
 
     match action {
@@ -53,6 +52,7 @@ pub(crate) fn run_hub_action(directory: &Path, country: &str, action: &DetachedH
         }
         DetachedHubAction::Configure { toml } => configure_hub(&site, toml)?,
         DetachedHubAction::AddMachine { directory } => {
+            // The network does not record the added machine, so there is nothing to save.
             println!("{:#}", description::describe_hub(&site.add_machine(absolute_path(directory)?)?));
             return Ok(());
         }
@@ -63,6 +63,12 @@ pub(crate) fn run_hub_action(directory: &Path, country: &str, action: &DetachedH
     topology.save()?;
     println!("{:#}", description::describe_hub(&topology.hubs[index]));
     Ok(())
+}
+
+/// Finds the hub of a country, whose code may be in either case.
+fn find_hub_index(topology: &Topology, directory: &Path, country: &str) -> Result<usize> {
+    let index = topology.hubs.iter().position(|site| site.country.eq_ignore_ascii_case(country));
+    index.with_context(|| format!("the network in `{}` has no hub `{country}`", directory.display()))
 }
 
 /// Appends to a hub's configuration. SIGHUP makes a running hub reload it.

@@ -178,7 +178,11 @@ impl<'a> Network<'a> {
             if let Some(daemon) = daemon.as_mut() {
                 exit_status = daemon.exit_status()?;
             }
-            if exit_status.is_some() { Ok(Some(None)) } else { Ok(condition(hub)?.map(Some)) }
+            if exit_status.is_some() {
+                // The outer `Some` ends the polling; the inner `None` says that there is no value.
+                return Ok(Some(None));
+            }
+            Ok(condition(hub)?.map(Some))
         });
 
         match (outcome, exit_status) {

@@ -50,7 +50,7 @@ pub(crate) struct Options {
     json: bool,
 }
 
-/// Founds the network, starts it and says how to use it.
+/// Runs `cresset-testnet up`: founds a consortium of local hubs, leaves them running, and prints how to use them.
 pub(crate) fn run(options: &Options) -> Result<()> {
     let mut programs =
         if options.keys_in_files { Programs::with_keys_in_files()? } else { Programs::with_any_token()? };
@@ -59,14 +59,13 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     topology.desk_port = Some(desk_port);
     programs.clock = if options.month { Some(month::create_clock(&topology.root)?) } else { None };
 
+    // With `--json`, standard output is reserved for the result.
     let story = if options.json { StepReporter::on_stderr() } else { StepReporter::new() };
     let (consortium, group) = found_with_group(&story, &programs, &topology, &options.group)?;
     let group_uuid = fixture::hyphenated(&group)?;
     story.print_text(&format!("The sharing group has the UUID {group_uuid}."));
     topology.consortium = Some(consortium.clone());
-    for site in &mut topology.hubs {
-        site.console_port = Some(site.add_console()?);
-    }
+    add_consoles(&mut topology)?;
 
     // The "desk" is the service that renews the hubs' certificates.
     let desk = founding::start_issuing_service(&programs, &topology, &consortium, desk_port, DaemonLifetime::Detached)?;
@@ -93,12 +92,25 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     network.detach();
     desk.detach();
 
-    if options.json {
-        println!("{:#}", description::describe_network(&running, &options.group, &group_uuid));
-    } else {
-        print_next_steps(&programs, &running, options);
+    print_network(&programs, &running, options, &group_uuid);
+    Ok(())
+}
+
+/// Gives each hub a web console, and records its port.
+fn add_consoles(topology: &mut Topology) -> Result<()> {
+    for site in &mut topology.hubs {
+        site.console_port = Some(site.add_console()?);
     }
     Ok(())
+}
+
+/// Prints the running network as JSON for scripts, or as next steps for a person.
+fn print_network(programs: &Programs, running: &Topology, options: &Options, group_uuid: &str) {
+    if options.json {
+        println!("{:#}", description::describe_network(running, &options.group, group_uuid));
+    } else {
+        print_next_steps(programs, running, options);
+    }
 }
 
 /// Founds the consortium with a sharing group of all hubs, and returns the ids of both.

@@ -43,7 +43,11 @@ pub(super) struct ArchiveUpdate {
 }
 
 impl Archive {
-    /// Adds the leaves from `first` under a head. `continued` is the branch that they continue.
+    /// Records log entries that a hub has made public, from the index `first` on, and the signed `head` that covers
+    /// them.
+    ///
+    /// A branch is one history of the log. The entries extend the branch `continued`, unless one contradicts it and
+    /// so begins a new branch. Returns the branch that they end on.
     pub(super) fn release(
         &mut self,
         continued: BranchNo,

@@ -52,14 +52,18 @@ pub(crate) fn run(
         }
     };
 
+    run_on_all_cores(worker);
+    progress.into_result()
+}
+
+/// Runs `worker` on one thread for each core, and waits for all of them.
+fn run_on_all_cores(worker: impl Fn() + Copy + Send) {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     std::thread::scope(|scope| {
         for _ in 0..threads {
             scope.spawn(worker);
         }
     });
-
-    progress.into_result()
 }
 
 /// What the threads of a campaign share.

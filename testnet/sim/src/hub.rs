@@ -204,10 +204,13 @@ impl Hub {
     /// Handles one event that the hub `from` has scheduled for this hub.
     fn handle_event(&mut self, environment: &SimEnvironment, from: HubNo, event: Event) {
         match event {
+            // Timers and device completions carry the number of the boot that scheduled them.
             Event::Tick(boot) if self.node.as_ref().is_some_and(|node| node.boot == boot) => self.tick(environment),
             Event::Wake(boot) => self.wake(environment, boot),
             Event::DiskDone(boot) => self.handle_disk_done(environment, boot),
             Event::TokenDone(boot) => self.handle_token_done(environment, boot),
+
+            // The simulation's own inputs: load, an operator's action, a planned crash or a clock jump.
             Event::Publish { leaves, urgent } => self.publish(environment, leaves, urgent),
             Event::OpenGate => self.open_gate(environment),
             Event::Arm(point) => self.armed = point,
@@ -216,6 +219,7 @@ impl Hub {
                 self.report(HubObservation::ClockSet(by_seconds));
             }
 
+            // Events of the network.
             Event::PeerUp { peer, session } if self.node.is_some() => {
                 self.card.open(peer, session);
                 self.step_sync_engine(environment, SyncEngineInput::PeerUp(peer.id()), None);

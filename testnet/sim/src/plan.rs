@@ -68,26 +68,8 @@ impl SimulationPlan {
     /// A plan with all kinds of faults, in amounts chosen by the seed.
     pub(crate) fn with_random_faults(seed: u64, hubs: usize) -> Self {
         let mut random = SeededRandom::derive(seed, PART);
-
-        // A few of everything in a small consortium, more of the ordinary faults in a large one.
-        let mut up_to = |max: usize| random.next_below(max as u64 + 1) as usize;
-        let faults = FaultCounts {
-            crashes: 1 + up_to(4) + hubs / 8,
-            absences: up_to(2) + hubs / 16,
-            partitions: up_to(3),
-            clock_jumps: up_to(2),
-            restores: up_to(2),
-            twins: up_to(1),
-            liars: up_to(hubs / 5),
-        };
-
-        let weather = FailureRates {
-            loss_per_mille: random.next_below(100),
-            duplicates_per_mille: random.next_below(50),
-            late_per_mille: random.next_below(50),
-            disk_errors_per_mille: random.next_below(20),
-            hangs_per_mille: random.next_below(5),
-        };
+        let faults = Self::pick_fault_counts(&mut random, hubs);
+        let failure_rates = Self::pick_failure_rates(&mut random);
 
         Self {
             seed,
@@ -95,12 +77,37 @@ impl SimulationPlan {
             publishes: 8 + 2 * hubs,
             leaves_max: 800,
             faults,
-            failure_rates: weather,
+            failure_rates,
             active_ms: 120_000,
             settle_ms: 900_000,
             // Long enough to reveal a feedback loop of HEADS leaves, which would repeat every minute.
             quiet_ms: QUIET_MS,
             injected_bug: None,
+        }
+    }
+
+    /// Picks a few of every fault for a small consortium, and more of the ordinary faults for a large one.
+    fn pick_fault_counts(random: &mut SeededRandom, hubs: usize) -> FaultCounts {
+        let mut up_to = |max: usize| random.next_below(max as u64 + 1) as usize;
+        FaultCounts {
+            crashes: 1 + up_to(4) + hubs / 8,
+            absences: up_to(2) + hubs / 16,
+            partitions: up_to(3),
+            clock_jumps: up_to(2),
+            restores: up_to(2),
+            twins: up_to(1),
+            liars: up_to(hubs / 5),
+        }
+    }
+
+    /// Picks how often messages and devices fail.
+    fn pick_failure_rates(random: &mut SeededRandom) -> FailureRates {
+        FailureRates {
+            loss_per_mille: random.next_below(100),
+            duplicates_per_mille: random.next_below(50),
+            late_per_mille: random.next_below(50),
+            disk_errors_per_mille: random.next_below(20),
+            hangs_per_mille: random.next_below(5),
         }
     }
 

@@ -12,7 +12,7 @@ use clap::{Args, value_parser};
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 
-use self::traffic::{DELIVERY_DEADLINE, Role, Traffic};
+use self::traffic::{DELIVERY_DEADLINE, DeliveryStats, Role, Traffic};
 use self::wan::Wan;
 use crate::answers::Log;
 use crate::control::ControlConnection;
@@ -289,26 +289,20 @@ impl FullSizeRun<'_> {
         let growth = memory::max_growth_ratio(samples).unwrap_or(1.0);
         let is_memory_judged = self.options.minutes >= memory::JUDGED_FROM_MINUTES;
 
-        // Every honest event is owed to all other hubs within the deadline.
+        // Every honest event is owed to all other honest hubs within the deadline.
         let mut tally = self.traffic.lock_stats();
         let others = self.sites.len() - 1;
         let in_time = tally.count_timely_deliveries();
         let owed = tally.expected_deliveries(others);
         let percent = 100.0 * in_time as f64 / owed as f64;
-        let [median, p99] = [50, 99].map(|rank| percentile(&mut tally.arrivals, rank).unwrap_or(f64::NAN) / 1_000.0);
-
-        let published = format!(
-            "{} honest events, {} of the flooder; {} publishes failed",
-            tally.honest, tally.flooded, tally.failures
-        );
         let delivery = format!("{percent:.2} % within {} s ({in_time} of {owed})", DELIVERY_DEADLINE.as_secs());
         let growth_caveat = if is_memory_judged { "" } else { "; the run is too short to judge" };
 
         let rows = [
-            ("published", published),
+            ("published", format_publishes(&tally)),
             ("packets", format!("{passed} passed, {lost} lost, {stopped} stopped by partitions")),
             ("honest delivery", delivery),
-            ("latency", format!("median {median:.2} s, p99 {p99:.1} s, partitions included")),
+            ("latency", format_latency(&mut tally.arrivals)),
             ("converged", format_convergence(converged)),
             ("MiB, median/max", format_memory_samples(samples)),
             ("memory growth", format!("{growth:.2} at most{growth_caveat}")),
@@ -321,14 +315,13 @@ impl FullSizeRun<'_> {
             story.print_text(&format!("The last failed publish: {failure}"));
         }
 
-        // A run in which no packet was dropped would prove nothing.
+        self.check_faults_had_effect(stopped, lost)?;
+        check_targets(percent, growth, is_memory_judged)
+    }
+
+    /// Checks that packets were `stopped` by partitions and `lost` at random. Otherwise the run proves nothing.
+    fn check_faults_had_effect(&self, stopped: u64, lost: u64) -> Result<()> {
         ensure!(stopped > 0 && (lost > 0 || self.options.loss == 0), "the faults did not reach the hubs' traffic");
-        ensure!(percent >= DELIVERED_PERCENT_MIN, "honest delivery is below {DELIVERED_PERCENT_MIN} %");
-        ensure!(
-            !is_memory_judged || growth <= memory::GROWTH_MAX,
-            "a hub's memory grew more than {} times",
-            memory::GROWTH_MAX
-        );
         Ok(())
     }
 
@@ -351,6 +344,28 @@ impl FullSizeRun<'_> {
     fn cpu_seconds(&self) -> f64 {
         (0..self.sites.len()).filter_map(|n| figures::cpu_seconds(self.network.pid(n)?)).sum()
     }
+}
+
+/// Checks the percentage of timely deliveries and, if the run was long enough, the growth of the hubs' memory.
+fn check_targets(percent: f64, growth: f64, is_memory_judged: bool) -> Result<()> {
+    ensure!(percent >= DELIVERED_PERCENT_MIN, "honest delivery is below {DELIVERED_PERCENT_MIN} %");
+    ensure!(
+        !is_memory_judged || growth <= memory::GROWTH_MAX,
+        "a hub's memory grew more than {} times",
+        memory::GROWTH_MAX
+    );
+    Ok(())
+}
+
+/// Formats how many events were published, and how many publishes failed.
+fn format_publishes(tally: &DeliveryStats) -> String {
+    format!("{} honest events, {} of the flooder; {} publishes failed", tally.honest, tally.flooded, tally.failures)
+}
+
+/// Formats the median and the 99th percentile of the delivery times.
+fn format_latency(arrivals: &mut [Duration]) -> String {
+    let [median, p99] = [50, 99].map(|rank| percentile(arrivals, rank).unwrap_or(f64::NAN) / 1_000.0);
+    format!("median {median:.2} s, p99 {p99:.1} s, partitions included")
 }
 
 /// Formats how long the hubs took to converge, if they did.

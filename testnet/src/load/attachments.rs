@@ -52,6 +52,8 @@ pub(super) fn measure(
 ) -> Result<AttachmentBenchResults> {
     let origin = network.hub(ORIGIN);
     let receiver = network.hub(RECEIVER);
+
+    // Time alerts between idle hubs first, for comparison.
     let mut send = |count| send_alerts(runtime, origin, &mut webhook, count);
     send(WARM_UP)?;
     let idle_ms = send(alerts)?;
@@ -60,10 +62,8 @@ pub(super) fn measure(
     let recording = SparseTestFile::write(directory.join("recording.h5"), mib)?;
     let openssl_per_s = measure_openssl_rate(&recording)?;
 
-    let pids = [
-        network.pid(ORIGIN).context("the origin has ended")?,
-        network.pid(RECEIVER).context("the receiver has ended")?,
-    ];
+    // Note the hubs' memory, to see how much the attachment adds.
+    let pids = find_hub_pids(network)?;
     let before = pids.map(figures::resident_mib);
 
     // Publish the file at the origin, and fetch it at the receiver: first alone, then beside alerts.
@@ -91,6 +91,13 @@ pub(super) fn measure(
         idle_ms,
         fetching_ms,
     })
+}
+
+/// Returns the process ids of the origin and the receiver.
+fn find_hub_pids(network: &Network<'_>) -> Result<[u32; HUBS]> {
+    let origin = network.pid(ORIGIN).context("the origin has ended")?;
+    let receiver = network.pid(RECEIVER).context("the receiver has ended")?;
+    Ok([origin, receiver])
 }
 
 /// Measures how fast `openssl` hashes the file, after a first run has warmed the page cache.

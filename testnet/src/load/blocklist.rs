@@ -88,18 +88,28 @@ pub(super) fn measure(
     })?;
 
     story.run_step("Restart the hub and download its lists", || {
-        network.stop(hub)?;
-        network.restart(hub)?;
-
-        // A restarted hub cannot sign until a peer has confirmed its log.
-        network.restart(peer)?;
-        network.wait_until_connected()?;
-        publish(runtime, &network.hub(hub), event_count..event_count + 1, 1)?;
-        network.stop(peer)?;
-
+        restart_alone(runtime, network, hub, peer, event_count)?;
         let pid = network.pid(hub).context("the hub is not running")?;
         measure_started_hub(runtime, &network.hub(hub), pid, &client, event_count)
     })
+}
+
+/// Restarts `hub`, has it publish the event `next_event`, and leaves it running without its peer.
+fn restart_alone(
+    runtime: &Runtime,
+    network: &mut Network<'_>,
+    hub: usize,
+    peer: usize,
+    next_event: usize,
+) -> Result<()> {
+    network.stop(hub)?;
+    network.restart(hub)?;
+
+    // A restarted hub cannot sign until a peer has confirmed its log.
+    network.restart(peer)?;
+    network.wait_until_connected()?;
+    publish(runtime, &network.hub(hub), next_event..next_event + 1, 1)?;
+    network.stop(peer)
 }
 
 /// Publishes `count` large events, a few at a time.

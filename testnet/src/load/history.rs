@@ -1,6 +1,6 @@
 //! History: one hub publishes events, and a hub that is admitted afterwards gets them all.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -47,10 +47,7 @@ pub(super) fn measure(
 
     let published_per_s = measure_live_delivery(runtime, &topology, count)?;
 
-    // Roster version 2, the next list of members, admits it with a right to all earlier events.
-    let office = TestPkiAdmin { programs, topology: &topology };
-    let roster =
-        founding::admit_hub(&office, &topology.hubs[NEWCOMER], &consortium, 2, &["--history-from=2020-01-01"])?;
+    let roster = admit_newcomer(programs, &topology, &consortium)?;
 
     // The hubs are restarted so that their peak memory is that of history. The origin learns of the roster only then.
     network.stop(ORIGIN)?;
@@ -63,6 +60,12 @@ pub(super) fn measure(
     let peak_mib = read_peak_mib(&network)?;
     network.stop_all()?;
     Ok(HistoryBenchResults { events: count, published_per_s, history_per_s, peak_mib })
+}
+
+/// Issues the second roster (list of members), which admits the newcomer with a right to all earlier events.
+fn admit_newcomer(programs: &Programs, topology: &Topology, consortium: &str) -> Result<PathBuf> {
+    let office = TestPkiAdmin { programs, topology };
+    founding::admit_hub(&office, &topology.hubs[NEWCOMER], consortium, 2, &["--history-from=2020-01-01"])
 }
 
 /// Publishes `count` events, and returns the rate at which they reach the founding member.

@@ -37,7 +37,9 @@ pub(crate) struct LakeBenchResults {
     pub(crate) searched_per_s: f64,
 }
 
-/// Times a full export and one after a withdrawal, with `observables` observables and with ten times as many.
+/// Benchmarks the export of observables (values such as domains and addresses) into the table files of a data lake.
+///
+/// At the given size and at ten times that, it times a full export, and another after one event is withdrawn.
 pub(super) fn measure(
     story: &StepReporter,
     runtime: &Runtime,
@@ -52,7 +54,7 @@ pub(super) fn measure(
     let small = observables.div_ceil(ATTRIBUTES).max(1);
 
     for size in [small, 10 * small] {
-        // One more, for the one that is withdrawn.
+        // Each earlier round has withdrawn one event, which must be made up for.
         let end = size + measured.len();
         network.stop(peer)?;
         story.run_step(&format!("Publish events until the hub holds {} observables", size * ATTRIBUTES), || {
@@ -110,8 +112,7 @@ fn measure_export(
 ) -> Result<LakeBenchResults> {
     let exported_per_s = observables as f64 / timed_export(network, hub, tables, observables)?;
     let peak_mib = network.pid(hub).and_then(peak_mib).context("the hub's memory is unknown")?;
-    let files = std::fs::read_dir(tables.join("observables"))?.map(|file| Ok(file?.metadata()?.len()));
-    let sizes = files.collect::<Result<Vec<u64>>>()?;
+    let sizes = read_file_sizes(&tables.join("observables"))?;
 
     // The baseline: the same attributes through the MISP API.
     let searched_per_s = measure_search_rate(runtime, client, observables.min(SEARCHED_MAX))?;
@@ -126,6 +127,11 @@ fn measure_export(
         withdrawal_s: 0.0,
         searched_per_s,
     })
+}
+
+/// Returns the size in bytes of each file in a directory.
+fn read_file_sizes(directory: &Path) -> Result<Vec<u64>> {
+    std::fs::read_dir(directory)?.map(|file| Ok(file?.metadata()?.len())).collect()
 }
 
 /// Fetches `limit` attributes with one search, and returns the attributes per second.

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -27,6 +27,7 @@ pub(super) fn measure(directory: &Path, messages: &[String]) -> Result<Option<f6
         return Ok(None);
     };
 
+    // Start the broker, which runs until this function returns.
     let port = ports::take()?;
     let [certificate, input, log] =
         ["pem", "txt", "log"].map(|extension| directory.join(format!("mosquitto.{extension}")));
@@ -44,13 +45,18 @@ pub(super) fn measure(directory: &Path, messages: &[String]) -> Result<Option<f6
     }
 
     // Each subscriber reports twice: once it is subscribed, and once it has all messages.
-    let wait = || (0..SUBSCRIBERS).try_for_each(|_| reports.recv_timeout(DEADLINE));
-    wait().context("the subscribers of mosquitto do not connect")?;
+    wait_for_subscribers(&reports).context("the subscribers of mosquitto do not connect")?;
 
+    // With `-l`, the publisher sends each line of its input as one message.
     let began = Instant::now();
     let _publisher = Daemon::start(client(&publisher).arg("-l").stdin(File::open(&input)?), &log)?;
-    wait().context("mosquitto does not deliver every message")?;
+    wait_for_subscribers(&reports).context("mosquitto does not deliver every message")?;
     Ok(Some(messages.len() as f64 / began.elapsed().as_secs_f64()))
+}
+
+/// Waits for one report from each subscriber.
+fn wait_for_subscribers(reports: &Receiver<()>) -> Result<(), RecvTimeoutError> {
+    (0..SUBSCRIBERS).try_for_each(|_| reports.recv_timeout(DEADLINE))
 }
 
 /// Writes a self-signed certificate, and beside it the broker's key and configuration. Returns the latter's path.

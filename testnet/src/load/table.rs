@@ -43,8 +43,17 @@ const QUERY_MS_MAX: f64 = 5_000.0;
 /// Builds the table: a header, then the rows of each benchmark that ran.
 pub(super) fn build_rows(figures: &BenchmarkResults) -> Vec<Row> {
     let mut rows = vec![["what", "figure", "ratio", "beside"].map(str::to_owned).to_vec()];
+    rows.extend(read_path_rows(figures));
+    rows.extend(write_path_rows(figures));
+    rows.extend(multi_hub_rows(figures));
+    rows.extend(figures.postgres.iter().flat_map(postgres_rows));
+    rows.extend(figures.year.iter().flat_map(year_rows));
+    rows
+}
 
-    // Searching.
+/// The rows about searching.
+fn read_path_rows(figures: &BenchmarkResults) -> Vec<Row> {
+    let mut rows = Vec::new();
     if let [small, large] = figures.reads.as_slice() {
         rows.extend(search_rows(small, large));
     }
@@ -58,8 +67,12 @@ pub(super) fn build_rows(figures: &BenchmarkResults) -> Vec<Row> {
             "without words",
         )
     }));
+    rows
+}
 
-    // Publishing and exporting.
+/// The rows about publishing and exporting.
+fn write_path_rows(figures: &BenchmarkResults) -> Vec<Row> {
+    let mut rows = Vec::new();
     rows.extend(figures.transfer.iter().flat_map(delivery_rows));
     rows.extend(figures.throughput.iter().flat_map(|measured| throughput_rows(measured, &figures.limits)));
     rows.extend(figures.intelmq.iter().flat_map(intelmq_rows));
@@ -69,17 +82,18 @@ pub(super) fn build_rows(figures: &BenchmarkResults) -> Vec<Row> {
     rows.extend(figures.large.iter().map(large_event_row));
     rows.extend(figures.latency.iter().flat_map(latency_rows));
     rows.extend(figures.national.iter().flat_map(misp_rows));
+    rows
+}
 
-    // Features that involve several hubs.
+/// The rows about features that involve several hubs.
+fn multi_hub_rows(figures: &BenchmarkResults) -> Vec<Row> {
+    let mut rows = Vec::new();
     rows.extend(figures.withdrawal.iter().flat_map(withdrawal_rows));
     rows.extend(figures.alerts.iter().flat_map(alert_rows));
     rows.extend(figures.attachments.iter().flat_map(attachment_rows));
     rows.extend(figures.bridge.iter().flat_map(bridge_rows));
     rows.extend(figures.history.iter().flat_map(history_rows));
     rows.extend(figures.matching.iter().flat_map(matching_rows));
-
-    rows.extend(figures.postgres.iter().flat_map(postgres_rows));
-    rows.extend(figures.year.iter().flat_map(year_rows));
     rows
 }
 

@@ -36,20 +36,8 @@ pub(super) async fn measure(network: &Network<'_>, count: usize) -> Result<Withd
     let mut hidden = Vec::new();
     for n in 0..count {
         let (uuid, event) = fixture::small(&format!("withdrawn {n}"));
-        let target = format!("/v1/objects/{uuid}");
-
-        // A publish is complete once every other hub serves the object.
-        let began = Instant::now();
-        owner.post::<Value>("/v1/publish?lane=urgent", serde_json::to_vec(&event)?).await?;
-        try_join_all(others.iter_mut().map(|hub| wait_for_served_state(hub, &target, true))).await?;
-        stored.push(began.elapsed());
-
-        // A withdrawal is complete once none of them does.
-        let withdrawal = json!({ "object": uuid, "class": "personal-data", "reason": "a benchmark" });
-        let began = Instant::now();
-        owner.post::<Value>("/v1/withdraw", serde_json::to_vec(&withdrawal)?).await?;
-        try_join_all(others.iter_mut().map(|hub| wait_for_served_state(hub, &target, false))).await?;
-        hidden.push(began.elapsed());
+        stored.push(time_publish(&mut owner, &mut others, &uuid, &event).await?);
+        hidden.push(time_withdrawal(&mut owner, &mut others, &uuid).await?);
     }
 
     Ok(WithdrawalBenchResults {
@@ -59,6 +47,36 @@ pub(super) async fn measure(network: &Network<'_>, count: usize) -> Result<Withd
         stored_p50_ms: percentile(&mut stored, 50)?,
         stored_p99_ms: percentile(&mut stored, 99)?,
     })
+}
+
+/// Publishes an event, and returns the time until every other hub serves it.
+async fn time_publish(
+    owner: &mut ControlConnection,
+    others: &mut [ControlConnection],
+    uuid: &str,
+    event: &Value,
+) -> Result<Duration> {
+    let target = format!("/v1/objects/{uuid}");
+
+    let began = Instant::now();
+    owner.post::<Value>("/v1/publish?lane=urgent", serde_json::to_vec(event)?).await?;
+    try_join_all(others.iter_mut().map(|hub| wait_for_served_state(hub, &target, true))).await?;
+    Ok(began.elapsed())
+}
+
+/// Withdraws an object, and returns the time until no other hub serves it.
+async fn time_withdrawal(
+    owner: &mut ControlConnection,
+    others: &mut [ControlConnection],
+    uuid: &str,
+) -> Result<Duration> {
+    let target = format!("/v1/objects/{uuid}");
+    let withdrawal = json!({ "object": uuid, "class": "personal-data", "reason": "a benchmark" });
+
+    let began = Instant::now();
+    owner.post::<Value>("/v1/withdraw", serde_json::to_vec(&withdrawal)?).await?;
+    try_join_all(others.iter_mut().map(|hub| wait_for_served_state(hub, &target, false))).await?;
+    Ok(began.elapsed())
 }
 
 pub(super) async fn wait_for_served_state(hub: &mut ControlConnection, target: &str, expected: bool) -> Result<()> {

@@ -19,13 +19,17 @@ forbid (principal, action == Action::"admit", resource) when { resource.tlp != "
 /// How long hubs take to close a time slot, and to back up its openings.
 const SLOT_END: Duration = Duration::from_secs(30);
 
-/// Begins a disturbance at the real hubs. A restore begins with its backup, and loses the disk only in [`end`].
+/// Begins a disturbance at the real hubs: an outage or an operator's action that the model test overlaps with
+/// publishing.
+///
+/// A restore begins with its backup, and loses the disk only in [`end`].
 pub(super) fn begin(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
     use Disturbance::*;
     let member = disturbance.member();
     let hub = hubs.hub(member);
 
     match disturbance {
+        // Outages.
         StopOrigin | StopRecipient => hubs.network.stop(member as usize),
         CrashOrigin | CrashRecipient => hubs.network.kill(member as usize),
         RestoreOrigin | RestoreRecipient | RestoreOriginEarly => {
@@ -33,11 +37,15 @@ pub(super) fn begin(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()>
             end_slot(hubs)?;
             hub.backup(&hub.site.directory.join("backup"))
         }
+
+        // An operator stops the flow of objects.
         EmergencyStop => hubs.run_command(member, "release stop --reason exercise").map(drop),
         Review | Rejection => adopt_policy(hubs, &format!("@review(\"true\") {ONLY_GREEN}")),
         Refusal => adopt_policy(hubs, ONLY_GREEN),
         BlockOrigin => hubs.run_command(Member::Lu, "peer block AT --reason exercise").map(drop),
         BlockRecipient => hubs.run_command(Member::At, "peer block LU --reason exercise").map(drop),
+
+        // Membership, keys or time change.
         SuspendOrigin | SuspendRecipient => {
             let suspension = hub.site.directory.join("suspension");
             hubs.officers.suspend(0, hub.site, &suspension)?;

@@ -30,7 +30,7 @@ pub(crate) fn create_clock(root: &Path) -> Result<ShiftedClock> {
     Ok(clock)
 }
 
-/// Generates the month's traffic, ending at the present time.
+/// Fills the hubs with a month of invented events, sightings and alerts, day by day up to the present.
 pub(crate) fn generate_traffic(network: &mut Network<'_>, clock: &ShiftedClock, group: &str) -> Result<()> {
     let runtime = Runtime::new()?;
     let hubs: Vec<Hub<'_>> = network.hubs().collect();
@@ -56,14 +56,18 @@ pub(crate) fn generate_traffic(network: &mut Network<'_>, clock: &ShiftedClock, 
         sent_alerts.play_day(day, network, &related)?;
     }
 
-    // Leave every hub with something in its queues.
-    for hub in &hubs {
-        let mut author =
-            DemoDataGenerator { random: &mut random, country: &hub.site.name, day: DAYS, now: clock.now()? };
-        submit_contribution(&runtime, hub, &mut author)?;
+    fill_queues(&runtime, &hubs, &mut random, clock)?;
+    network.wait_until_equal()
+}
+
+/// Leaves every hub with a contribution and other tasks that wait for its operator.
+fn fill_queues(runtime: &Runtime, hubs: &[Hub<'_>], random: &mut SeededRandom, clock: &ShiftedClock) -> Result<()> {
+    for hub in hubs {
+        let mut author = DemoDataGenerator { random, country: &hub.site.name, day: DAYS, now: clock.now()? };
+        submit_contribution(runtime, hub, &mut author)?;
         add_operator_tasks(hub, &mut author)?;
     }
-    network.wait_until_equal()
+    Ok(())
 }
 
 /// Adds an account to each hub that reports its sightings.

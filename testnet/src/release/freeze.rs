@@ -53,8 +53,10 @@ const ACCOUNTS: [(&str, &str); 8] = [
 const LEFT_OUT: [&str; 7] =
     ["hub.log", "LOG", "testnet.json", "cresset.toml", "token.conf", "ceremony-tokens.conf", "pin"];
 
-/// Runs a consortium through the `recipe` in the directory `root`, and packs its files into the archive of
-/// `release`.
+/// Creates the archive of `release`: real data, which later releases must still be able to run on.
+///
+/// Starts three hubs in `root`, plays the scripted calls in the directory `recipe` against them, and packs their
+/// files.
 pub(super) fn create_archive(programs: &Programs, recipe: &Path, release: &Path, root: &Path) -> Result<()> {
     let topology = Topology::create(root, 3, OFFICERS)?;
     let scratch = root.parent().context("the network's directory has no parent")?;
@@ -70,8 +72,7 @@ pub(super) fn create_archive(programs: &Programs, recipe: &Path, release: &Path,
     let group = founded.group.context("the roster has no group")?;
 
     let inputs = prepare_inputs(recipe, root)?;
-    let authority = OpensslAuthority::create(&scratch.join("authority"), P384).context("openssl is missing")?;
-    std::fs::copy(authority.root_certificate(), root.join("time-stamp-authority.pem"))?;
+    let authority = create_time_stamp_authority(scratch, root)?;
 
     // A partner consortium gives the archive imports and transfer files.
     let mut west = Consortium::start_founded("west", founded.consortium.clone(), &programs, &topology)?;
@@ -116,12 +117,30 @@ pub(super) fn create_archive(programs: &Programs, recipe: &Path, release: &Path,
     workspace.frozen.variables.insert("undelivered".to_owned(), bridge::leave_undelivered(&mut north, root)?);
     founding::revoke(&programs, &topology, &founded.consortium, founding::newest_roster(&topology)?, "EE")?;
 
-    // The manifest tells later checks the time and the ids of this run.
-    workspace.frozen.variables.insert("consortium".to_owned(), founded.consortium);
-    workspace.frozen.variables.insert("until".to_owned(), until.to_string());
-    workspace.frozen.time = clock.now()?;
-    std::fs::write(root.join(MANIFEST), serde_json::to_vec_pretty(&workspace.frozen)?)?;
+    write_manifest(&mut workspace.frozen, root, founded.consortium, until, &clock)?;
     pack_with_dump(&story, &programs, release, root, scratch)
+}
+
+/// Creates a time-stamp authority in `scratch`, and puts its root certificate among the archived files.
+fn create_time_stamp_authority(scratch: &Path, root: &Path) -> Result<OpensslAuthority> {
+    let authority = OpensslAuthority::create(&scratch.join("authority"), P384).context("openssl is missing")?;
+    std::fs::copy(authority.root_certificate(), root.join("time-stamp-authority.pem"))?;
+    Ok(authority)
+}
+
+/// Completes and writes the manifest, which tells later checks the time and the ids of this run.
+fn write_manifest(
+    manifest: &mut FrozenReleaseManifest,
+    root: &Path,
+    consortium: String,
+    until: u64,
+    clock: &ShiftedClock,
+) -> Result<()> {
+    manifest.variables.insert("consortium".to_owned(), consortium);
+    manifest.variables.insert("until".to_owned(), until.to_string());
+    manifest.time = clock.now()?;
+    std::fs::write(root.join(MANIFEST), serde_json::to_vec_pretty(manifest)?)?;
+    Ok(())
 }
 
 /// Copies the recipe's input files and the samples into `root`, adds the large events, and returns their folder.

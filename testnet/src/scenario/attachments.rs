@@ -231,8 +231,8 @@ impl AttachmentScenario<'_> {
         Ok(())
     }
 
-    /// Uploads half of a file with a tus client, kills the hub, and checks that the upload resumes and arrives
-    /// intact.
+    /// Uploads half of a file with tus, the protocol for resumable uploads, and kills the hub. Checks that the
+    /// upload then resumes and arrives intact.
     fn check_tus_resumes_upload(&mut self) -> Result<()> {
         let Some(python) = std::env::var_os(TUSPY).map(PathBuf::from).filter(|python| python.is_file()) else {
             return report_skipped("resuming an upload", &format!("tuspy; set {TUSPY}=$(.ci/tuspy)"), "tuspy");
@@ -246,9 +246,12 @@ impl AttachmentScenario<'_> {
         // Without a URL to resume, the client stops halfway and prints where.
         let progress = self.run_tus_client(&python, &client, &recording.path, &[])?;
         let (url, offset) = progress.trim().split_once(' ').context("the client printed no offset")?;
+
+        // The file contains a marker, the canary, which must not be readable on the hub's disk.
         let files = find_files_with_canary(&origin.site.directory)?;
         ensure!(files.is_empty(), "plaintext of an unfinished upload is in {files}");
 
+        // Crash the hub, and send the second half.
         self.network.kill(ORIGIN)?;
         self.network.restart(ORIGIN)?;
         self.network.wait_until_connected()?;

@@ -35,9 +35,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     println!("Operator workflows at two hubs: delayed publishes, plans, missing labels and the review queue.");
     founding::found_consortium(&story, &programs, &topology, None)?;
 
-    // With this limit on size, Luxembourg holds the events that it receives for review.
-    let config = std::fs::OpenOptions::new().append(true).open(topology.hubs[LUXEMBOURG].config_file());
-    config.and_then(|mut config| config.write_all(b"\n[review]\nunits_max = 1\n")).context("no configuration")?;
+    enable_review(&topology)?;
     let mut network = Network::start_connected(&programs, &topology)?;
 
     story.run_step("A delayed publish survives a restart and is cancelled", || {
@@ -52,6 +50,12 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     story
         .run_step("Luxembourg leaves, and its disk holds no title or value", || check_departure(&network, directory))?;
     network.stop_all()
+}
+
+/// Sets a limit on size so low that Luxembourg holds the events that it receives for review.
+fn enable_review(topology: &Topology) -> Result<()> {
+    let config = std::fs::OpenOptions::new().append(true).open(topology.hubs[LUXEMBOURG].config_file());
+    config.and_then(|mut config| config.write_all(b"\n[review]\nunits_max = 1\n")).context("no configuration")
 }
 
 /// Checks that no file of a hub's data directory holds the title or the value of a small event.

@@ -57,6 +57,12 @@ fn run_on_token(story: &StepReporter, mut programs: Programs, directory: &Path) 
     let mut scenario = DiskLossScenario { programs: &programs, topology: &topology, network, consortium, holdings };
     scenario.austria().backup(&scenario.backup_path())?;
 
+    run_drills(story, &mut scenario, &clock)?;
+    scenario.network.stop_all()
+}
+
+/// Takes Austria through each kind of loss, and through the recovery from it.
+fn run_drills(story: &StepReporter, scenario: &mut DiskLossScenario<'_>, clock: &ShiftedClock) -> Result<()> {
     story.run_step("The disk is lost; the backup brings everything back", || scenario.check_restore_from_backup())?;
     story.run_step("Keys are renewed after the backup, then the disk is lost", || {
         scenario.check_restore_after_renewal()
@@ -65,13 +71,11 @@ fn run_on_token(story: &StepReporter, mut programs: Programs, directory: &Path) 
         scenario.check_recovery_without_backup()
     })?;
     story.run_step("Audience keys expire; a hub that was away misses nothing", || {
-        scenario.check_audience_keys_expire(&clock)
+        scenario.check_audience_keys_expire(clock)
     })?;
     story.run_step("The data keys are lost: the hub reports it, and recovers objects from its peers", || {
         scenario.check_loss_of_data_keys()
-    })?;
-
-    scenario.network.stop_all()
+    })
 }
 
 /// Moves the software keys to where the packaged configuration keeps them.

@@ -158,7 +158,19 @@ fn remove_listener(site: &HubSite, settings: &str) -> Result<()> {
 /// checks the password.
 fn start_squid(directory: &Path, port: u16, hub_port: u16, desk_port: u16) -> Result<Daemon> {
     let config = directory.join("squid.conf");
-    let text = format!(
+    std::fs::write(&config, format_squid_config(port, hub_port, desk_port))?;
+
+    let mut command = command_killed_with_parent(Path::new(SQUID));
+    command.args(["-N", "-d", "1", "-n", &format!("cresset{port}"), "-f"]).arg(&config);
+    let squid = Daemon::start(&mut command, &directory.join("squid.log"))?;
+
+    eventually("Squid to listen", DEADLINE, || Ok(TcpStream::connect(("127.0.0.1", port)).ok()))?;
+    Ok(squid)
+}
+
+/// The configuration for [`start_squid`].
+fn format_squid_config(port: u16, hub_port: u16, desk_port: u16) -> String {
+    format!(
         "http_port 127.0.0.1:{port}
 udp_incoming_address 127.0.0.1
 visible_hostname proxy.invalid
@@ -176,15 +188,7 @@ http_access deny !users
 http_access allow CONNECT hub_address hub_port
 http_access deny all
 "
-    );
-
-    std::fs::write(&config, text)?;
-    let mut command = command_killed_with_parent(Path::new(SQUID));
-    command.args(["-N", "-d", "1", "-n", &format!("cresset{port}"), "-f"]).arg(&config);
-    let squid = Daemon::start(&mut command, &directory.join("squid.log"))?;
-
-    eventually("Squid to listen", DEADLINE, || Ok(TcpStream::connect(("127.0.0.1", port)).ok()))?;
-    Ok(squid)
+    )
 }
 
 /// Waits until a hub's service log has `text`, and returns how often.

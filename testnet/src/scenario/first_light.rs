@@ -188,6 +188,13 @@ impl FirstLightDemo<'_, '_> {
         summary.delivery_time = began.elapsed();
         self.network.wait_until_equal()?;
 
+        self.print_delivery(&object, summary);
+        self.check_units(&object)?;
+        self.check_search_results()
+    }
+
+    /// Prints what Austria sent, and how long that took.
+    fn print_delivery(&self, object: &PublishedObject, summary: &DemoSummary) {
         self.story.print_text(&format!(
             "Austria sent {} views of the event, each encrypted for its recipients only. The views and the policy decision \
              are {} entries in its log, signed in {:.0} ms. Both other hubs had the event after {:.1} s.",
@@ -196,9 +203,6 @@ impl FirstLightDemo<'_, '_> {
             summary.publish_time.as_secs_f64() * 1_000.0,
             summary.delivery_time.as_secs_f64()
         ));
-
-        self.check_units(&object)?;
-        self.check_search_results()
     }
 
     /// Checks that each hub has as many units as the publish response reported, and a valid inclusion proof.
@@ -311,14 +315,22 @@ impl FirstLightDemo<'_, '_> {
             moment.then_ms, moment.acknowledged, summary.acknowledged, summary.unanswered
         ));
 
+        self.check_return_from_crash(&promises, summary)
+    }
+
+    /// Restarts Austria, and checks that every event that it had acknowledged reaches all hubs.
+    fn check_return_from_crash(
+        &mut self,
+        promises: &crash::AcknowledgedPublishes,
+        summary: &mut DemoSummary,
+    ) -> Result<()> {
         let began = Instant::now();
         self.network.restart(AUSTRIA)?;
         self.network.wait_until_connected()?;
         summary.restart_time = began.elapsed();
 
-        // Each acknowledgement was a promise that the event reaches every hub.
         self.network.wait_until_equal()?;
-        crash::check_promises(self.network, AUSTRIA, &promises)?;
+        crash::check_promises(self.network, AUSTRIA, promises)?;
         self.story.print_text(&format!(
             "After restarting, Austria checks its log against its peers' copies, and can sign again after {:.1} s. Every \
              acknowledged event is in its log and at all three hubs, and all copies of the log agree.",
@@ -402,21 +414,30 @@ impl FirstLightDemo<'_, '_> {
         let flipped = audit::replay(programs, bundles, &self.founded.consortium, Some(self.agreed_at))?;
         flip.undo()?;
 
+        self.print_verdicts(untouched, &flipped, &flip);
+        if flipped.verdict == untouched.verdict {
+            bail!("a flipped bit did not change the verdict: {} at {}", flip.name, flip.position);
+        }
+        Ok(flipped.verdict)
+    }
+
+    /// Prints the verdicts without and with the flipped bit, and where that bit is.
+    fn print_verdicts(
+        &self,
+        untouched: &audit::AuditRunResult,
+        flipped: &audit::AuditRunResult,
+        flip: &audit::FlippedBit,
+    ) {
         let row = |label: &str, replay: &audit::AuditRunResult| {
             vec![label.to_owned(), replay.verdict.clone(), format!("exit {}", replay.code)]
         };
-        self.story.print_table(&[row("as exported", untouched), row("one bit flipped", &flipped)]);
+        self.story.print_table(&[row("as exported", untouched), row("one bit flipped", flipped)]);
         let position = flip.position;
         let name = shorten_log_id(&flip.name);
         self.story.print_text(&format!(
             "The flipped bit is in Austria's bundle, in {name}, byte {position} of {}.",
             flip.len
         ));
-
-        if flipped.verdict == untouched.verdict {
-            bail!("a flipped bit did not change the verdict: {} at {}", flip.name, flip.position);
-        }
-        Ok(flipped.verdict)
     }
 
     /// Publishes a document with one object.

@@ -140,16 +140,15 @@ fn publish_twice(story: &StepReporter, network: &mut Network<'_>, directory: &Pa
     Ok(())
 }
 
-/// Restarts Luxembourg so that it dials the south, while the north dials it. Returns the evidence of all honest hubs.
+/// Joins the two halves of the divided network, so that the hubs see both histories of Austria's log. Returns the
+/// evidence of this fork, on which all honest hubs must agree.
 fn connect_halves(
     story: &StepReporter,
     programs: &Programs,
     topology: &Topology,
     network: &mut Network<'_>,
 ) -> Result<Vec<EvidenceItem>> {
-    network.stop(LUXEMBOURG)?;
-    let bridge = HubSite { network: HALVES[1].to_owned(), ..topology.hubs[LUXEMBOURG].clone() };
-    bridge.write_config(&programs.softtoken)?;
+    move_luxembourg_south(programs, topology, network)?;
     let restarted = Timestamp::now();
     network.restart(LUXEMBOURG)?;
 
@@ -165,6 +164,13 @@ fn connect_halves(
         honest_hubs(network).count(),
     ));
     Ok(evidence)
+}
+
+/// Stops Luxembourg and configures it to dial the southern half, while the northern half still dials it.
+fn move_luxembourg_south(programs: &Programs, topology: &Topology, network: &mut Network<'_>) -> Result<()> {
+    network.stop(LUXEMBOURG)?;
+    let bridge = HubSite { network: HALVES[1].to_owned(), ..topology.hubs[LUXEMBOURG].clone() };
+    bridge.write_config(&programs.softtoken)
 }
 
 /// Reads from the service logs how long the last honest hub took to have the proof.

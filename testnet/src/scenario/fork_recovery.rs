@@ -41,10 +41,15 @@ pub(super) fn start_next_generation(
     network.hub(messenger).import_roster(&roster)?;
 
     let origin = format!("{}/prov/{generation}", topology.hubs[victim].domain);
+    wait_until_signing(network, victim, &origin)?;
+    Ok(ForkRecoveryResult { origin, duration: began.elapsed() })
+}
+
+/// Waits until the hub may sign the log named `origin`.
+fn wait_until_signing(network: &mut Network<'_>, victim: usize, origin: &str) -> Result<()> {
     network.wait_for(victim, "its next generation", DEADLINE, |hub| {
         let status = hub.status()?;
         ensure!(status.origin == origin && status.gate == "open", "it writes {}, gate {}", status.origin, status.gate);
         Ok(Some(()))
-    })?;
-    Ok(ForkRecoveryResult { origin, duration: began.elapsed() })
+    })
 }

@@ -34,6 +34,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let story = StepReporter::new();
     println!("History: Portugal and Finland join after Austria has published.");
 
+    // Only Austria and Luxembourg found the consortium.
     let group = GroupPlan { name: "demo", members: &["AT", "LU"] };
     let id = founding::found_consortium(&story, &programs, &founders, Some(group))?.consortium;
     let mut network = Network::start_connected(&programs, &founders)?;
@@ -51,8 +52,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     // Portugal watches the events' domains, to show that history triggers no notification.
     let runtime = Runtime::new()?;
     let mut webhook = runtime.block_on(Webhook::start(directory))?;
-    let channel = "[[notify]]\nname = 'watch'\nsubscribe = ['watch']\nwatch = ['*.example.org']";
-    topology.hubs[PT].append_config(&format!("{channel}\n{}", webhook.settings()))?;
+    add_watch_channel(&topology, &webhook)?;
     let mut consortium = Consortium::start_founded("history", id, &programs, &topology)?;
     run_history_steps(&story, &mut consortium, &runtime, &mut webhook, directory)?;
 
@@ -63,6 +63,12 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         check_restriction_after_restore(&mut consortium, &backup, directory)
     })?;
     consortium.network.stop_all()
+}
+
+/// Has Portugal notify `webhook` of events with a domain below `example.org`.
+fn add_watch_channel(topology: &Topology, webhook: &Webhook) -> Result<()> {
+    let channel = "[[notify]]\nname = 'watch'\nsubscribe = ['watch']\nwatch = ['*.example.org']";
+    topology.hubs[PT].append_config(&format!("{channel}\n{}", webhook.settings()))
 }
 
 /// Admits Portugal with the group's history and Finland with the consortium's, then stops the founders.

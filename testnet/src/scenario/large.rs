@@ -47,20 +47,32 @@ pub(crate) fn run(directory: &Path, attributes: usize) -> Result<()> {
     let ends = LineEnds { servers: &servers, clients: &end_clients, runtime: &runtime };
 
     let is_unoptimised = programs.directory().ends_with(UNOPTIMISED_DIRECTORY);
+    check_all_events(&story, &mut network, &ends, attributes, is_unoptimised)?;
+    network.stop_all()
+}
+
+/// Sends each kind of large event along the line, and checks the hubs' memory after each.
+fn check_all_events(
+    story: &StepReporter,
+    network: &mut Network<'_>,
+    ends: &LineEnds<'_>,
+    attributes: usize,
+    is_unoptimised: bool,
+) -> Result<()> {
     let mut code_mib = [0; HUBS];
-    record_code_size(&network, &mut code_mib);
+    record_code_size(network, &mut code_mib);
+
     for (count, event) in (1..).zip([LargeEventCase::Fetched, LargeEventCase::Whole, LargeEventCase::Redacted]) {
         story.run_step(&format!("{attributes} attributes, {}", event.name()), || {
-            ends.check_passage(&story, &mut network, event, attributes)?;
+            ends.check_passage(story, network, event, attributes)?;
 
             // Memory is judged once the hubs in between have stored the event too.
-            (1..HUBS).try_for_each(|n| wait_for_events(&mut network, n, count))?;
-            record_code_size(&network, &mut code_mib);
-            check_memory(&story, &network, code_mib, is_unoptimised)
+            (1..HUBS).try_for_each(|n| wait_for_events(network, n, count))?;
+            record_code_size(network, &mut code_mib);
+            check_memory(story, network, code_mib, is_unoptimised)
         })?;
     }
-
-    network.stop_all()
+    Ok(())
 }
 
 /// The ways into the first hub of the line and out of the last.

@@ -51,20 +51,24 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         version: 1,
     };
 
-    story.run_step("Each hub publishes its duty contacts", || scenario.publish_all_contacts(&story))?;
-    story.run_step("New contacts destroy the old ones, also for a hub that was away", || {
-        scenario.check_contacts_are_replaced(&story)
-    })?;
-    story.run_step("A coordinator and an auditor join without a log", || scenario.admit_associates(&story))?;
-    story.run_step("A hub that is removed loses everybody's contacts", || {
-        scenario.check_removal_deletes_contacts(&story)
-    })?;
-    story.run_step("No file contains contacts in plaintext", || scenario.check_no_plaintext_contacts(&story))?;
-    story.run_step("The auditor verifies a hub's decisions from another hub's bundle", || {
-        scenario.check_audit_through_peer(&story, &clock)
-    })?;
-
+    run_steps(&story, &mut scenario, &clock)?;
     network.stop_all()
+}
+
+/// Follows the duty contacts through changes of membership, and ends with an audit.
+fn run_steps(story: &StepReporter, scenario: &mut MembersScenario<'_, '_>, clock: &ShiftedClock) -> Result<()> {
+    story.run_step("Each hub publishes its duty contacts", || scenario.publish_all_contacts(story))?;
+    story.run_step("New contacts destroy the old ones, also for a hub that was away", || {
+        scenario.check_contacts_are_replaced(story)
+    })?;
+    story.run_step("A coordinator and an auditor join without a log", || scenario.admit_associates(story))?;
+    story.run_step("A hub that is removed loses everybody's contacts", || {
+        scenario.check_removal_deletes_contacts(story)
+    })?;
+    story.run_step("No file contains contacts in plaintext", || scenario.check_no_plaintext_contacts(story))?;
+    story.run_step("The auditor verifies a hub's decisions from another hub's bundle", || {
+        scenario.check_audit_through_peer(story, clock)
+    })
 }
 
 struct MembersScenario<'t, 'a> {

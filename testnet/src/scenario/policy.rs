@@ -181,6 +181,12 @@ impl PolicyScenario<'_, '_> {
         }
         self.check_withheld_from_luxembourg(&[early, late])?;
 
+        Self::print_restore_outcome(story, was_accepted);
+        Ok(())
+    }
+
+    /// Prints what the restore showed, and whether an event was accepted during the recovery.
+    fn print_restore_outcome(story: &StepReporter, was_accepted: bool) {
         story.print_text(
             "The recovered log names a policy whose text is lost, so nothing is released until it is adopted again.",
         );
@@ -189,7 +195,6 @@ impl PolicyScenario<'_, '_> {
         } else {
             "No event was accepted during recovery."
         });
-        Ok(())
     }
 
     /// Publishes a new event again and again until Austria refuses it, and returns its UUID.

@@ -185,7 +185,8 @@ fn replace_programs<'a>(network: &mut Network<'a>, n: usize, programs: &'a Progr
     network.restart(n)
 }
 
-/// Upgrades the hubs under load. The first one upgraded adds an attachment, whose UUID is returned too.
+/// Upgrades the hubs one by one, while a client thread publishes at each. Returns what each client published, and
+/// the UUID of the attachment that the first upgraded hub adds.
 fn upgrade_under_load<'a>(
     story: &StepReporter,
     network: &mut Network<'a>,
@@ -234,10 +235,9 @@ fn upgrade_each_hub<'a>(
         replace_programs(network, n, current)?;
         network.wait_until_connected()?;
 
-        // The other hubs get this manifest while they still run the old programs.
         if n == 0 {
-            let others: Vec<&str> = network.hubs().skip(1).map(|hub| hub.site.country.as_str()).collect();
-            attachment = recording.publish(network.hub(0), &others.join(","))?;
+            // The other hubs learn of this attachment while they still run the old programs.
+            attachment = publish_to_other_hubs(network, recording)?;
         }
         wait_for_more_publishes(acknowledged)?;
 
@@ -246,6 +246,12 @@ fn upgrade_each_hub<'a>(
         story.print_text(&format!("{} is back. Not ready for the next wire version: {not_ready}", hub.site.name));
     }
     Ok(attachment)
+}
+
+/// Publishes the file at the first hub for all others, and returns the attachment's UUID.
+fn publish_to_other_hubs(network: &Network<'_>, recording: &SparseTestFile) -> Result<String> {
+    let others: Vec<&str> = network.hubs().skip(1).map(|hub| hub.site.country.as_str()).collect();
+    recording.publish(network.hub(0), &others.join(","))
 }
 
 fn wait_for_more_publishes(acknowledged: &[AtomicUsize; HUBS]) -> Result<()> {

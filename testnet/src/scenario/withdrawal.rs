@@ -182,7 +182,12 @@ impl WithdrawalScenario<'_> {
         hub.recover()?;
         self.network.restart(n)?;
         self.network.wait_until_connected()?;
+        self.check_destroyed_again(n)
+    }
 
+    /// Checks that the restored hub `n` destroys the event again, and that the owner has both recipients' receipts.
+    fn check_destroyed_again(&mut self, n: usize) -> Result<()> {
+        let hub = self.network.hub(n);
         if n == OWNER {
             // The owner has erased its copy again because of the ERASE leaves in its log.
             hub.run(&["legal-hold", "add", &self.uuid, "--ground", "too late"], &[NOT_FOUND])?;

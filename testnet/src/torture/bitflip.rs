@@ -173,6 +173,9 @@ impl BitflipTest<'_> {
     }
 
     /// Starts the hub on the damaged database, repairs it, and checks that it recovers and signs again.
+    ///
+    /// `promises` are the acknowledged objects that must survive, and `own` is what this hub's clients saw in round
+    /// `number`. The caller fills in the result's `flips` and `received`.
     fn check_recovery(
         &mut self,
         mut own: ClientObservations,

@@ -54,7 +54,10 @@ struct Round {
     promises: usize,
 }
 
-/// Lets the hub's disk fail at seeded moments.
+/// Runs a hub on a disk that fails at seeded moments, and checks that nothing acknowledged is lost.
+///
+/// A preloaded C library, the shim, injects the errors. A journal of finished rounds lets an interrupted run
+/// resume.
 pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     let story = StepReporter::new();
     let mut subject = HubUnderTest::prepare(&story, plan.directory)?;
@@ -186,14 +189,23 @@ fn publish_through_failure(
         return Ok((DiskFailureOutcome::Unnoticed, observations));
     }
 
-    // Otherwise it must recover or exit. It may go on refusing only if the disk stays broken.
+    let outcome = wait_for_outcome(subject, &name, &mut observations, faults)?;
+    Ok((outcome, observations))
+}
+
+/// Waits until the hub recovers or exits. It may go on refusing only if the disk stays broken.
+fn wait_for_outcome(
+    subject: &mut HubUnderTest,
+    name: &str,
+    observations: &mut ClientObservations,
+    faults: &DiskFaultPlan,
+) -> Result<DiskFailureOutcome> {
     let is_broken = faults.times == FOR_EVER;
     let deadline = if is_broken { BROKEN_PERIOD } else { RECOVERY_DEADLINE };
-    let outcome = match subject.wait_for_recovery(&name, &mut observations, deadline) {
-        Ok(true) => DiskFailureOutcome::Recovered,
-        Ok(false) => DiskFailureOutcome::Ended,
-        Err(_) if is_broken => DiskFailureOutcome::Refused,
-        Err(error) => return Err(error),
-    };
-    Ok((outcome, observations))
+    match subject.wait_for_recovery(name, observations, deadline) {
+        Ok(true) => Ok(DiskFailureOutcome::Recovered),
+        Ok(false) => Ok(DiskFailureOutcome::Ended),
+        Err(_) if is_broken => Ok(DiskFailureOutcome::Refused),
+        Err(error) => Err(error),
+    }
 }

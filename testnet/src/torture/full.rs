@@ -45,7 +45,10 @@ struct Round {
     recovered_ms: u64,
 }
 
-/// Fills the hub's disk, over and over.
+/// Fills a hub's disk `plan.rounds` times, and checks that the hub survives each time.
+///
+/// The disk is a small mounted image, which a ballast file fills. A journal of finished rounds lets an interrupted
+/// run resume.
 pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     if !prerequisites::check_prerequisites("full", &device::TOOLS)? {
         return Ok(());
@@ -57,6 +60,7 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     let home = plan.directory.join("full");
     let mounted = mount_small_disk(&subject, &plan.directory.join("full.img"), &home, journal.rounds())?;
 
+    // The replica is the test's own copy of the log, against which each round is checked.
     let mut replica = Replica::new();
     story.run_step(&format!("Fill the disk {} times (seed {})", plan.rounds, plan.seed), || {
         for number in journal.rounds().len() + 1..=plan.rounds {
@@ -116,14 +120,22 @@ fn run_round(
     let began = Instant::now();
     ensure!(subject.wait_for_recovery(&name, &mut observations, RECOVERY_DEADLINE)?, "the hub ended");
     let recovered_ms = u64::try_from(began.elapsed().as_millis())?;
-    subject.check_nothing_lost(replica, &observations, u64::MAX)?;
 
-    // What was acknowledged must survive a crash too.
-    subject.kill()?;
-    subject.start()?;
-    subject.check_nothing_lost(replica, &observations, u64::MAX)?;
+    check_writes_are_durable(subject, replica, &observations)?;
     subject.stop()?;
     Ok(Round { sudden, promises: observations.promises.len(), refused: observations.refused, recovered_ms })
+}
+
+/// Checks that the hub has everything that it acknowledged, both now and after a crash.
+fn check_writes_are_durable(
+    subject: &mut HubUnderTest,
+    replica: &mut Replica,
+    observations: &ClientObservations,
+) -> Result<()> {
+    subject.check_nothing_lost(replica, observations, u64::MAX)?;
+    subject.kill()?;
+    subject.start()?;
+    subject.check_nothing_lost(replica, observations, u64::MAX)
 }
 
 /// Takes all free space at a random moment while the clients publish.

@@ -45,7 +45,8 @@ struct Round {
     killed_twice: bool,
 }
 
-/// Kills one hub over and over.
+/// Kills a publishing hub `plan.rounds` times, and checks that nothing acknowledged is lost. A journal of finished
+/// rounds lets an interrupted run resume.
 pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     let story = StepReporter::new();
     let mut subject = HubUnderTest::prepare(&story, plan.directory)?;
@@ -102,16 +103,7 @@ fn run_round(
     mut random: SeededRandom,
 ) -> Result<Round> {
     let moment = KillTiming::pick_random(&mut random);
-    let clients = subject.start_clients(&format!("kill {number}"), Box::new(|| 0));
-    let reached = clients.wait_until("the first acknowledgements", ACKNOWLEDGED_DEADLINE, |observations| {
-        observations.promises.len() >= moment.acknowledged
-    });
-
-    // This sleep varies where the kill lands: between writes or within one.
-    std::thread::sleep(Duration::from_micros(moment.then_us));
-    subject.kill()?;
-    let observations = clients.stop(subject.runtime.handle())?;
-    reached?;
+    let observations = kill_while_publishing(subject, number, moment)?;
 
     // Some rounds also interrupt the recovery.
     if let Some(again_ms) = moment.again_ms {
@@ -124,6 +116,21 @@ fn run_round(
     subject.check_nothing_lost(replica, &observations, u64::MAX)?;
     let restart_ms = u64::try_from(restart_time.as_millis())?;
     Ok(Round { heard: observations, restart_ms, killed_twice: moment.again_ms.is_some() })
+}
+
+/// Lets clients publish, kills the hub at `moment`, and returns what the clients saw.
+fn kill_while_publishing(subject: &mut HubUnderTest, number: usize, moment: KillTiming) -> Result<ClientObservations> {
+    let clients = subject.start_clients(&format!("kill {number}"), Box::new(|| 0));
+    let reached = clients.wait_until("the first acknowledgements", ACKNOWLEDGED_DEADLINE, |observations| {
+        observations.promises.len() >= moment.acknowledged
+    });
+
+    // This sleep varies where the kill lands: between writes or within one.
+    std::thread::sleep(Duration::from_micros(moment.then_us));
+    subject.kill()?;
+    let observations = clients.stop(subject.runtime.handle())?;
+    reached?;
+    Ok(observations)
 }
 
 /// Number of signed heads that the hub keeps; an error if one of them has another root than the leaves give.

@@ -218,7 +218,15 @@ fn create_consortium(
 
     let mut topology = Topology::create(root, HUBS, OFFICERS)?;
     let founded = founding::found_consortium(story, programs, &topology, None)?;
+    set_initial_data_aside(&topology, newborn)?;
 
+    topology.consortium = Some(founded.consortium);
+    topology.save()?;
+    Ok(topology)
+}
+
+/// Prepares each hub to start without its peers, and moves its data into the new directory `newborn`.
+fn set_initial_data_aside(topology: &Topology, newborn: &Path) -> Result<()> {
     std::fs::create_dir(newborn)?;
     for site in &topology.hubs {
         disable_startup_waits(site)?;
@@ -226,10 +234,7 @@ fn create_consortium(
         std::fs::rename(data_directory(site), &home)?;
         disk::confirm_roster(&home)?;
     }
-
-    topology.consortium = Some(founded.consortium);
-    topology.save()?;
-    Ok(topology)
+    Ok(())
 }
 
 /// Configures a hub to sign and serve without waiting for its peers.

@@ -110,16 +110,28 @@ impl WriteLog {
         for (number, entry) in recorded.iter().enumerate() {
             // A write with FUA (force unit access) bypasses the disk's cache.
             let is_durable = number < flushed || entry.flags & FUA != 0;
-            let written = self.bytes[entry.data.clone()].chunks(BLOCK);
-            let target = disk.get_mut(entry.at / BLOCK..entry.at / BLOCK + written.len());
-
-            for (to, from) in target.context("a write beyond the disk")?.iter_mut().zip(written) {
-                if is_durable || fate.keeps_block(random) {
-                    *to = from;
-                }
-            }
+            self.apply_write(entry, &mut disk, || is_durable || fate.keeps_block(random))?;
         }
         Ok(disk)
+    }
+
+    /// Puts the blocks of one write on `disk`, and asks `survives` for each whether it got there.
+    fn apply_write<'a>(
+        &'a self,
+        entry: &Entry,
+        disk: &mut [&'a [u8]],
+        mut survives: impl FnMut() -> bool,
+    ) -> Result<()> {
+        let written = self.bytes[entry.data.clone()].chunks(BLOCK);
+        let first = entry.at / BLOCK;
+        let target = disk.get_mut(first..first + written.len()).context("a write beyond the disk")?;
+
+        for (to, from) in target.iter_mut().zip(written) {
+            if survives() {
+                *to = from;
+            }
+        }
+        Ok(())
     }
 }
 

@@ -30,22 +30,10 @@ impl SmtpServer {
     /// If it is installed and does not start.
     pub fn start(directory: &Path, security: &'static str) -> Option<Self> {
         fs::create_dir_all(directory).expect("the directory is writable");
-        let succeeds = |program: &str, arguments: &str| {
-            let output = Command::new(program).args(arguments.split_whitespace()).current_dir(directory).output();
-            output.is_ok_and(|output| output.status.success())
-        };
-        if !succeeds(PYTHON, "-c __import__('aiosmtpd')") || !succeeds("openssl", "version") {
+        if !try_run(directory, PYTHON, "-c __import__('aiosmtpd')") || !try_run(directory, "openssl", "version") {
             return None;
         }
-
-        // A root certificate for the hub to trust, and the server's certificate under it.
-        let request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
-        let root = format!("{request} -subj /CN=root -keyout ca.key -out ca.pem");
-        let leaf = format!(
-            "{request} -subj /CN=mail -keyout server.key -out server.pem -CA ca.pem -CAkey ca.key \
-             -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=critical,CA:FALSE"
-        );
-        assert!(succeeds("openssl", &root) && succeeds("openssl", &leaf), "openssl makes no certificate");
+        create_certificates(directory);
 
         let port = crate::ports::take().expect("a port is free");
         let mut server = Self { directory: directory.to_owned(), security, port, child: None };
@@ -106,4 +94,24 @@ impl Drop for SmtpServer {
     fn drop(&mut self) {
         self.stop();
     }
+}
+
+/// Creates a root certificate for the hub to trust, and the server's certificate under it.
+fn create_certificates(directory: &Path) {
+    let request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
+    let root = format!("{request} -subj /CN=root -keyout ca.key -out ca.pem");
+    let leaf = format!(
+        "{request} -subj /CN=mail -keyout server.key -out server.pem -CA ca.pem -CAkey ca.key \
+         -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=critical,CA:FALSE"
+    );
+    assert!(
+        try_run(directory, "openssl", &root) && try_run(directory, "openssl", &leaf),
+        "openssl makes no certificate"
+    );
+}
+
+/// Runs a program in `directory`, and returns whether it succeeded.
+fn try_run(directory: &Path, program: &str, arguments: &str) -> bool {
+    let output = Command::new(program).args(arguments.split_whitespace()).current_dir(directory).output();
+    output.is_ok_and(|output| output.status.success())
 }

@@ -58,21 +58,26 @@ fn measure_operations(pair: &mut HubPair<'_>, event: usize, attributes: usize) -
     pair.wait_for_extracts()?;
 
     let (sent_kb, stored_kb) = measure_version_cost(pair, event, attributes + 1 + ROUNDS)?;
-
-    // Each request is for another part of the event, so that no cache of the last one helps.
-    let value = |step: usize| events::attribute_value(event, step * attributes / (2 * ROUNDS));
-    let search_ms = median_ms(|round| pair.check_value_is_found(RECIPIENT, &value(2 * round)))?;
-    let sighting = |round| pair.post(RECIPIENT, "sightings/add", json!({ "value": value(2 * round + 1) }).to_string());
+    let (search_ms, sighting_ms) = time_searches_and_sightings(pair, event, attributes)?;
 
     Ok(vec![
         Figure::new("search for a value", search_ms, " ms"),
-        Figure::new("sighting", median_ms(sighting)?, " ms"),
+        Figure::new("sighting", sighting_ms, " ms"),
         Figure::new("add_attribute", edit_ms, " ms"),
         Figure::new("  the first after publishing", first_edit_ms, " ms"),
         Figure::new("unrelated search beside the draft", unrelated_ms, " ms"),
         Figure::new("sent for one more attribute", sent_kb, " kB"),
         Figure::new("written by the recipient for it", stored_kb, " kB"),
     ])
+}
+
+/// Returns the median milliseconds that the recipient takes to find a value of the event, and to record a sighting.
+fn time_searches_and_sightings(pair: &mut HubPair<'_>, event: usize, attributes: usize) -> Result<(f64, f64)> {
+    // Each request is for another part of the event, so that no cache of the last one helps.
+    let value = |step: usize| events::attribute_value(event, step * attributes / (2 * ROUNDS));
+    let search_ms = median_ms(|round| pair.check_value_is_found(RECIPIENT, &value(2 * round)))?;
+    let sighting = |round| pair.post(RECIPIENT, "sightings/add", json!({ "value": value(2 * round + 1) }).to_string());
+    Ok((search_ms, median_ms(sighting)?))
 }
 
 /// Returns the median kB that a version with one more attribute costs on the wire and at the recipient.

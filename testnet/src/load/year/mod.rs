@@ -33,8 +33,10 @@ const GROUPS: [&[YearStage]; 3] = [
     &[YearStage::Pool, YearStage::Situation, YearStage::Edits, YearStage::Pollers, YearStage::Console],
 ];
 
-/// Runs the selected stages of the year. Appends to `results` stage by stage, so that a failure keeps the earlier
-/// figures.
+/// Benchmarks a hub's year of work, compressed in time. Each stage is one workload, and the stages of a group share
+/// a fresh pair of hubs.
+///
+/// Appends to `results` stage by stage, so that a failure keeps the earlier figures.
 pub(super) fn measure(
     story: &StepReporter,
     runtime: &Runtime,

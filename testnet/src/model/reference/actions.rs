@@ -83,14 +83,12 @@ impl ObjectState {
         }
     }
 
-    /// Applies an action to the object, and returns what to do at the real hubs.
+    /// Applies an action to the reference model of one object, and returns the operation that does the same at the
+    /// real hubs.
     ///
     /// Returns `None` if the action is not possible now; the state is then undefined.
     pub(super) fn apply(&mut self, action: Action, situation: &Situation) -> Option<Operation> {
-        require(!self.current.has_expired(situation.now))?;
-        // MISP's API edits the stored event, and says so if a restore has lost some of it.
-        let can_edit = !self.object.uses_misp_api() || self.holders.contains(&Member::At);
-        require(can_edit || matches!(action, Action::WithdrawError | Action::WithdrawPersonal | Action::Share))?;
+        require(self.can_attempt(action, situation))?;
 
         // All actions on one value take the first, so that they affect each other.
         let first = *self.current.values.keys().next()?;
@@ -121,6 +119,17 @@ impl ObjectState {
             | Action::Embargo
             | Action::Expire => self.restrict(action, first, situation),
         }
+    }
+
+    /// Whether the object has not expired, and its owner still has what the action needs.
+    fn can_attempt(&self, action: Action, situation: &Situation) -> bool {
+        if self.current.has_expired(situation.now) {
+            return false;
+        }
+
+        // MISP's API edits the stored event, and says so if a restore has lost some of it.
+        let can_edit = !self.object.uses_misp_api() || self.holders.contains(&Member::At);
+        can_edit || matches!(action, Action::WithdrawError | Action::WithdrawPersonal | Action::Share)
     }
 
     /// Makes a version with a new TLP:RED value.

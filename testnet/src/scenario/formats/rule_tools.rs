@@ -7,6 +7,7 @@ use std::process::Command;
 use anyhow::Result;
 
 use super::{RECIPIENT, SIGMA, YARA, publish};
+use crate::hub::Hub;
 use crate::misp::client::Client;
 use crate::network::Network;
 use crate::story::StepReporter;
@@ -28,12 +29,7 @@ pub(super) fn check_rule_sets_load(
     let folder = directory.join("rule-sets");
     std::fs::create_dir(&folder)?;
 
-    // The recipient publishes rules of its own, with the same names as those that it has received.
-    let files = [folder.join(YARA.name), folder.join(SIGMA.name)];
-    for (path, sample) in files.iter().zip([YARA, SIGMA]) {
-        std::fs::write(path, sample.text.replace("beacon.loader", "other.loader").replace("red-canary", "own"))?;
-    }
-    publish(hub, &files, "")?;
+    publish_clashing_rules(hub, &folder)?;
 
     // Download the merged sets, as a sensor would.
     let client = Client::create_account(&hub, "soc@hub.example", "--kind organisation")?;
@@ -45,5 +41,15 @@ pub(super) fn check_rule_sets_load(
     // The script fails if a tool rejects one of them.
     let output = crate::process::run(Command::new(python).args(["-c", SCRIPT]).current_dir(&folder), &[0])?;
     story.print_text(String::from_utf8_lossy(&output.stdout).trim());
+    Ok(())
+}
+
+/// Has the hub publish rules of its own, with the same names as those that it has received.
+fn publish_clashing_rules(hub: Hub<'_>, folder: &Path) -> Result<()> {
+    let files = [folder.join(YARA.name), folder.join(SIGMA.name)];
+    for (path, sample) in files.iter().zip([YARA, SIGMA]) {
+        std::fs::write(path, sample.text.replace("beacon.loader", "other.loader").replace("red-canary", "own"))?;
+    }
+    publish(hub, &files, "")?;
     Ok(())
 }

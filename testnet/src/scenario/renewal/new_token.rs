@@ -11,7 +11,8 @@ const AUTHENTICATION: (&str, &str) = CHANGES[2];
 const NOT_NEEDED: &str = "nothing on it is needed";
 
 impl RenewalScenario<'_> {
-    /// Moves every key of Austria's hub to a new token, and takes the old one away.
+    /// Moves Austria's hub to a new token (the device that holds its private keys), and takes the old one away.
+    /// Returns what the clients that published meanwhile saw.
     pub(super) fn move_to_another_token(
         &mut self,
         story: &StepReporter,
@@ -36,6 +37,7 @@ impl RenewalScenario<'_> {
         wait_for_more_objects(&clients)?;
         let observations = check_uninterrupted(story, clients.stop(runtime.handle())?)?;
 
+        // The hub must now work with the new token alone.
         self.restart_with_config(network, &[&new_token], &replace_keys_section(&old_config, &keys)?)?;
         story.print_text("Without the old token the hub starts, connects and signs.");
         Ok(observations)

@@ -54,12 +54,7 @@ impl RestoreScenario<'_, '_, '_> {
         let began = Instant::now();
         let recovered = self.network.hub(victim).recover()?;
         let elapsed = began.elapsed();
-
-        // Only openings that are newer than the last backup may be missing.
-        let openings = &recovered.openings;
-        if let Some((first, _)) = openings.missing.iter().find(|(first, _)| *first < backed_up.leaves) {
-            bail!("the opening of leaf {first} is not back, though backups cover {} leaves", backed_up.leaves);
-        }
+        check_openings_are_back(&recovered, backed_up)?;
 
         self.network.restart(victim)?;
         self.network.wait_until_connected()?;
@@ -67,6 +62,14 @@ impl RestoreScenario<'_, '_, '_> {
         crash::check_promises(self.network, victim, &backed_up.objects)?;
         Ok(format_recovery(&recovered, elapsed))
     }
+}
+
+/// Checks that the only missing openings, the private parts of log entries, are newer than the last backup.
+fn check_openings_are_back(recovered: &RecoverOutput, backed_up: &BackedUpPublishes) -> Result<()> {
+    if let Some((first, _)) = recovered.openings.missing.iter().find(|(first, _)| *first < backed_up.leaves) {
+        bail!("the opening of leaf {first} is not back, though backups cover {} leaves", backed_up.leaves);
+    }
+    Ok(())
 }
 
 /// Says what `cresset recover` brought back.

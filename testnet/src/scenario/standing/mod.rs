@@ -303,14 +303,7 @@ fn check_audit_of_remaining_hubs(
     }
     network.wait_until_equal()?;
 
-    // Each remaining hub exports its copy of all logs, those of the removed hubs included.
-    let mut bundles = Vec::new();
-    for n in network.running_hubs() {
-        let bundle = directory.join(format!("bundle-{n}"));
-        network.hub(n).export(&bundle)?;
-        bundles.push(bundle);
-    }
-
+    let bundles = export_running_hubs(network, directory)?;
     let replay = audit::replay(programs, &bundles, consortium, None)?;
     ensure!(replay.code < FAULT_MIN, "the audit verdict is {}:{}", replay.verdict, replay.format_findings());
     story.print_text(&format!(
@@ -319,4 +312,15 @@ fn check_audit_of_remaining_hubs(
         bundles.len()
     ));
     Ok(())
+}
+
+/// Has each running hub export its copy of all logs, those of the removed hubs included.
+fn export_running_hubs(network: &Network<'_>, directory: &Path) -> Result<Vec<PathBuf>> {
+    let mut bundles = Vec::new();
+    for n in network.running_hubs() {
+        let bundle = directory.join(format!("bundle-{n}"));
+        network.hub(n).export(&bundle)?;
+        bundles.push(bundle);
+    }
+    Ok(bundles)
 }

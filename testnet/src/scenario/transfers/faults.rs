@@ -143,7 +143,10 @@ impl TransfersScenario<'_> {
         Ok(())
     }
 
-    /// Publishes, revises and withdraws events in the west, and applies a fault to some of the files. Kills each bridge once.
+    /// Publishes, revises and withdraws events in the western consortium, and carries the resulting files to the
+    /// northern one. `seed` chooses which files are lost, repeated or late; these are returned.
+    ///
+    /// Each side's bridge, the hub that writes or reads the files, is killed once on the way.
     fn send_changes_with_faults(&mut self, seed: u64) -> Result<FaultyDeliveries> {
         let mut random = SeededRandom::new(seed);
         let faults = choose_faults(&mut random);

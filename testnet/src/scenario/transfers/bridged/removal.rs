@@ -102,15 +102,19 @@ impl BridgedScenario<'_> {
         self.restrict_at_owner(&uuids, &event)?;
         self.restore_bridge(&backup)?;
 
-        // The restored bridge must pass on each restriction, and no other.
-        for (uuid, class) in uuids.iter().zip(CLASSES) {
-            self.wait_for_withdrawal(uuid, class)?;
-        }
-        self.wait_for_withdrawal(&relabelled, "source-protection")?;
-        ensure!(self.north.hub(MEMBER).show(&unchanged)?.is_some(), "the far hub has lost an unchanged event");
-
+        self.check_restrictions_crossed(&uuids, &relabelled, &unchanged)?;
         let status = consortium::outgoing_status(bridge, "north")?;
         ensure!(status["restored"].is_u64(), "the status does not show the restore");
+        Ok(())
+    }
+
+    /// Checks that the bridge passes on each restriction, and no other.
+    fn check_restrictions_crossed(&mut self, withdrawn: &[String], relabelled: &str, unchanged: &str) -> Result<()> {
+        for (uuid, class) in withdrawn.iter().zip(CLASSES) {
+            self.wait_for_withdrawal(uuid, class)?;
+        }
+        self.wait_for_withdrawal(relabelled, "source-protection")?;
+        ensure!(self.north.hub(MEMBER).show(unchanged)?.is_some(), "the far hub has lost an unchanged event");
         Ok(())
     }
 

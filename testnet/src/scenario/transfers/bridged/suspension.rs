@@ -12,7 +12,8 @@ use crate::withdrawal::withdraw;
 use crate::{fixture, process};
 
 impl BridgedScenario<'_> {
-    /// Checks that a bridge that an officer has suspended sends withdrawals but no events, until it is reinstated.
+    /// Suspends the bridge, the hub that passes events from the western consortium to the northern one. Checks that
+    /// it sends withdrawals but no events, until it is reinstated.
     pub(super) fn check_officer_suspension(&mut self) -> Result<()> {
         let bridge = self.west.hub(BRIDGE);
         let earlier = self.publish_across_bridge(BRIDGE, "before the suspension")?;
