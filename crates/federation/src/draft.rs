@@ -111,9 +111,11 @@ impl TransferDraft {
         self.items.is_empty()
     }
 
-    /// Adds a view. `share` is sent without its parents and origin proof, so **its marking must be the strictest of this view**,
-    /// not that of the unfiltered view. `origin` is the PUBLISH record of the originating hub, or `None` for the sender's own
-    /// object.
+    /// Adds an object to the transfer file. `view` is the content that the receiver may see, and `share` its metadata.
+    /// `origin` is the PUBLISH record of the originating hub, or `None` for the sender's own object.
+    ///
+    /// `share` is sent without its parents and origin proof, so **its marking must be the strictest of this view**, not
+    /// that of the unfiltered view.
     ///
     /// # Errors
     /// [`DraftError::Full`], or the object is too large or malformed. The draft is then unchanged.
@@ -127,6 +129,7 @@ impl TransferDraft {
         share.origin_proof = None;
         let share_bytes = share.to_bytes();
 
+        // Check the size of each piece, and then the room that is left in the file.
         let origin_len = origin.as_ref().map_or(0, |origin| origin.opening.share.len());
         if view.len() as u64 > OBJECT_BYTES_MAX
             || share_bytes.len() > SHARE_BYTES_MAX
@@ -138,6 +141,7 @@ impl TransferDraft {
             return Err(DraftError::Full);
         }
 
+        // The item is what the sender logs. Its digest covers both metadata and content.
         let digest = view_digest(&share_bytes, &view);
         let item = ObjectItem::new(&share, digest, origin.as_ref().map(LoggedLeaf::to_parent_ref));
 
@@ -348,7 +352,8 @@ impl ClosedTransfer {
         Ok(())
     }
 
-    /// Encodes the proofs and each view's `ObjectPreamble`.
+    /// Encodes the Merkle proofs with which the receiver checks that this file's `records` are in the sender's log.
+    /// Also returns each object's encoded `ObjectPreamble`, which precedes its content.
     fn encode_proofs(
         &self,
         records: &[LoggedLeaf],

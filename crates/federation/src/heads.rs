@@ -58,7 +58,9 @@ impl PartnerLogHeads {
         self.0.retain(|head| head.log != *log);
     }
 
-    /// Checks a checkpoint against the known one and keeps the larger. After a lost file, there may be no proof to check.
+    /// Checks a new checkpoint (the signed size and Merkle root) of a partner's log against the known one, and
+    /// keeps the larger. `earlier` proves the log's roots at earlier sizes; after a lost file, the known size may
+    /// not be among them.
     pub(crate) fn advance(
         &mut self,
         signed: &PartnerCheckpoint<'_>,

@@ -117,8 +117,10 @@ impl OriginProof {
     }
 }
 
-/// Verifies that the leaf `included` is in the checkpoint `signed`, and names the object that `share` describes.
-/// The caller has verified the checkpoint's signatures.
+/// Establishes which hub an imported object comes from.
+///
+/// Verifies that the log entry `included` is covered by that hub's checkpoint `signed`, and names the object whose
+/// metadata is `share`. The caller has verified the checkpoint's signatures.
 pub(crate) fn verify_origin(
     share: &PublishShare,
     signed: &PartnerCheckpoint<'_>,

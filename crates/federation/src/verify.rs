@@ -338,7 +338,9 @@ impl<'r> FileCheckpoints<'r> {
     }
 }
 
-/// Checks that one log has a record for each part of this manifest. Returns the log's hub, the first share and the item trees.
+/// Checks that the sender has logged this transfer file: one log must have a record for each part of the manifest.
+///
+/// Returns the hub that owns the log, the content of the first record, and the Merkle tree of each part's items.
 fn check_records<'r>(
     proofs: &FileProofs,
     manifest: &Manifest,
@@ -385,16 +387,20 @@ fn check_sender_and_receiver(
         return Err(ForeignFileError::Link(share.link));
     }
 
-    // A suspended sender passes, because its withdrawals still apply.
-    let is_member = matches!(sender.status, HubStatus::Active | HubStatus::Suspended)
-        && !chain.taken_out_by_twins().contains(&sender.id);
-    let is_named = partner.sender.is_none_or(|named| named == sender.id);
-
-    if is_member && is_named && PartnerLinkKind::for_hub(sender) == share.link {
+    if is_authorised_sender(sender, chain, partner) && PartnerLinkKind::for_hub(sender) == share.link {
         Ok(())
     } else {
         Err(ForeignFileError::Sender(sender.id))
     }
+}
+
+/// Whether `sender` is a member of the partner consortium and, if `partner` names a sender, is that hub.
+fn is_authorised_sender(sender: &HubEntry, chain: &RosterChain, partner: &Partner) -> bool {
+    // A suspended sender passes, because its withdrawals still apply.
+    let is_member = matches!(sender.status, HubStatus::Active | HubStatus::Suspended)
+        && !chain.taken_out_by_twins().contains(&sender.id);
+    let is_named = partner.sender.is_none_or(|named| named == sender.id);
+    is_member && is_named
 }
 
 /// Reads the next object, and verifies that it is the one that the sender logged as `item`, and who its origin is.

@@ -105,9 +105,11 @@ impl NetworkHandle {
                 continue;
             }
 
+            // Each hub has its own slots, so that a slow one cannot block the others.
             let hub_slots = slots.entry(hub).or_insert_with(|| Arc::new(Semaphore::new(STREAMS_PER_HUB_MAX)));
             let slot = hub_slots.clone().try_acquire_owned().ok();
 
+            // Serve the stream in a task of its own, for a limited time.
             let source = source.clone();
             let limits = self.rate_limits.clone();
             running.spawn_boxed(async move {
@@ -159,7 +161,8 @@ async fn serve_requests(
     }
 }
 
-/// Reads a request and returns one unstarted future per requested piece.
+/// Reads a hub's next request for pieces of an attachment, and returns one unstarted future for each piece. If the
+/// peer has finished or the request is refused, returns a future that ends the stream instead.
 async fn read_next_request(
     source: &Arc<dyn AttachmentSource>,
     limits: &RateLimits,

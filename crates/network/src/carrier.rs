@@ -165,7 +165,8 @@ impl Carrier {
         Err(FrameError::Io(error))
     }
 
-    /// Opens the second leg of a circuit. The permits count it against its limits until they are dropped.
+    /// Opens a stream to the hub `to`, so that this hub can relay a connection (a circuit) for the hub `from`. The
+    /// returned permits count the circuit against its limits until they are dropped.
     async fn connect_to_target(
         &self,
         from: HubId,
@@ -178,12 +179,14 @@ impl Carrier {
             return Err(RequestRejection::NotFound);
         }
 
+        // Circuits are limited for the pair, and for each of the two hubs.
         let slots = [
             self.acquire_slot(CircuitLimit::Pair(from, to))?,
             self.acquire_slot(CircuitLimit::Hub(from))?,
             self.acquire_slot(CircuitLimit::Hub(to))?,
         ];
 
+        // The target must agree. If it does not, pass the reason on to the hub that asked.
         let opening = async { await_confirmation(self.network.open_stream(to, CARRIED_PROTOCOL).await?, to).await };
         match opening.await {
             Ok(stream) => Ok((stream, slots)),

@@ -139,6 +139,8 @@ impl Dialling {
                 return self.dial(swarm, dial, circuits);
             }
         };
+
+        // No path is left. The failure is worth logging only if the hub has not connected in another way.
         self.schedule.record_failure(&hub, Instant::now());
         if !is_connected {
             self.log_new_cause(&dial, &cause);

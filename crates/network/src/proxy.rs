@@ -51,15 +51,7 @@ impl Proxy {
     /// Asks the proxy for a tunnel to `target` (`HOST:PORT`). If it refuses, the error tells the operator what to
     /// change.
     async fn open_tunnel(&self, target: &str) -> io::Result<TcpStream> {
-        // The request may hold the password, so it is wiped when dropped.
-        let head = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n");
-        let request = Zeroizing::new(match &self.credentials_file {
-            Some(file) => {
-                let credentials = read_credentials(file).map_err(io::Error::other)?;
-                [head.as_str(), "Proxy-Authorization: Basic ", credentials.as_str(), "\r\n\r\n"].concat()
-            }
-            None => head + "\r\n",
-        });
+        let request = self.build_connect_request(target)?;
 
         let mut stream = TcpStream::connect(self.address.as_str()).await?;
         stream.write_all(request.as_bytes()).await?;
@@ -78,6 +70,18 @@ impl Proxy {
             _ => format!("it answered CONNECT with status {status}"),
         };
         Err(io::Error::other(cause))
+    }
+
+    /// Builds the HTTP `CONNECT` request for `target`. It may hold the password, so it is wiped when dropped.
+    fn build_connect_request(&self, target: &str) -> io::Result<Zeroizing<String>> {
+        let head = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n");
+        Ok(Zeroizing::new(match &self.credentials_file {
+            Some(file) => {
+                let credentials = read_credentials(file).map_err(io::Error::other)?;
+                [head.as_str(), "Proxy-Authorization: Basic ", credentials.as_str(), "\r\n\r\n"].concat()
+            }
+            None => head + "\r\n",
+        }))
     }
 }
 

@@ -206,8 +206,9 @@ async fn write_range_response(
     frame::write_bytes_unflushed(out, &bytes).await
 }
 
-/// Serves ranges until the per-request size limit has been read, and returns the remaining ranges. Many small ranges thus share one
-/// call, while each large envelope queues for its own.
+/// Reads byte ranges of envelopes (encrypted objects) for a peer, until a size limit is reached. Returns the
+/// responses and the ranges that are still to do. Many small envelopes thus share one call, while each large one
+/// queues for its own.
 fn read_range_batch(
     serve: &dyn Serve,
     peer: &Peer,

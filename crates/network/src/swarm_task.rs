@@ -85,13 +85,15 @@ enum OutgoingResponse {
 }
 
 impl SwarmTask {
-    /// Builds the swarm, binds the listeners and starts the task.
+    /// Starts the hub's networking: builds the libp2p swarm, binds its listeners, and spawns the task that drives
+    /// it. The node sends commands to that task through the returned handle, and receives its events.
     pub(crate) fn spawn(parts: NetworkParts, routing: Routing) -> Result<Network, NetworkError> {
         let (command_sender, commands) = mpsc::channel(COMMANDS_WAITING_MAX);
         let (event_sender, events) = mpsc::channel(EVENTS_WAITING_MAX);
         let peers = Peers::default();
         let rate_limits = Arc::new(RateLimits::default());
 
+        // Set up the protocols that run on each connection.
         let config = swarm::Config::with_tokio_executor().with_idle_connection_timeout(IDLE_TIMEOUT);
         let consortium = parts.membership.borrow().consortium;
         let sessions = CompletedHellos::default();
@@ -146,6 +148,7 @@ impl SwarmTask {
             pending_responses: JoinSet::new(),
         };
 
+        // Listen before spawning, so that an unusable address fails this call.
         parts.listen.into_iter().try_for_each(|address| task.listen(address))?;
         let handshaker = Some(built.handshaker);
         let handle = NetworkHandle { commands: command_sender, control, peers, rate_limits, handshaker };
@@ -338,7 +341,9 @@ impl SwarmTask {
         self.swarm.behaviour().full.session(peer, connection).filter(|session| session.stands(&membership)).cloned()
     }
 
-    /// Puts the hub's best session in the peer table. Prefers a full one, since a stolen, replaced key can still get a limited one.
+    /// Updates the peer table after a connection to `hub` has opened or closed. Of several sessions, the newest
+    /// full one wins over any that is limited to roster updates, since a stolen, replaced key can still get a
+    /// limited one.
     fn update_peer_table(&mut self, hub: HubId) {
         let connections = self.connections.values().filter(|connection| connection.session.hub == hub);
         let carrier = connections.clone().find_map(|connection| connection.carrier);

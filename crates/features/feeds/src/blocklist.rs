@@ -190,13 +190,13 @@ async fn serve_block_list(
         return Err(HttpError::bad_request("`scheme=false` applies only to /feeds/blocklist/text."));
     }
 
-    let surface = if syntax == BlockListSyntax::Suricata { ExportSurface::IdsRules } else { ExportSurface::BlockList };
     // No comments in the text list by default, because clients may treat every line as a value.
     let has_comments = comments.unwrap_or(syntax != BlockListSyntax::Text);
     let access = lists.context.access.clone();
     let filter = BlockListFilter { syntax, ..filter };
-    let output = OutputTarget::for_machine(surface, CarriedMarkings::None);
+    let output = select_output_target(syntax);
 
+    // Pad the response time, so that it reveals nothing about objects that the caller may not see.
     padded_search(async move {
         // Requests with the same rights wait in line, so that only the first has to build the list.
         let queue_guard = lists.wait_in_queue(caller.principal(), output).await;
@@ -204,6 +204,8 @@ async fn serve_block_list(
             let list = lists.build_list(reader, &filter)?.truncate(limit);
             drop(queue_guard);
 
+            // If the list is empty, find out whether usage restrictions (PAP labels) are the cause, to tell the
+            // client.
             let is_withheld_by_pap = list.len == 0 && lists.is_withheld_by_pap(reader, &filter)?;
             let now = lists.now();
             Ok(BlockListResponse { list, is_withheld_by_pap, has_comments, known_etags: &known_etags, now }.respond())
@@ -211,4 +213,10 @@ async fn serve_block_list(
         .await
     })
     .await
+}
+
+/// Returns the kind of export under which policy judges a list in `syntax`.
+fn select_output_target(syntax: BlockListSyntax) -> OutputTarget {
+    let surface = if syntax == BlockListSyntax::Suricata { ExportSurface::IdsRules } else { ExportSurface::BlockList };
+    OutputTarget::for_machine(surface, CarriedMarkings::None)
 }

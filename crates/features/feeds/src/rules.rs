@@ -134,17 +134,13 @@ fn render_rule_set(
     let sizes = measure_files(reader, &handles, kind, ceiling)?;
     let included = select_fitting_files(sizes, SET_BYTES_MAX);
 
+    // The second pass writes each file, with the country that it came from.
     let membership = context.publisher.membership().snapshot();
     let mut writer =
         RuleSetWriter { set: &mut set, included, omissions_named: 0, text: String::new(), strictest: Tlp::Clear };
     for handle in handles.iter().take_while(|_| !reader.is_cancelled()) {
         let origin = membership.roster.hub(&handle.origin).map_or(FORMER_MEMBER, |hub| hub.country.as_str());
-        let variants = reader.derive_cached(handle, |view| Some(RuleFileVariants::from_view(kind, &view)))?;
-        if let Some(variants) = variants
-            && let Some((_, file)) = variants.find_fullest(ceiling)
-        {
-            writer.add_file(reader, handle, origin, file)?;
-        }
+        writer.add_object(reader, handle, kind, origin, ceiling)?;
     }
 
     Ok((writer.text, writer.strictest))
@@ -174,6 +170,7 @@ impl RuleSetWriter<'_> {
             return Ok(());
         }
 
+        // Render the rules, or else a note. The notes are limited too, so that they cannot bloat the set.
         let uuid = handle.object.uuid;
         let added = if self.included.contains(&file.digest()) {
             self.set.add_checked(uuid, origin, file)
@@ -190,6 +187,21 @@ impl RuleSetWriter<'_> {
         }
         self.text.push_str(&added);
         Ok(())
+    }
+
+    /// Appends as much of an object's rule file as the reader may see up to the label `ceiling`.
+    fn add_object(
+        &mut self,
+        reader: &Reader<'_>,
+        handle: &ObjectHandle,
+        kind: FileKind,
+        origin: &str,
+        ceiling: Tlp,
+    ) -> Result<(), HttpError> {
+        let variants = reader.derive_cached(handle, |view| Some(RuleFileVariants::from_view(kind, &view)))?;
+        let Some(variants) = variants else { return Ok(()) };
+        let Some((_, file)) = variants.find_fullest(ceiling) else { return Ok(()) };
+        self.add_file(reader, handle, origin, file)
     }
 }
 

@@ -103,7 +103,9 @@ fn build_response(page: IntelMqPage, consumer: Option<Consumer>, progress: Consu
     (headers, Extension(StreamingBodyMarker), body).into_response()
 }
 
-/// Reads the next page of events, and returns it with the progress to save once it has been sent.
+/// Reads the next page of events, and returns it with the progress to save once it has been sent. A `consumer` is a
+/// named client whose progress the hub stores: its cursor, and the indicators that were deferred because they were
+/// not yet valid.
 fn read_page(
     context: &GatewayContext,
     reader: &Reader<'_>,
@@ -119,10 +121,7 @@ fn read_page(
     };
 
     // Indicators that have become valid since they were deferred go first.
-    let deferred_before = match &stored {
-        Some(ConsumerProgress { deferred: (_, latest), .. }) => latest.clone(),
-        None => BTreeSet::new(),
-    };
+    let deferred_before = list_deferred(stored.as_ref());
     let due = pager.read_due_events(&deferred_before, limit)?;
 
     // New events fill the rest of the page. A cursor in the request overrides the stored one.
@@ -132,6 +131,7 @@ fn read_page(
     page.text.insert_str(0, &due.text);
     page.has_more |= due.has_more;
 
+    // Record where this page began and ended, so that the next request can repeat it or go on.
     let deferred_after = merge_deferred(due.deferred, &mut page.deferred);
     let progress = ConsumerProgress {
         previous: (cursor, page.events),
@@ -146,6 +146,14 @@ fn read_page(
         page.text.insert_str(0, &repeat_previous_page(&pager, resumed, limit)?);
     }
     Ok((page, progress))
+}
+
+/// Returns the indicators that were still deferred after the consumer's last page.
+fn list_deferred(progress: Option<&ConsumerProgress>) -> BTreeSet<DeferredIndicator> {
+    match progress {
+        Some(ConsumerProgress { deferred: (_, latest), .. }) => latest.clone(),
+        None => BTreeSet::new(),
+    }
 }
 
 /// Refuses a limit that is out of range, and an overlap without a consumer.

@@ -149,7 +149,8 @@ impl EventIntake {
         Self { hub: context.hub.clone(), suppressions, spool, permits: Arc::new(Semaphore::new(CONCURRENT_MAX)) }
     }
 
-    /// Writes the valid events of a request to the spool, and lists the invalid ones in the receipt.
+    /// Writes the valid events of a request to the spool, the queue on disk from which they are published later.
+    /// Returns a receipt that lists the invalid ones.
     fn validate_and_spool(
         &self,
         account: &Account,
@@ -199,8 +200,9 @@ impl EventIntake {
         Ok(chunks)
     }
 
-    /// Parses the posted events and groups those that can share a batch. Invalid and skipped events are counted in
-    /// `receipt`.
+    /// Parses the posted events and groups those that can be published together. With `route_victims`, events whose
+    /// victim is in another hub's country are grouped by that country, so that it can be notified. Invalid and
+    /// skipped events are counted in `receipt`.
     fn parse_and_group(
         &self,
         account: &Account,
@@ -212,6 +214,7 @@ impl EventIntake {
         let routable_countries = if route_victims { self.other_countries() } else { BTreeSet::new() };
         let text = decode(body, BODY_BYTES_MAX).map_err(unreadable)?;
 
+        // Number the events, so that the receipt can point to the invalid ones.
         let mut groups = BTreeMap::<BatchGroupKey, Vec<PostedIntelMqEvent>>::new();
         let mut number = 0;
         let result = read_events(&text, |line, event| {

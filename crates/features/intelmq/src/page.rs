@@ -182,7 +182,7 @@ impl IntelMqPager<'_> {
             page.skipped += unconvertible;
         }
 
-        (sent < total).then_some(sent)
+        if sent < total { Some(sent) } else { None }
     }
 
     /// Returns up to `limit` deferred events that are now valid in their object's current version, and the remaining deferrals.
@@ -210,14 +210,8 @@ impl IntelMqPager<'_> {
         let (_, _, object) = first;
         let Some(authorised) = self.reader.get(&ObjectUuid(object))? else { return Ok(()) };
 
-        // Deferred indicators sort by the time at which they become valid, and are sent in that order.
         let unsent = self.list_unsent_indicators(&authorised, first)?;
-        let due: HashSet<ObjectUuid> = unsent
-            .iter()
-            .take_while(|(valid_from, ..)| *valid_from <= self.now)
-            .take(limit - page.events)
-            .map(|(_, indicator, _)| ObjectUuid(*indicator))
-            .collect();
+        let due = self.select_due(&unsent, limit - page.events);
 
         // A later page continues with the first indicator that is not sent now.
         if let Some(next) = unsent.into_iter().nth(due.len()) {
@@ -230,6 +224,16 @@ impl IntelMqPager<'_> {
             }
         });
         Ok(())
+    }
+
+    /// Returns up to `count` of the deferred indicators that are valid now, choosing those that became valid first.
+    fn select_due(&self, deferred: &BTreeSet<DeferredIndicator>, count: usize) -> HashSet<ObjectUuid> {
+        deferred
+            .iter()
+            .take_while(|(valid_from, ..)| *valid_from <= self.now)
+            .take(count)
+            .map(|(_, indicator, _)| ObjectUuid(*indicator))
+            .collect()
     }
 
     /// Lists an object's indicators, from `first` on, that are to be sent now or once they become valid.

@@ -104,6 +104,7 @@ impl SpoolPublisher {
             return Ok(());
         }
 
+        // Combine the events into one document, and free their memory before the slow steps.
         let batch = describe_batch(seal);
         let document = Arc::new(batch.write(&events).into_bytes());
         drop(events);
@@ -114,6 +115,7 @@ impl SpoolPublisher {
             return Ok(());
         }
 
+        // It could not be published directly, so leave it to an operator.
         let version = ObjectVersion(seal.time.0);
         let submission =
             NewSubmission { media_type: INTELMQ_MEDIA_TYPE, object: seal.uuid, version, title: batch.title() };

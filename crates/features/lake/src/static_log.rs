@@ -19,7 +19,8 @@ use crate::target::LakeTarget;
 /// The name under which a [`LakeSummary`] counts the leaves.
 pub(crate) const LEAVES: &str = "leaves";
 
-/// Exports the log up to the latest signed checkpoint. Blocking.
+/// Exports the hub's transparency log as static files: its entries (leaf bundles), its Merkle tree (hash tiles) and
+/// its latest signed checkpoint. Writes only what was added since the last export. Blocking.
 pub(crate) fn export_log(
     log: &LocalLog,
     target: &dyn LakeTarget,

@@ -75,10 +75,7 @@ fn withdraw_annotations(events: &MispEventService, event: &ObjectUuid, class: Cl
             continue;
         }
 
-        let is_published_by_author = entry.contribution.published.is_some()
-            && contributions.is_uuid_taken(&uuid)?
-            && !contributions.is_owned_by_others(&uuid, organisation)?;
-        if is_published_by_author {
+        if is_published_by_author(contributions, &entry)? {
             let reason = format!("it annotates {}, which was destroyed", event.hyphenated());
             events.withdrawals.withdraw(&LocalWithdrawalRequest { uuid, class, reason, by: "erasure".to_owned() })?;
             events.withdrawals.confirm_destruction(DestructionScope::Object(uuid))?;
@@ -87,6 +84,14 @@ fn withdraw_annotations(events: &MispEventService, event: &ObjectUuid, class: Cl
         contributions.discard_where(&uuid, |_| true)?;
     }
     Ok(())
+}
+
+/// Whether the entry's event is published, and belongs to the organisation that contributed it.
+fn is_published_by_author(contributions: &Contributions, entry: &ContributionEntry) -> Result<bool, ServiceError> {
+    let contribution = &entry.contribution;
+    Ok(contribution.published.is_some()
+        && contributions.is_uuid_taken(&contribution.event)?
+        && !contributions.is_owned_by_others(&contribution.event, &contribution.organisation)?)
 }
 
 /// Visits the drafts, local tags and pushed clusters that contain the searched value, and erases those for which
@@ -135,8 +140,8 @@ fn search_pushed_clusters(
     Ok(())
 }
 
-/// Visits a contribution if its title or document contains the searched value. Erases the value if `visit` returns
-/// `true`.
+/// Searches a contribution (an event that an account has saved at this hub) for a person's data, `needle`. Reports
+/// a match to `visit`, and erases the data if `visit` returns `true`.
 fn search_contribution(
     contributions: &Contributions,
     entry: &ContributionEntry,
@@ -164,6 +169,7 @@ fn search_contribution(
         return Ok(());
     }
 
+    // Keep the rest of the document if the value can be cut out of it.
     match redacted {
         Some(document) => contributions.replace_document(entry, document),
         None => contributions.discard_where(&contribution.event, |current| current.number == *number).map(drop),

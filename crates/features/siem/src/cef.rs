@@ -9,7 +9,8 @@ use crate::record::{DeliveryStamp, SiemIndicator, SiemRecord};
 /// Keys that are dropped, in this order, from an overlong line. The value remains in `cs2`.
 const DISPENSABLE: [&str; 4] = ["msg=", "request=", "fname=", "suser="];
 
-/// Formats a line of at most `bytes_max`, or `None` if the value does not fit. The header contains no untrusted text.
+/// Formats a record as a line of Common Event Format (CEF): a header without untrusted text, then `key=value`
+/// pairs. Returns `None` if even the required pairs exceed `bytes_max`.
 pub(crate) fn format_line(record: &SiemRecord, stamp: DeliveryStamp, bytes_max: usize) -> Option<String> {
     let (name, severity) = match record.content {
         Some(_) => ("Threat indicator", 5),

@@ -118,7 +118,10 @@ impl IndicatorSelector<'_> {
         Ok(plan)
     }
 
-    /// Plans the records to send. Delivered values keep their slot (record number), new ones fill free slots, others are emptied.
+    /// Plans the records that bring a SIEM up to date with one object, given what it was sent `before`.
+    ///
+    /// The SIEM holds each value in a numbered record, its slot. Delivered values keep their slots, new values fill free
+    /// ones, and the remaining slots are emptied.
     fn plan_records(
         &self,
         authorised: &AuthorisedView,
@@ -129,6 +132,8 @@ impl IndicatorSelector<'_> {
         let stored = &authorised.handle().object;
         let object = stored.uuid;
         let version = stored.version.0;
+
+        // Work out which of the object's values the SIEM should have.
         let selected = self.select_indicators(decisions);
         let values = self.list_values(authorised, decisions.iter().map(|(indicator, _)| indicator));
         let view = self.digest_view(authorised, &values);
@@ -200,7 +205,8 @@ impl IndicatorSelector<'_> {
         selected
     }
 
-    /// Returns the slots of the selected values that the target already has.
+    /// Finds the selected values that the SIEM already has, so that they need not be sent again. Maps the position
+    /// of each in `values` to its slot, the number of its record in the SIEM.
     fn find_delivered_slots(
         &self,
         authorised: &AuthorisedView,

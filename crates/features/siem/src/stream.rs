@@ -224,7 +224,8 @@ impl SiemStream {
         account.is_enabled().then(|| account.principal())
     }
 
-    /// Consumes `objects` until a batch is full. Each batch uses a new reader, and therefore the current policy.
+    /// Plans the next batch of records for the SIEM, removing from `objects` those that it covers. Each batch reads
+    /// with the current rights of `principal`, the SIEM's account.
     fn plan_next_batch(
         &mut self,
         principal: Option<Principal>,
@@ -236,6 +237,7 @@ impl SiemStream {
         let output = OutputTarget::for_machine(ExportSurface::IdsRules, CarriedMarkings::None);
         let reader = principal.map(|principal| access.reader(principal, output, Arc::downgrade(&request)));
 
+        // Even without new objects, a change such as a new policy can affect what was delivered.
         let change = self.sweep.detect_changes(reader.as_ref())?;
         if change == ChangeExtent::Nothing && objects.is_empty() {
             return Ok(SiemBatch::default());
@@ -244,6 +246,7 @@ impl SiemStream {
         // Without an account there is no reader and no selector, and every record is withdrawn.
         let Some(reader) = &reader else { return fill_batch(None, &self.ledger, &mut self.sweep, hub, objects) };
 
+        // Score the indicators, taking reports of false positives into account, and select those to send.
         let detector = &IndicatorAssessor::new(reader, sightings)?.with_min_score(self.config.min_score);
         if change != ChangeExtent::Nothing {
             self.sweep.observe_disputes(detector.disputed_objects()?, change);

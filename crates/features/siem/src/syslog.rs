@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use cresset_gateway::outbound::{OutboundError, TlsEndpoint};
 use cresset_hub::text::format_utc_time;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 use url::Url;
 
@@ -82,16 +82,7 @@ impl Syslog {
 
         // The server closes its side only after it has read everything.
         run_with_timeout(stream.shutdown()).await?;
-        run_with_timeout(async {
-            match stream.read(&mut [0]).await {
-                Ok(0) => Ok(()),
-                Ok(_) => Err(io::Error::other("the server uses another protocol")),
-                // Many servers close without a TLS alert. With unread data they would reset the connection.
-                Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(()),
-                Err(error) => Err(error),
-            }
-        })
-        .await
+        run_with_timeout(wait_for_close(&mut stream)).await
     }
 
     /// Prefixes each message with its length in bytes, so that its content cannot break the framing.
@@ -122,4 +113,15 @@ impl Syslog {
 async fn run_with_timeout(step: impl Future<Output = io::Result<()>>) -> Result<(), SiemError> {
     let outcome = timeout(STALL_TIMEOUT, step).await.map_err(|_| OutboundError::Timeout)?;
     outcome.map_err(|error| SiemError::Interrupted(error.to_string()))
+}
+
+/// Waits until the server closes the connection. A syslog server sends nothing before that.
+async fn wait_for_close(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
+    match stream.read(&mut [0]).await {
+        Ok(0) => Ok(()),
+        Ok(_) => Err(io::Error::other("the server uses another protocol")),
+        // Many servers close without a TLS alert. With unread data they would reset the connection.
+        Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(()),
+        Err(error) => Err(error),
+    }
 }

@@ -142,7 +142,8 @@ pub enum RosterRelation {
 }
 
 impl Hello {
-    /// Starts a hello over a TLS session whose peer showed a certificate. Returns the first frame to send.
+    /// Starts the hello, the exchange after the TLS handshake in which two hubs prove their identities. `exporter`
+    /// is keying material that ties it to this TLS session. Returns the state and the first frame to send.
     pub fn start(
         membership: Arc<Membership>,
         role: Role,

@@ -44,7 +44,8 @@ struct RolieContent {
     src: String,
 }
 
-/// Lists the files changed on or after `since`, latest first. Reports unreadable lists, and fails if no list is readable.
+/// Lists a provider's advisory files that changed on or after `since`, latest first. Reads its feeds or, if it has
+/// none, its directories. Reports unreadable lists, and fails if no list is readable.
 pub(super) async fn list_advisories(
     source: &RemoteProvider<'_>,
     since: Option<Date>,
@@ -53,9 +54,7 @@ pub(super) async fn list_advisories(
     let feeds = find_feeds(&source.distributions);
     let has_feeds = !feeds.is_empty();
     let lists = if has_feeds { feeds } else { find_directories(&source.distributions) };
-    if lists.is_empty() || lists.len() > LISTS_MAX {
-        return Err(Invalid(format!("the provider's metadata must list 1 to {LISTS_MAX} feeds or directories")));
-    }
+    check_list_count(&lists)?;
 
     // An advisory may be on several lists, so merge them.
     let mut listing = MergedListing::new(since.and_then(to_start_of_day));
@@ -67,6 +66,7 @@ pub(super) async fn list_advisories(
             read_directory(source, &list, report).await
         };
 
+        // An incomplete list may hide an advisory's sharing label (TLP), so the listing must know of it.
         if may_lack_entries(&result, report.faults - faults_before) {
             listing.mark_incomplete(&list);
         }
@@ -74,6 +74,14 @@ pub(super) async fn list_advisories(
     }
 
     listing.into_sorted_files()
+}
+
+/// Refuses a provider that has no lists of advisories, or too many.
+fn check_list_count(lists: &[AdvisoryList]) -> Result<()> {
+    if lists.is_empty() || lists.len() > LISTS_MAX {
+        return Err(Invalid(format!("the provider's metadata must list 1 to {LISTS_MAX} feeds or directories")));
+    }
+    Ok(())
 }
 
 /// Returns the time at which `day` begins in UTC.

@@ -62,6 +62,7 @@ impl CsafFetcher {
 
     /// Runs one fetch. Fails only if the provider is down or throttles requests; advisories fetched until then are kept.
     pub(crate) async fn fetch(&self) -> Result<FetchSummary, FetchError> {
+        // Ask the provider what it offers, and leave out what earlier runs have dealt with.
         let source = RemoteProvider::open(&self.config).await?;
         let mut report = FetchSummary::new(&self.config.name);
         let listed_files = listing::list_advisories(&source, self.config.since, &mut report).await?;
@@ -74,6 +75,7 @@ impl CsafFetcher {
             new_files.into_iter().map(|file| async move { (source.download_and_verify(&file, now).await, file) });
         let mut downloads = futures::stream::iter(downloads).buffered(DOWNLOADS_MAX);
 
+        // Collect the verified files. A bad file is only reported, but an unavailable provider ends the run.
         let mut batch = AdvisoryBatch::default();
         let mut outcome = Ok(());
         let mut outages_in_a_row = 0;

@@ -83,7 +83,8 @@ enum RevisionStatus {
 }
 
 impl CsafFetcher {
-    /// Adds an advisory to the batch if it is new and this provider may change it.
+    /// Adds a downloaded security advisory to the batch that awaits publication, if it is a new revision and this
+    /// provider may change it. Other files are recorded in `report` as refused, deferred or skipped.
     pub(super) async fn add_to_batch(
         &self,
         file: ListedAdvisory,
@@ -112,6 +113,7 @@ impl CsafFetcher {
             self.publish(std::mem::take(batch), report).await?;
         }
 
+        // Compare the advisory with the revision that the hub already has.
         match self.claim_revision(&advisory).map_err(|error| FetchError::Paused(error.message))? {
             RevisionStatus::New => batch.add(uuid, PendingAdvisory { file, document, revision }),
             RevisionStatus::Current => self.check_unchanged(&file, uuid, &revision, report)?,

@@ -24,18 +24,7 @@ pub(super) fn feed_name(directory: &str) -> String {
 impl CsafProvider {
     /// Builds the provider metadata. Omits feeds above `ceiling`, because downloaders stop at the first feed they may not access.
     pub(super) fn build_metadata(&self, base: &str, fingerprint: &str, ceiling: Tlp) -> Value {
-        let directories = DIRECTORIES.iter().filter(|(_, tlp, _)| *tlp <= ceiling);
-
-        // Each directory is offered in two ways: as a ROLIE feed, and as a plain directory.
-        let mut feeds = Vec::new();
-        for (name, tlp, label) in directories.clone() {
-            let url = format!("{base}/{name}/{}", feed_name(name));
-            feeds.push(json!({ "summary": format!("{tlp} advisories"), "tlp_label": label, "url": url }));
-        }
-        let mut distributions = vec![json!({ "rolie": { "feeds": feeds } })];
-        for (name, ..) in directories {
-            distributions.push(json!({ "directory_url": format!("{base}/{name}/") }));
-        }
+        let distributions = build_distributions(base, ceiling);
 
         json!({
             "canonical_url": format!("{base}/{METADATA}"),
@@ -59,6 +48,24 @@ impl CsafProvider {
         let expires = to_timestamp((self.hub.now().0 / SECONDS_PER_DAY + SECURITY_TXT_DAYS) * SECONDS_PER_DAY);
         format!("Contact: {}\nExpires: {expires}\nCSAF: {base}/{METADATA}\n", self.contact())
     }
+}
+
+/// Lists where the advisories up to the label `ceiling` can be downloaded.
+fn build_distributions(base: &str, ceiling: Tlp) -> Vec<Value> {
+    let directories = DIRECTORIES.iter().filter(|(_, tlp, _)| *tlp <= ceiling);
+
+    // Each directory is offered in two ways: as a ROLIE feed, and as a plain directory.
+    let mut feeds = Vec::new();
+    for (name, tlp, label) in directories.clone() {
+        let url = format!("{base}/{name}/{}", feed_name(name));
+        feeds.push(json!({ "summary": format!("{tlp} advisories"), "tlp_label": label, "url": url }));
+    }
+
+    let mut distributions = vec![json!({ "rolie": { "feeds": feeds } })];
+    for (name, ..) in directories {
+        distributions.push(json!({ "directory_url": format!("{base}/{name}/") }));
+    }
+    distributions
 }
 
 /// Builds a ROLIE feed (RFC 8322) at `path`. `entries` must be sorted with the latest change first.

@@ -204,6 +204,7 @@ fn render_file(
     let visible = DIRECTORIES.iter().find(|(name, tlp, _)| *name == directory && *tlp <= catalogue.ceiling);
     let Some(&(_, tlp, _)) = visible else { return Ok(None) };
 
+    // Each directory lists its advisories in three formats. Any other name refers to a single advisory.
     let response = if file == "index.txt" {
         let entries = list_directory(catalogue, tlp)?;
         listings::render_index(&entries).into_response()

@@ -20,7 +20,8 @@ pub(super) const GROWTH_LIMIT_MIN: usize = 10_000;
 /// get about the same limit.
 const GROWTH_LIMIT_DIVISOR: usize = 2;
 
-/// Marks each object of one source as listed, waiting or rejected. `find_base` sets [`BlockListObject::base`].
+/// Keeps one source from flooding the block lists: marks each of its objects as listed, waiting for an operator, or
+/// rejected. `find_base` loads an object's last accepted version into [`BlockListObject::base`].
 pub(super) fn apply_growth_limit(
     objects: Vec<&mut BlockListObject>,
     decisions: &SourceDecisions,

@@ -72,7 +72,8 @@ impl PrefixedRow {
 }
 
 impl MergedBlockList {
-    /// Merges the tables of `parts` into one list, which has each value that qualifies at `now`.
+    /// Merges the values (such as addresses and domains) of the objects in `parts` into one block list. Several
+    /// objects may report the same value; it is listed if their reports together pass `filter` at the time `now`.
     pub(super) fn new<'a>(
         parts: impl Iterator<Item = &'a BlockListObject>,
         filter: &BlockListFilter,

@@ -71,7 +71,8 @@ impl ViewRefreshInputs<'_> {
         Ok((object, disputed))
     }
 
-    /// Works out how sightings, including reports of false positives, change each row of `table`.
+    /// Works out how sightings change the report of each row in `table`. A sighting is an organisation's feedback
+    /// that it has seen a value, or that the value is a false positive.
     fn apply_sightings(&self, handle: &ObjectHandle, table: &BlockValueTable) -> Result<SightingEffects, StoreError> {
         let mut effects = SightingEffects::default();
         let summaries = self.context.sightings.summarise_for_all_organisations(self.reader, handle)?;
@@ -122,12 +123,14 @@ impl ViewRefreshInputs<'_> {
         part: &mut BlockListObject,
         source: &SourceDecisions,
     ) -> Result<(), StoreError> {
+        // Nothing to do if the operator's decisions have not changed since `base` was set.
         let uuid = part.table.object.uuid;
         let revision = self.decisions.revision;
         if part.base.as_ref().is_some_and(|base| base.revision == revision) {
             return Ok(());
         }
 
+        // Search the object's history for the last version that the decisions accept.
         let versions = self.list_unwithdrawn_versions(&uuid)?;
         let arrival = self.find_arrival(part, &versions, source)?;
         let accepted = find_last_accepted(versions, &uuid, source);

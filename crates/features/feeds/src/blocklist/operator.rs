@@ -264,7 +264,8 @@ fn list_waiting_versions(parts: &[&BlockListObject]) -> Vec<(ObjectUuid, u64)> {
     waiting.map(|part| (part.table.object.uuid, part.stored)).collect()
 }
 
-/// Records an operator's action on the source `hub`. `waiting` has the UUID and storage time of its waiting objects.
+/// Records an operator's decision on the source `hub`, whose objects were held back because it grew too fast.
+/// `waiting` has the UUID and storage time of each such object.
 fn record_action(
     decisions: &mut GrowthDecisions,
     hub: &HubId,
@@ -282,6 +283,7 @@ fn record_action(
             source.accept_until(now);
         }
         GrowthAction::Reject => {
+            // Reject the versions of each waiting object that were stored since the last acceptance.
             for (uuid, stored) in waiting {
                 source.rejected.entry(uuid.hyphenated()).or_default().push((accepted_until, *stored));
             }

@@ -25,13 +25,15 @@ pub(super) struct PapExclusionCheck<'a> {
 }
 
 impl PapExclusionCheck<'_> {
-    /// Looks for a recent withheld object that was stored at or after `since`. If `earlier` still holds, only changes are searched.
+    /// Looks for an object, stored at or after `since`, whose usage restriction (PAP label) keeps it off the block
+    /// lists. `earlier` is the result of the previous search: while it holds, only changed objects are searched.
     pub(super) fn search_withheld(
         &self,
         reader: &Reader<'_>,
         since: u64,
         earlier: Option<PapFinding>,
     ) -> Result<PapFinding, StoreError> {
+        // The earlier result is void if the list of known benign values (the guard) has changed.
         let guard_generation = self.guard.generation();
         let earlier = earlier.filter(|finding| finding.guard_generation == guard_generation);
         let (checkpoint, changed) = reader.find_changes_since(earlier.as_ref().map(|finding| &finding.checkpoint))?;

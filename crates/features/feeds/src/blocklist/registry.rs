@@ -73,14 +73,10 @@ impl ValueTableRegistry {
         let Some(extracted) = extracted else { return Ok(None) };
         let table = Arc::new(BlockValueTable::new(handle, extracted, reader.reported_at(handle)?));
 
-        // Before the map grows, drop the entries whose tables are no longer in use.
         let mut tables = self.tables.lock();
-        if tables.len() == tables.capacity() {
-            tables.retain(|_, variants| variants.iter().any(|table| table.strong_count() > 0));
-            let live = tables.len();
-            tables.reserve(live);
-        }
+        prune_if_full(&mut tables);
 
+        // An object has one table for each selection of its content that policy grants to some reader.
         let variants = tables.entry(handle.object).or_default();
         if let Some(earlier) = find_table_for_grant(variants, table.grant_digest) {
             return Ok(Some(earlier));
@@ -89,6 +85,15 @@ impl ValueTableRegistry {
         variants.retain(|table| table.strong_count() > 0);
         variants.push(Arc::downgrade(&table));
         Ok(Some(table))
+    }
+}
+
+/// Drops the entries whose tables are no longer in use, if the map would otherwise have to grow.
+fn prune_if_full(tables: &mut HashMap<ObjectRef, Vec<Weak<BlockValueTable>>>) {
+    if tables.len() == tables.capacity() {
+        tables.retain(|_, variants| variants.iter().any(|table| table.strong_count() > 0));
+        let live = tables.len();
+        tables.reserve(live);
     }
 }
 

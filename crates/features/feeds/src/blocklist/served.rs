@@ -50,7 +50,8 @@ impl Segment {
 }
 
 impl ServedBlockList {
-    /// Applies one organisation's disputes to the `shared` list, without copying it. `shared` must have been built
+    /// Adapts the `shared` block list to one organisation, which may have disputed some values as false positives.
+    /// The result refers to the unchanged ranges of `shared` instead of copying them. `shared` must have been built
     /// from `view` in its current state.
     pub(super) fn new(
         shared: Arc<MergedBlockList>,

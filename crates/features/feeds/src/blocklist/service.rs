@@ -75,7 +75,8 @@ impl BlockLists {
         }
     }
 
-    /// Refreshes `view`, and builds from it the block list for the reader's organisation.
+    /// Builds the block list for the reader's organisation. `view` caches the objects that the reader may use for
+    /// blocking, and is brought up to date first.
     fn build_list_from_view(
         &self,
         view: &mut BlockListView,

@@ -163,24 +163,30 @@ fn assess_released<S>(
     assess_reports(groups.reporters.iter().copied().zip(released.map(|candidate| candidate.report)), now)
 }
 
-/// Applies the checks that do not depend on the time. Returns an outcome if they exclude the value.
+/// Returns the reason, if any, to keep a value off the block list regardless of the time. `candidates` are all
+/// reports of that value; the unwanted and benign ones are removed.
 fn find_static_exclusion<S>(
     candidates: &mut Vec<Candidate<'_, S>>,
     filter: &BlockListFilter,
     guard: &Guard,
 ) -> Option<Outcome> {
+    // Keep the reports whose form and sharing label suit the requested list.
     candidates.retain(|candidate| filter.can_list(candidate.row.form, candidate.row.tlp));
     if candidates.is_empty() {
         return Some(Outcome::Unwanted);
     }
 
+    // Never block a value that is known to be harmless.
     candidates.retain(|candidate| !candidate.is_benign);
     let Some(first) = candidates.first() else { return Some(Outcome::Benign) };
+
+    // A URL may match too much once its scheme is removed.
     if filter.strips_scheme(first.row) && schemeless::is_unsafe(filter.entry_text(&first.part.table, first.row), guard)
     {
         return Some(Outcome::UnsafeWithoutScheme);
     }
 
+    // At least one report must be neither rejected by the operator nor waiting for a decision.
     if candidates.iter().all(|candidate| candidate.listing_status == ListingStatus::Rejected) {
         return Some(Outcome::Rejected);
     }

@@ -157,13 +157,12 @@ impl BlockListView {
         let mut handles = handles.fuse();
         let mut is_changed = false;
         loop {
-            let mut batch = handles.by_ref().take(BATCH).collect::<Result<Vec<_>, _>>()?;
-            // A cancelled scan ends early, and must not be taken for a complete one.
-            inputs.check_cancelled()?;
+            let mut batch = take_batch(&mut handles, inputs)?;
             if batch.is_empty() {
                 break;
             }
 
+            // Load the objects that are recent enough for this view, and strike them off the outdated set.
             batch.retain(|handle| handle.stored.0 >= self.complete_since);
             inputs.tables.get_all(inputs.reader, batch, |handle, table| {
                 outdated.remove(&handle.object.uuid);
@@ -172,6 +171,7 @@ impl BlockListView {
             })?;
         }
 
+        // Whatever was not loaded again no longer belongs in the view.
         for uuid in &outdated {
             is_changed |= self.remove(uuid).is_some();
         }
@@ -235,6 +235,17 @@ impl BlockListView {
         self.decisions = inputs.decisions.clone();
         Ok(())
     }
+}
+
+/// Takes the next handles from a scan. An empty batch means that the scan is complete.
+fn take_batch(
+    handles: impl Iterator<Item = Result<ObjectHandle, StoreError>>,
+    inputs: &ViewRefreshInputs<'_>,
+) -> Result<Vec<ObjectHandle>, ServiceError> {
+    let batch = handles.take(BATCH).collect::<Result<Vec<_>, _>>()?;
+    // A cancelled scan ends early, and must not be taken for a complete one.
+    inputs.check_cancelled()?;
+    Ok(batch)
 }
 
 fn memory_weight(part: &BlockListObject) -> usize {

@@ -40,6 +40,7 @@ impl Connector for ListConnector {
         let query = self.config.to_publish_query();
         let retain_s = self.publisher.resolve_parameters(&query)?.retain_s;
 
+        // Download the list, unless the HTTP validators (`ETag`, `Last-Modified`) show that it is unchanged.
         let now = self.hub.now().0;
         if now >= self.conditions_expire {
             self.conditions.clear();
@@ -50,6 +51,7 @@ impl Connector for ListConnector {
         self.conditions.clear();
         let response = self.publisher.publish_list(FeedPublisher::Connector, download.body, query).await?;
 
+        // Tell the operator if policy has kept the list from all other hubs.
         let unreleased = response.objects.iter().find_map(|object| object.not_released.as_ref());
         if let Some(unreleased) = unreleased {
             let hint = "set `label`, `groups` or `to` in its [[list]] section, or see `cresset review list`";
@@ -59,9 +61,9 @@ impl Connector for ListConnector {
         }
         self.handle.set_problem(None);
 
-        // Make the next downloads conditional, but stop well before the edition needs renewal or expires.
+        // Make the next downloads conditional.
         self.remember_validators(&download.headers);
-        self.conditions_expire = now + (EDITION_RENEWAL_S / 2).min(retain_s.unwrap_or(u64::MAX) / 4);
+        self.conditions_expire = now + compute_validator_lifetime(retain_s);
         Ok(StepProgress::Idle)
     }
 }
@@ -112,4 +114,10 @@ impl ListConnector {
             }
         }
     }
+}
+
+/// Returns for how many seconds downloads may be conditional: they stop well before the edition needs renewal or
+/// expires.
+fn compute_validator_lifetime(retain_s: Option<u64>) -> u64 {
+    (EDITION_RENEWAL_S / 2).min(retain_s.unwrap_or(u64::MAX) / 4)
 }

@@ -132,6 +132,8 @@ async fn publish(
     query: PublishQuery,
 ) -> Result<EditionReceipt, HttpError> {
     let _permit = IMPORTS.acquire().await;
+
+    // The whole list becomes one object, which replaces the feed's previous version (edition).
     let is_dry_run = query.dry_run;
     let publisher = FeedPublisher::Organisation(caller.organisation.uuid);
     let mut response = context.publisher.publish_list(publisher, list, query).await?;
@@ -143,6 +145,7 @@ async fn publish(
         record_publication(&context, &caller, &object.uuid)?;
     }
 
+    // Sum up the outcome in one word for the client.
     let reason = object.not_released.map(|unreleased| unreleased.reason);
     let state = match response.hold {
         Some(_) => "on-hold",

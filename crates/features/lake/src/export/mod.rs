@@ -84,7 +84,9 @@ struct LakeUpdateRun<'a> {
 }
 
 impl LakeExporter<'_> {
-    /// Exports the changes up to `head`, which must have been read before this call.
+    /// Brings the lake (a set of Parquet files, listed in a manifest) up to date with the hub's change feed as far
+    /// as `head`, which must have been read before this call. `cache` carries the lake's state from one update to
+    /// the next.
     pub(crate) fn update(&self, cache: &mut ExportCache, head: Cursor) -> Result<LakeSummary, LakeError> {
         // The cache is put back only on success, so the update after a failure starts from the manifest.
         let cached = cache.0.take();
@@ -261,7 +263,8 @@ impl LakeUpdateRun<'_> {
         Ok(part.scan(&self.scanner, weight_max)?)
     }
 
-    /// Replaces the files of every part that is out of date, in feed order.
+    /// Replaces the files of every part that is out of date. A part is a range of the change feed with one file for
+    /// each table; the manifest records a fingerprint of what those files contain.
     fn write_outdated_parts(&self, state: &mut LakeState) -> Result<(), LakeError> {
         let LakeExporter { context, target, .. } = *self.exporter;
 

@@ -69,6 +69,7 @@ impl ParquetRenderer<'_> {
             return Err(LakeError::Interrupted);
         }
 
+        // If only sightings are being rewritten, an object without any need not be decrypted.
         let (sightings, sightings_fingerprint) = self.scanner.load_sightings(member)?;
         if self.scope == RenderScope::Sightings && sightings.is_empty() {
             return Ok(Fingerprints::default());
@@ -80,9 +81,9 @@ impl ParquetRenderer<'_> {
             _ => return Ok(Fingerprints::default()),
         };
 
+        // The rows say which hub published the object, for its current version and the earlier ones.
         let current = self.load_provenance(&member.current)?;
-        let earlier =
-            member.earlier.iter().map(|version| self.load_provenance(version)).collect::<Result<Vec<_>, _>>()?;
+        let earlier = self.load_earlier_provenance(member)?;
         let mut builder =
             ObjectRowBuilder::new(self.scanner.context.access.formats(), opened.view(), &current, &earlier);
         if self.scope == RenderScope::All {
@@ -93,6 +94,11 @@ impl ParquetRenderer<'_> {
         }
 
         Ok(Fingerprints { objects: member.fingerprint, sightings: sightings_fingerprint })
+    }
+
+    /// Loads the provenance of each earlier version of an object.
+    fn load_earlier_provenance(&self, member: &LakeObject) -> Result<Vec<VersionProvenance>, StoreError> {
+        member.earlier.iter().map(|version| self.load_provenance(version)).collect()
     }
 
     fn add_sightings(

@@ -57,7 +57,9 @@ impl LakeState {
         Ok(Self { hub: manifest.hub, account: manifest.account, parts, files, manifest_bytes: None, files_written: 0 })
     }
 
-    /// Turns the manifest's entries into parts, up to the first one that is invalid or out of order.
+    /// Rebuilds the export's parts (consecutive ranges of the change feed) from the entries of its manifest, up to
+    /// the first entry that is invalid or out of order. `files` has the table and part number of each existing
+    /// file.
     fn restore_parts(
         entries: Vec<ManifestPart>,
         files: &BTreeSet<(Table, u64)>,
@@ -136,6 +138,7 @@ impl LakeState {
     ) -> Result<(), LakeError> {
         let Some(mut written) = self.parts.get(position).map(|part| part.written.clone()) else { return Ok(()) };
 
+        // Write the file of every table, or only that of the sightings if nothing else has changed.
         for table in Table::ALL.into_iter().filter(|table| scope == RenderScope::All || *table == Table::Sightings) {
             self.replace_table_file(target, table, &mut rendered, &mut written)?;
         }

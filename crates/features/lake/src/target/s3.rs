@@ -133,28 +133,39 @@ impl Bucket {
         body: Bytes,
         bytes_max: usize,
     ) -> Result<Vec<u8>, LakeError> {
+        let send = self.send_with_retries(verb, key, query, body, bytes_max);
+        Handle::current().block_on(self.stop.run_until_cancelled(send)).unwrap_or(Err(LakeError::Interrupted))
+    }
+
+    /// Sends an S3 request and returns the response body. After a server error, pauses and tries again, once for each
+    /// of the `RETRY_PAUSES`.
+    async fn send_with_retries(
+        &self,
+        verb: Verb,
+        key: &str,
+        query: &[(&str, &str)],
+        body: Bytes,
+        bytes_max: usize,
+    ) -> Result<Vec<u8>, LakeError> {
+        // A larger upload gets more time.
         let timeout = REQUEST_TIMEOUT + Duration::from_secs(body.len() as u64 / UPLOAD_BYTES_PER_S_MIN);
 
-        let send = async {
-            let mut pauses = RETRY_PAUSES.into_iter();
-            loop {
-                let signed = self.sign_url(verb, key, query);
-                let request =
-                    self.remote.request_with_query(to_http_method(verb), key, signed.query()).body(body.clone());
-                let response = self.remote.send(request.timeout(timeout), bytes_max).await?;
+        let mut pauses = RETRY_PAUSES.into_iter();
+        loop {
+            // Signatures expire, so each attempt gets a new one.
+            let signed = self.sign_url(verb, key, query);
+            let request = self.remote.request_with_query(to_http_method(verb), key, signed.query()).body(body.clone());
+            let response = self.remote.send(request.timeout(timeout), bytes_max).await?;
 
-                // If `Retry-After` exceeds our delay, fail and let the connector runner wait.
-                let requested_pause = parse_retry_after(&response.headers).unwrap_or_default();
-                match pauses.next() {
-                    Some(pause) if response.status.is_server_error() && requested_pause <= pause => {
-                        tokio::time::sleep(pause).await
-                    }
-                    _ => return into_body_or_error(verb, response),
+            // If `Retry-After` exceeds our delay, fail and let the connector runner wait.
+            let requested_pause = parse_retry_after(&response.headers).unwrap_or_default();
+            match pauses.next() {
+                Some(pause) if response.status.is_server_error() && requested_pause <= pause => {
+                    tokio::time::sleep(pause).await
                 }
+                _ => return into_body_or_error(verb, response),
             }
-        };
-
-        Handle::current().block_on(self.stop.run_until_cancelled(send)).unwrap_or(Err(LakeError::Interrupted))
+        }
     }
 
     fn sign_url(&self, verb: Verb, key: &str, query: &[(&str, &str)]) -> Url {

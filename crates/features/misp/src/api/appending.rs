@@ -14,14 +14,17 @@ pub(super) struct AppendedElements {
     pub(super) visible_part: Option<ServedEvent>,
 }
 
-/// Saves an addition in the event's draft. If it returns `None`, nothing has changed: the caller then merges the addition into the
-/// whole event, which also produces every refusal.
+/// Adds elements (such as attributes) to the draft of a MISP event without rewriting the whole event.
+///
+/// This is a fast path. If it does not apply, it changes nothing and returns `None`: the caller then merges the
+/// addition into the whole event, which also produces every refusal.
 pub(super) fn append_as_patch(
     reader: &EventReader<'_>,
     name: EventName,
     addition: &ElementAddition,
     duplicate: Option<&[Vec<SearchTerm>]>,
 ) -> Result<Option<AppendedElements>> {
+    // Find and lock the organisation's own record of the event.
     let contributions = reader.contributions();
     let Some(entry) = reader.find_own_contribution(name)? else { return Ok(None) };
     let Contribution { event, organisation, .. } = entry.contribution;

@@ -82,7 +82,8 @@ pub(super) fn begin_edit_in_portions(reader: &EventReader<'_>, name: EventName) 
     Ok(EventEdit { entry, document, view: shown, now: reader.now(), last_released: after, editor, authors, lock })
 }
 
-/// Locks a visible event of the caller's organisation. It may be an overtaken or unreadable draft, which can only be deleted.
+/// Locks a MISP event of the caller's organisation for editing. Returns its record, what the caller sees of it, and
+/// the lock. Also accepts an outdated or unreadable draft, so that it can be deleted.
 pub(super) fn lock_own_event(
     reader: &EventReader<'_>,
     name: EventName,
@@ -101,12 +102,17 @@ pub(super) fn lock_own_event(
         .find_own_contribution(EventName::Uuid(known.contribution.event))?
         .ok_or_else(ApiError::event_not_found)?;
 
-    let shown = match entry.contribution.state {
-        ContributionStatus::Published if reader.contributions().published_version(&entry)?.is_none() => None,
-        ContributionStatus::Published => reader.open_own_published(&entry)?,
-        _ => reader.open_draft(&entry)?,
-    };
-    Ok((entry, shown.ok_or_else(ApiError::event_not_found)?, lock))
+    let view = open_own_event(reader, &entry)?.ok_or_else(ApiError::event_not_found)?;
+    Ok((entry, view, lock))
+}
+
+/// Opens the draft of `entry` or, if it has none, its published version.
+fn open_own_event(reader: &EventReader<'_>, entry: &ContributionEntry) -> Result<Option<EventView>> {
+    Ok(match entry.contribution.state {
+        ContributionStatus::Published if reader.contributions().published_version(entry)?.is_none() => None,
+        ContributionStatus::Published => reader.open_own_published(entry)?,
+        _ => reader.open_draft(entry)?,
+    })
 }
 
 /// An event's authors before a change. `last_released` is its newest released version, which has no authors if an operator published it.
@@ -122,7 +128,9 @@ pub(super) fn lock_event(reader: &EventReader<'_>, event: ObjectUuid) -> Result<
 }
 
 impl EventEdit<EventView> {
-    /// Merges a change, then applies a revision. A pushing server sends the whole event; a client knows only the parts it can see.
+    /// Builds the next version of a MISP event: merges the JSON `change` into the stored event, then applies the
+    /// further edits in `revision`. With `is_push`, the change is a whole event from another MISP server; otherwise
+    /// it comes from a client, which knows only the parts that it can see.
     pub(super) fn merge(
         self,
         events: &MispEventService,
@@ -135,6 +143,8 @@ impl EventEdit<EventView> {
         edit.document = edit.document.pack()?;
         let visible_event = pack_view(view)?;
 
+        // Analyst data (notes and opinions) goes through the revision: a push keeps what is stored, a client may
+        // add more.
         let change = intake::normalise_change(change)?;
         match is_push {
             true => revision.keep_analyst_data(&edit.document.annotated())?,
@@ -150,6 +160,7 @@ impl EventEdit<EventView> {
             as_last_pushed = Some(edit.document.with_version(last_pushed)?);
         }
 
+        // Merge, and embed the custom clusters (such as threat actors) that the result refers to.
         let base = as_last_pushed.as_ref().unwrap_or(&edit.document);
         let context = MergeContext { now: edit.now, after: edit.last_released, spare: random_uuid() };
         let merged = merge_packed(base, change, &visible_event, is_push, context);

@@ -45,7 +45,8 @@ pub(super) async fn manifest(State(api): Api, caller: Caller, headers: HeaderMap
     Ok(conditional_response(tagged, |body| ([(CONTENT_TYPE, "application/json")], body)))
 }
 
-/// Lists visible events by UUID, then tombstones. Writes text directly, since JSON values would need ten times the memory.
+/// Builds a MISP feed's `manifest.json`, which maps the UUID of each event to a summary. Writes text directly,
+/// since JSON values would need ten times the memory.
 fn build_manifest(reader: &EventReader<'_>) -> Result<String> {
     let mut body = "{".to_owned();
     let mut retired = reader.fetched_events_with_tombstone()?;
@@ -55,6 +56,7 @@ fn build_manifest(reader: &EventReader<'_>) -> Result<String> {
         append_manifest_entry(&mut body, uuid, &build_manifest_entry(event, reader.listed_timestamp(&fetches, uuid)?))
     };
 
+    // List the visible events, and collect those that the subscriber could see only earlier.
     reader.scan_index_entries::<ApiError>(&Query::default(), |handle, entry| {
         match entry {
             Some(entry) => append_entry(&handle.object.uuid, entry.fields())?,

@@ -194,13 +194,9 @@ impl EventIndexBuilder<'_> {
 
     /// Counts a matching row, and either writes it or buffers it for sorting.
     fn add_row(&mut self, row: IndexRow<'_>) -> Result<()> {
-        let SearchCriteria { order, page, .. } = &self.request.criteria;
+        let SearchCriteria { order, .. } = &self.request.criteria;
         let Some(order) = order else {
-            // Without sorting, a row is written at once if it falls on the requested page.
-            if !page.holds(self.index.count) || self.write_row(row)? {
-                self.index.count += 1;
-            }
-            return Ok(());
+            return self.add_unsorted_row(row);
         };
 
         let key_of_line = |line: &IndexEntry| order.key(line.fields(), line.fields());
@@ -217,6 +213,15 @@ impl EventIndexBuilder<'_> {
         };
         let Some(key) = key else { return Ok(()) };
         self.buffer_row(key, row)
+    }
+
+    /// Counts a row of an unsorted index, and writes it at once if it falls on the requested page.
+    fn add_unsorted_row(&mut self, row: IndexRow<'_>) -> Result<()> {
+        let is_on_page = self.request.criteria.page.holds(self.index.count);
+        if !is_on_page || self.write_row(row)? {
+            self.index.count += 1;
+        }
+        Ok(())
     }
 
     /// Buffers a row for sorting. Keeps only the rows that sort before the end of the page.

@@ -202,8 +202,8 @@ pub(crate) async fn import_proposals(
     error.transient_error_message().map_or(Ok(()), Err)
 }
 
-/// Merges the proposals that a server has pushed for one event. Returns the version to save, and the numbers of
-/// stored and failed proposals.
+/// Merges the proposals (suggested changes to attributes) that a MISP server has pushed for one event. Returns the
+/// version to save, and the numbers of stored and failed proposals.
 fn merge_pushed_proposals(
     reader: &EventReader<'_>,
     name: EventName,
@@ -231,7 +231,8 @@ fn merge_pushed_proposals(
         }
     }
 
-    Ok((edit.finish(true)?, (stored, failed)))
+    let is_push = true;
+    Ok((edit.finish(is_push)?, (stored, failed)))
 }
 
 /// Parses a pushed proposal, and finds the event or attribute that it is about.

@@ -405,6 +405,7 @@ impl RestSearch<'_, '_> {
         let with_related = self.options.with_related && self.options.format == ReturnFormat::Json;
         let mut related = if with_related { self.reader.find_related(event)? } else { RelatedEvents::default() };
 
+        // A large event is written in portions. This callback prepares each of them.
         let mut store_error = None;
         let change = |portion: &mut ServedEvent| {
             // This callback cannot fail. So that nothing unfiltered is written, empty the portion and fail afterwards.
@@ -492,7 +493,9 @@ impl RestSearch<'_, '_> {
     }
 }
 
-/// Writes the STIX objects of an event, applying `change` to each portion.
+/// Converts a MISP event to STIX objects, and writes them separated by commas. To bound memory, the event is read
+/// in portions, each of which `change` may edit first. Objects that several events have in common go to `shared`
+/// instead.
 fn write_stix(
     event: &EventView,
     mut change: impl FnMut(&mut ServedEvent),

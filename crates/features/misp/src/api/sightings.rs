@@ -215,7 +215,8 @@ async fn list_sightings(
     Ok(Json(found.iter().map(|found| found.sighting.listed_numbered(api.events.ids.numbering())).collect()))
 }
 
-/// Returns the requested page of matching sightings, newest first.
+/// Returns the requested page of matching sightings (reports that a value was seen), newest first. `is_pull` means
+/// that the caller is a MISP server that synchronises.
 async fn find_sightings(
     api: Arc<ApiState>,
     caller: Caller,
@@ -225,6 +226,7 @@ async fn find_sightings(
 ) -> Result<Vec<SightingWithContext>> {
     let started = Instant::now();
     let found = api.read(&caller, move |reader| {
+        // What the caller may see depends on the use: a server passes the sightings on to others.
         let reader = &match criteria.subjects {
             _ if is_pull => reader.for_redistribution(),
             Some(_) => reader.with_other_formats(),

@@ -53,6 +53,7 @@ impl FromRequest<Arc<ApiState>> for Upload {
             return Err(ApiError::read_only_account());
         }
 
+        // MISP clients put their parameters into the path, after the id of what they change.
         let path = parts.extract::<RawPathParams>().await;
         let path = path.map_err(|_| ApiError::bad_request("The path of the request cannot be read."))?;
         let is_server = is_misp_server(&parts.headers);

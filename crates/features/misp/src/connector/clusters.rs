@@ -16,7 +16,8 @@ const CLUSTERS_MAX: usize = 200;
 /// Custom clusters by UUID; `None` for a cluster that is built into MISP or hidden from the hub's sync user.
 type FetchedClusters = BTreeMap<ObjectUuid, Option<Arc<CustomCluster>>>;
 
-/// Embeds the event's tagged custom clusters and their related clusters in its document. `creator` is the default creator.
+/// Downloads the custom clusters (descriptions of threat actors, tools and the like) that a MISP event's tags refer
+/// to, and embeds them in its `document`. `creator` applies to clusters that name none.
 pub(super) async fn fetch_and_attach(
     server: &MispServerClient,
     mut document: Vec<u8>,
@@ -26,23 +27,32 @@ pub(super) async fn fetch_and_attach(
 
     // A fetched cluster may relate to further ones, so repeat until none is missing.
     loop {
-        let attempt = move || {
+        let missing;
+        (document, missing, fetched) = cresset_tasks::spawn_blocking(move || {
             let (document, missing) = attach_fetched(document, &fetched);
             (document, missing, fetched)
-        };
-        let missing;
-        (document, missing, fetched) =
-            cresset_tasks::spawn_blocking(attempt).await.map_err(|_| ConnectorError::Stopped)?;
+        })
+        .await
+        .map_err(|_| ConnectorError::Stopped)?;
         if missing.is_empty() {
             return Ok(document);
         }
 
         for uuid in missing {
-            let cluster = server.fetch_cluster(&uuid).await?;
-            let cluster = cluster.and_then(|cluster| CustomCluster::pushed(&cluster, creator, false).ok());
-            fetched.insert(uuid, cluster.filter(|cluster| cluster.uuid == uuid).map(Arc::new));
+            fetched.insert(uuid, fetch_valid_cluster(server, uuid, creator).await?);
         }
     }
+}
+
+/// Downloads a cluster. Returns `None` if the server withholds it, or sends an invalid or different one.
+async fn fetch_valid_cluster(
+    server: &MispServerClient,
+    uuid: ObjectUuid,
+    creator: &Organisation,
+) -> Result<Option<Arc<CustomCluster>>> {
+    let cluster = server.fetch_cluster(&uuid).await?;
+    let cluster = cluster.and_then(|cluster| CustomCluster::pushed(&cluster, creator, false).ok());
+    Ok(cluster.filter(|cluster| cluster.uuid == uuid).map(Arc::new))
 }
 
 /// Embeds the fetched clusters, or returns the document unchanged with the UUIDs still to fetch. An invalid document is also

@@ -28,7 +28,8 @@ fn context_digest(entry: &SyncEntry, fingerprint: &EventFingerprint) -> u64 {
     }
 }
 
-/// Pushes the custom clusters, analyst data and proposals of events that both this hub and the server have.
+/// Sends a MISP server the context of the events that both sides have: custom clusters, analysts' notes and
+/// proposed changes, which MISP transfers apart from the event. Stops after repeated failures.
 pub(super) async fn push(
     connector: &MispConnector,
     server: &MispServerClient,
@@ -40,6 +41,7 @@ pub(super) async fn push(
     let mut failures = FailureCounter::default();
 
     for (&event, fingerprint) in visible {
+        // Skip the events whose context is not due for a push.
         let Some(entry) = state.get(&event).filter(|entry| is_due(entry, fingerprint)) else { continue };
         let progress = SyncProgress { context: context_digest(entry, fingerprint), ..entry.progress() };
 

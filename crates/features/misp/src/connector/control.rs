@@ -94,8 +94,11 @@ impl MispConnector {
         self.handle.status()
     }
 
-    /// Runs one sync. `retries` resends incompletely stored events. Only commands set it, as each push alerts the server's users.
+    /// Runs one pull from, or push to, the MISP server, and returns a report, which is also kept for status
+    /// queries. `retries` resends incompletely stored events; only commands set it, as each push alerts the
+    /// server's users.
     pub(super) async fn run_sync(&self, direction: SyncDirection, retries: bool) -> SyncReport {
+        // The lock allows one run at a time. A failed run still reports the events that it has processed.
         let mut guard = self.state.lock().await;
         let (mut processed, sightings, error) = match self.open_state(&mut guard) {
             Ok(state) => {

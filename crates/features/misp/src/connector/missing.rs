@@ -55,6 +55,7 @@ pub(super) async fn check_unlisted(
         tracing::warn!(server, events, "many events have vanished from a MISP server at once: none is withdrawn");
     }
 
+    // Withdraw each event if that is enabled and safe. Otherwise, record advice for the operator.
     for (event, entry) in gone {
         let entry = if connector.config.withdraw && !is_mass_loss {
             withdraw(connector, event, entry).await?
@@ -190,6 +191,7 @@ impl MispConnector {
         let entry =
             find_withdrawable_entry(state, &uuid).ok_or_else(|| not_withdrawable_error(event, &self.config.name))?;
 
+        // Lock the event against edits, and build its empty version.
         let contributions = &self.events.contributions;
         let now = self.hub.now();
         let _lock =

@@ -19,9 +19,12 @@ const FIRST_RUN_S: u64 = 90 * SECONDS_PER_DAY;
 const CLOCK_SKEW_S: u64 = 300;
 const PAGES_MAX: usize = 20;
 
-/// Shares the proposals of the server's local organisations. Others arrive through their own hubs.
+/// Imports the new proposals (suggested changes to events) of a MISP server's local organisations. Those of other
+/// organisations arrive through their own hubs.
 pub(super) async fn pull(connector: &MispConnector, source: &PullSource, state: &mut SyncState) -> Result<()> {
     let PullSource::Server(server) = source else { return Ok(()) };
+
+    // List the proposals since the time at which the last run stopped.
     let now = connector.hub.now().0;
     let since = state.cursor().proposals_since.unwrap_or(now.saturating_sub(FIRST_RUN_S));
     let ProposalListing { proposals: listed, is_cut_short } = fetch_proposals_since(server, since).await?;
@@ -36,11 +39,12 @@ pub(super) async fn pull(connector: &MispConnector, source: &PullSource, state: 
     let listed_until = if is_cut_short { newest.max(since.saturating_add(1)) } else { newest.saturating_add(1) };
     let mut cursor = listed_until.min(now.saturating_sub(CLOCK_SKEW_S));
 
+    // If an event's proposals cannot be imported yet, move the cursor back, within a limit, to list them again.
+    let earliest_retry = now.saturating_sub(FIRST_RUN_S);
     for (event, proposals) in by_event {
-        if let Some(resume_at) =
-            import_or_defer(connector, state.get(&event).map(|entry| entry.outcome), event, proposals, cursor).await?
-        {
-            cursor = cursor.min(resume_at.max(now.saturating_sub(FIRST_RUN_S)));
+        let outcome = state.get(&event).map(|entry| entry.outcome);
+        if let Some(resume_at) = import_or_defer(connector, outcome, event, proposals, cursor).await? {
+            cursor = cursor.min(resume_at.max(earliest_retry));
         }
     }
 

@@ -109,6 +109,7 @@ fn build_pulled_entry(
 
 /// Reads the event index of a MISP server or feed, and queues the events that are new or changed for fetching.
 async fn record_index_changes(connector: &MispConnector, source: &PullSource, state: &mut SyncState) -> Result<()> {
+    // If the sharing rules have changed since the last run, events that were not shared get another chance.
     let basis = rules_digest(connector);
     let is_same_basis = state.cursor().basis == basis;
     if !is_same_basis {
@@ -122,6 +123,7 @@ async fn record_index_changes(connector: &MispConnector, source: &PullSource, st
     let Some(mut index) = source.fetch_index(known_etag.as_deref()).await? else { return Ok(()) };
     restore_pushed_uuids(&mut index.events, state);
 
+    // Queue the new events. The queue is bounded, so some may be left out.
     let local_creators = source.fetch_local_creators(&connector.config).await?;
     state.left_out = state.record(select_new_events(&index.events, local_creators.as_ref(), state))?;
 
@@ -369,7 +371,8 @@ fn raise_version_if_withdrawn(connector: &MispConnector, event: Contribution, wa
     }
 }
 
-/// Determines the outcome without fetching the event, if its owner or its published versions already decide it.
+/// Returns the outcome of pulling a MISP event if it is clear without a download: somebody else owns the event, or
+/// the hub has this version already. Returns `None` if the event must be fetched.
 fn decide_without_fetching(
     connector: &MispConnector,
     event: &ObjectUuid,
@@ -381,6 +384,7 @@ fn decide_without_fetching(
         connector.publisher.assign_to_organisation(&claim.object, &claim.organisation)?;
     }
 
+    // An event that another hub has published belongs to that hub.
     let versions = connector.publisher.known_versions(&claim.object)?;
     if let Some(foreign) = versions.iter().find(|known| known.origin() != connector.hub.id()) {
         let snapshot = connector.hub.membership();

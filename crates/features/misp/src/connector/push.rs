@@ -175,7 +175,8 @@ fn is_up_to_date(entry: &SyncEntry, fingerprint: &EventFingerprint) -> bool {
         && !context::is_due(entry, fingerprint)
 }
 
-/// Events whose copy on the server has to be checked, and events that it may lack. The server's own events are never pushed.
+/// Selects the events to push to a MISP server: `updates` were pushed before and have changed, and `offers` may be
+/// missing there. Events that came from the server are never pushed back.
 fn select_due_events(
     connector: &MispConnector,
     state: &SyncState,
@@ -361,6 +362,7 @@ impl EventPush<'_> {
             return Ok(Some(SyncEntry::new(version, SyncOutcome::Declined, "it was deleted on the server")));
         }
 
+        // Serialise the event, and note what the server should have afterwards.
         let serialised = connector.read(move |reader| {
             let Some(body) = serialise_event(reader, event)? else { return Ok(None) };
             Ok(Some((RemoteCopy::read("events/add", &body), body)))
@@ -386,6 +388,8 @@ impl EventPush<'_> {
     /// Brings `remote`, the server's copy, in line with what the server may see now.
     async fn update_on_server(&self, remote: RemoteCopy, deletion: DeletionMode) -> Result<UpdateAttempt> {
         let Self { connector, server, event, .. } = *self;
+
+        // Load the event as policy lets the server see it, and the elements that this hub knows of.
         let Some(mut body) = connector.read(move |reader| load_document(reader, event)).await? else {
             return Ok(UpdateAttempt::Hidden);
         };

@@ -282,41 +282,41 @@ impl LenientJsonScalar {
 impl<'de> Deserialize<'de> for LenientJsonScalar {
     /// Reads any JSON scalar as text. `null` becomes the empty string.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct ScalarVisitor;
-
-        impl Visitor<'_> for ScalarVisitor {
-            type Value = LenientJsonScalar;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a string, number or boolean")
-            }
-
-            fn visit_str<E: Error>(self, text: &str) -> Result<LenientJsonScalar, E> {
-                Ok(LenientJsonScalar(text.to_owned()))
-            }
-
-            fn visit_u64<E: Error>(self, number: u64) -> Result<LenientJsonScalar, E> {
-                Ok(LenientJsonScalar(number.to_string()))
-            }
-
-            fn visit_i64<E: Error>(self, number: i64) -> Result<LenientJsonScalar, E> {
-                Ok(LenientJsonScalar(number.to_string()))
-            }
-
-            fn visit_f64<E: Error>(self, number: f64) -> Result<LenientJsonScalar, E> {
-                Ok(LenientJsonScalar(number.to_string()))
-            }
-
-            fn visit_bool<E: Error>(self, flag: bool) -> Result<LenientJsonScalar, E> {
-                Ok(LenientJsonScalar(flag.to_string()))
-            }
-
-            fn visit_unit<E: Error>(self) -> Result<LenientJsonScalar, E> {
-                Ok(LenientJsonScalar::default())
-            }
-        }
-
         deserializer.deserialize_any(ScalarVisitor)
+    }
+}
+
+struct ScalarVisitor;
+
+impl Visitor<'_> for ScalarVisitor {
+    type Value = LenientJsonScalar;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a string, number or boolean")
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<LenientJsonScalar, E> {
+        Ok(LenientJsonScalar(text.to_owned()))
+    }
+
+    fn visit_u64<E: Error>(self, number: u64) -> Result<LenientJsonScalar, E> {
+        Ok(LenientJsonScalar(number.to_string()))
+    }
+
+    fn visit_i64<E: Error>(self, number: i64) -> Result<LenientJsonScalar, E> {
+        Ok(LenientJsonScalar(number.to_string()))
+    }
+
+    fn visit_f64<E: Error>(self, number: f64) -> Result<LenientJsonScalar, E> {
+        Ok(LenientJsonScalar(number.to_string()))
+    }
+
+    fn visit_bool<E: Error>(self, flag: bool) -> Result<LenientJsonScalar, E> {
+        Ok(LenientJsonScalar(flag.to_string()))
+    }
+
+    fn visit_unit<E: Error>(self) -> Result<LenientJsonScalar, E> {
+        Ok(LenientJsonScalar::default())
     }
 }
 

@@ -62,7 +62,8 @@ fn record_pending(state: &mut SyncState, retractions: &[(ObjectUuid, Unavailabil
     Ok(())
 }
 
-/// Retracts each event from the server, and records the outcome. Stops after repeated failures.
+/// Takes back from a MISP server the pushed `events` that it may no longer see, and records each outcome. Stops
+/// after repeated failures.
 pub(super) async fn run(
     connector: &MispConnector,
     server: &MispServerClient,
@@ -147,6 +148,7 @@ async fn empty_remote_event(
             break;
         }
 
+        // Send a version with the deletions, and read the event back to see what is left.
         let emptied = build_emptied_event(event, &remote, must_remove, deletion);
         if let Some(reason) = server.check_for_refusal(server.edit_event(event, &emptied).await).await? {
             return Ok(refused_deletion_entry(previous.version, &reason));

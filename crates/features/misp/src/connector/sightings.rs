@@ -34,7 +34,8 @@ pub(super) fn events_with_new_sightings<'b>(
     })
 }
 
-/// Pushes the sightings that the server is allowed to see.
+/// Sends a MISP server the new sightings (reports that a value was seen) of the events that it may see, in
+/// anonymised form. Stops after repeated failures.
 pub(super) async fn push(
     connector: &MispConnector,
     server: &MispServerClient,
@@ -50,6 +51,7 @@ pub(super) async fn push(
             None => Ok(Vec::new()),
         });
 
+        // Progress is recorded only on success, so the next run retries a failed event.
         match push_event_sightings(server, &event, sightings.await?).await {
             Ok(count) => {
                 state.sightings += count;

@@ -174,7 +174,8 @@ impl SyncState {
         storage.key_values(Dataset::MispConnectors).with_prefix(id)
     }
 
-    /// Loads the state. A damaged shard starts empty.
+    /// Loads the record of what has been synchronised with a MISP server. Its entries are spread over a fixed
+    /// number of stored rows (shards); a damaged shard starts empty.
     pub fn open(stored: KeyValueStore, server: &str) -> Result<Self, StoreError> {
         let cursor = stored.get("")?.and_then(|bytes| codec::decode(&bytes, MARK_BYTES_MAX).ok());
 

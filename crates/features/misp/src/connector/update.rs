@@ -136,9 +136,9 @@ impl UpdateBuilder<'_> {
     ) -> bool {
         let members = element.entry(list).or_insert_with(|| Value::Array(Vec::new()));
         let Some(members) = members.as_array_mut() else { return false };
-        let positions: HashMap<ObjectUuid, usize> =
-            members.iter().enumerate().filter_map(|(position, member)| Some((uuid_of(member)?, position))).collect();
+        let positions = index_by_uuid(members);
 
+        // Each member on the server either has a counterpart in our list, or may have to be deleted.
         let mut matched = 0;
         let mut differs = false;
         for remote in remote_members {
@@ -241,7 +241,8 @@ fn differs_from_remote(element: &Fields, remote: &RemoteCopy) -> bool {
     }
 }
 
-/// The retraction of an element and its attributes.
+/// Builds the JSON that makes a MISP server delete `remote`, an element of its `list` (such as `Object`), and those
+/// of its attributes that satisfy `must_remove`.
 fn build_deletion(
     list: &str,
     remote: &RemoteCopy,
@@ -256,18 +257,35 @@ fn build_deletion(
         empty_file(&mut element);
     }
 
+    // MISP applies the change only if its timestamp is later than that of its own copy.
     element.insert("uuid".into(), remote.uuid.map(|uuid| uuid.hyphenated()).into());
     element.insert("distribution".into(), OWN_ORGANISATION.into());
     element.insert("timestamp".into(), remote.saved.saturating_add(1).to_string().into());
 
-    let attributes =
-        remote.elements_in_list("Attribute").iter().filter(|remote| remote.uuid.as_ref().is_some_and(must_remove));
-    let attributes: Vec<Value> =
-        attributes.map(|remote| build_deletion("Attribute", remote, must_remove, deletion).into()).collect();
+    let attributes = build_attribute_deletions(remote, must_remove, deletion);
     if !attributes.is_empty() {
         element.insert("Attribute".into(), attributes.into());
     }
     element
+}
+
+/// Builds a deletion for each attribute of `remote` that satisfies `must_remove`.
+fn build_attribute_deletions(
+    remote: &RemoteCopy,
+    must_remove: &dyn Fn(&ObjectUuid) -> bool,
+    deletion: DeletionMode,
+) -> Vec<Value> {
+    remote
+        .elements_in_list("Attribute")
+        .iter()
+        .filter(|attribute| attribute.uuid.as_ref().is_some_and(must_remove))
+        .map(|attribute| build_deletion("Attribute", attribute, must_remove, deletion).into())
+        .collect()
+}
+
+/// Maps the UUID of each member to its position in the list.
+fn index_by_uuid(members: &[Value]) -> HashMap<ObjectUuid, usize> {
+    members.iter().enumerate().filter_map(|(position, member)| Some((uuid_of(member)?, position))).collect()
 }
 
 /// Gives an element a later timestamp than it has on the server.

@@ -98,16 +98,20 @@ impl DraftHead {
         is_plain.then(|| self.push(members, &restricted))
     }
 
-    /// Indexes the units of new members, and other units only if `default_position` gives them a position. Returns the restricted members.
+    /// Adds new `members` of a draft event (such as attributes) to its search index. Returns those whose marking
+    /// restricts them further than the event.
+    ///
+    /// `units` are the event's separately marked pieces. One that belongs to no new member is indexed at
+    /// `default_position`, or skipped if that is `None`.
     fn index_units(
         &mut self,
         members: &[EventMember<'_>],
         units: &Units,
         default_position: Option<u32>,
     ) -> HashSet<ObjectUuid> {
-        let numbered = members.iter().zip(self.next..);
-        let positions: HashMap<ObjectUuid, u32> =
-            numbered.filter_map(|(member, position)| Some((member.uuid?, position))).collect();
+        let positions = self.assign_positions(members);
+
+        // The first unit is the event itself.
         let unrestricted = units.first().map(|container| DraftProfile::unrestricted_markings(&container.marking));
 
         let mut terms = DraftTermCollector::default();
@@ -117,8 +121,10 @@ impl DraftHead {
             let Some(position) = member.and_then(|uuid| positions.get(&uuid).copied()).or(default_position) else {
                 continue;
             };
+
             terms.add(&unit, position);
             self.fields += unit.attributes.len() as u64;
+
             let is_unrestricted = unrestricted.as_ref().is_some_and(|markings| markings.contains(&unit.marking));
             if !is_unrestricted {
                 restricted.extend(member);
@@ -127,6 +133,12 @@ impl DraftHead {
 
         self.terms.merge(&terms.finish());
         restricted
+    }
+
+    /// Numbers new members, continuing after the existing ones.
+    fn assign_positions(&self, members: &[EventMember<'_>]) -> HashMap<ObjectUuid, u32> {
+        let numbered = members.iter().zip(self.next..);
+        numbered.filter_map(|(member, position)| Some((member.uuid?, position))).collect()
     }
 
     /// Adds members, and returns the chunks that they fill.

@@ -106,8 +106,9 @@ impl Contributions {
         Ok(base.profile()?.map(|profile| (layout, DraftHead::from_base(base.unit_count(), &profile))))
     }
 
-    /// Computes the markings of the new elements and appends them to `head`. Returns `None` if the addition needs
-    /// the whole event.
+    /// Prepares a patch that appends elements to a draft event: computes their markings (sharing restrictions), and
+    /// records them in `head`, the draft's summary and index. Returns `None` if that cannot be done without the
+    /// whole event.
     fn mark_addition(
         &self,
         layout: DraftLayout,

@@ -41,12 +41,7 @@ impl EventReader<'_> {
 
         // Read the annotations through their events, so that those on hidden elements stay hidden.
         for name in events.into_iter().map(EventName::Uuid) {
-            let event = if listing == ListingScope::Published {
-                self.open_published(name)?
-            } else {
-                self.open_draft_or_published(name)?
-            };
-            let Some(event) = event else { continue };
+            let Some(event) = self.open_in_scope(listing, name)? else { continue };
             for annotation in self.load_annotations(listing, &event)? {
                 if is_wanted(annotation.own.kind, &annotation.own.uuid) && visit(annotation).is_break() {
                     return Ok(());
@@ -54,6 +49,14 @@ impl EventReader<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Opens an event's published version, or its draft if there is one and `listing` includes drafts.
+    fn open_in_scope(&self, listing: ListingScope, name: EventName) -> Result<Option<EventView>> {
+        if listing == ListingScope::Published {
+            return Ok(self.open_published(name)?);
+        }
+        self.open_draft_or_published(name)
     }
 
     /// Finds, from the index, the events that have a wanted annotation.

@@ -22,7 +22,8 @@ pub(crate) struct ListWithEtag<T> {
 }
 
 impl EventReader<'_> {
-    /// Builds a list, unless `is_known` accepts its entity tag.
+    /// Answers a conditional HTTP request for a list of events. Returns the list's `ETag`, and also the list unless
+    /// `is_known` says that the client has that tag. Tags are cached, so that `build` can often be skipped.
     ///
     /// `request` is the cache key. Pass `None` if the list depends on more than published events, sightings and local tags.
     pub(crate) fn build_list_with_etag<T: AsRef<str>, E: From<StoreError>>(
@@ -35,6 +36,8 @@ impl EventReader<'_> {
         // A MISP server's lists also depend on what it has fetched.
         let fetches = if self.server_formats.is_some() { self.last_fetch_token()? } else { Vec::new() };
         let key = request.map(|request| (self.account.id, domain::NATIVE.digest(&[request.as_bytes(), &fetches])));
+
+        // A cached tag is of use only if the client has it, and the hub's local tags on events are unchanged.
         let cached = key
             .and_then(|key| cache.get(&key))
             .filter(|cached| is_known(&cached.etag) && cached.local_tags == self.local_tags);

@@ -200,7 +200,11 @@ impl EventReader<'_> {
         Ok(Some(event))
     }
 
-    /// Builds the history of what the account could see in these versions. A withdrawal counts as a further, empty version.
+    /// Replays an event's `versions` to learn which elements the account's MISP server may have received, so that it
+    /// can be told of those that were removed since.
+    ///
+    /// The content of a withdrawn or pruned version may be gone. Its outline, a stored list of its elements, is used
+    /// instead. A withdrawal counts as a further, empty version.
     fn replay_versions(
         &self,
         event: &ObjectUuid,
@@ -262,6 +266,7 @@ impl EventReader<'_> {
             return Ok(());
         }
 
+        // Otherwise, open the old version and add it in the form in which a server gets it.
         let is_feed = self.objects.surface() == ExportSurface::Feed;
         let earlier = self.open_superseded(handle)?;
         let portions = earlier.iter().flat_map(|(event, has_groups)| portions_for_server(event, *has_groups, is_feed));
@@ -280,7 +285,9 @@ impl EventReader<'_> {
         Ok(is_retired.then(|| self.empty_placeholder(&handle)))
     }
 
-    /// The events with a [tombstone](Self::build_tombstone) that the account has fetched. After the first call only changed events are read.
+    /// Returns the events that the account once fetched and that are now withdrawn or hidden, so that it gets an
+    /// empty [tombstone](Self::build_tombstone) instead. After the first call, only these and changed events are
+    /// read.
     pub(crate) fn fetched_events_with_tombstone(&self) -> Result<BTreeSet<ObjectUuid>, StoreError> {
         let cache = &self.events.retired.0;
         let account = self.account.id;

@@ -119,10 +119,14 @@ impl<'a> EventReader<'a> {
 
         for handle in self.scan(local_query.as_ref().unwrap_or(query)) {
             let handle = &handle?;
+
+            // Authors may see more of their own events than others do, which takes a reader with their rights.
             let owner_reader = match listing {
                 ListingScope::AsAuthor | ListingScope::Own => self.reader_for_own_event(handle)?,
                 ListingScope::Published | ListingScope::WithDrafts => None,
             };
+
+            // Skip an event that was visited as a draft, or that is somebody else's when only own ones are wanted.
             let is_replaced_by_draft = drafted.contains(&handle.object.uuid);
             if is_replaced_by_draft || (listing == ListingScope::Own && owner_reader.is_none()) {
                 continue;
@@ -230,6 +234,7 @@ impl<'a> EventReader<'a> {
             return self.locate_event(listing, name);
         }
 
+        // Narrow the search to the events that may contain the element.
         let selection = match kind {
             // Attributes without a UUID cannot be addressed.
             ElementKind::Attribute => IndexSelection::any_of([IndexFeature::Element(name)]),

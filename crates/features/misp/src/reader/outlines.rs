@@ -49,7 +49,10 @@ impl EventReader<'_> {
         }
     }
 
-    /// Adds `copy` to those that the account's server may hold, and drops the outlines that are no longer needed.
+    /// Records that the account's MISP server has fetched `copy`, one view of one version of `event`.
+    ///
+    /// The copy's outline (a list of its elements) is stored, so that the server can be told what to delete even after
+    /// the content is destroyed. Outlines that are no longer needed are dropped.
     fn add_copy(
         &self,
         event: &ObjectUuid,

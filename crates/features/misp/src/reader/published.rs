@@ -100,7 +100,7 @@ impl<'a> EventReader<'a> {
         self.events.access.anchoring_summary(handle)
     }
 
-    /// [`Reader::find_with_matcher`](cresset_hub::access::Reader::find_with) on events as they are served.
+    /// [`Reader::find_with_matcher`](cresset_hub::access::Reader::find_with_matcher) on events as they are served.
     pub(crate) fn find_values<T>(
         &self,
         values: &[Vec<SearchTerm>],

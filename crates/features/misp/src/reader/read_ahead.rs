@@ -58,8 +58,9 @@ struct RunningBatch<'scope> {
 }
 
 impl EventReader<'_> {
-    /// Visits each handle in order, with its [content](Self::content) if that was read ahead. `expected` is how many of them the caller
-    /// probably needs.
+    /// Visits each event in order, while worker threads load the [content](Self::content) of the following ones.
+    /// `visit` gets `None` for content that was not loaded ahead. `expected` is how many events the caller probably
+    /// needs.
     pub(super) fn read_ahead(
         &self,
         handles: impl Iterator<Item = Result<ObjectHandle, StoreError>>,

@@ -65,15 +65,9 @@ impl EventReader<'_> {
         &self,
         events: Option<&BTreeSet<ObjectUuid>>,
     ) -> Result<BTreeMap<ObjectUuid, EventFingerprint>, StoreError> {
-        let mut fingerprints = BTreeMap::new();
+        let Some(events) = events else { return self.compute_all_fingerprints() };
 
-        let Some(events) = events else {
-            for handle in self.scan(&Query::default()) {
-                self.add_fingerprint(&handle?, &mut fingerprints)?;
-            }
-            self.add_annotation_digests(annotation_events(None), &mut fingerprints)?;
-            return Ok(fingerprints);
-        };
+        let mut fingerprints = BTreeMap::new();
 
         for event in events {
             if let Some(handle) = self.current_handle(event)? {
@@ -86,6 +80,16 @@ impl EventReader<'_> {
         for uuids in ranges {
             self.add_annotation_digests(uuids, &mut fingerprints)?;
         }
+        Ok(fingerprints)
+    }
+
+    /// Computes the fingerprint of every visible event.
+    fn compute_all_fingerprints(&self) -> Result<BTreeMap<ObjectUuid, EventFingerprint>, StoreError> {
+        let mut fingerprints = BTreeMap::new();
+        for handle in self.scan(&Query::default()) {
+            self.add_fingerprint(&handle?, &mut fingerprints)?;
+        }
+        self.add_annotation_digests(annotation_events(None), &mut fingerprints)?;
         Ok(fingerprints)
     }
 
@@ -164,7 +168,7 @@ impl EventReader<'_> {
         Ok((checkpoint, changed))
     }
 
-    /// See [`Reader::unavailability_reason`](cresset_hub::access::Reader::unavailable). An event that was withdrawn as an error or has expired is
+    /// See [`Reader::unavailability_reason`](cresset_hub::access::Reader::unavailability_reason). An event that was withdrawn as an error or has expired is
     /// often published again, so it counts as temporarily unavailable.
     pub(crate) fn unavailability_reason(&self, event: &ObjectUuid) -> Result<Option<Unavailability>, StoreError> {
         let reason = self.objects.unavailability_reason(event)?;

@@ -65,8 +65,9 @@ impl LastFetch {
         Self::from_first_fetch(ServedState { version, view: Some(UNKNOWN_VIEW), sightings: 0 })
     }
 
-    /// Chooses the timestamps with which to serve `state` to a server whose last fetch was `previous`.
-    /// `restricts_after` reports whether any version after the given one retracts something.
+    /// Chooses the timestamps with which to serve an event, now in `state`, to a MISP server whose last fetch was
+    /// `previous`. MISP takes an event only if its timestamp has grown. `restricts_after` reports whether any
+    /// version after the given one retracts something.
     pub(super) fn compute_next(
         previous: Option<Self>,
         state: ServedState,

@@ -59,6 +59,8 @@ impl TaxiiServerState {
         read_as(&self.repository.access, caller, OUTPUT, move |reader| {
             let page = StixReadSession::new(&library, reader)?.build_page(&collection, &filter)?;
 
+            // Start loading the documents that the client will probably ask for next, with the same account's
+            // rights.
             for &slot in &page.to_prefetch {
                 let library = library.clone();
                 let access = library.access.clone();

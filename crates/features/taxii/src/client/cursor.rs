@@ -83,7 +83,8 @@ impl PollCursor {
         self.next.is_none() || self.next_is_position
     }
 
-    /// Adds a page to the batch and moves past it; `false` after the last one.
+    /// Adds a page from a TAXII server to the batch, and sets where the next request starts. Returns whether there
+    /// are more pages. Fails if the server's paging makes no progress.
     pub(super) fn advance(&mut self, page: RemotePage) -> Result<bool, &'static str> {
         let RemotePage { body, objects, more, next, first, last } = page;
 

@@ -152,8 +152,10 @@ impl<'a> StixReadSession<'a> {
         Ok(holders)
     }
 
-    /// Whether to serve the object at `position`. Its version must be requested, and no copy in `others` may be newer or less
-    /// restricted. Only the owner's copies count, so nobody can hide an object by publishing its id.
+    /// Whether to serve the STIX object at `position` of `document`, which is the content of `holder`.
+    ///
+    /// The same object may also be in `others`. This copy is served if the client has asked for its version, and no other
+    /// copy is newer or less restricted. Only the owner's copies count, so nobody can hide an object by publishing its id.
     pub(super) fn is_selected(
         &mut self,
         holder: &VisibleDocument,
@@ -179,6 +181,7 @@ impl<'a> StixReadSession<'a> {
                 comparison.record_other_versions(other, opened);
             }
 
+            // A request for the first or last version rules the object out once an older or newer one is found.
             if !versions.matches(version, comparison.has_older, comparison.has_newer) {
                 return Ok(false);
             }

@@ -20,7 +20,7 @@ use cresset_policy::ExportSurface;
 use cresset_protocol::ids::ObjectUuid;
 
 pub(crate) use collection::Collection;
-pub(crate) use copies::StixReadSession;
+pub(crate) use copies::{StixReadSession, VisibleDocument};
 pub(crate) use document::{ServedStixObject, StixDocumentView, parse_stix_uuid, to_search_term};
 pub(crate) use filter::{TaxiiFilter, VersionFilter};
 pub(crate) use page::{CollectionPage, PagedObject};

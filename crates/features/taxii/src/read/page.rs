@@ -205,11 +205,14 @@ impl StixReadSession<'_> {
         let PageBuilder { collection, filter, began, .. } = *builder;
         let Some(document) = self.open_document(holder)? else { return Ok(()) };
 
+        // Skip the objects that earlier pages have covered, and those that the request excludes.
         let slot = holder.slot;
         let start = holder.slot.position_after(filter.after);
         let objects = document.objects.iter().enumerate().skip(start);
         let mut matching = objects.filter(|(_, object)| filter.accepts(object) && collection.includes(&object.marking));
 
+        // Add the rest in batches, so that their other copies can be looked up together. A full page has `next`
+        // set.
         let mut has_red_object = false;
         while builder.page.next.is_none() {
             // One more than fits, to learn whether there is a next page.
@@ -257,12 +260,17 @@ impl StixReadSession<'_> {
 
             let documents = batch_documents.get(index).or_else(|| by_id.get(&*object.id));
             let others = documents.map(Vec::as_slice).unwrap_or_default();
-            let is_selected = self.is_selected(holder, document, position, others, &filter.versions, collection)?;
-            if !is_selected || !page.push(document, position, slot.date_added(position), filter.limit) {
+            if !self.is_selected(holder, document, position, others, &filter.versions, collection)? {
+                continue;
+            }
+            let has_fitted = page.push(document, position, slot.date_added(position), filter.limit);
+            if !has_fitted {
                 continue;
             }
 
             has_red_object |= object.marking.tlp == Tlp::Red;
+
+            // The hub has generated this object, so remember its document for later requests by id.
             if object.is_derived || !slot.is_stix {
                 self.remember_ids(object, document, slot.document);
             }

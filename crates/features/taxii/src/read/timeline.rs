@@ -112,7 +112,8 @@ impl Timeline {
         }
     }
 
-    /// Processes one page of changes. Returns `true` if there are more.
+    /// Applies one page of the hub's change feed to the timeline, which orders documents for polling TAXII clients
+    /// by giving each a slot (a range of `date_added` times). Returns `true` if there may be more to do.
     pub(crate) fn process_next_changes(&self) -> Result<bool, StoreError> {
         let _writing = self.writing.lock();
         let mut position: TimelinePosition = self.load_row(POSITION)?.unwrap_or_default();
@@ -120,6 +121,7 @@ impl Timeline {
         let cursor = self.access.encode_cursor(page.next)?;
         let changed = page.objects();
 
+        // A document whose embargo has ended counts as changed too.
         let mut writes = TimelineWrites::new();
         let released = self.take_ended_embargoes(&mut writes)?;
         if cursor == position.cursor && writes.is_empty() {
@@ -156,7 +158,8 @@ impl Timeline {
         Ok(documents)
     }
 
-    /// Assigns the newest slot to a document that is new or whose embargo ended (`is_released`); removes a withdrawn one.
+    /// Updates a document's slot, its place on the timeline that TAXII clients poll. A document that is new, or
+    /// whose embargo has ended (`is_released`), moves to the `end`; a withdrawn one is removed.
     fn assign_slot(
         &self,
         document: &ObjectUuid,

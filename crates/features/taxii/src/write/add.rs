@@ -1,6 +1,7 @@
 //! Adds the objects of an envelope as one document.
 
 use std::collections::{BTreeSet, HashMap};
+use std::rc::Rc;
 use std::sync::Arc;
 
 use cresset_gateway::accounts::Account;
@@ -15,7 +16,7 @@ use serde_json::Value;
 use super::context::select_new_with_context;
 use super::envelope::{Envelope, EnvelopeValidation, ObjectStatusDetail, PostedObject};
 use super::{BundleReleaseMode, DocumentOwnerRecord, DraftBundle, IntakeSteps, Result, TaxiiWriter};
-use crate::read::{OUTPUT, StixDocumentView, StixReadSession, to_search_term};
+use crate::read::{OUTPUT, StixDocumentView, StixReadSession, VisibleDocument, to_search_term};
 use crate::time::UnixMicros;
 
 /// Maximum documents searched, newest first, for an identical copy of an object.
@@ -128,6 +129,7 @@ impl TaxiiWriter {
         reader: &Reader<'_>,
         admission: &EnvelopeValidation<'_>,
     ) -> Result<AddObjectsResult> {
+        // Sort out the objects that the hub already has.
         let objects = admission.objects.as_slice();
         let label = admission.label;
         let statuses = self.compare_with_stored(reader, objects, label.is_some())?;
@@ -141,11 +143,13 @@ impl TaxiiWriter {
         let intake = if label.is_some() { IntakeSteps::Full(label) } else { IntakeSteps::Numbering };
         let draft = self.build_draft(&account.organisation.uuid, &select_new_with_context(objects, &is_new), intake)?;
 
+        // Publish the document, or queue it for an operator if the account may not publish.
         let owner = DocumentOwnerRecord { organisation: account.organisation.uuid, account: account.id };
         let release = if account.publishes { BundleReleaseMode::AfterHold } else { BundleReleaseMode::AfterReview };
         let unreleased_reason = self.publish_or_submit(account, owner, &draft, release)?;
         tracing::info!(account = %account.id, object = %draft.uuid.hyphenated(), objects = added.len(), "added STIX objects");
 
+        // Withdraw the versions that it replaces, and tell the client of anything that did not go as asked.
         let warning = self.log_and_withdraw_superseded(account, reader, &draft, &changed, &added);
         let note = warning.or(unreleased_reason.map(|reason| format!("Published at this hub only: {reason}.")));
 
@@ -208,20 +212,7 @@ impl TaxiiWriter {
             let holders =
                 if object.may_be_stored { documents_by_object.next().unwrap_or_default() } else { Vec::new() };
 
-            let mut status = PostedStatus::New;
-            for holder in holders.iter().take(COMPARED_MAX) {
-                let Some(document) = session.open_document(holder)? else { continue };
-                if has_identical_copy(&document, object, is_labelled) {
-                    status = PostedStatus::Known;
-                    break;
-                }
-
-                if document.find_versions(&object.detail.id).next().is_some() {
-                    status = PostedStatus::Changed;
-                }
-            }
-
-            statuses.push(status);
+            statuses.push(compare_with_holders(&mut session, object, &holders, is_labelled)?);
         }
         Ok(statuses)
     }
@@ -284,4 +275,24 @@ fn is_same_object(posted: &str, stored: &str, is_labelled: bool) -> bool {
         stored.remove(MARKINGS);
     }
     posted == stored
+}
+
+/// Compares a posted object with its copies in `holders`, the stored documents that may have its id.
+fn compare_with_holders(
+    session: &mut StixReadSession<'_>,
+    object: &PostedObject<'_>,
+    holders: &[Rc<VisibleDocument>],
+    is_labelled: bool,
+) -> Result<PostedStatus, StoreError> {
+    let mut status = PostedStatus::New;
+    for holder in holders.iter().take(COMPARED_MAX) {
+        let Some(document) = session.open_document(holder)? else { continue };
+        if has_identical_copy(&document, object, is_labelled) {
+            return Ok(PostedStatus::Known);
+        }
+        if document.find_versions(&object.detail.id).next().is_some() {
+            status = PostedStatus::Changed;
+        }
+    }
+    Ok(status)
 }

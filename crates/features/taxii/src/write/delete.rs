@@ -110,6 +110,7 @@ impl TaxiiWriter {
             return Ok(());
         }
 
+        // Compare the new document's markings with those in the organisation's other documents that have these ids.
         let marked = self.preview_markings(new, &[])?;
         let _deleting = self.deleting.lock();
         let mut earlier = self.find_own_documents(account, reader, changed, added)?;
@@ -265,14 +266,7 @@ impl TaxiiWriter {
     ) -> Result<()> {
         // Store the remainder before the original goes, so that a failure loses no object.
         if let Some(remainder) = remainder {
-            // If an operator chose the original recipients, the remainder needs review again.
-            let release = match document.pending {
-                None if account.publishes && !self.publisher.was_addressed(&document.uuid)? => {
-                    BundleReleaseMode::AtOnce
-                }
-                Some((PendingLocation::Hold(_), _)) if account.publishes => BundleReleaseMode::AfterHold,
-                _ => BundleReleaseMode::AfterReview,
-            };
+            let release = self.choose_remainder_release(account, document)?;
             self.publish_or_submit(account, document.owner, remainder, release)?;
         }
 
@@ -283,13 +277,25 @@ impl TaxiiWriter {
         Ok(())
     }
 
-    /// The document without the `removed` versions; `None` if nothing is left. `withdrawn` lists all affected documents.
+    /// Decides how the remainder of `document` is released. If an operator chose the original recipients, it needs
+    /// review again.
+    fn choose_remainder_release(&self, account: &Account, document: &OwnedStixDocument) -> Result<BundleReleaseMode> {
+        Ok(match document.pending {
+            None if account.publishes && !self.publisher.was_addressed(&document.uuid)? => BundleReleaseMode::AtOnce,
+            Some((PendingLocation::Hold(_), _)) if account.publishes => BundleReleaseMode::AfterHold,
+            _ => BundleReleaseMode::AfterReview,
+        })
+    }
+
+    /// Builds a new STIX bundle from `document` without the `removed` objects (id and version). Returns `None` if
+    /// nothing is left. `withdrawn` lists all documents that the same deletion affects.
     fn build_remainder(
         &self,
         document: &OwnedStixDocument,
         removed: &BTreeSet<(&str, Option<&str>)>,
         withdrawn: &[ObjectUuid],
     ) -> Result<Option<DraftBundle>> {
+        // Start from the whole document, so that objects hidden from the caller are not lost.
         let unreadable = || ServiceError::integrity(format!("object `{}` cannot be read", document.uuid.hyphenated()));
         let view = self.load_unfiltered_view(document)?.ok_or_else(unreadable)?;
         let native = self.library.formats.rebuild(&view).map_err(|_| unreadable())?;

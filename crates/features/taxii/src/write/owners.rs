@@ -19,8 +19,10 @@ const DEPENDENT: &str = "it takes its marking from an object that was refused; s
 const ROUNDS_MAX: usize = 4;
 
 impl TaxiiWriter {
-    /// Rejects versions of other owners' objects. Returns whether a remaining object would replace one hidden from the account. A
-    /// rejection would reveal the hidden object, so an operator must decide.
+    /// Rejects the posted STIX objects whose ids belong to somebody else.
+    ///
+    /// If the account cannot see the other owner's object, a rejection would reveal it, so the posted one stays. Returns
+    /// `true` if it would replace the hidden one, in which case an operator must decide.
     pub(super) fn refuse_foreign<'e>(
         &self,
         account: &Account,
@@ -50,6 +52,7 @@ impl TaxiiWriter {
             }
         }
 
+        // Reject those objects, together with the ones that depend on them.
         let cause =
             |object: &PostedObject<'e>| foreign_ids.contains(&object.detail.id.to_ascii_lowercase()).then_some(FOREIGN);
         self.refuse_with_dependents(validation, cause)?;
