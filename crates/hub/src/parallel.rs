@@ -66,25 +66,33 @@ pub(crate) fn split_into_batches<T>(
     uuid_and_bytes: impl Fn(&T) -> (ObjectUuid, u64),
 ) -> impl Iterator<Item = Vec<T>> {
     let mut objects = objects.peekable();
-    std::iter::from_fn(move || {
-        let mut batch = Vec::new();
-        let mut uuids = BTreeSet::new();
-        let mut total_bytes = 0;
+    std::iter::from_fn(move || take_batch(&mut objects, objects_max, bytes_max, &uuid_and_bytes))
+}
 
-        while let Some(object) = objects.peek() {
-            let (uuid, bytes) = uuid_and_bytes(object);
-            total_bytes += bytes;
+/// Takes objects until the next one would exceed a limit or repeat a UUID. `None` if there are none left.
+fn take_batch<T>(
+    objects: &mut std::iter::Peekable<impl Iterator<Item = T>>,
+    objects_max: usize,
+    bytes_max: u64,
+    uuid_and_bytes: impl Fn(&T) -> (ObjectUuid, u64),
+) -> Option<Vec<T>> {
+    let mut batch = Vec::new();
+    let mut uuids = BTreeSet::new();
+    let mut total_bytes = 0;
 
-            // The first object is always taken, or one that is too large would never get a batch.
-            let fits = uuids.insert(uuid) && batch.len() < objects_max && total_bytes <= bytes_max;
-            if !fits && !batch.is_empty() {
-                break;
-            }
-            batch.extend(objects.next());
+    while let Some(object) = objects.peek() {
+        let (uuid, bytes) = uuid_and_bytes(object);
+        total_bytes += bytes;
+
+        // The first object is always taken, or one that is too large would never get a batch.
+        let fits = uuids.insert(uuid) && batch.len() < objects_max && total_bytes <= bytes_max;
+        if !fits && !batch.is_empty() {
+            break;
         }
+        batch.extend(objects.next());
+    }
 
-        if batch.is_empty() { None } else { Some(batch) }
-    })
+    if batch.is_empty() { None } else { Some(batch) }
 }
 
 fn build_pool(name: &'static str) -> Option<ThreadPool> {

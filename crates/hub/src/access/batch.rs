@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRecord;
 
 use super::cache::ObjectProfile;
 use super::decision::ReadGrant;
@@ -18,15 +19,7 @@ impl Reader<'_> {
     ///
     /// Opened objects are not cached, because one large result would fill the cache.
     pub fn open_small_objects(&self, handles: &[ObjectHandle]) -> Result<Vec<Option<AuthorisedView>>, StoreError> {
-        // Drafts have no record, and are skipped.
-        let mut positions = Vec::new();
-        let mut records = Vec::new();
-        for (position, handle) in handles.iter().enumerate() {
-            if let Some(record) = handle.record.as_deref() {
-                positions.push(position);
-                records.push(record);
-            }
-        }
+        let (positions, records) = list_stored_records(handles);
 
         // The catalog first passes each summary, and opens only the objects that get a grant.
         let opened = self.access.catalog.open_small_versions(&records, |record_index, summary, is_small| {
@@ -69,4 +62,9 @@ impl Reader<'_> {
         let visibility = self.decide_visibility(handle, profile.clone(), None).ok()?;
         visibility.grant().filter(|grant| grant.strictest_tlp() != Tlp::Red)
     }
+}
+
+/// The positions of the handles that have a record, and those records. Drafts have none.
+fn list_stored_records(handles: &[ObjectHandle]) -> (Vec<usize>, Vec<&ObjectRecord>) {
+    handles.iter().enumerate().filter_map(|(position, handle)| Some((position, handle.record.as_deref()?))).unzip()
 }

@@ -12,7 +12,7 @@ use super::reader::Reader;
 use crate::catalog::{CatalogSummary, DraftProfile};
 
 impl Reader<'_> {
-    /// [`Self::open`] for a [draft](super::AccessService::draft), whose whole view the caller supplies.
+    /// [`Self::open`] for a [draft](super::AccessService::draft_handle), whose whole view the caller supplies.
     pub fn open_draft(&self, handle: &ObjectHandle, whole: VerifiedView) -> Result<Option<AuthorisedView>, StoreError> {
         let Some(grant) = self.draft_grant(handle, &whole) else { return Ok(None) };
         let Some(authorised) = self.apply_grant(handle, grant, whole) else { return Ok(None) };
@@ -20,7 +20,7 @@ impl Reader<'_> {
         Ok(Some(authorised))
     }
 
-    /// Whether and how the principal sees a [draft](super::AccessService::draft), whose whole view the caller supplies.
+    /// Whether and how the principal sees a [draft](super::AccessService::draft_handle), whose whole view the caller supplies.
     pub fn draft_grant(&self, handle: &ObjectHandle, whole: &VerifiedView) -> Option<ReadGrant> {
         let profile = self.access.draft_profile(handle, whole)?;
         self.decide_visibility(handle, profile, Some(whole)).ok()?.grant()

@@ -8,6 +8,7 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRecord;
 use serde::{Deserialize, Serialize};
 
 use super::decision::ReadGrant;
@@ -106,24 +107,39 @@ impl Reader<'_> {
             return Ok(false);
         }
 
-        // Collect the restrictions from the versions that are stored now, and those recorded from versions that may
-        // be gone.
         let now = self.access.log.now();
-        let raised = RaisedParts::from_later_versions(catalog, &source, &ALL_VERSIONS, now)?;
+        let inherited = self.collect_restrictions(&source, &current, author_tlp, stored_markings, now)?;
+        Ok(inherited.is_some_and(|markings| may_quote_all(view, &markings, now)))
+    }
+
+    /// The restrictions that versions after `source` put on what an author saw. `None` if `stored_markings` is damaged.
+    fn collect_restrictions(
+        &self,
+        source: &LineageSource,
+        current: &ObjectRecord,
+        author_tlp: Tlp,
+        stored_markings: Option<&InheritedMarkings>,
+        now: UnixSeconds,
+    ) -> Result<Option<Vec<MarkingClass>>, StoreError> {
+        // Start with the versions that are stored now.
+        let catalog = &self.access.catalog;
+        let raised = RaisedParts::from_later_versions(catalog, source, &ALL_VERSIONS, now)?;
         let mut inherited = Vec::from_iter(raised.inherited_markings(author_tlp).cloned());
+
+        // Add what was recorded from versions that may be gone.
         if let Some(stored_markings) = stored_markings {
-            let Some(classes) = stored_markings.decode_classes() else { return Ok(false) };
+            let Some(classes) = stored_markings.decode_classes() else { return Ok(None) };
             inherited.extend(classes);
         }
 
         // If some versions cannot be compared, assume that the text may quote any part.
         if raised.has_gaps
-            && let Some(summary) = catalog.summary(&current)?
+            && let Some(summary) = catalog.summary(current)?
         {
             inherited.extend(summary.classes);
         }
 
-        Ok(may_quote_all(view, &inherited, now))
+        Ok(Some(inherited))
     }
 
     /// When a version was news: when it was stored here or, if it came as history, when it was first released.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRecord;
 
 use super::decision::ReadGrant;
 use super::handle::ObjectHandle;
@@ -109,8 +110,7 @@ impl<'a> Reader<'a> {
     ) -> Result<Vec<ValueMatches<T>>, StoreError> {
         let any_of = values.concat();
         self.access.catalog.find(values, limit, CandidateOrder::Uuid, |records, matcher| {
-            let covered = records.into_iter().filter(|record| self.covers_format(record));
-            let handles = Vec::from_iter(covered.map(ObjectHandle::from));
+            let handles = self.select_covered_handles(records);
 
             let mut results = Vec::new();
             for (handle, opened) in handles.iter().zip(self.open_small_objects(&handles)?) {
@@ -125,6 +125,11 @@ impl<'a> Reader<'a> {
             // `None` ends the search.
             if self.is_cancelled() { Ok(None) } else { Ok(Some(results)) }
         })
+    }
+
+    /// Handles for the records whose format this reader covers.
+    fn select_covered_handles(&self, records: Vec<ObjectRecord>) -> Vec<ObjectHandle> {
+        records.into_iter().filter(|record| self.covers_format(record)).map(ObjectHandle::from).collect()
     }
 
     /// Returns `opened`, or opens an object that its batch skipped for being large or showing TLP:RED.

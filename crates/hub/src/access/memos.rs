@@ -39,7 +39,7 @@ impl Reader<'_> {
         self.derive_under_grant(handle, &grant, || self.access.open_unredacted(handle), make)
     }
 
-    /// [`Self::derive_cached`] for a [draft](super::AccessService::draft), whose whole view `load` supplies.
+    /// [`Self::derive_cached`] for a [draft](super::AccessService::draft_handle), whose whole view `load` supplies.
     pub fn derive_from_draft<T: Memo>(
         &self,
         handle: &ObjectHandle,

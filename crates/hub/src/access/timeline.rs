@@ -193,7 +193,9 @@ impl Reader<'_> {
         Ok(!is_excluded_catalogue)
     }
 
-    /// Opens as little of an object as is needed to confirm the terms, unless it is `opened` already. The read is not logged.
+    /// Opens as little of an object as is needed to confirm a search hit, unless it is `opened` already. Returns
+    /// only the object's beginning if that has the search terms and may stand for the whole. The read is not
+    /// logged.
     fn open_for_search(
         &self,
         search: &TimelineSearch<'_>,

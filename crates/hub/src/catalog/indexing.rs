@@ -125,10 +125,7 @@ impl Catalog {
         while let Some(start) = next_uuid.take() {
             for uuid in self.store.catalog.unindexed(&start, BATCH)? {
                 if objects == 0 || last_logged.elapsed() >= PROGRESS_PERIOD {
-                    tracing::info!(
-                        done = objects,
-                        "indexing stored objects: searches are complete, but slow until this ends"
-                    );
+                    log_indexing_progress(objects);
                     last_logged = Instant::now();
                 }
 
@@ -162,6 +159,10 @@ impl Catalog {
         }
         self.reindex(record).map(drop)
     }
+}
+
+fn log_indexing_progress(objects: u64) {
+    tracing::info!(done = objects, "indexing stored objects: searches are complete, but slow until this ends");
 }
 
 pub(super) fn increment_uuid(uuid: &ObjectUuid) -> Option<ObjectUuid> {

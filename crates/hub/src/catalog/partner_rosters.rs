@@ -100,16 +100,9 @@ pub(crate) fn build_roster_object(importer: &HubId, chain: &RosterChain) -> CtiO
     let bytes = file.to_bytes();
 
     // There are two units with one JSON string each: the partner's id, and its rosters in Base64.
-    let text_unit = |kind: UnitKind, key: &str, text: String| Unit {
-        kind,
-        type_name: key.to_owned(),
-        uuid: (kind == UnitKind::Container).then_some(id),
-        marking: marking.clone(),
-        attributes: vec![Attribute { path: vec![PathStep::Key(key.into())], value: format!("\"{text}\"") }],
-    };
     let units = vec![
-        text_unit(UnitKind::Container, CONSORTIUM, partner.to_string()),
-        text_unit(UnitKind::Other, ROSTERS, BASE64.encode(&bytes)),
+        Unit { uuid: Some(id), ..build_text_unit(UnitKind::Container, CONSORTIUM, &partner.to_string(), &marking) },
+        build_text_unit(UnitKind::Other, ROSTERS, &BASE64.encode(&bytes), &marking),
     ];
 
     CtiObject {
@@ -122,6 +115,12 @@ pub(crate) fn build_roster_object(importer: &HubId, chain: &RosterChain) -> CtiO
         units: units.into(),
         native_digest: NATIVE.digest(&[&bytes]),
     }
+}
+
+/// A unit whose only attribute is a JSON string. `text` must need no escaping.
+fn build_text_unit(kind: UnitKind, key: &str, text: &str, marking: &Marking) -> Unit {
+    let attribute = Attribute { path: vec![PathStep::Key(key.into())], value: format!("\"{text}\"") };
+    Unit { kind, type_name: key.to_owned(), uuid: None, marking: marking.clone(), attributes: vec![attribute] }
 }
 
 /// Decodes the rosters in a view without verifying them.

@@ -96,7 +96,9 @@ impl Catalog {
         })
     }
 
-    /// The views of the release at a leaf, or that leaf itself if it has none.
+    /// Lists the views in which a version was sent, with their recipients. A view is the version as redacted for
+    /// one group of hubs. The log has one RELEASE leaf for the version, which counts its views, and one leaf for
+    /// each view.
     pub(crate) fn views_of_release(&self, object: &ObjectRef) -> Result<Vec<ReleasedView>, StoreError> {
         let log = object.log;
         let release_index = object.index;

@@ -1,6 +1,6 @@
 //! Decides whether an indicator is fit for detection, and scores it. All detection and blocking outputs use this module.
 //!
-//! [`assess`] is pure and works on [`IndicatorReport`]s, which are small enough to cache for every value of a block list. An
+//! [`assess_reports`] is pure and works on [`IndicatorReport`]s, which are small enough to cache for every value of a block list. An
 //! [`IndicatorAssessor`] looks up the reports that a reader may see, and excludes benign values.
 
 mod assessment;

@@ -101,7 +101,8 @@ impl HistoryProgress {
         Ok(progress)
     }
 
-    /// Adds the entry for one recipient of a grant.
+    /// Adds a row to the status report, saying how far this hub has got with sending its older objects to `hub`.
+    /// `request` is the grant that entitles late joiners to them, and `job` is the work on it.
     fn add_outgoing(
         &mut self,
         snapshot: &MembershipSnapshot,

@@ -56,9 +56,7 @@ impl ImportService {
     ) -> Result<Vec<ImportOutcome>, ServiceError> {
         let publisher = &*self.publisher;
 
-        let prefetch = publisher.store().prefetch_records(objects.iter().map(|object| object.share.uuid));
-        let identities = objects.iter().map(|object| self.identify_object(object)).collect::<Result<Vec<_>, _>>()?;
-        drop(prefetch);
+        let identities = self.identify_objects(&objects)?;
 
         // Reduce each object to the units that may be imported.
         let filtered = imported::filter_objects(publisher, source, objects)?;
@@ -83,6 +81,17 @@ impl ImportService {
 
         outcomes.extend(self.publish_imports(source, views, imports)?);
         Ok(outcomes.into_values().collect())
+    }
+
+    /// Identifies each object, after reading their stored records in one batch.
+    fn identify_objects(&self, objects: &[TransferredObject]) -> Result<Vec<ImportIdentity>, ServiceError> {
+        let _prefetch = self.publisher.store().prefetch_records(objects.iter().map(|object| object.share.uuid));
+
+        let mut identities = Vec::with_capacity(objects.len());
+        for object in objects {
+            identities.push(self.identify_object(object)?);
+        }
+        Ok(identities)
     }
 
     /// Publishes `views`, each of which belongs to the same entry of `imports`. Returns the outcomes by position in the batch.

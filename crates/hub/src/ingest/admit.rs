@@ -7,7 +7,7 @@ use cresset_policy::history;
 use cresset_policy::input::{Anchoring, OriginHub};
 use cresset_policy::{DecisionContext, DecisionInput, Engine, HubPrincipal, MarkingClass, ObjectFacts};
 use cresset_protocol::codec;
-use cresset_protocol::ids::{HubId, ObjectRoot, ObjectUuid};
+use cresset_protocol::ids::{HubId, ObjectRoot, ObjectUuid, UnixSeconds};
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::record::Opening;
 use cresset_protocol::log::slot::{LeafRef, ReceiptOutcome, SlotStatement};
@@ -155,16 +155,12 @@ impl IngestBatch<'_> {
             }
         };
 
-        // An object that is sent as history counts towards its progress only once.
-        if let Some(time) = first_released
-            && ingest.store.catalog.object_records(&view.share().uuid)?.is_empty()
-        {
-            self.history.entry(origin).or_default().push(time);
-        }
+        self.count_history_arrival(origin, &view, first_released)?;
         if received.leaf.kind == LeafKind::Private {
             withdrawal::register_direct_view(&ingest.store, &received.log, received.index)?;
         }
 
+        // Store the object, and tell its origin whether it is held or admitted.
         let object_ref = object.record.object;
         reception.object = Some(object);
         match hold_reason {
@@ -176,6 +172,21 @@ impl IngestBatch<'_> {
                 Ok(IngestOutcome::Admitted)
             }
         }
+    }
+
+    /// Counts an object that is sent as history towards the progress of `origin`, unless it is stored already.
+    fn count_history_arrival(
+        &mut self,
+        origin: HubId,
+        view: &VerifiedView,
+        first_released: Option<UnixSeconds>,
+    ) -> Result<(), ReceiveError> {
+        if let Some(time) = first_released
+            && self.ingest.store.catalog.object_records(&view.share().uuid)?.is_empty()
+        {
+            self.history.entry(origin).or_default().push(time);
+        }
+        Ok(())
     }
 }
 

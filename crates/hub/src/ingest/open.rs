@@ -78,6 +78,7 @@ fn open_or_skip(
         return Ok(DecryptionOutcome::KeptFirst);
     }
 
+    // A later software version may understand an unknown kind of entry or cipher suite, so neither is an error.
     if !received.leaf.kind.is_known() {
         return Ok(DecryptionOutcome::Unreadable(format!("leaf {}", received.leaf.kind), None));
     }
@@ -115,6 +116,7 @@ fn remove_erased_values(
         other => return Ok(other),
     };
 
+    // Store a redacted copy instead. If none can be made, admission decides what happens to the object.
     opened.erased = match (RedactedView::new(formats, &opened.view, &payload, &erased_values), &mut opened.object) {
         (Some(redacted), Ok(object)) => {
             *object = redacted.to_object(&ingest.catalog, &object.record)?;

@@ -41,7 +41,15 @@ pub(super) fn check_claimed_origin(
         Err(fault) => fault,
     };
 
-    // A missing roster may still arrive. Any other fault is final.
+    wait_or_fail(ingest, record, fault)
+}
+
+/// Decides whether an unverified origin is tried again. A missing roster may still arrive; any other fault is final.
+fn wait_or_fail(
+    ingest: &IngestService,
+    record: &ObjectRecord,
+    fault: OriginVerificationError,
+) -> Result<OriginCheckOutcome, StoreError> {
     let attempts_max = match fault {
         OriginVerificationError::Store(error) => return Err(error),
         OriginVerificationError::NoPartner(_) => ATTEMPTS_FOR_PARTNER,

@@ -120,11 +120,7 @@ impl MissedUpdateService {
                     _ = catalog.changed() => tokio::time::sleep(GATHER_PAUSE).await,
                 },
                 Err(error) => {
-                    // The step is retried every second, so log a reason only when it changes.
-                    if error.message != last_error {
-                        tracing::info!(reason = %error.message, "the check for updates that other hubs missed is waiting");
-                        last_error.clone_from(&error.message);
-                    }
+                    log_changed_reason(&error, &mut last_error);
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }
             }
@@ -199,5 +195,13 @@ impl MissedUpdateService {
             return Err(PublishError::RosterChanged.into());
         }
         Ok(())
+    }
+}
+
+/// Logs why a step failed, but only when the reason changes, because the step is retried every second.
+fn log_changed_reason(error: &ServiceError, last_reason: &mut String) {
+    if error.message != *last_reason {
+        tracing::info!(reason = %error.message, "the check for updates that other hubs missed is waiting");
+        last_reason.clone_from(&error.message);
     }
 }

@@ -140,11 +140,13 @@ fn assign_version(
     let is_stored = stored.iter().any(|record| record.origin == queue.me && record.object.version >= object.version);
     let min_version = object.version.0.saturating_add(if is_stored { VERSION_STEP } else { 0 });
 
+    // The correction itself may have raised the version far enough.
     entry.version = stated_version(format, &corrected.native).unwrap_or(object.version.0);
     if entry.version > object.version.0 || entry.version >= min_version {
         return Ok(());
     }
 
+    // Otherwise try to write the new version into the document.
     let amendment = Amendment { timestamp: Some(min_version), ..Amendment::default() };
     match format.amend(corrected.native.clone(), &[amendment]) {
         Ok(native) if stated_version(format, &native) == Some(min_version) => corrected.native = native,

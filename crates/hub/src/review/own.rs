@@ -194,7 +194,11 @@ fn store_cases(
         entries.push(NewQueueEntry { entry: ReviewQueueCase::Own(case).to_bytes(), document });
     }
 
-    // Index the cases by object, so that a later version finds its case.
+    Ok(enqueue_cases(queue, &uuids, entries)?)
+}
+
+/// Queues one case for each of `uuids`, and indexes it by object, so that a later version finds its case.
+fn enqueue_cases(queue: &ReviewQueue, uuids: &[ObjectUuid], entries: Vec<NewQueueEntry>) -> Result<(), StoreError> {
     let numbers = queue.store.queues.enqueue(Queue::Review, entries)?;
     for (uuid, number) in uuids.iter().zip(numbers) {
         queue.store.cursors.set_cursor(&open_case_row_name(uuid), &number.0.to_be_bytes())?;
@@ -217,8 +221,6 @@ fn build_case(
 
     // Classified content is never copied, not even into the review queue.
     let object = candidate.object;
-    let is_classified =
-        |marking: &Marking| marking.held == Some(HeldReason::Classified) || !marking.classifications.is_empty();
     if object.units.markings().any(is_classified) {
         return None;
     }
@@ -233,6 +235,10 @@ fn build_case(
         since: opened_at.unwrap_or_else(|| queue.log.now()),
         overrides: candidate.overrides,
     })
+}
+
+fn is_classified(marking: &Marking) -> bool {
+    marking.held == Some(HeldReason::Classified) || !marking.classifications.is_empty()
 }
 
 /// One question for each rule that holds units for review, and one about the MISP `distribution`, if given.

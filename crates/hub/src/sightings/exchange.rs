@@ -263,7 +263,8 @@ impl SightingRoutes {
         })
     }
 
-    /// The audience and content of a forwarded sighting; `None` if it stays here.
+    /// Decides where a sighting (a report about an indicator, such as "seen") is forwarded, and under which
+    /// marking. It goes to the hubs that have the indicator. `None` if it is too sensitive, or has nobody to go to.
     fn route_sighting(
         &self,
         service: &SightingService,

@@ -196,8 +196,9 @@ impl SubjectValueMatcher {
         })
     }
 
-    /// Finds the longest spelling that starts with the token `first`. `behind` has the tokens before it, and `ahead`
-    /// buffers those after it, which come from `rest`.
+    /// Finds the longest erased value that starts at the token `first`, and returns its range in the text and its
+    /// digest. Values are known only by keyed digests, so each possible length is hashed in turn. `behind` has the
+    /// tokens before `first`, and `ahead` buffers those after it, which come from `rest`.
     fn match_longest(
         &self,
         first: &Token,

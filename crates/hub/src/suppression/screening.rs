@@ -279,6 +279,8 @@ impl SuppressionScreener<'_> {
         let service = self.service;
         let list = service.list.read();
         let schema = service.catalog.formats.schema(&object.media_type);
+
+        // Most objects share no digest with anything that was withdrawn.
         let hits = if list.has_withdrawn() { self.find_listed_digests(&list, schema, object) } else { BTreeMap::new() };
         if hits.is_empty() {
             return Ok(None);
@@ -465,11 +467,13 @@ impl SuppressionScreener<'_> {
         let Some(view) = catalog.open_if_readable(&record.object)? else { return Ok(()) };
         let schema = catalog.formats.schema(&record.format);
 
+        // The object as a whole: its exact content, and its UUID.
         for digest in key.digest_exact_content(schema, view.units()) {
             self.cache_digest(digest, Tlp::Clear);
         }
         self.cache_digest(key.digest_object_uuid(uuid), Tlp::Clear);
 
+        // Then the content of each unit, with the label under which it is served.
         for unit in view.units().iter() {
             for fingerprint in fingerprint::in_unit(schema, &unit) {
                 self.cache_digest(key.digest_fingerprint(&fingerprint), unit.marking.tlp);

@@ -257,12 +257,23 @@ impl Withdrawals {
             }
         }
 
+        self.append_erase_leaves(&targets, cause, now)?;
+        Ok(envelopes)
+    }
+
+    /// Logs an ERASE leaf for each target, in batches.
+    fn append_erase_leaves(
+        &self,
+        targets: &[LeafRef],
+        cause: EraseCause,
+        now: UnixSeconds,
+    ) -> Result<(), ServiceError> {
         for batch in targets.chunks(LEAVES_PER_APPEND) {
             self.append_urgent_leaves(|| {
                 batch.iter().map(|target| self.build_erase_leaf(target, cause, now)).collect()
             })?;
         }
-        Ok(envelopes)
+        Ok(())
     }
 
     fn build_erase_leaf(

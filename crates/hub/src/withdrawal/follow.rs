@@ -86,9 +86,7 @@ impl Withdrawals {
 
         if origin.id != self.log.me {
             self.apply_received(origin.id, log, size, found, intake)?;
-            for entry in entries.iter().filter(|entry| entry.leaf.kind == LeafKind::Erase) {
-                self.stop_fetching(log, &entry.leaf, intake)?;
-            }
+            self.stop_fetching_erased(log, &entries, intake)?;
         } else if !self.try_apply_own(log, found, intake)? {
             return Ok(false);
         }
@@ -97,6 +95,14 @@ impl Withdrawals {
         let next = start + entries.len() as u64;
         self.set_scanned_size(log, next)?;
         Ok(!entries.is_empty() && next < size)
+    }
+
+    /// Stops fetching the envelopes whose destruction one of `entries` states.
+    fn stop_fetching_erased(&self, log: &LogId, entries: &[Entry], intake: &CountedLock) -> Result<(), StoreError> {
+        for entry in entries.iter().filter(|entry| entry.leaf.kind == LeafKind::Erase) {
+            self.stop_fetching(log, &entry.leaf, intake)?;
+        }
+        Ok(())
     }
 
     /// Applies the withdrawals found in this hub's own log. Returns `false` if they must be scanned again later.

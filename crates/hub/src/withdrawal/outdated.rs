@@ -165,12 +165,7 @@ impl Withdrawals {
     /// Changes the status of a copy that is about to be stored, if its successor overtook it. Returns whether it did.
     pub(crate) fn hide_if_superseded(&self, arrival: &mut ObjectRecord) -> Result<bool, StoreError> {
         let copy = arrival.object;
-        let is_superseded = if arrival.origin == self.log.me {
-            SupersededScope::load_decided(&self.store, &copy.uuid)?.is_some_and(|scope| scope.here >= copy.version)
-        } else {
-            UnservedSuccessor::find_for_copy(&self.store, &copy)?.is_some()
-        };
-        if !is_superseded {
+        if !self.is_arrival_superseded(arrival)? {
             return Ok(false);
         }
 
@@ -189,6 +184,17 @@ impl Withdrawals {
         self.store.cursors.set_cursor(&superseded::hidden_key(&copy), &[])?;
         arrival.standing = ObjectStatus::Withdrawn;
         Ok(true)
+    }
+
+    /// Whether a later version is known to supersede a copy that is about to be stored.
+    fn is_arrival_superseded(&self, arrival: &ObjectRecord) -> Result<bool, StoreError> {
+        let copy = &arrival.object;
+        if arrival.origin != self.log.me {
+            return Ok(UnservedSuccessor::find_for_copy(&self.store, copy)?.is_some());
+        }
+
+        let scope = SupersededScope::load_decided(&self.store, &copy.uuid)?;
+        Ok(scope.is_some_and(|scope| scope.here >= copy.version))
     }
 }
 

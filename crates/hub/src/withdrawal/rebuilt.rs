@@ -22,6 +22,7 @@ impl Withdrawals {
         // Rebuilding may have found inputs, too.
         self.cascading.notify_one();
 
+        // While the log is closed nothing can be logged, so the work is done only if no copy waits.
         if !self.log.writer.status().gate_open {
             return Ok(self.store.cursors.cursors_from(COPIES, "", 1)?.is_empty());
         }
@@ -40,15 +41,21 @@ impl Withdrawals {
             return Ok(false);
         }
 
-        // Then log whatever is still missing for each object.
+        self.log_missing_withdrawals(&copies)?;
+
+        // Take the copies off the list last, so that a crash repeats the work.
+        self.store.cursors.change_cursors(names.iter().map(|name| (format!("{COPIES}{name}"), None)))?;
+        Ok(true)
+    }
+
+    /// Logs whatever is still missing for the objects of these rebuilt copies.
+    fn log_missing_withdrawals(&self, copies: &BTreeSet<ObjectRef>) -> Result<(), ServiceError> {
         self.complete_waiting_requests()?;
         for uuid in BTreeSet::from_iter(copies.iter().map(|copy| copy.uuid)) {
             self.complete_withdrawals(&uuid)?;
-            self.examine_successors(&uuid, &copies)?;
+            self.examine_successors(&uuid, copies)?;
         }
-
-        self.store.cursors.change_cursors(names.iter().map(|name| (format!("{COPIES}{name}"), None)))?;
-        Ok(true)
+        Ok(())
     }
 
     /// Applies the withdrawals in this hub's log again, from `first` on. Returns whether the scan reached the end.

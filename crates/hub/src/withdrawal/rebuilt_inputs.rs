@@ -42,6 +42,7 @@ impl Withdrawals {
         let mut sources = BTreeSet::new();
         let mut resolved = Vec::new();
 
+        // Find the inputs that have arrived. Writing `None` to a pending row deletes it.
         for PendingRow { name, input } in pending {
             if let Some(source) = self.resolve_input(&derived, input)? {
                 sources.insert(source);

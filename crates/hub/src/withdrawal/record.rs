@@ -151,6 +151,8 @@ impl Withdrawals {
         at: UnixSeconds,
     ) -> Result<(), StoreError> {
         let _recalls = self.recalls.lock();
+
+        // Leave out the views that the object's record covers already.
         let previous = self.find_record(&request.uuid)?;
         let mut new_views: Vec<&ReleasedView> = views.iter().collect();
         if let Some(previous) = &previous {
@@ -160,6 +162,7 @@ impl Withdrawals {
             return Ok(());
         }
 
+        // Add the others to it, and delete their envelopes.
         let LocalWithdrawalRequest { uuid, class, reason, by } = request.clone();
         let class = WithdrawCode(class);
         let mut all_views = previous.map(|record| record.views).unwrap_or_default();

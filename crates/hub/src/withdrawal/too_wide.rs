@@ -98,6 +98,7 @@ impl Withdrawals {
             return Ok(());
         }
 
+        // Compare the recorded release decisions, to find the hubs that lose something.
         let Some(table) = release_table(catalog, new)? else { return Ok(()) };
         let load_units = || Ok(catalog.open_if_readable(&new.object)?.map(|view| to_planned_order(view.units())));
         let mut excluded = narrowing::find_excluded_hubs(catalog, &earlier, &table, load_units)?;

@@ -16,8 +16,9 @@ const OPENINGS_PER_READ: usize = 4_096;
 
 pub(super) type WithdrawnLeaf = (LogId, LeafIndex, Class);
 
-/// Maps the bindings of these local PRIVATE leaves to the leaves that they withdraw. The commitment openings of `generations` are
-/// scanned only if a leaf's own opening was lost in a restore.
+/// Finds out which log entries this hub's private `leaves` withdraw, keyed by each leaf's binding. A private leaf
+/// hides its target; the opening stored with it names it. If a restore has lost that opening, the target is
+/// searched for in all `generations` of this hub's log.
 pub(super) fn resolve_targets<'l>(
     store: &Store,
     log: &LogId,

@@ -58,11 +58,7 @@ impl FeatureHolders {
         let candidates = catalog.find_rare_term_candidates(&terms, COMMON_ABOVE)?;
 
         // Values with few candidates in the index: examine all their candidates together.
-        let mut uuids = BTreeSet::new();
-        for value_candidates in candidates.iter().flatten() {
-            uuids.extend(value_candidates.iter().copied().filter(|uuid| *uuid != subject));
-        }
-        found.tally_candidates(reader, uuids)?;
+        found.tally_candidates(reader, collect_other_objects(candidates.iter().flatten().flatten(), subject))?;
 
         // Values with too many candidates to list: most may be hidden, so scan until the value proves to be common.
         for (number, (term, value_candidates)) in terms.into_iter().zip(&candidates).enumerate() {
@@ -172,6 +168,14 @@ impl FeatureHolders {
             self.holders.push(FeatureHolder { object, signature });
         }
     }
+}
+
+/// The distinct candidates other than `subject`.
+fn collect_other_objects<'a>(
+    candidates: impl Iterator<Item = &'a ObjectUuid>,
+    subject: ObjectUuid,
+) -> BTreeSet<ObjectUuid> {
+    candidates.copied().filter(|uuid| *uuid != subject).collect()
 }
 
 /// Hashes the features that the reader sees of an object.

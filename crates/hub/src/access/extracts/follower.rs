@@ -239,8 +239,8 @@ impl AccessService {
         Ok(missing)
     }
 
-    /// Computes the missing extracts of one version. Adds them to `writes`, with the older ones that they make
-    /// obsolete.
+    /// Computes the missing extracts of one version: precomputed rows that spare readers from opening the object.
+    /// Adds them to `writes`, with the older ones that they make obsolete.
     fn extract_version(
         &self,
         version: &PendingVersion,
@@ -265,15 +265,19 @@ impl AccessService {
 
         let mut other_versions = catalog.object_records(&object.uuid)?;
         other_versions.retain(|other| other.object != object);
+
         for (extractor, id) in &version.missing {
+            // Find what this extractor stored for the object's other versions.
             let other_ids = Vec::from_iter(other_versions.iter().filter_map(|other| extractor.id(other)));
             let mut earlier = catalog.existing_extracts(&other_ids)?;
 
             // Oversized rows are not stored; readers then open the object itself.
             let rows = (extractor.run)(self.formats(), &view, by_unit.as_deref());
             if rows.bytes.len() <= ROW_BYTES_MAX {
+                // A group lets scans share one policy decision among similar objects.
                 let is_grouped = extractor.is_scanned && other_versions.is_empty();
                 let group = if is_grouped { self.decision_group(&handle, &grant.profile)? } else { None };
+
                 let revision = extractor.revision;
                 let header = ExtractHeader { revision, uuid: object.uuid, version: object.version, classes, group };
                 writes.new.push((object, *id, self.encode_extract(&header, &rows, &mut earlier)?));

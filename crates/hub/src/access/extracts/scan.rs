@@ -181,7 +181,7 @@ impl AccessService {
 impl Reader<'_> {
     /// Passes most visible objects that were stored since a time to `visit`, oldest first, with their visible rows.
     ///
-    /// Returns all other objects that have changed since then and may be visible, for [`Self::extract`]. Never serve that list.
+    /// Returns all other objects that have changed since then and may be visible, for [`Self::read_extract`]. Never serve that list.
     pub fn scan_extracts<E: Extract>(
         &self,
         since: UnixSeconds,

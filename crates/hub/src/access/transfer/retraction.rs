@@ -20,7 +20,9 @@ const HIDDEN: Class = Class::Error;
 const STRICTER: Class = Class::SourceProtection;
 
 impl TransferReader<'_> {
-    /// The delivered versions to withdraw, by class. `is_hidden` means that the current version may not be transferred.
+    /// Finds the versions of an object that a partner has received and must now withdraw, each with the class of
+    /// reason. `offer` is the version that would be sent now, and `is_hidden` means that the current version may
+    /// not be transferred.
     pub(super) fn find_retractions(
         &self,
         uuid: &ObjectUuid,
@@ -194,6 +196,7 @@ impl TransferReader<'_> {
             fields.insert(field);
         })?;
 
+        // Look for a field that the earlier version showed, and that the later one has only in withheld places.
         let mut is_narrower = false;
         self.visit_fields(earlier, grant, &hasher, |field, was_shown| {
             is_narrower |= was_shown && withheld.contains(&field) && !shown.contains(&field);

@@ -21,7 +21,7 @@ pub struct DraftBase<'a> {
 }
 
 impl Publisher {
-    /// The profile of units that [`Self::parse_one`] has marked.
+    /// The profile of units that [`Self::parse_single_object`] has marked.
     pub fn draft_profile(&self, units: &Units) -> Option<DraftProfile> {
         let summary = CatalogSummary::from_units(units, self.find_format(None).schema())?;
         let marking = units.first()?.marking.clone();

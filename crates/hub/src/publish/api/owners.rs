@@ -39,7 +39,7 @@ impl Publisher {
         OwnershipResolver::new(&self.catalog)
     }
 
-    /// See [`Catalog::find_replaced_stix`](crate::catalog::Catalog::replaced_stix).
+    /// See [`Catalog::find_replaced_stix`](crate::catalog::Catalog::find_replaced_stix).
     pub fn find_replaced_stix<'j>(
         &self,
         objects: impl IntoIterator<Item = &'j str>,

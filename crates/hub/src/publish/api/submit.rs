@@ -252,8 +252,7 @@ fn dry_run(
 
     // A refusal is an error for a single object, or if the plan is to be saved. Otherwise it is reported with its object.
     if query.plan_out || plans.len() == 1 {
-        plans.iter().try_for_each(suppressed::check_content_and_inputs)?;
-        plans.iter().try_for_each(|planned| repeat::check_destroy_by(service, planned))?;
+        check_refusals(service, &plans)?;
     }
 
     // Work out the effects on earlier versions, and on other stored objects.
@@ -264,6 +263,7 @@ fn dry_run(
     let mut forecasts =
         forecast_affected_objects(service, native, &plans, parameters, query.confirm_withdrawals)?.into_iter();
 
+    // Describe each object.
     let mut objects = Vec::with_capacity(plans.len());
     for planned in &plans {
         objects.push(describe_dry_run(service, planned, forecasts.next().unwrap_or_default())?);
@@ -272,6 +272,13 @@ fn dry_run(
 
     let plan = if query.plan_out { Some(encode_plan(service, &plans, parameters)?) } else { None };
     Ok(PublishResponse { objects, plan, hold: None })
+}
+
+/// Fails if any plan would be refused for its content, its inputs or its destroy-by time.
+fn check_refusals(service: &Publisher, plans: &[PlannedPublish]) -> Result<(), ServiceError> {
+    plans.iter().try_for_each(suppressed::check_content_and_inputs)?;
+    plans.iter().try_for_each(|planned| repeat::check_destroy_by(service, planned))?;
+    Ok(())
 }
 
 /// Describes one object of a dry run. `affected` has the other stored objects that it changes.

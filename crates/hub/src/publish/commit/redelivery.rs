@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use cresset_policy::DeliveryMode;
-use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId};
+use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId, UnixSeconds};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::queues::Delivery;
@@ -59,21 +59,28 @@ fn requeue_delivery(service: &Publisher, log: &LogId, index: LeafIndex, recipien
         return Ok(true);
     }
 
+    // Find the envelope that was sent the first time.
     let leaf = service.store.logs.entry(log, index)?.leaf;
     let digest = HeaderDigest(leaf.binding.0);
     let Some(header) = outbox::delivered_header(&service.log, &digest)? else { return Ok(false) };
 
     // The recipient may have destroyed an earlier key.
     let now = service.log.now();
-    let snapshot = service.membership.snapshot();
-    let key_period = |time| snapshot.roster.encryption_key_at(&recipient, time).map(|key| key.period);
-    if key_period(leaf.time) != key_period(now) || !service.store.envelopes.holds_envelope(&digest)? {
+    if has_key_changed(service, &recipient, leaf.time, now) || !service.store.envelopes.holds_envelope(&digest)? {
         return Ok(false);
     }
 
+    // Queue it, and wake the sender.
     let delivery = Delivery { to: recipient, index: Some(index), body: header, attempts: 0, next_try: now };
     let number = service.store.queues.put_delivery(&delivery)?;
     indexes.entry(recipient).or_default().add_repeated_delivery(number);
     service.log.outbox.notify_one();
     Ok(true)
+}
+
+/// Whether a hub's encryption key at `now` differs from the one at `earlier`.
+fn has_key_changed(service: &Publisher, hub: &HubId, earlier: UnixSeconds, now: UnixSeconds) -> bool {
+    let snapshot = service.membership.snapshot();
+    let key_period = |time| snapshot.roster.encryption_key_at(hub, time).map(|key| key.period);
+    key_period(earlier) != key_period(now)
 }

@@ -23,6 +23,7 @@ pub(in crate::publish) fn parse_and_mark(
         return related::parse_and_mark_stix(service, engine, native, &[]);
     }
 
+    // Mark the objects in parallel, with the answers that reviewers gave about them earlier.
     let objects = format.parse_all(native).map_err(PublishError::Parse)?;
     let with_answers = RememberedAnswers::load_for_objects(&service.store, objects)?;
     let results = parallel::PUBLISH.map(with_answers, |(mut parsed, answers)| -> Result<_, PublishError> {

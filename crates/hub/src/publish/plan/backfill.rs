@@ -1,4 +1,4 @@
-//! Plans stored versions as history for new members. [`execute`](crate::publish::execute) releases these plans like any other.
+//! Plans stored versions as history for new members. [`execute`](crate::publish::execute_plans) releases these plans like any other.
 
 use std::collections::BTreeSet;
 

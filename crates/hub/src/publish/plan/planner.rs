@@ -54,16 +54,21 @@ pub(in crate::publish) fn plan_objects(
     apply_marking_options(service, &mut objects, parameters)?;
     let mut plans = plan_with_engine(service, snapshot, engine, objects, parameters)?;
 
-    let schema = format.schema();
-    let benign_values = service.benign.current_guard();
-    parallel::PUBLISH.map(plans.iter_mut().collect(), |planned: &mut PlannedPublish| {
-        planned.quality = service.checks.check_object(&benign_values, schema, &planned.parsed.object, &planned.plan);
-    });
+    add_quality_findings(service, parameters, &mut plans);
 
     if plans.iter().any(|planned| planned.plan.releases_nothing()) {
         explain_unreleased_plans(format, native, &mut plans, parameters)?;
     }
     Ok(plans)
+}
+
+/// Runs the quality checks on all plans in parallel, and records the findings in each.
+fn add_quality_findings(service: &Publisher, parameters: &PublishParameters, plans: &mut [PlannedPublish]) {
+    let schema = service.find_format(parameters.media_type.as_deref()).schema();
+    let benign_values = service.benign.current_guard();
+    parallel::PUBLISH.map(plans.iter_mut().collect(), |planned: &mut PlannedPublish| {
+        planned.quality = service.checks.check_object(&benign_values, schema, &planned.parsed.object, &planned.plan);
+    });
 }
 
 /// Writes the destroy-by time and the consent to private matching into the objects' markings.

@@ -35,14 +35,7 @@ pub(crate) fn build_plan_file(
         return Err(PublishError::RosterChanged);
     }
 
-    let mut objects = Vec::new();
-    for planned in plans {
-        let mut object = PlannedObject::new(&planned.plan, &planned.parsed.object.native_digest, random_bytes()?);
-        // The user is filled in when the plan is executed.
-        object.overrides = planned.overrides.map(|overrides| Overrides { user: None, ..overrides });
-        objects.push(object);
-    }
-
+    let objects = plans.iter().map(build_saved_object).collect::<Result<_, _>>()?;
     let mut file = PlanFile::new(service.me, service.log.now(), (roster.version(), roster.digest()), objects);
     file.media_type.clone_from(&parameters.media_type);
 
@@ -54,6 +47,15 @@ pub(crate) fn build_plan_file(
         file.derived_from = Some(sources.iter().map(|source| (source.uuid, source.version)).collect());
     }
     Ok(file)
+}
+
+/// One object's entry in a plan file.
+fn build_saved_object(planned: &PlannedPublish) -> Result<PlannedObject, PublishError> {
+    let mut object = PlannedObject::new(&planned.plan, &planned.parsed.object.native_digest, random_bytes()?);
+
+    // The user is filled in when the plan is executed.
+    object.overrides = planned.overrides.map(|overrides| Overrides { user: None, ..overrides });
+    Ok(object)
 }
 
 /// Plans a document again, and fails if the result differs. Approvals are valid only under the roster that the

@@ -257,11 +257,7 @@ fn put_on_hold(
 ) -> Result<PublishResponse, ServiceError> {
     // The release checks these again, but only now can the publisher be told of a refusal.
     for planned in &mut plans {
-        publish::preview_supersession(service, planned, parameters)?;
-        suppressed::check_content_and_inputs(planned)?;
-        repeat::check_destroy_by(service, planned)?;
-        publish::check_second_person(service, planned)?;
-        publish::check_quality(service, planned)?;
+        check_before_hold(service, planned, parameters)?;
     }
     let objects = plans.iter().map(|planned| describe_planned_object(service, planned)).collect();
 
@@ -283,6 +279,20 @@ fn put_on_hold(
     }
 
     Ok(PublishResponse { objects, plan: None, hold: Some(describe_held_publish(service, number, &held)) })
+}
+
+/// Runs the checks that the release of a held object will repeat.
+fn check_before_hold(
+    service: &Publisher,
+    planned: &mut PlannedPublish,
+    parameters: &PublishParameters,
+) -> Result<(), ServiceError> {
+    publish::preview_supersession(service, planned, parameters)?;
+    suppressed::check_content_and_inputs(planned)?;
+    repeat::check_destroy_by(service, planned)?;
+    publish::check_second_person(service, planned)?;
+    publish::check_quality(service, planned)?;
+    Ok(())
 }
 
 /// Marks the versions that must be stored although they go to no hub. A dry run and a release both decide it here.

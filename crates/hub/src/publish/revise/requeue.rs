@@ -22,12 +22,14 @@ pub(crate) fn replace_held_document(
     plan: &PlanFile,
     document: Vec<u8>,
 ) -> Result<(), ServiceError> {
+    // Recover the original request's addressing and earliest destroy-by time from its saved plan.
     let tables = || plan.objects.iter().map(|object| &object.table);
     let parameters =
         tables().next().map(|table| PublishParameters::from_release_audit(table, None)).unwrap_or_default();
     let media_type = plan.media_type.clone();
     let destroy_by = tables().filter_map(destroy_by_of).min();
 
+    // Normalise the new document as the original one was.
     let format = service.find_format(media_type.as_deref());
     let options = IntakeOptions::from_plan(plan);
     let (native, amendments) = normalise::prepare_document(service, format, document, options, held.publisher)?;
@@ -53,12 +55,7 @@ pub(crate) fn replace_review_case(
 ) -> Result<(), PublishError> {
     let format = service.find_format(case.order.media_type.as_deref());
     let overrides = case.overrides.unwrap_or_default();
-    let options = IntakeOptions {
-        label: overrides.label,
-        distribution: overrides.distribution.map(|(_, to)| to),
-        matchable: case.order.matchable,
-        destroy_by: None,
-    };
+    let options = recover_intake_options(case);
 
     let (native, amendments) = normalise::prepare_document(service, format, document, options, overrides.user)?;
     let parameters = PublishParameters { amendments, ..case.order.clone() };
@@ -71,4 +68,15 @@ pub(crate) fn replace_review_case(
     service.store.queues.remove(Queue::Review, &[number])?;
     let resolved_cases = suppressed::open_review_cases(service, &native, &plans, &parameters, operator)?;
     Ok(resolved_cases.close(&service.review, &BTreeSet::new())?)
+}
+
+/// The intake options with which the document of a review case was published.
+fn recover_intake_options(case: &LocalReviewCase) -> IntakeOptions {
+    let overrides = case.overrides.unwrap_or_default();
+    IntakeOptions {
+        label: overrides.label,
+        distribution: overrides.distribution.map(|(_, to)| to),
+        matchable: case.order.matchable,
+        destroy_by: None,
+    }
 }

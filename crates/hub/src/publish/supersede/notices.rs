@@ -224,7 +224,8 @@ impl SupersessionPlan {
         });
     }
 
-    /// Records which of `hubs` a notice reaches, and queues it unless it was sent before or may not be sent.
+    /// Adds a notice, which tells `hubs` that the version they hold is superseded. Records which of them it
+    /// reaches, and queues it unless it was sent before or may not be sent.
     fn add_planned_notice(
         &mut self,
         service: &Publisher,
@@ -240,11 +241,10 @@ impl SupersessionPlan {
         let is_reached = |hub: &HubId| (is_sent || may_send) && plan.views.iter().any(|view| view.hubs.contains(hub));
         let (reached, missed): (Vec<HubId>, Vec<HubId>) = hubs.into_iter().partition(is_reached);
 
-        if !reached.is_empty() {
-            self.holders.push(EarlierVersionHolders { version: notice.held, tlp, hubs: reached, notified: true });
-        }
-        if !missed.is_empty() {
-            self.holders.push(EarlierVersionHolders { version: notice.held, tlp, hubs: missed, notified: false });
+        for (hubs, notified) in [(reached, true), (missed, false)] {
+            if !hubs.is_empty() {
+                self.holders.push(EarlierVersionHolders { version: notice.held, tlp, hubs, notified });
+            }
         }
 
         if may_send && !is_sent && !plan.views.is_empty() {

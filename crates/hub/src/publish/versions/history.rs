@@ -177,12 +177,18 @@ pub(in crate::publish) fn load_current_version(
         widen_addressing(&mut addressing, &release.table);
     }
 
-    // The other options follow from the object itself.
-    let media_type = Some(parsed.object.media_type.clone());
-    let destroy_by = parsed.object.marking.destroy_by;
-    let matchable = parsed.object.marking.purposes.contains(MATCHABLE_PURPOSE);
-    let parameters = PublishParameters { addressing, urgent, media_type, destroy_by, matchable, ..Default::default() };
+    let parameters = PublishParameters { addressing, urgent, ..infer_parameters(&parsed.object) };
     Ok((parsed.object, parameters))
+}
+
+/// The publish options that follow from an object itself.
+fn infer_parameters(object: &CtiObject) -> PublishParameters {
+    PublishParameters {
+        media_type: Some(object.media_type.clone()),
+        destroy_by: object.marking.destroy_by,
+        matchable: object.marking.purposes.contains(MATCHABLE_PURPOSE),
+        ..Default::default()
+    }
 }
 
 /// Adds the hubs and groups that a release was addressed to.

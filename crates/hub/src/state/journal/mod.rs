@@ -130,6 +130,7 @@ impl Journal {
         let mut highest = self.revision.lock();
         *highest = revisions.values().copied().max().unwrap_or(0);
 
+        // Compare each entry with the database's revision of its item, and collect the rows to write back.
         let mut current = BTreeSet::new();
         let mut rows = Vec::new();
         for id in self.directory.list_entry_ids()? {

@@ -82,10 +82,13 @@ impl Publisher {
         } else {
             self.release_edition(sender, user, document, last.record, &query).await?
         };
+
+        // Remember what the file looked like, for the comparison with the next edition.
         if !is_dry_run {
             self.run_blocking_with_service(move |service| Ok(save_file_traits(service, &edition)?)).await?;
         }
 
+        // Tell the publisher what has changed.
         if let Some(object) = response.objects.first_mut() {
             object.feed = Some(FeedChange { unchanged, ..change });
             object.warnings.extend(warnings);
@@ -124,6 +127,7 @@ impl Publisher {
         last: Option<ObjectRecord>,
         query: &PublishQuery,
     ) -> Result<(PublishResponse, bool), ServiceError> {
+        // Normalise the document, which assigns its version.
         let options = parse_intake_options(query.label.as_deref(), query.distribution.as_deref())?;
         let (native, mut parameters) =
             self.run_intake(document, options, user, self.resolve_parameters(query)?).await?;
@@ -134,6 +138,7 @@ impl Publisher {
             parameters.destroy_by = Some(parameters.destroy_by.unwrap_or(inherited).min(inherited));
         }
 
+        // A repeat gets its answer without a second release.
         let hold_s = query.hold_s;
         let requested = parameters.clone();
         let find = move |service: &Self| find_repeat(service, sender, (uuid, version), last, &requested, hold_s);
@@ -146,13 +151,22 @@ impl Publisher {
         let response = self.release(request).await?;
 
         if response.objects.iter().any(|object| object.release.is_some()) {
-            // It has overtaken any editions that are still on hold.
-            self.run_blocking_with_service(move |service| {
-                Ok(queue::cancel_withdrawn(service, |held| held.0 == uuid && held.1 <= version)?)
-            })
-            .await?;
+            self.cancel_overtaken_editions(uuid, version).await?;
         }
         Ok((response, false))
+    }
+
+    /// Cancels the editions of a feed that are still on hold although `version` has been released.
+    async fn cancel_overtaken_editions(
+        self: &Arc<Self>,
+        uuid: ObjectUuid,
+        version: ObjectVersion,
+    ) -> Result<(), ServiceError> {
+        self.run_blocking_with_service(move |service| {
+            Ok(queue::cancel_withdrawn(service, |held| held.0 == uuid && held.1 <= version)?)
+        })
+        .await?;
+        Ok(())
     }
 }
 
@@ -210,7 +224,9 @@ fn warn_of_withdrawn_rows(
     Ok(warnings)
 }
 
-/// Fails if the edition needs a confirmation that it lacks. Otherwise returns the warnings about it.
+/// Guards against publishing a broken download as the next edition of a feed. `dropped` is how many values of the
+/// `last` edition it lacks. Fails if the edition looks doubtful and the publisher has not confirmed it; otherwise
+/// returns the warnings about it.
 fn check_edition(
     edition: &Edition,
     last: &LastEdition,
@@ -321,6 +337,7 @@ fn find_entitled_hubs(service: &Publisher, engine: &Engine, tables: &[ReleaseAud
         let permitted = BTreeSet::from_iter(permitted_classes(engine, first, &principal));
         let given = given_classes(tables, &hub.id);
 
+        // A hub that may now have more needs a new release. One that may have less is no longer entitled.
         if !permitted.is_subset(&given) {
             return None;
         }

@@ -121,7 +121,8 @@ fn collect_sources<'g>(graph: &'g Graph, comparisons: &[EarlierCopyComparison]) 
     sources
 }
 
-/// Searches the index for documents that are linked to the changed objects, and that their `owner` may influence.
+/// Finds the stored STIX documents that may inherit a marking from the `changed` one: those that the index links to
+/// one of its changed objects (`sources`), and that its `owner` may influence.
 fn find_candidates(
     lookup: &mut StixLookup<'_>,
     changed: ChangedDocument<'_>,
@@ -138,6 +139,7 @@ fn find_candidates(
             && (*content).as_ref().is_some_and(|content| content.graph.marks_locally(id, &content.units))
     };
 
+    // Walk the documents of each link. A marking that applies only to this copy leaves independent copies alone.
     let links = BTreeSet::from_iter(sources.keys().copied());
     let mut candidates = LinkedDocuments::new();
     let mut counts = HashMap::<Link, usize>::new();

@@ -155,6 +155,7 @@ impl<'s> StixLookup<'s> {
         except: &ObjectUuid,
         mut visit: impl FnMut(Link, &Rc<StixDocumentHandle>) -> VisitControl,
     ) -> Result<(), StoreError> {
+        // Ask the index for the stored documents of all links at once.
         let catalog = &self.service.catalog;
         let indexed_ids = self.find_indexed_ids(links, except)?;
         let indexed_links = Vec::from_iter(links.iter().copied().filter(|link| indexed_ids.contains(&link.id)));
@@ -188,15 +189,7 @@ impl<'s> StixLookup<'s> {
         links: &BTreeSet<Link>,
         except: &ObjectUuid,
     ) -> Result<BTreeSet<ObjectUuid>, StoreError> {
-        // What is remembered holds only while the same document is left out.
-        if self.unlinked_except != Some(*except) {
-            self.unlinked_except = Some(*except);
-            self.unlinked_ids.clear();
-        }
-
-        let mut ids = Vec::from_iter(links.iter().map(|link| link.id));
-        ids.dedup();
-        ids.retain(|id| !self.unlinked_ids.contains(id));
+        let ids = self.list_ids_to_search(links, except);
 
         let mut indexed_ids = BTreeSet::new();
         for (id, documents) in ids.iter().zip(self.service.catalog.find_documents_per_id(&ids)?) {
@@ -212,6 +205,20 @@ impl<'s> StixLookup<'s> {
             }
         }
         Ok(indexed_ids)
+    }
+
+    /// The distinct ids among `links`, without those that are remembered to have no document other than `except`.
+    fn list_ids_to_search(&mut self, links: &BTreeSet<Link>, except: &ObjectUuid) -> Vec<ObjectUuid> {
+        // What is remembered holds only while the same document is left out.
+        if self.unlinked_except != Some(*except) {
+            self.unlinked_except = Some(*except);
+            self.unlinked_ids.clear();
+        }
+
+        let mut ids = Vec::from_iter(links.iter().map(|link| link.id));
+        ids.dedup();
+        ids.retain(|id| !self.unlinked_ids.contains(id));
+        ids
     }
 
     /// Looks up all these documents but `except`, and returns whether any is live.
@@ -240,6 +247,8 @@ impl<'s> StixLookup<'s> {
             Some(variants) => variants.values().cloned().collect(),
             None => Vec::new(),
         };
+
+        // With a single variant there is nothing to tell apart.
         if stored.len() + unstored.len() < 2 {
             return Ok(());
         }

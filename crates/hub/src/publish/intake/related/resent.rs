@@ -65,6 +65,7 @@ fn renumber_document(
     version: ObjectVersion,
     is_matchable: bool,
 ) -> Result<Option<(ObjectVersion, Vec<u8>)>, PublishError> {
+    // Only this hub's own STIX document, stored in this version or a later one, can need another number.
     let Some(record) = service.catalog.current(&uuid)?.live() else { return Ok(None) };
     let newest = record.object.version;
     if record.standing != ObjectStatus::Own || record.format != STIX_MEDIA_TYPE || newest < version {

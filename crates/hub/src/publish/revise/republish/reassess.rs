@@ -70,6 +70,7 @@ impl Publisher {
             ServiceError::not_found_text("this hub has published no such STIX object, or has withdrawn it")
         })?;
 
+        // Go on only if some part becomes less restricted, and never against a reviewer's decision.
         if !matches!(next.change, MarkingChange::Wider | MarkingChange::Mixed) {
             return Ok(None);
         }
@@ -79,10 +80,8 @@ impl Publisher {
 
         let object = next.describe_effects(self)?;
         if !dry_run {
-            dispatch::publish_as_service(
-                self,
-                &ReleaseRequest::for_revision(next.native.into(), next.parameters, Some(user)),
-            )?;
+            let request = ReleaseRequest::for_revision(next.native.into(), next.parameters, Some(user));
+            dispatch::publish_as_service(self, &request)?;
         }
         Ok(Some(object))
     }

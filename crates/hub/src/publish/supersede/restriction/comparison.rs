@@ -96,13 +96,18 @@ fn collect_content_keys(schema: &dyn Schema, unit: &Unit, depth: Depth) -> Vec<C
     }
 
     if depth == Depth::Texts {
-        for fingerprint in fingerprint::in_unit(schema, unit) {
-            if let Fingerprint::Text(digest) = fingerprint {
-                keys.push(hash_stable_key(&digest));
-            }
-        }
+        add_text_keys(schema, unit, &mut keys);
     }
     keys
+}
+
+/// Adds a key for each text in a unit.
+fn add_text_keys(schema: &dyn Schema, unit: &Unit, keys: &mut Vec<ContentKey>) {
+    for fingerprint in fingerprint::in_unit(schema, unit) {
+        if let Fingerprint::Text(digest) = fingerprint {
+            keys.push(hash_stable_key(&digest));
+        }
+    }
 }
 
 fn hash_stable_key(content: &impl Hash) -> ContentKey {

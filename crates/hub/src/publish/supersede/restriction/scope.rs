@@ -47,9 +47,7 @@ pub(crate) fn set_superseded_views(service: &Publisher, planned: &mut PlannedPub
 fn find_superseded_views(service: &Publisher, planned: &PlannedPublish) -> Result<Option<SupersededViews>, StoreError> {
     let catalog = &service.catalog;
     let object = &planned.parsed.object;
-    let is_internal = catalog.formats.category(&object.media_type) == FormatCategory::Internal;
-    // History repeats a version, and a transfer brings the withdrawals of imported ones.
-    if is_internal || planned.history.is_some() || planned.foreign.is_some() {
+    if !can_supersede(service, planned) {
         return Ok(None);
     }
 
@@ -79,6 +77,14 @@ fn find_superseded_views(service: &Publisher, planned: &PlannedPublish) -> Resul
         return Ok(None);
     }
     Ok(Some(SupersededViews { scope, views }))
+}
+
+/// Whether a plan is of a kind that can end earlier views.
+fn can_supersede(service: &Publisher, planned: &PlannedPublish) -> bool {
+    let category = service.catalog.formats.category(&planned.parsed.object.media_type);
+
+    // History repeats a version, and a transfer brings the withdrawals of imported ones.
+    category != FormatCategory::Internal && planned.history.is_none() && planned.foreign.is_none()
 }
 
 /// What a version takes away from the previous one.
