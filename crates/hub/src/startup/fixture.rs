@@ -251,7 +251,7 @@ impl Deref for TestHub {
 struct NoDrafts;
 
 impl GatewayDrafts for NoDrafts {
-    fn may_have(&self, _: &ObjectUuid) -> bool {
+    fn may_have_draft(&self, _: &ObjectUuid) -> bool {
         false
     }
 }

@@ -16,7 +16,7 @@ use crate::service::Notifier;
 struct Healthy;
 
 impl ConditionSource for Healthy {
-    fn current(&self, _: NotificationTopic) -> Result<Vec<HubCondition>, ServiceError> {
+    fn list_conditions(&self, _: NotificationTopic) -> Result<Vec<HubCondition>, ServiceError> {
         Ok(Vec::new())
     }
 }

@@ -48,7 +48,7 @@ struct Running {
 struct Scripted(Mutex<Vec<HubCondition>>);
 
 impl ConditionSource for Scripted {
-    fn current(&self, _: NotificationTopic) -> Result<Vec<HubCondition>, ServiceError> {
+    fn list_conditions(&self, _: NotificationTopic) -> Result<Vec<HubCondition>, ServiceError> {
         Ok(self.0.lock().clone())
     }
 }
