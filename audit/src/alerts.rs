@@ -8,7 +8,7 @@ use cresset_protocol::log::private::ReleaseShare;
 use cresset_protocol::membership::chain::RosterChain;
 use serde::Serialize;
 
-use crate::formatting::sanitise;
+use crate::formatting::sanitise_for_terminal;
 use crate::names::HubNameTable;
 
 /// Maximum number of alert steps kept per log. The oldest are dropped first.
@@ -117,7 +117,7 @@ impl AlertRecords {
     }
 
     /// Discards the alert steps whose log leaves are not covered by a valid checkpoint.
-    pub(crate) fn finish(&mut self, signed_size: u64) {
+    pub(crate) fn discard_unsigned_steps(&mut self, signed_size: u64) {
         self.steps.retain(|step| step.index < signed_size);
         self.releases = VecDeque::new();
     }
@@ -238,7 +238,10 @@ fn describe_step(logged_by: &HubId, step: &LoggedAlertStep, names: &HubNameTable
             format!("{hub} receives the acknowledgement of {object} by {}", names.long_name(&other))
         }
         (AlertStep::Delivered, _) => {
-            format!("{hub} delivers {object} to `{}`", sanitise(share.channel.as_deref().unwrap_or_default()))
+            format!(
+                "{hub} delivers {object} to `{}`",
+                sanitise_for_terminal(share.channel.as_deref().unwrap_or_default())
+            )
         }
     }
 }

@@ -10,7 +10,7 @@ use cresset_protocol::limits::BUNDLE_FILES_MAX;
 use cresset_protocol::log::bundle::MANIFEST_PATH;
 use thiserror::Error;
 
-use crate::formatting::sanitise;
+use crate::formatting::sanitise_for_terminal;
 use crate::source::{BundleSource, SourceError, may_be_in_bundle};
 
 pub use self::TarBundle as Archive; // former name
@@ -57,7 +57,7 @@ impl TarBundle {
 
         // Reject duplicate paths, because tar tools disagree on which entry wins.
         if let Some([duplicate, ..]) = members.chunk_by(|a, b| a.path == b.path).find(|same| same.len() > 1) {
-            return Err(ArchiveError::Duplicate(sanitise(&duplicate.path)));
+            return Err(ArchiveError::Duplicate(sanitise_for_terminal(&duplicate.path)));
         }
 
         Ok(Self { file, members })

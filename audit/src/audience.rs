@@ -116,7 +116,11 @@ impl AudienceChecker {
     }
 
     /// Checks views logged before their key grant. Returns each view's recipients, and how many audiences matched their decision.
-    pub(crate) fn finish(&mut self, period: &Range<u64>, findings: &mut Findings) -> (RecipientsByView, u64) {
+    pub(crate) fn check_deferred_views(
+        &mut self,
+        period: &Range<u64>,
+        findings: &mut Findings,
+    ) -> (RecipientsByView, u64) {
         for view in std::mem::take(&mut self.before_grant) {
             // Outside the audited period, the bundle may omit the KEYGRANT record.
             if period.contains(&view.index) || self.grants.contains_key(&view.audience) {

@@ -200,7 +200,7 @@ impl EvidenceVerifyArgs {
         if let Some(kind) = FileKind::detect(&bytes)
             && !report.proven
         {
-            eprintln!("note: `{}` is {}, not an evidence file", self.file.display(), kind.name());
+            eprintln!("note: `{}` is {}, not an evidence file", self.file.display(), kind.name_with_article());
         }
 
         print(&if json { report.to_json() } else { report.to_text() })?;

@@ -79,7 +79,9 @@ fn report_stale_logs(cx: &ReplayContext<'_>, replicas: &Replicas<'_>, replays: &
     let signed_time = cx.period.until.map_or(newest_checkpoint, |until| newest_checkpoint.min(until));
 
     for primary in replicas.primaries() {
-        let Some(replay) = replays.get(&primary.listed.log).filter(|replay| should_grow(replay)) else { continue };
+        let Some(replay) = replays.get(&primary.listed.log).filter(|replay| is_open_and_active(replay)) else {
+            continue;
+        };
         let now = primary.bundle.manifest().created.max(signed_time);
         let age = now.0.saturating_sub(replay.newest_anywhere.0);
         if age > STALE_SECONDS {
@@ -89,7 +91,7 @@ fn report_stale_logs(cx: &ReplayContext<'_>, replicas: &Replicas<'_>, replays: &
     }
 }
 
-fn should_grow(replay: &LogReplay) -> bool {
+fn is_open_and_active(replay: &LogReplay) -> bool {
     !replay.records.closed && replay.owner.as_ref().is_none_or(|owner| owner.active)
 }
 
@@ -188,7 +190,7 @@ fn check_later_receipts(cx: &ReplayContext<'_>, replay: &LogReplay, replays: &Re
 fn check_period_end(cx: &ReplayContext<'_>, replay: &LogReplay) -> Option<String> {
     let until = cx.period.until?.0;
     let newest = replay.newest_anywhere.0;
-    if !should_grow(replay) || until.saturating_sub(newest) <= STALE_SECONDS {
+    if !is_open_and_active(replay) || until.saturating_sub(newest) <= STALE_SECONDS {
         return None;
     }
 

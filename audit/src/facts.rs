@@ -14,7 +14,7 @@ use cresset_protocol::log::public::EraseCause;
 use cresset_protocol::log::slot::{ReceiptOutcome, SlotStatement};
 use cresset_protocol::object::marking::Tlp;
 
-use crate::formatting::sanitise;
+use crate::formatting::sanitise_for_terminal;
 use crate::matching::MatchSummary;
 
 /// The data that a replay retains for later queries.
@@ -57,7 +57,7 @@ pub(crate) struct ReleaseFacts {
 
 impl ReleaseFacts {
     /// Whether the release contains only a private-matching message.
-    pub(crate) fn is_message(&self) -> bool {
+    pub(crate) fn is_matching_message(&self) -> bool {
         self.message.is_some() && self.portions.iter().all(|portion| portion.tlp == Tlp::AmberStrict)
     }
 
@@ -113,9 +113,11 @@ impl LeafEventKind {
     pub(crate) fn from_statement(statement: &SlotStatement) -> (Self, u64) {
         match statement {
             SlotStatement::Receive { outcome, at, reason, .. } => {
-                (Self::Received(*outcome, reason.as_deref().map(|reason| sanitise(reason).into())), at.0)
+                (Self::Received(*outcome, reason.as_deref().map(|reason| sanitise_for_terminal(reason).into())), at.0)
             }
-            SlotStatement::Erase { kept_on: Some(ground), at, .. } => (Self::Kept(sanitise(ground).into()), at.0),
+            SlotStatement::Erase { kept_on: Some(ground), at, .. } => {
+                (Self::Kept(sanitise_for_terminal(ground).into()), at.0)
+            }
             SlotStatement::Erase { cause, at, .. } => (Self::Destroyed(*cause), at.0),
             SlotStatement::Ack { at, .. } => (Self::StoppedServing, at.0),
         }
@@ -247,7 +249,7 @@ impl ReleaseReasons {
         let rules = |recipient: usize| {
             let answers = (0u32..).zip(&audit.classes).filter_map(|(class, _)| audit.answer(class, recipient));
             let refusals = answers.filter(|answer| answer.outcome != Decided::Permit);
-            refusals.filter_map(|answer| answer.rules.first()).map(|rule| sanitise(rule)).collect()
+            refusals.filter_map(|answer| answer.rules.first()).map(|rule| sanitise_for_terminal(rule)).collect()
         };
         Self {
             is_confirmed: table.is_confirmed,

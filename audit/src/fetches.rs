@@ -11,7 +11,11 @@ use crate::names::HubNameTable;
 use crate::verdict::Verdict;
 
 /// Checks every logged attachment download (Fetch record), and adds it to the object's history in the report.
-pub(crate) fn check_fetches(cx: &ReplayContext<'_>, replays: &mut ReplaysByLog, results: &mut ReplayAccumulator) {
+pub(crate) fn check_and_record_fetches(
+    cx: &ReplayContext<'_>,
+    replays: &mut ReplaysByLog,
+    results: &mut ReplayAccumulator,
+) {
     let Some(names) = cx.chain.as_ref().map(HubNameTable::from_chain) else { return };
 
     let mut events = Vec::new();

@@ -11,11 +11,11 @@ pub(crate) fn format_error(error: &dyn std::error::Error) -> String {
         text.push_str(&cause.to_string());
         source = cause.source();
     }
-    sanitise(&text)
+    sanitise_for_terminal(&text)
 }
 
 /// Makes untrusted text safe for a terminal: removes control and bidirectional formatting characters, and truncates it.
-pub(crate) fn sanitise(text: &str) -> String {
+pub(crate) fn sanitise_for_terminal(text: &str) -> String {
     let harmless = |c: &char| {
         !c.is_control() && !matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
     };
@@ -55,11 +55,13 @@ pub(crate) fn format_list<T: AsRef<str>>(items: impl IntoIterator<Item = T>) -> 
 /// The name of a format as `cresset list` shows it: `misp` for `application/vnd.misp.event+json`.
 pub(crate) fn short_format_name(media_type: &str) -> String {
     let subtype = media_type.split_once('/').map_or(media_type, |(_, subtype)| subtype);
-    sanitise(subtype.split(['.', '+', ';']).find(|word| !["vnd", "cresset"].contains(word)).unwrap_or(subtype))
+    sanitise_for_terminal(
+        subtype.split(['.', '+', ';']).find(|word| !["vnd", "cresset"].contains(word)).unwrap_or(subtype),
+    )
 }
 
 /// The class of a withdrawal, as `cresset withdraw --class` names it.
-pub(crate) const fn class_name(class: WithdrawReason) -> &'static str {
+pub(crate) const fn withdrawal_class_name(class: WithdrawReason) -> &'static str {
     match class {
         WithdrawReason::Error => "error",
         WithdrawReason::PersonalData => "personal-data",

@@ -165,9 +165,9 @@ impl AuditHistory {
     }
 
     /// Like [`Self::all_releases`], but omits private-matching messages, which carry no threat intelligence.
-    pub(crate) fn releases(&self) -> Vec<(&LogHistory, &ReleaseFacts)> {
+    pub(crate) fn releases_without_messages(&self) -> Vec<(&LogHistory, &ReleaseFacts)> {
         let mut releases = self.all_releases();
-        releases.retain(|(_, release)| !release.is_message());
+        releases.retain(|(_, release)| !release.is_matching_message());
         releases
     }
 

@@ -53,7 +53,7 @@ pub(crate) fn replay_log<'a>(
     listed: &BundledLog,
     accumulator: &mut ReplayAccumulator,
 ) -> Option<LogReplay> {
-    match LogReplayer::start(cx, bundle, listed, accumulator).and_then(|replay| replay.run(accumulator)) {
+    match LogReplayer::start(cx, bundle, listed, accumulator).and_then(|replay| replay.replay_all_leaves(accumulator)) {
         Ok(replay) => Some(replay),
         Err(LogReplayError::Bundle(fault) | LogReplayError::Tree(TreeReplayError::Bundle(fault))) => {
             accumulator.findings.of_log(fault.verdict(), &listed.log, format_error(&fault));
@@ -131,7 +131,7 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
 
     /// Replays every leaf: rebuilds the Merkle tree, verifies each checkpoint against it, and checks the leaf's
     /// record.
-    fn run(mut self, accumulator: &mut ReplayAccumulator) -> Result<LogReplay, LogReplayError> {
+    fn replay_all_leaves(mut self, accumulator: &mut ReplayAccumulator) -> Result<LogReplay, LogReplayError> {
         let prefix = format!("logs/{}/checkpoints/", self.listed.log);
         let mut checkpoints = self.bundle.below(&prefix).map(str::to_owned).peekable();
         let prologue = self.manifest.prologue.clone();
@@ -148,9 +148,9 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
         if let Some(path) = checkpoints.next() {
             return Err(LogReplayError::StrayCheckpoint(path));
         }
-        self.tree.finish()?;
+        self.tree.verify_partial_tiles()?;
         let checkpoint = self.take_final_checkpoint(records.accumulator)?;
-        self.into_replay(&checkpoint, records.finish()?)
+        self.into_replay(&checkpoint, records.run_whole_log_checks()?)
     }
 
     /// Replays the `width` leaves in file `number`, and verifies those of the remaining `checkpoints` that they reach.
@@ -266,7 +266,7 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
             }
             signed => signed.map_err(note_error)?,
         };
-        if self.is_backdated(time) {
+        if self.extends_with_superseded_keys(time) {
             self.ignored_checkpoint = Some(bytes);
             return Ok(());
         }
@@ -282,7 +282,7 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
     }
 
     /// Whether a checkpoint extends the log with superseded keys. Someone who stole the old keys could backdate checkpoints.
-    fn is_backdated(&self, time: UnixSeconds) -> bool {
+    fn extends_with_superseded_keys(&self, time: UnixSeconds) -> bool {
         let Some((newest, _)) = &self.newest else { return false };
         let Some(entry) = &self.entry else { return false };
         !LogKeyPeriod::may_extend(&entry.keys, newest.timestamp, time)

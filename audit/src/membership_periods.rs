@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::snapshot::VerifiedRoster;
 
-use crate::formatting::sanitise;
+use crate::formatting::sanitise_for_terminal;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct MemberListing {
@@ -47,7 +47,7 @@ pub(crate) fn list_membership_periods(chain: &RosterChain) -> Vec<MembershipPeri
         if lists_root {
             listings.push(root_listing(roster));
         }
-        advance_periods(&mut periods, &mut ongoing, listings, roster);
+        start_and_end_periods(&mut periods, &mut ongoing, listings, roster);
     }
 
     // The sort is stable, so each member's periods stay in order of time.
@@ -58,7 +58,7 @@ pub(crate) fn list_membership_periods(chain: &RosterChain) -> Vec<MembershipPeri
 }
 
 /// Starts and ends membership periods, so that the `ongoing` ones are exactly the `listings` of `roster`.
-fn advance_periods(
+fn start_and_end_periods(
     periods: &mut Vec<MembershipPeriod>,
     ongoing: &mut BTreeMap<MemberListing, usize>,
     listings: Vec<MemberListing>,
@@ -97,11 +97,11 @@ fn list_members(roster: &VerifiedRoster) -> Vec<MemberListing> {
     let mut listings = Vec::new();
 
     for hub in &body.hubs {
-        let roles: Vec<String> = hub.roles.iter().map(|role| sanitise(role)).collect();
+        let roles: Vec<String> = hub.roles.iter().map(|role| sanitise_for_terminal(role)).collect();
         listings.push(MemberListing {
             kind: MemberKind::Hub,
             country: Some(hub.country.to_string()),
-            name: sanitise(&hub.domain),
+            name: sanitise_for_terminal(&hub.domain),
             status: hub.status.word(),
             roles: roles.join(" "),
         });
@@ -111,7 +111,7 @@ fn list_members(roster: &VerifiedRoster) -> Vec<MemberListing> {
         listings.push(MemberListing {
             kind: MemberKind::Associate,
             country: Some(associate.jurisdiction.to_string()),
-            name: sanitise(&associate.name),
+            name: sanitise_for_terminal(&associate.name),
             status: "active",
             roles: associate.role.word().to_owned(),
         });
@@ -121,7 +121,7 @@ fn list_members(roster: &VerifiedRoster) -> Vec<MemberListing> {
         listings.push(MemberListing {
             kind: MemberKind::Officer,
             country: None,
-            name: sanitise(&officer.role),
+            name: sanitise_for_terminal(&officer.role),
             status: "active",
             roles: String::new(),
         });

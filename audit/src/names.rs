@@ -6,7 +6,7 @@ use cresset_protocol::ids::HubId;
 use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::roster::HubEntry;
 
-use crate::formatting::sanitise;
+use crate::formatting::sanitise_for_terminal;
 
 /// The placeholder name of a hub that no roster lists. A record with such a hub is INVALID.
 const UNLISTED: &str = "unlisted hub";
@@ -26,7 +26,7 @@ impl HubNameTable {
             chain.in_force().into_iter().flat_map(|roster| roster.hubs()).map(|hub| (hub.id, hub)).collect();
         let name = |hub: &HubEntry| HubNameEntry {
             country: hub.country.to_string(),
-            domain: sanitise(&hub.domain),
+            domain: sanitise_for_terminal(&hub.domain),
             is_only_one_of_country: hubs.values().filter(|other| other.country == hub.country).count() == 1,
         };
         Self(hubs.values().map(|hub| (hub.id, name(hub))).collect())
@@ -66,7 +66,11 @@ impl HubNameTable {
             if found.len() == before {
                 let known: Vec<String> =
                     self.0.values().map(|name| format!("{} ({})", name.country, name.domain)).collect();
-                return Err(format!("unknown hub `{}`; the roster lists: {}", sanitise(text), known.join(", ")));
+                return Err(format!(
+                    "unknown hub `{}`; the roster lists: {}",
+                    sanitise_for_terminal(text),
+                    known.join(", ")
+                ));
             }
         }
         Ok(found)

@@ -7,7 +7,7 @@ use cresset_protocol::log::public::PolicyShare;
 use cresset_protocol::membership::chain::RosterChain;
 use serde::Serialize;
 
-use crate::formatting::sanitise;
+use crate::formatting::sanitise_for_terminal;
 
 /// Maximum number of policy changes reported per log. Further ones are only counted.
 pub const POLICIES_MAX: usize = 1_000;
@@ -51,7 +51,7 @@ impl PolicyTracker {
     pub(crate) fn record_change(&mut self, from: u64, time: u64, share: PolicyShare, known: &BundleSet) {
         if self.changes.len() < POLICIES_MAX {
             let bundles = share.bundles.iter().map(|digest| BundleInForce::from_digest(digest, known)).collect();
-            self.changes.push(PolicyInForce { from, time, engine: sanitise(&share.engine), bundles });
+            self.changes.push(PolicyInForce { from, time, engine: sanitise_for_terminal(&share.engine), bundles });
         } else {
             self.omitted += 1;
         }
@@ -87,9 +87,9 @@ impl PolicyTracker {
 
 impl BundleInForce {
     fn from_digest(digest: &PolicyDigest, known: &BundleSet) -> Self {
-        let name = known
-            .get(digest)
-            .map(|bundle| format!("{} {} version {}", bundle.layer.name(), sanitise(&bundle.name), bundle.version));
+        let name = known.get(digest).map(|bundle| {
+            format!("{} {} version {}", bundle.layer.name(), sanitise_for_terminal(&bundle.name), bundle.version)
+        });
         Self { digest: digest.to_string(), name }
     }
 }

@@ -54,7 +54,7 @@ fn check_receipt(
         }
 
         // The recipients are unknown, which matters only if the bundle should have shown them.
-        _ if receipt.accepted && is_left_out(cx, sender, &receiver.hub, receipt) => {
+        _ if receipt.accepted && proves_omitted_record(cx, sender, &receiver.hub, receipt) => {
             let message =
                 format!("{} logged it as received, and its record was left out of the bundle", receiver.domain);
             findings.of_leaf(Verdict::Incomplete, &receipt.log, receipt.index, message);
@@ -71,7 +71,7 @@ fn report_invalid_receipt(receiver: &LogOwner, receipt: &Receipt, fault: &str, f
 }
 
 /// Whether a receipt proves that the sender omitted an in-scope record. Uses the receiver's clock, to defeat post-dating.
-fn is_left_out(cx: &ReplayContext<'_>, sender: &LogReplay, receiver: &HubId, receipt: &Receipt) -> bool {
+fn proves_omitted_record(cx: &ReplayContext<'_>, sender: &LogReplay, receiver: &HubId, receipt: &Receipt) -> bool {
     let selection = &sender.records.selection;
     let is_in_period = selection.period.contains(&receipt.index);
     let is_post_dated = receipt.index >= selection.period.end && cx.period.contains(receipt.time);

@@ -107,7 +107,7 @@ pub fn examine_across(
 
     let mut home = ConsortiumBundles::new(consortium, bundles, accumulator);
     let mut partner_sides = home.group_partner_bundles(partner_bundles, &partners.consortia);
-    home.exchange_chains(&mut partner_sides, &partners.rosters);
+    home.distribute_roster_chains(&mut partner_sides, &partners.rosters);
 
     // Replay the partners first, because our transfers are checked against their records.
     let (histories, results) = home.replay_partners(partner_sides, request, options);
@@ -184,7 +184,7 @@ impl<'s> ConsortiumBundles<'s> {
     }
 
     /// Gives every consortium all roster chains. A chain is verified by its consortium id, whoever supplied it.
-    fn exchange_chains(&mut self, partners: &mut [Self], supplied: &[RosterChain]) {
+    fn distribute_roster_chains(&mut self, partners: &mut [Self], supplied: &[RosterChain]) {
         let bundled = partners.iter().chain([&*self]).filter_map(|side| side.chain.clone());
         let chains: Vec<RosterChain> = bundled.chain(supplied.iter().cloned()).collect();
         for side in partners {
@@ -254,7 +254,7 @@ fn replay_consortium(
     // These checks need the results of all logs.
     check_trust_anchors(request, &cx.scope, &replays, &mut accumulator.findings);
     receipts::check_receipts(&cx, &mut replays, &mut accumulator.findings);
-    fetches::check_fetches(&cx, &mut replays, &mut accumulator);
+    fetches::check_and_record_fetches(&cx, &mut replays, &mut accumulator);
     let transfers = transfer_checks::check_transfers(&cx, &mut replays, &mut partners, &mut accumulator.findings);
     coverage::check_coverage(&cx, &replicas, &mut replays, &mut accumulator.findings);
 

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use crate::bundle::Bundle;
 use crate::finding::Findings;
-use crate::formatting::sanitise;
+use crate::formatting::sanitise_for_terminal;
 use crate::membership::find_log_entry;
 use crate::request::ReplayRequest;
 use crate::verdict::Verdict;
@@ -84,7 +84,7 @@ impl AuditScope {
     ) -> Self {
         let mut logs = BTreeMap::new();
         for name in names {
-            let mut hub_logs = list_roster_logs(chain, |hub| is_named(hub, name));
+            let mut hub_logs = list_roster_logs(chain, |hub| hub_matches_name(hub, name));
             hub_logs.extend(
                 bundled_logs(bundles)
                     .filter(|log| log.origin.domain().eq_ignore_ascii_case(name))
@@ -111,7 +111,7 @@ fn to_id_and_origin(listed: &BundledLog) -> (LogId, String) {
     (listed.log, listed.origin.to_string())
 }
 
-fn is_named(hub: &HubEntry, name: &str) -> bool {
+fn hub_matches_name(hub: &HubEntry, name: &str) -> bool {
     [&hub.country.to_string(), &hub.domain, &hub.id.to_string()].iter().any(|known| known.eq_ignore_ascii_case(name))
 }
 
@@ -134,5 +134,5 @@ fn describe_unknown_hub(name: &str, chain: Option<&RosterChain>) -> String {
     let roster = chain.map(RosterChain::current);
     let hubs = roster.iter().flat_map(|roster| roster.hubs());
     let known: Vec<String> = hubs.map(|hub| format!("{} ({})", hub.country, hub.domain)).collect();
-    format!("no log of hub `{}`; the roster lists: {}", sanitise(name), known.join(", "))
+    format!("no log of hub `{}`; the roster lists: {}", sanitise_for_terminal(name), known.join(", "))
 }

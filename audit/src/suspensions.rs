@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use crate::bundle::Bundle;
 use crate::finding::Findings;
-use crate::formatting::{format_error, sanitise};
+use crate::formatting::{format_error, sanitise_for_terminal};
 use crate::verdict::Verdict;
 
 /// An officer's suspension of a hub. If several statements give it different end times, the earliest applies.
@@ -63,7 +63,9 @@ impl Suspensions {
         }
 
         match in_force {
-            Some(body) => format!("suspended by `{}`: {}", sanitise(&body.role), sanitise(&body.reason)),
+            Some(body) => {
+                format!("suspended by `{}`: {}", sanitise_for_terminal(&body.role), sanitise_for_terminal(&body.reason))
+            }
             None => {
                 "blocked by the sender's operators, or by an officer's suspension that is not in the bundle".to_owned()
             }
@@ -80,10 +82,10 @@ impl Suspensions {
             let note = if shortest.until < original.until { " (lifted early)" } else { "" };
             Some(SuspensionReport {
                 hub: domain(&original.hub),
-                officer: sanitise(&original.role),
+                officer: sanitise_for_terminal(&original.role),
                 from: original.issued.0,
                 until: shortest.until.0,
-                reason: sanitise(&original.reason) + note,
+                reason: sanitise_for_terminal(&original.reason) + note,
             })
         };
         suspensions.filter_map(to_report).collect()

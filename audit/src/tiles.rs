@@ -63,7 +63,7 @@ impl<'a> TreeBuilder<'a> {
     }
 
     /// Compares the partial tiles at the end of the log.
-    pub(crate) fn finish(&self) -> Result<(), TreeReplayError> {
+    pub(crate) fn verify_partial_tiles(&self) -> Result<(), TreeReplayError> {
         for (level, row) in (0u8..).zip(&self.rows) {
             if !row.hashes.is_empty() {
                 self.verify_stored_tile(level, row)?;

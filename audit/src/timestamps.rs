@@ -150,7 +150,7 @@ fn verify_log(
             let size = TreeSize(leaf_times.len() as u64);
             if stamped_sizes.remove(&size) {
                 let checkpoint = Checkpoint { origin: listed.origin.clone(), size, root: frontier.root() };
-                log.add_token(source, listed, &checkpoint, authorities);
+                log.verify_and_record_token(source, listed, &checkpoint, authorities);
             }
         }
     }
@@ -175,7 +175,7 @@ impl StampedLog {
     }
 
     /// Reads and verifies the token for `checkpoint`, and adds it to the valid or to the rejected ones.
-    fn add_token(
+    fn verify_and_record_token(
         &mut self,
         source: &dyn BundleSource,
         log: &BundledLog,
@@ -208,7 +208,7 @@ fn verify_token(
     trusted: &TimestampAuthorities,
 ) -> Result<u64, TimestampError> {
     let token = TimestampToken::from_response(response)?;
-    token.check_covers(checkpoint)?;
+    token.check_covers_checkpoint(checkpoint)?;
     token.check_signer(trusted)?;
     Ok(token.time.0)
 }
@@ -227,7 +227,7 @@ fn find_gaps(times: &[u64], stamps: &[VerifiedTimestamp], exported: u64, within:
             Some(time) if dated.saturating_sub(time) > CLOCK_SKEW_SECONDS_MAX => GapKind::Postdated,
             _ => continue,
         };
-        add_gap(&mut gaps, TimestampGap { kind, first: index, last: index, dated, stamped });
+        add_or_merge_gap(&mut gaps, TimestampGap { kind, first: index, last: index, dated, stamped });
     }
 
     gaps.reverse();
@@ -248,7 +248,7 @@ fn list_earliest_stamp_times(log_size: u64, stamps: &[VerifiedTimestamp]) -> imp
 }
 
 /// Adds a gap to a list that runs backwards, joining it with the adjacent one if both have the same cause.
-fn add_gap(gaps: &mut Vec<TimestampGap>, gap: TimestampGap) {
+fn add_or_merge_gap(gaps: &mut Vec<TimestampGap>, gap: TimestampGap) {
     match gaps.last_mut() {
         Some(next) if next.first == gap.last + 1 && next.kind == gap.kind && next.stamped == gap.stamped => {
             next.first = gap.first;

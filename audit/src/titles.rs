@@ -6,7 +6,7 @@ use cresset_protocol::ids::{LogId, ObjectUuid};
 use serde::Deserialize;
 
 use crate::bundle::Bundle;
-use crate::formatting::{format_error, sanitise};
+use crate::formatting::{format_error, sanitise_for_terminal};
 use crate::source::TITLES_PATH;
 
 const FILE_BYTES_MAX: usize = 256 << 20;
@@ -68,8 +68,9 @@ fn parse_titles(file: &[u8]) -> Result<Vec<(ObjectUuid, String)>, String> {
     let lines = (1u64..).zip(file.split(|byte| *byte == b'\n')).filter(|(_, line)| !line.is_empty());
     let entry = |(number, line): (u64, &[u8])| {
         let entry = serde_json::from_slice::<TitleEntry>(line).ok();
-        let entry =
-            entry.and_then(|line| Some((ObjectUuid::parse_hyphenated(&line.object).ok()?, sanitise(&line.title))));
+        let entry = entry.and_then(|line| {
+            Some((ObjectUuid::parse_hyphenated(&line.object).ok()?, sanitise_for_terminal(&line.title)))
+        });
         entry.ok_or_else(|| format!("line {number} of `{TITLES_PATH}` is not a UUID with a title"))
     };
     lines.map(entry).collect()

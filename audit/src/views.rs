@@ -56,7 +56,7 @@ impl OpenRelease {
     }
 
     /// Counts one PUBLISH and returns the permitted views that it matches. Empty if the decision table is missing.
-    pub(crate) fn check_publish(
+    pub(crate) fn count_and_match_publish(
         &mut self,
         share: &PublishShare,
         audit: &PublishAudit,

@@ -234,7 +234,7 @@ impl Config {
         let working_directory = std::env::current_dir().unwrap_or_default();
         config.resolve_paths(working_directory.join(path).parent().unwrap_or(path), &working_directory);
         if std::env::var_os("CREDENTIALS_DIRECTORY").is_none() && std::io::stdin().is_terminal() {
-            config.prompt_for_credentials();
+            config.replace_credentials_with_prompts();
         }
 
         config.validate(path)?;
@@ -248,7 +248,8 @@ impl Config {
         exploited::check_sources(&self.exploited).map_err(ConfigError::Exploited)?;
         reference::check_sources(&self.reference).map_err(ConfigError::Reference)?;
         ListSourceConfig::check_all(&self.list).map_err(ConfigError::List)?;
-        cresset_siem::check_distinct(&self.siem).map_err(|(name, source)| ConfigError::Siem { name, source })?;
+        cresset_siem::validate_names_and_indexes(&self.siem)
+            .map_err(|(name, source)| ConfigError::Siem { name, source })?;
         cresset_transfer::check_imports(&self.transfer_in, self.transfer_out.iter().map(|out| &out.directory))?;
 
         if let Some(former) = &self.hub.former_keys
@@ -283,7 +284,7 @@ impl Config {
     }
 
     /// A systemd credential exists only inside the service. A person who runs `enrol` or `doctor` types the PIN instead.
-    fn prompt_for_credentials(&mut self) {
+    fn replace_credentials_with_prompts(&mut self) {
         for keys in std::iter::once(&mut self.hub.keys).chain(&mut self.hub.former_keys) {
             if let KeyStoreConfig::Pkcs11(token) = keys
                 && matches!(token.pin, PinSource::Credential(_))
@@ -297,7 +298,7 @@ impl Config {
         toml::from_str(text)
     }
 
-    pub(crate) fn misp_connectors(&self) -> Vec<ConnectorConfig> {
+    pub(crate) fn misp_and_feed_connector_configs(&self) -> Vec<ConnectorConfig> {
         self.misp.iter().map(Into::into).chain(self.feed.iter().map(Into::into)).collect()
     }
 
@@ -307,12 +308,12 @@ impl Config {
 
     pub(crate) fn check_siem(&self) -> Result<(), ConfigError> {
         self.siem.iter().try_for_each(|siem| {
-            cresset_siem::check(siem).map_err(|source| ConfigError::Siem { name: siem.name.clone(), source })
+            cresset_siem::validate_config(siem).map_err(|source| ConfigError::Siem { name: siem.name.clone(), source })
         })
     }
 
     /// Accounts, certificate and local tags of the gateways.
-    pub(crate) fn national_dir(&self) -> PathBuf {
+    pub(crate) fn gateway_state_dir(&self) -> PathBuf {
         self.hub.data_dir.join("national")
     }
 

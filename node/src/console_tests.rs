@@ -71,7 +71,7 @@ impl Bench {
     fn record(&self, number: u8) -> Option<ReleaseAudit> {
         let services = &self.hub.node.services;
         let uuid = ObjectUuid::parse_hyphenated(&uuid(number)).unwrap();
-        let object = services.catalog.current(&uuid).unwrap().live()?.object;
+        let object = services.catalog.current_version(&uuid).unwrap().live()?.object;
         let part = services.store.logs.audit_part(&object.log, object.index).unwrap()?;
         Some(ReleaseAudit::from_bytes(&part.audit).unwrap())
     }

@@ -25,7 +25,7 @@ const DISK_TROUBLES: [&str; 3] = ["full", "damaged", "refused"];
 /// Renders all metrics of a running hub in the OpenMetrics text format.
 pub(crate) fn render(figures: &HubMetricsSnapshot) -> Result<String, fmt::Error> {
     let mut registry = Registry::with_prefix("cresset");
-    register_plain_gauges(&mut registry, figures);
+    register_unlabelled_gauges(&mut registry, figures);
     register_throughput(&mut registry, figures);
     register_peers(&mut registry, figures);
     register_failures(&mut registry, figures);
@@ -104,7 +104,7 @@ fn register_failures(registry: &mut Registry, figures: &HubMetricsSnapshot) {
 }
 
 /// Registers the gauges that have no labels.
-fn register_plain_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) {
+fn register_unlabelled_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) {
     register_replication_gauges(registry, figures);
     register_queue_gauges(registry, figures);
     register_health_gauges(registry, figures);

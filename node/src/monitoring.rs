@@ -38,7 +38,7 @@ pub(crate) enum ProcessRole {
     Gateway(Arc<ReplicaView>),
 }
 
-pub(crate) fn router(role: watch::Receiver<ProcessRole>) -> Router {
+pub(crate) fn build_monitoring_router(role: watch::Receiver<ProcessRole>) -> Router {
     Router::new()
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(handle_readiness))

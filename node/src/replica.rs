@@ -99,7 +99,7 @@ impl ReplicaView {
     }
 
     /// The folder with the HTTPS certificate and its key.
-    pub(crate) fn national_directory(&self, config: &Config) -> StateDirectory {
+    pub(crate) fn https_certificate_directory(&self, config: &Config) -> StateDirectory {
         let services = &self.node.services;
         services.backend.national_directory(&config.hub).with_store(services.store.clone())
     }
@@ -112,7 +112,7 @@ impl ReplicaView {
     /// Keeps the view current. Returns when roster or keys have changed, so that it has to be opened again.
     pub(crate) async fn refresh_until_outdated(self: &Arc<Self>) {
         let mut tasks = tokio::task::JoinSet::new();
-        tasks.spawn_boxed(self.features.context.access.clone().evict_removed());
+        tasks.spawn_boxed(self.features.context.access.clone().run_eviction_loop());
         while !self.is_outdated.load(Ordering::SeqCst) {
             let _ = tokio::time::timeout(REFRESH_PERIOD, self.pending.changed.notified()).await;
             let view = self.clone();
@@ -142,7 +142,7 @@ impl ReplicaView {
 
     fn reload(&self) -> Result<(), Box<dyn std::error::Error>> {
         if self.pending.drafts.swap(false, Ordering::SeqCst) {
-            self.node.contributions.queue.unload();
+            self.node.contributions.queue.drop_cached_index();
             self.node.submissions.invalidate_index();
         }
         if self.pending.files.swap(false, Ordering::SeqCst) {
@@ -152,7 +152,7 @@ impl ReplicaView {
         }
         if self.pending.anything.swap(false, Ordering::SeqCst) {
             self.node.services.policy.reload()?;
-            self.node.services.publisher.benign().reload()?;
+            self.node.services.publisher.benign().reload_if_changed()?;
         }
         Ok(())
     }

@@ -16,7 +16,7 @@ use cresset_hub::error::ServiceError;
 use crate::features::Features;
 use crate::startup::Node;
 
-pub(crate) fn router(node: &Node, features: &Features, console: Option<Arc<Console>>) -> Router {
+pub(crate) fn build_control_router(node: &Node, features: &Features, console: Option<Arc<Console>>) -> Router {
     let Node { control, services, .. } = node;
     let block_lists = features.block_lists.clone();
     let own = control.routes(services, &features.context, &features.misp, block_lists, features.data.clone());
@@ -41,8 +41,8 @@ async fn handle_sign_in_link(
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
     let user = caller.require_uid()?;
     let console = console.ok_or_else(|| {
-        ServiceError::usage("the console is off")
-            .hint("set `listen = \"127.0.0.1:8444\"` in [console], and reload or restart the hub")
+        ServiceError::usage_error("the console is off")
+            .with_hint("set `listen = \"127.0.0.1:8444\"` in [console], and reload or restart the hub")
     })?;
     let link = cresset_tasks::block_in_place(|| console.issue_sign_in_link(&request))?;
     tracing::info!(user, account = link.account, "made a sign-in link for the console");

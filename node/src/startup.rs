@@ -54,20 +54,20 @@ impl Node {
             HubServices::start(&config.hub, load_dependencies(config, backend, keys, clock, drafts.clone())?).await?;
         let node = Self::from_services(config, services, &drafts);
         // Not fatal, because a hub must start even on a full disk. Until this succeeds, changes to those events need an operator.
-        if let Err(error) = node.contributions.register_owners(&GatewayStorage::from_hub(&node.services)) {
+        if let Err(error) = node.contributions.migrate_legacy_owners(&GatewayStorage::from_hub(&node.services)) {
             tracing::error!(%error, "cannot register the owners of earlier MISP events; the next start tries again");
         }
         Ok(node)
     }
 
-    /// The node of a gateway process; see [`HubServices::read_only`].
+    /// The node of a gateway process; see [`HubServices::open_read_only`].
     pub(crate) fn open_read_only(
         config: &Config,
         backend: StorageBackend,
         keys: Arc<dyn KeyStore>,
     ) -> Result<Self, StartError> {
         let drafts = Arc::new(DraftLookup::default());
-        let services = HubServices::read_only(
+        let services = HubServices::open_read_only(
             &config.hub,
             load_dependencies(config, backend, keys, system_clock(), drafts.clone())?,
         )?;
@@ -75,7 +75,7 @@ impl Node {
     }
 
     fn from_services(config: &Config, services: HubServices, drafts: &DraftLookup) -> Self {
-        let queue = GatewayStorage::from_hub(&services).contributions();
+        let queue = GatewayStorage::from_hub(&services).contribution_queue();
         let contributions =
             Arc::new(Contributions::new(HubInfo::new(&services.log), services.publisher.clone(), queue));
         drafts.attach(&contributions);

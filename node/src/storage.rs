@@ -33,7 +33,7 @@ pub(crate) fn configure_postgres(config: &HubConfig) -> Result<Postgres, Storage
 }
 
 /// The databases if the hub runs on them, `None` if it runs on this disk. Refuses a data directory that contradicts the setting.
-pub(crate) fn select_postgres(config: &HubConfig) -> Result<Option<Postgres>, StorageError> {
+pub(crate) fn postgres_if_selected(config: &HubConfig) -> Result<Option<Postgres>, StorageError> {
     match config.storage.backend {
         BackendKind::Embedded if files::marker_path(config).exists() => {
             Err(StorageError::Migrated(files::marker_path(config)))
@@ -61,7 +61,7 @@ pub(crate) fn acquire_lease(config: &HubConfig) -> Result<Lease, StorageError> {
 
 /// The back end for a command that works while the hub is stopped.
 pub(crate) fn open_for_writing(config: &HubConfig) -> Result<StorageBackend, StorageError> {
-    match select_postgres(config)? {
+    match postgres_if_selected(config)? {
         None => Ok(StorageBackend::Embedded),
         Some(postgres) => try_acquire_writer(&postgres, config)?.ok_or(StorageError::WriterRuns),
     }
@@ -69,20 +69,20 @@ pub(crate) fn open_for_writing(config: &HubConfig) -> Result<StorageBackend, Sto
 
 /// Where the hub's files are now, for a command that only reads them.
 pub(crate) fn open_for_reading(config: &HubConfig) -> Result<StorageBackend, StorageError> {
-    let Some(postgres) = select_postgres(config)? else { return Ok(StorageBackend::Embedded) };
+    let Some(postgres) = postgres_if_selected(config)? else { return Ok(StorageBackend::Embedded) };
     let backend = match postgres.follow(ReadFrom::Primary) {
         Err(PostgresError::Empty { .. }) => return Ok(StorageBackend::Embedded),
         replica => StorageBackend::Replica(replica?),
     };
-    Ok(if files::has_hub(config, &backend)? { backend } else { StorageBackend::Embedded })
+    Ok(if files::has_hub_manifest(config, &backend)? { backend } else { StorageBackend::Embedded })
 }
 
 /// Checks that the databases are configured for durability, and describes each. Empty for the embedded back end.
-pub(crate) fn check_databases(config: &HubConfig) -> Result<Vec<String>, StorageError> {
+pub(crate) fn check_and_describe_databases(config: &HubConfig) -> Result<Vec<String>, StorageError> {
     let describe = |DatabaseStatus { name, primary, version, standbys, .. }: DatabaseStatus| {
         format!("`{name}` on PostgreSQL {version}, primary {primary}, {standbys} standbys connected")
     };
-    let Some(postgres) = select_postgres(config)? else { return Ok(Vec::new()) };
+    let Some(postgres) = postgres_if_selected(config)? else { return Ok(Vec::new()) };
     Ok(postgres.check()?.into_iter().map(describe).collect())
 }
 
@@ -106,5 +106,10 @@ pub(crate) fn announce_listener(
     let address = listener.address().ip();
     let host_name = || std::fs::read_to_string("/proc/sys/kernel/hostname").ok().map(|name| name.trim().to_owned());
     let host = config.storage.advertise.clone().or_else(|| address.is_unspecified().then(host_name)?);
-    forwarding::announce(&context.storage, name, &host.unwrap_or_else(|| address.to_string()), listener)
+    forwarding::announce_and_accept_forwarding(
+        &context.storage,
+        name,
+        &host.unwrap_or_else(|| address.to_string()),
+        listener,
+    )
 }

@@ -26,11 +26,11 @@ pub(crate) enum Applicant {
 impl Applicant {
     /// Reads a request and makes every check that needs no roster.
     pub(crate) fn load(path: &Path, consortium: &ConsortiumId) -> Result<Self> {
-        Self::read(&read_request(path)?, consortium)
+        Self::parse_and_check(&read_request(path)?, consortium)
     }
 
     /// Like `load`, from the bytes of a request.
-    pub(crate) fn read(bytes: &[u8], consortium: &ConsortiumId) -> Result<Self> {
+    pub(crate) fn parse_and_check(bytes: &[u8], consortium: &ConsortiumId) -> Result<Self> {
         if AssociateRequest::from_bytes(bytes).is_ok() {
             return Ok(Self::Associate(CheckedAssociate::read(bytes, consortium, clock::now())?));
         }
@@ -60,7 +60,7 @@ impl Applicant {
     }
 
     /// Checks that the applicant could join this roster.
-    pub(crate) fn check_against(&self, roster: &VerifiedRoster) -> Result<()> {
+    pub(crate) fn check_can_join_roster(&self, roster: &VerifiedRoster) -> Result<()> {
         match self {
             Self::Hub(request) => Ok(request.check_against(roster)?),
             Self::Associate(request) => Ok(request.check_against(roster)?),
@@ -68,7 +68,7 @@ impl Applicant {
     }
 
     /// Adds the applicant to `body` if a quorum has approved.
-    pub(crate) fn admit(
+    pub(crate) fn admit_if_quorum_approved(
         self,
         approvals: &[Approval],
         roster: &VerifiedRoster,

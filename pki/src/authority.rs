@@ -56,7 +56,7 @@ impl<'a> AuthorityKey<'a> {
         &self.public
     }
 
-    fn signing_error(&self, error: rcgen::Error) -> PkiError {
+    fn take_signing_error(&self, error: rcgen::Error) -> PkiError {
         self.last_error.borrow_mut().take().map_or(PkiError::Issue(error), PkiError::Token)
     }
 }
@@ -65,7 +65,7 @@ impl<'a> AuthorityKey<'a> {
 pub(crate) fn sign_root_certificate(key: &AuthorityKey<'_>, consortium: &str, now: UnixSeconds) -> Result<Vec<u8>> {
     let mut params = authority_params(consortium, "root", 1);
     set_validity(&mut params, now, ROOT_DAYS)?;
-    let certificate = params.self_signed(key).map_err(|error| key.signing_error(error))?;
+    let certificate = params.self_signed(key).map_err(|error| key.take_signing_error(error))?;
     Ok(certificate.der().to_vec())
 }
 
@@ -79,7 +79,7 @@ pub(crate) fn sign_issuing_certificate(
     let mut params = authority_params(consortium, "issuing CA", 0);
     params.use_authority_key_identifier_extension = true;
     set_validity(&mut params, now, ISSUING_DAYS)?;
-    sign(&params, issuing, root, &authority_params(consortium, "root", 1))
+    sign_certificate(&params, issuing, root, &authority_params(consortium, "root", 1))
 }
 
 /// TLS certificate of a hub, signed by the issuing CA, DER.
@@ -99,7 +99,7 @@ pub(crate) fn sign_hub_certificate(
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     params.use_authority_key_identifier_extension = true;
     set_validity(&mut params, now, HUB_DAYS)?;
-    sign(&params, hub, issuing, &authority_params(consortium, "issuing CA", 0))
+    sign_certificate(&params, hub, issuing, &authority_params(consortium, "issuing CA", 0))
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -139,18 +139,18 @@ pub(crate) fn sign_revocation_list(
 
     let issuer = authority_params(consortium, "issuing CA", 0);
     let list =
-        params.signed_by(&Issuer::from_params(&issuer, issuing)).map_err(|error| issuing.signing_error(error))?;
+        params.signed_by(&Issuer::from_params(&issuer, issuing)).map_err(|error| issuing.take_signing_error(error))?;
     Ok(list.der().to_vec())
 }
 
-fn sign(
+fn sign_certificate(
     params: &CertificateParams,
     subject: &P384PublicKey,
     key: &AuthorityKey<'_>,
     issuer: &CertificateParams,
 ) -> Result<Vec<u8>> {
     let issuer = Issuer::from_params(issuer, key);
-    let certificate = params.signed_by(&SubjectKey(subject), &issuer).map_err(|error| key.signing_error(error))?;
+    let certificate = params.signed_by(&SubjectKey(subject), &issuer).map_err(|error| key.take_signing_error(error))?;
     Ok(certificate.der().to_vec())
 }
 

@@ -63,8 +63,8 @@ enum RevocationReasonArgument {
 }
 
 /// Adds the certificates named by `--revoke` to the revoked ones, and signs and writes the next revocation list.
-pub(crate) fn run(arguments: &CrlArguments) -> Result<CommandReport> {
-    let chain = membership::load(&arguments.chain)?;
+pub(crate) fn revoke_and_issue_list(arguments: &CrlArguments) -> Result<CommandReport> {
+    let chain = membership::load_verified_chain(&arguments.chain)?;
     let authority = IssuingAuthority::open(&arguments.authority)?;
     let path = arguments.authority.ceremony.join(FILE);
 
@@ -111,7 +111,7 @@ pub(crate) fn load_or_reissue(
 ) -> Result<CertificateList> {
     let _directory_lock = files::lock(&authority.ceremony)?;
     let revoked = load_all_revocations(authority)?;
-    let count = |entries: &[CrlEntry]| entries.iter().filter(|entry| is_published(entry, now)).count();
+    let count = |entries: &[CrlEntry]| entries.iter().filter(|entry| is_within_retention(entry, now)).count();
     let is_current = |list: &CertificateList| {
         let issued = list.tbs_cert_list.this_update.to_unix_duration().as_secs();
         now.0.abs_diff(issued) < REISSUE_SECONDS && count(&read_entries(list)) == count(&revoked)
@@ -142,7 +142,7 @@ fn issue_list(
     now: UnixSeconds,
 ) -> Result<CertificateList> {
     revocations::write(&authority.holder.directory, &revoked)?;
-    revoked.retain(|entry| is_published(entry, now));
+    revoked.retain(|entry| is_within_retention(entry, now));
 
     // Use at least the current time, so that numbers keep rising even if the previous list was lost.
     let number = load_list(authority)?.as_ref().map_or(0, read_crl_number).saturating_add(1).max(now.0);
@@ -153,7 +153,7 @@ fn issue_list(
     Ok(list)
 }
 
-fn is_published(entry: &CrlEntry, now: UnixSeconds) -> bool {
+fn is_within_retention(entry: &CrlEntry, now: UnixSeconds) -> bool {
     now.0.saturating_sub(entry.at.0) < KEPT_SECONDS
 }
 
@@ -239,7 +239,7 @@ fn register_certificate_file(path: &Path, roster: &VerifiedRoster, authority: &I
     let certificate = parse_pem(&files::read(path, PEM_BYTES_MAX)?)?;
     check_issued(&certificate, authority.certificate(), clock::now())?;
     if let Some(hub) = roster.hub_by_spki(&p384_spki_digest(&public_key(&certificate)?)) {
-        authority.register(&hub.id, &certificate.to_der().map_err(CertificateError::from)?)?;
+        authority.record_issued_certificate(&hub.id, &certificate.to_der().map_err(CertificateError::from)?)?;
     }
     Ok(certificate.tbs_certificate().serial_number().as_bytes().to_vec())
 }

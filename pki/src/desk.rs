@@ -39,7 +39,7 @@ pub(crate) struct IssuingServiceArguments {
     pin_credential: Option<String>,
 }
 
-pub(crate) fn run(arguments: &IssuingServiceArguments) -> Result<CommandReport> {
+pub(crate) fn run_issuing_service(arguments: &IssuingServiceArguments) -> Result<CommandReport> {
     let read_pin = |name| PinSource::Credential(CredentialSource { name }).read("the issuing CA");
     let pin = arguments.pin_credential.clone().map(read_pin).transpose().map_err(KeyStoreError::from)?;
     let holder = Keyholder::open(&arguments.authority.issuing)?.with_pin(pin);

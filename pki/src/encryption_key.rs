@@ -16,21 +16,25 @@ const WRAPPED_BYTES_MAX: usize = 4 << 10;
 pub(crate) fn open_or_create(holder: &Keyholder) -> Result<EncryptionKeyPair> {
     if !holder.directory.join(FILE).exists() {
         let wrap = KeyName::new(WRAP)?;
-        match holder.store()?.generate_wrapping(&wrap) {
+        match holder.get_or_open_key_store()?.generate_wrapping(&wrap) {
             Ok(()) | Err(KeyStoreError::AlreadyExists { .. }) => {}
             Err(error) => return Err(error.into()),
         }
         let pair = EncryptionKeyPair::generate()?;
-        let wrapped =
-            holder.store()?.wrap(&wrap, &wrapping_context(holder.role()?), pair.to_secret_bytes().as_slice())?;
+        let wrapped = holder.get_or_open_key_store()?.wrap(
+            &wrap,
+            &wrapping_context(holder.role()?),
+            pair.to_secret_bytes().as_slice(),
+        )?;
         files::write_secret(&holder.directory.join(FILE), &wrapped)?;
     }
-    open(holder)
+    load_key_pair(holder)
 }
 
-pub(crate) fn open(holder: &Keyholder) -> Result<EncryptionKeyPair> {
+pub(crate) fn load_key_pair(holder: &Keyholder) -> Result<EncryptionKeyPair> {
     let wrapped = files::read(&holder.directory.join(FILE), WRAPPED_BYTES_MAX)?;
-    let secret = holder.store()?.unwrap(&KeyName::new(WRAP)?, &wrapping_context(holder.role()?), &wrapped)?;
+    let secret =
+        holder.get_or_open_key_store()?.unwrap(&KeyName::new(WRAP)?, &wrapping_context(holder.role()?), &wrapped)?;
     Ok(EncryptionKeyPair::from_secret_bytes(&secret)?)
 }
 

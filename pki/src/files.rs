@@ -45,7 +45,11 @@ pub(crate) fn read_expected_kind(path: &Path, max: usize, expected: &[FileKind])
     if !expected.iter().any(|kind| kind.matches_content(&bytes))
         && let (Some(found), Some(expected)) = (FileKind::detect(&bytes), expected.first())
     {
-        return Err(PkiError::WrongKind { path: path.to_owned(), found: found.name(), expected: expected.name() });
+        return Err(PkiError::WrongKind {
+            path: path.to_owned(),
+            found: found.name_with_article(),
+            expected: expected.name_with_article(),
+        });
     }
     if bytes.len() > max {
         return Err(PkiError::TooLarge { path: path.to_owned(), len: bytes.len() as u64, max });
@@ -54,7 +58,7 @@ pub(crate) fn read_expected_kind(path: &Path, max: usize, expected: &[FileKind])
 }
 
 /// The regular files of a folder with at most `max` bytes, sorted. Leaves out links, pipes and half-written files.
-pub(crate) fn list(folder: &Path, max: usize) -> Result<Vec<PathBuf>> {
+pub(crate) fn list_regular_files(folder: &Path, max: usize) -> Result<Vec<PathBuf>> {
     let entries = fs::read_dir(folder).map_err(|source| PkiError::Read { path: folder.to_owned(), source })?;
     let entries: Vec<_> = entries.flatten().take(FOLDER_ENTRIES_MAX + 1).collect();
     if entries.len() > FOLDER_ENTRIES_MAX {

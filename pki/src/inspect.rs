@@ -50,7 +50,7 @@ pub(crate) struct InspectArguments {
 }
 
 /// Identifies a file by its content, describes it, and adds a verdict on whether it verifies.
-pub(crate) fn run(arguments: &InspectArguments) -> Result<CommandReport> {
+pub(crate) fn describe_and_verify_file(arguments: &InspectArguments) -> Result<CommandReport> {
     let bytes = files::read(&arguments.file, ROSTER_CHAIN_BYTES_MAX)?;
 
     // Each reader returns `None` for a file of another kind. The first that recognises the file describes it.
@@ -99,7 +99,7 @@ fn compute_verdict(arguments: &InspectArguments, bytes: &[u8]) -> Result<String>
     let (Some(roster), Some(consortium)) = (&arguments.roster, &arguments.consortium) else {
         return Ok("well-formed; pass --roster and --consortium to verify it against the roster".to_owned());
     };
-    let chain = membership::verify(roster, &membership::parse_id(consortium)?)?;
+    let chain = membership::read_and_verify_chain(roster, &membership::parse_id(consortium)?)?;
     Ok(verdict::verify_against_roster(bytes, &chain)?
         .unwrap_or_else(|| "well-formed; no roster check applies to this file type".to_owned()))
 }
@@ -185,7 +185,7 @@ fn inspect_chain(path: &Path, bytes: &[u8]) -> InspectResult {
     }
     let chain = membership::verify_self_consistency(path)?;
     let mut lines = vec![format!("Roster chain of {} versions, internally consistent", chain.iter().count())];
-    let suspended = roster::SuspendedHubs::find(&chain, &[], &[files::parent(path)])?;
+    let suspended = roster::SuspendedHubs::load_suspensions(&chain, &[], &[files::parent(path)])?;
     lines.extend(roster::describe(&chain, &suspended, clock::now()));
     Ok(Some(("roster-chain", lines)))
 }

@@ -41,17 +41,17 @@ pub(crate) struct IssueArguments {
 }
 
 /// Certifies the TLS key of a hub that the roster lists, and writes the result as PEM, as a welcome file, or both.
-pub(crate) fn run(arguments: &IssueArguments) -> Result<CommandReport> {
-    let chain = membership::load(&arguments.chain)?;
+pub(crate) fn issue_hub_certificate(arguments: &IssueArguments) -> Result<CommandReport> {
+    let chain = membership::load_verified_chain(&arguments.chain)?;
     let roster = chain.settled()?;
     let kinds = [FileKind::EnrolmentRequest, FileKind::RenewalRequest];
     let request = files::read_expected_kind(&arguments.request, ENROLMENT_BYTES_MAX, &kinds)?;
     let applicant = CertificateApplicant::read(&request, &roster)?;
 
     // If the roster has replaced the root, the CA certificates on disk must follow first.
-    crate::root::certificates::install(&chain, &arguments.authority.ceremony)?;
+    crate::root::certificates::update_after_root_replacement(&chain, &arguments.authority.ceremony)?;
     let authority = IssuingAuthority::open(&arguments.authority)?;
-    let certificates = authority.certify(&chain, &applicant.hub, &applicant.tls_key)?;
+    let certificates = authority.issue_hub_certificate_chain(&chain, &applicant.hub, &applicant.tls_key)?;
     let hub = roster.hub(&applicant.hub).ok_or_else(|| not_listed_error(&applicant.hub))?;
 
     let leaf_and_issuer: Vec<&[u8]> = certificates.iter().take(2).map(Vec::as_slice).collect();

@@ -70,7 +70,7 @@ impl IssuingAuthority {
     }
 
     pub(crate) fn open_key(&self) -> Result<AuthorityKey<'_>> {
-        AuthorityKey::open(self.holder.store()?, ISSUING_KEY)
+        AuthorityKey::open(self.holder.get_or_open_key_store()?, ISSUING_KEY)
     }
 
     pub(crate) fn certificate(&self) -> &Certificate {
@@ -79,7 +79,12 @@ impl IssuingAuthority {
 
     /// Issues a certificate and returns the DER chain, leaf first. Fails unless the newest roster lists the key for this active
     /// hub.
-    pub(crate) fn certify(&self, chain: &RosterChain, hub: &HubId, key: &P384PublicKey) -> Result<[Vec<u8>; 3]> {
+    pub(crate) fn issue_hub_certificate_chain(
+        &self,
+        chain: &RosterChain,
+        hub: &HubId,
+        key: &P384PublicKey,
+    ) -> Result<[Vec<u8>; 3]> {
         let roster = chain.settled()?;
         if roster.validity(clock::now()) == RosterValidity::Expired {
             return Err(PkiError::RosterExpired(roster.version()));
@@ -99,7 +104,7 @@ impl IssuingAuthority {
         let consortium_name = &chain.founding().body().name;
         let leaf = sign_hub_certificate(&self.open_key()?, key, &entry.domain, consortium_name, now)?;
         check_issued(&parse(&leaf)?, &self.certificate, now)?;
-        self.register(hub, &leaf)?;
+        self.record_issued_certificate(hub, &leaf)?;
         self.build_chain(&parse(&leaf)?)
     }
 
@@ -140,7 +145,7 @@ impl IssuingAuthority {
         Ok(false)
     }
 
-    pub(crate) fn register(&self, hub: &HubId, leaf: &[u8]) -> Result<()> {
+    pub(crate) fn record_issued_certificate(&self, hub: &HubId, leaf: &[u8]) -> Result<()> {
         let serial = HEXLOWER.encode(parse(leaf)?.tbs_certificate().serial_number().as_bytes());
         let folder = register_folder(&self.holder.directory, hub);
         files::create_directory(&folder)?;

@@ -65,7 +65,7 @@ pub(crate) struct CertifyArguments {
     out: PathBuf,
 }
 
-pub(crate) fn run(command: &IssuingCommand) -> Result<CommandReport> {
+pub(crate) fn run_issuing_command(command: &IssuingCommand) -> Result<CommandReport> {
     match command {
         IssuingCommand::Request(arguments) => create_request(arguments),
         IssuingCommand::Certify(arguments) => certify_request(arguments),
@@ -74,8 +74,8 @@ pub(crate) fn run(command: &IssuingCommand) -> Result<CommandReport> {
 
 fn create_request(arguments: &RequestArguments) -> Result<CommandReport> {
     let holder = Keyholder::open(&arguments.issuing)?;
-    let key = AuthorityKey::open_or_create(holder.store()?, ISSUING_KEY)?;
-    let der = certificate_request(holder.store()?, &KeyName::new(ISSUING_KEY)?, "issuing CA")?;
+    let key = AuthorityKey::open_or_create(holder.get_or_open_key_store()?, ISSUING_KEY)?;
+    let der = certificate_request(holder.get_or_open_key_store()?, &KeyName::new(ISSUING_KEY)?, "issuing CA")?;
     files::write(&arguments.out, &der)?;
     let digest = p384_spki_digest(key.public_key()).to_string();
     let lines = vec![
@@ -88,10 +88,10 @@ fn create_request(arguments: &RequestArguments) -> Result<CommandReport> {
 
 /// Has the root certify the key in the issuing CA's request, once the root's holder has confirmed its digest.
 fn certify_request(arguments: &CertifyArguments) -> Result<CommandReport> {
-    let chain = membership::load(&arguments.chain)?;
+    let chain = membership::load_verified_chain(&arguments.chain)?;
     let roster = chain.settled()?;
 
-    crate::root::certificates::install(&chain, &arguments.ceremony)?;
+    crate::root::certificates::update_after_root_replacement(&chain, &arguments.ceremony)?;
     let root = read_root_certificate(&arguments.ceremony, &roster.body().root_certificate)?;
 
     // Read the key to certify, and verify the request's signature with it.
@@ -133,7 +133,7 @@ pub(crate) fn certify_key(
     root: &Certificate,
     key: &P384PublicKey,
 ) -> Result<Vec<u8>> {
-    let root_key = AuthorityKey::open(holder.store()?, ROOT_KEY)?;
+    let root_key = AuthorityKey::open(holder.get_or_open_key_store()?, ROOT_KEY)?;
     if *root_key.public_key() != public_key(root)? {
         return Err(PkiError::WrongAuthority("root"));
     }

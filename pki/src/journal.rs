@@ -67,7 +67,7 @@ impl SigningJournal {
     }
 
     /// Durably records the digest before it is signed. Signing the same digest again is allowed.
-    pub(crate) fn commit(&mut self, version: RosterVersion, digest: RosterDigest) -> Result<()> {
+    pub(crate) fn record_before_signing(&mut self, version: RosterVersion, digest: RosterDigest) -> Result<()> {
         match self.signed.get(&version) {
             Some(signed) if *signed == digest => return Ok(()),
             Some(signed) => return Err(PkiError::SecondDigest { version, signed: *signed }),
@@ -112,11 +112,11 @@ mod tests {
     fn a_second_digest_of_one_version_is_refused_after_reopening() {
         let directory = tempfile::tempdir().unwrap();
         let version = RosterVersion(4);
-        SigningJournal::open(directory.path()).unwrap().commit(version, RosterDigest([1; 32])).unwrap();
+        SigningJournal::open(directory.path()).unwrap().record_before_signing(version, RosterDigest([1; 32])).unwrap();
         let mut journal = SigningJournal::open(directory.path()).unwrap();
-        journal.commit(version, RosterDigest([1; 32])).unwrap();
-        let refused = journal.commit(version, RosterDigest([2; 32]));
+        journal.record_before_signing(version, RosterDigest([1; 32])).unwrap();
+        let refused = journal.record_before_signing(version, RosterDigest([2; 32]));
         assert!(matches!(refused, Err(PkiError::SecondDigest { .. })));
-        journal.commit(RosterVersion(5), RosterDigest([2; 32])).unwrap();
+        journal.record_before_signing(RosterVersion(5), RosterDigest([2; 32])).unwrap();
     }
 }

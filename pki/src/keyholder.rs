@@ -53,7 +53,7 @@ impl Keyholder {
     }
 
     /// The key store. The first call reads the PIN and logs in.
-    pub(crate) fn store(&self) -> Result<&dyn KeyStore> {
+    pub(crate) fn get_or_open_key_store(&self) -> Result<&dyn KeyStore> {
         let mut failure = None;
         let store = self.store.get_or_init(|| self.log_in().map_err(|error| failure = Some(error)).ok());
         let earlier = || KeyStoreError::Token { code: "an earlier login failure".to_owned() };

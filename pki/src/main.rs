@@ -66,7 +66,7 @@ fn main() -> ExitCode {
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
 
     let refreshed = workdir.as_ref().map_or(Ok(()), |workdir| workdir.refresh_roster(&matches));
-    match refreshed.and_then(|()| run(&cli.command, workdir.as_ref())) {
+    match refreshed.and_then(|()| dispatch_command(&cli.command, workdir.as_ref())) {
         Ok(report) => report.print(cli.json),
         Err(error) => {
             cresset_cli::print_error(cli.json, &error, error.hint(), error.exit_code());
@@ -76,36 +76,38 @@ fn main() -> ExitCode {
 }
 
 /// Passes a subcommand to the module that implements it, and returns the report to print.
-fn run(command: &Command, workdir: Option<&Workdir>) -> Result<CommandReport> {
+fn dispatch_command(command: &Command, workdir: Option<&Workdir>) -> Result<CommandReport> {
     match command {
         // Guided commands, which use a working directory.
-        Command::Init(arguments) => workdir::init::run(arguments),
-        Command::Status => workdir::status::run(),
-        Command::Continue(arguments) => workdir::steps::run(arguments),
+        Command::Init(arguments) => workdir::init::initialise_workdir(arguments),
+        Command::Status => workdir::status::report_status_and_save_roster(),
+        Command::Continue(arguments) => workdir::steps::run_pending_steps(arguments),
         Command::Connect(arguments) => workdir::online::connect(arguments),
 
         // Founding and admission.
-        Command::Ceremony(command) => ceremony::run(command),
-        Command::Review(arguments) => review::run(arguments),
-        Command::Officer(command) => offer::run(command),
-        Command::Associate(command) => associate::run(command),
+        Command::Ceremony(command) => ceremony::run_ceremony_command(command),
+        Command::Review(arguments) => review::review_request_file(arguments),
+        Command::Officer(command) => offer::create_officer_offer(command),
+        Command::Associate(command) => associate::run_associate_command(command),
         Command::Approve(arguments) => request::approve(arguments),
         Command::Reject(arguments) => request::reject(arguments),
 
         // Certificates.
-        Command::Issue(arguments) => issue::run(arguments),
-        Command::Issuing(command) => issuing_renewal::run(command),
-        Command::Root(command) => root::commands::run(command),
-        Command::Crl(arguments) => crl::run(arguments),
-        Command::Desk(arguments) => desk::run(arguments),
+        Command::Issue(arguments) => issue::issue_hub_certificate(arguments),
+        Command::Issuing(command) => issuing_renewal::run_issuing_command(command),
+        Command::Root(command) => root::commands::run_root_replacement_step(command),
+        Command::Crl(arguments) => crl::revoke_and_issue_list(arguments),
+        Command::Desk(arguments) => desk::run_issuing_service(arguments),
 
         // Changes to membership and policy.
-        Command::Roster(command) => roster::run(command, workdir.map(|workdir| workdir.exchange.as_path())),
-        Command::Policy(command) => policy::run(command),
-        Command::Suspend(arguments) => suspend::run(arguments),
+        Command::Roster(command) => {
+            roster::run_roster_command(command, workdir.map(|workdir| workdir.exchange.as_path()))
+        }
+        Command::Policy(command) => policy::create_policy_bundle(command),
+        Command::Suspend(arguments) => suspend::issue_suspension(arguments),
         Command::Reinstate(arguments) => suspend::reinstate(arguments),
 
-        Command::Token(command) => token::run(command),
-        Command::Inspect(arguments) => inspect::run(arguments),
+        Command::Token(command) => token::run_token_command(command),
+        Command::Inspect(arguments) => inspect::describe_and_verify_file(arguments),
     }
 }

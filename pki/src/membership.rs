@@ -30,12 +30,12 @@ pub(crate) struct ChainArguments {
 }
 
 /// Reads a chain and verifies it against the consortium id.
-pub(crate) fn load(arguments: &ChainArguments) -> Result<RosterChain> {
-    verify(&arguments.roster, &parse_id(&arguments.consortium)?)
+pub(crate) fn load_verified_chain(arguments: &ChainArguments) -> Result<RosterChain> {
+    read_and_verify_chain(&arguments.roster, &parse_id(&arguments.consortium)?)
 }
 
-pub(crate) fn verify(path: &Path, consortium: &ConsortiumId) -> Result<RosterChain> {
-    let file = read(path)?;
+pub(crate) fn read_and_verify_chain(path: &Path, consortium: &ConsortiumId) -> Result<RosterChain> {
+    let file = read_unverified_roster_file(path)?;
     let found = file.rosters.first().map(|founding| consortium_id(&founding.body)).ok_or(ChainError::Empty)?;
     check_consortium(consortium, &found)?;
     Ok(RosterChain::verify_file(consortium, &file, clock::now(), &Verifier)?)
@@ -50,7 +50,7 @@ pub(crate) fn check_consortium(expected: &ConsortiumId, found: &ConsortiumId) ->
 
 /// Checks only internal consistency, using the consortium id derived from the chain's own version 0.
 pub(crate) fn verify_self_consistency(path: &Path) -> Result<RosterChain> {
-    let file = read(path)?;
+    let file = read_unverified_roster_file(path)?;
     let own = file.rosters.first().map(|founding| consortium_id(&founding.body)).ok_or(ChainError::Empty)?;
     Ok(RosterChain::verify_file(&own, &file, clock::now(), &Verifier)?)
 }
@@ -71,7 +71,7 @@ pub(crate) fn parse_id(text: &str) -> Result<ConsortiumId> {
 }
 
 /// Reads a roster file without verifying it.
-pub(crate) fn read(path: &Path) -> Result<RosterFile> {
+pub(crate) fn read_unverified_roster_file(path: &Path) -> Result<RosterFile> {
     let bytes = files::read_expected_kind(path, ROSTER_CHAIN_BYTES_MAX, &[FileKind::Roster, FileKind::Packet])?;
     if FileKind::Packet.matches_content(&bytes) {
         let packet = Packet::from_bytes(&bytes).map_err(PacketError::Damaged)?;

@@ -34,7 +34,7 @@ pub(crate) struct OfferArguments {
     out: PathBuf,
 }
 
-pub(crate) fn run(command: &OfficerCommand) -> Result<CommandReport> {
+pub(crate) fn create_officer_offer(command: &OfficerCommand) -> Result<CommandReport> {
     let OfficerCommand::Offer(arguments) = command;
     let consortium = membership::parse_id(&arguments.consortium)?;
     let holder = Keyholder::open(&arguments.officer)?;

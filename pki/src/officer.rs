@@ -21,7 +21,7 @@ pub(crate) fn ensure_keys(holder: &Keyholder) -> Result<Officer> {
     if !SigningJournal::open(&holder.directory)?.is_empty() {
         return Err(PkiError::InOffice { role });
     }
-    let store = holder.store()?;
+    let store = holder.get_or_open_key_store()?;
     let p384 = KeyName::new(P384)?;
     let ml_dsa = KeyName::new(ML_DSA)?;
     let keys = OfficerKeys {
@@ -42,7 +42,7 @@ pub(crate) fn generate_if_missing<K>(
 }
 
 /// Records a roster version in the signing journal, then signs it.
-pub(crate) fn sign_roster(
+pub(crate) fn record_and_sign_roster(
     holder: &Keyholder,
     consortium: &ConsortiumId,
     version: RosterVersion,
@@ -50,9 +50,9 @@ pub(crate) fn sign_roster(
 ) -> Result<RosterSignature> {
     let role = holder.role()?.to_owned();
     // Log in before writing the journal: a mistyped PIN must not commit the officer to a digest.
-    holder.store()?;
+    holder.get_or_open_key_store()?;
     let mut journal = SigningJournal::open(&holder.directory)?;
-    journal.commit(version, digest)?;
+    journal.record_before_signing(version, digest)?;
     let signatures = sign(holder, &roster_signing_bytes(consortium, version, &digest))?;
     // Hold the journal lock until signing is done, to exclude concurrent signers.
     drop(journal);
@@ -62,8 +62,8 @@ pub(crate) fn sign_roster(
 /// Signs with both P-384 and ML-DSA-87. The message must start with a domain separator.
 pub(crate) fn sign(holder: &Keyholder, message: &[u8]) -> Result<OfficerSignatures> {
     Ok(OfficerSignatures {
-        p384: holder.store()?.sign_p384(&KeyName::new(P384)?, message)?,
-        ml_dsa_87: holder.store()?.sign_ml_dsa_87(&KeyName::new(ML_DSA)?, message)?,
+        p384: holder.get_or_open_key_store()?.sign_p384(&KeyName::new(P384)?, message)?,
+        ml_dsa_87: holder.get_or_open_key_store()?.sign_ml_dsa_87(&KeyName::new(ML_DSA)?, message)?,
     })
 }
 
@@ -81,7 +81,7 @@ pub(crate) fn check_is_among_officers(holder: &Keyholder, officers: &[Officer]) 
 }
 
 pub(crate) fn load_public_keys(holder: &Keyholder) -> Result<OfficerKeys> {
-    let p384 = holder.store()?.p384(&KeyName::new(P384)?)?;
-    let ml_dsa_87 = holder.store()?.ml_dsa_87(&KeyName::new(ML_DSA)?)?;
+    let p384 = holder.get_or_open_key_store()?.p384(&KeyName::new(P384)?)?;
+    let ml_dsa_87 = holder.get_or_open_key_store()?.ml_dsa_87(&KeyName::new(ML_DSA)?)?;
     Ok(OfficerKeys { p384, ml_dsa_87 })
 }

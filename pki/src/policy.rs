@@ -36,7 +36,7 @@ pub(crate) struct BundleArguments {
     out: PathBuf,
 }
 
-pub(crate) fn run(command: &PolicyCommand) -> Result<CommandReport> {
+pub(crate) fn create_policy_bundle(command: &PolicyCommand) -> Result<CommandReport> {
     let PolicyCommand::Bundle(arguments) = command;
     let source = PolicySourceText::read(&arguments.policies)?;
     let bundle = source.bundle(&arguments.name, arguments.version, Layer::Consortium);

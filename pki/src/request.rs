@@ -103,7 +103,7 @@ pub(crate) fn sign_decision(
 
     // Only an approval requires that the applicant could join. Any request can be rejected.
     if decision.verdict == ApprovalVerdict::Approve {
-        request.check_against(&roster)?;
+        request.check_can_join_roster(&roster)?;
     }
     rollback::check_no_rollback(holder, chain)?;
     officer::check_is_officer(holder, &roster)?;
@@ -134,7 +134,7 @@ fn write_decision(
     out: Option<&Path>,
     decision: OfficerDecision,
 ) -> Result<CommandReport> {
-    let chain = membership::load(chain)?;
+    let chain = membership::load_verified_chain(chain)?;
     let roster = chain.settled()?;
     let request = Applicant::load(request_path, &roster.consortium())?;
     let (body, approval) = sign_decision(&Keyholder::open(officer_config)?, &chain, &request, decision)?;

@@ -50,8 +50,8 @@ struct JoinRequestCheck {
     text: String,
 }
 
-pub(crate) fn run(arguments: &ReviewArguments) -> Result<CommandReport> {
-    let roster = membership::load(&arguments.chain)?.current();
+pub(crate) fn review_request_file(arguments: &ReviewArguments) -> Result<CommandReport> {
+    let roster = membership::load_verified_chain(&arguments.chain)?.current();
     let bytes = applicant::read_request(&arguments.request)?;
     let JoinRequestReview { digest, mut lines, checks, is_fit } =
         review_request(&bytes, &roster, &EvidenceDocument::read_all(&arguments.evidence)?)?;

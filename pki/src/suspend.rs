@@ -53,13 +53,13 @@ pub(crate) struct ReinstateArguments {
 }
 
 /// Signs one officer's temporary suspension of a hub, and writes it to a file that any hub can import.
-pub(crate) fn run(arguments: &SuspendArguments) -> Result<CommandReport> {
+pub(crate) fn issue_suspension(arguments: &SuspendArguments) -> Result<CommandReport> {
     // Never overwrite: an earlier suspension's file is needed to lift it.
     if arguments.out.exists() {
         return Err(PkiError::Exists { path: arguments.out.clone() });
     }
 
-    let chain = membership::load(&arguments.chain)?;
+    let chain = membership::load_verified_chain(&arguments.chain)?;
     let roster = chain.current();
     let hub = roster.find(&arguments.hub)?;
     let holder = Keyholder::open(&arguments.officer)?;
@@ -82,7 +82,7 @@ pub(crate) fn run(arguments: &SuspendArguments) -> Result<CommandReport> {
 
 /// Lifts a suspension by signing it again with the current time as its end.
 pub(crate) fn reinstate(arguments: &ReinstateArguments) -> Result<CommandReport> {
-    let chain = membership::load(&arguments.chain)?;
+    let chain = membership::load_verified_chain(&arguments.chain)?;
     let bytes = files::read_expected_kind(&arguments.suspension, STATEMENT_BYTES_MAX, &[FileKind::Suspension])?;
     let before = SignedSuspension::from_bytes(&bytes)?;
     let holder = Keyholder::open(&arguments.officer)?;

@@ -30,7 +30,7 @@ const NATIONAL_CERT: &str = "National CERT";
 
 /// Adds the people who sign in to the console of a running hub.
 pub(crate) fn add_staff(hub: Hub<'_>) -> Result<()> {
-    Account::staff().iter().try_for_each(|account| account.add(hub).map(drop))
+    Account::staff().iter().try_for_each(|account| account.create_and_save_key(hub).map(drop))
 }
 
 #[derive(Clone, Debug)]
@@ -57,7 +57,7 @@ impl Account {
     }
 
     /// Creates the account on a running hub. Returns its API key, which is also written to `NAME.key` in the hub's directory.
-    pub(crate) fn add(&self, hub: Hub<'_>) -> Result<String> {
+    pub(crate) fn create_and_save_key(&self, hub: Hub<'_>) -> Result<String> {
         #[derive(Deserialize)]
         struct AccountAddOutput {
             key: String,

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use crate::hub::{Hub, PENDING};
 use crate::network::Network;
-use crate::process::run;
+use crate::process::run_expecting_exit_codes;
 
 pub(crate) const MIB: u64 = 1 << 20;
 /// Marker at the start of every mebibyte of a [`SparseTestFile`].
@@ -40,12 +40,13 @@ impl SparseTestFile {
     pub(crate) fn publish(&self, hub: Hub<'_>, to: &str) -> Result<String> {
         let mut command =
             hub.command(&["--json", "attachment", "add", "--kind", "sensor", "--label", "amber", "--to", to]);
-        let answer: Value = serde_json::from_slice(&run(command.arg(&self.path), &[0, PENDING])?.stdout)?;
+        let answer: Value =
+            serde_json::from_slice(&run_expecting_exit_codes(command.arg(&self.path), &[0, PENDING])?.stdout)?;
         answer["objects"][0]["uuid"].as_str().map(str::to_owned).context("`attachment add` printed no UUID")
     }
 
     /// Checks that a file has the same content, and deletes it.
-    pub(crate) fn check_copy(&self, copy: &Path) -> Result<()> {
+    pub(crate) fn verify_and_delete_copy(&self, copy: &Path) -> Result<()> {
         ensure!(sha256(copy)? == sha256(&self.path)?, "`{}` differs from the original", copy.display());
         Ok(std::fs::remove_file(copy)?)
     }

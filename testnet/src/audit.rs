@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail};
 use cresset_sim::SeededRandom;
 use serde_json::Value;
 
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::network::Network;
 use crate::process::{Programs, capture_output};
 
@@ -156,7 +156,7 @@ pub(crate) fn wait_until_witnessed(
     options.extend(partner_option.as_deref());
 
     // Confirmations come with the hubs' periodic heartbeats, so export and verify until they are in.
-    eventually("the verdict WITNESSED", DEADLINE, || {
+    poll_until_some("the verdict WITNESSED", DEADLINE, || {
         std::thread::sleep(PAUSE);
         export_fresh_bundles(network, directory, &bundles)?;
 
@@ -182,7 +182,7 @@ fn export_fresh_bundles(network: &Network<'_>, directory: &Path, bundles: &[Path
 }
 
 impl AuditRunResult {
-    pub(crate) fn mentions(&self, text: &str) -> bool {
+    pub(crate) fn report_contains(&self, text: &str) -> bool {
         self.report.to_string().contains(text)
     }
 
@@ -236,7 +236,7 @@ impl FlippedBit {
 pub(crate) fn roots_by_size(bundles: &[PathBuf]) -> Result<BTreeMap<(String, u64), Vec<String>>> {
     let mut roots: BTreeMap<(String, u64), Vec<String>> = BTreeMap::new();
     for bundle in bundles {
-        for path in files_below(bundle)?.iter().filter(|path| is_note(path)) {
+        for path in files_below(bundle)?.iter().filter(|path| is_checkpoint_file(path)) {
             let note = std::fs::read_to_string(path)
                 .with_context(|| format!("cannot read checkpoint `{}`", path.display()))?;
             let mut lines = note.lines();
@@ -255,7 +255,7 @@ pub(crate) fn roots_by_size(bundles: &[PathBuf]) -> Result<BTreeMap<(String, u64
     Ok(roots)
 }
 
-fn is_note(path: &Path) -> bool {
+fn is_checkpoint_file(path: &Path) -> bool {
     let parent = path.parent().and_then(Path::file_name);
     path.file_name().is_some_and(|name| name == "checkpoint") || parent.is_some_and(|name| name == "checkpoints")
 }

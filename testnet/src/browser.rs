@@ -45,14 +45,14 @@ impl Browser {
             Self { http: client().build()?, for_forms, origin: origin.to_owned(), cookie, token: String::new() };
 
         // Every form needs the session's token, which any page contains.
-        let html = browser.open(get("/health")).await?;
+        let html = browser.fetch_page(build_get_request("/health")).await?;
         let token = html.split_once(r#"name="token" value=""#).and_then(|(_, rest)| rest.split_once('"'));
         browser.token = token.context("the page has no form token")?.0.to_owned();
         Ok(browser)
     }
 
     /// Follows redirects.
-    pub(crate) async fn open(&self, (path, mut form): Request) -> Result<String> {
+    pub(crate) async fn fetch_page(&self, (path, mut form): Request) -> Result<String> {
         let url = format!("{}{path}", self.origin);
         let request = if form.is_empty() {
             self.http.get(url)
@@ -72,17 +72,17 @@ impl Browser {
         let status = response.status();
         let next_path = response.url().path().to_owned();
         let page = response.text().await?;
-        ensure!(status.is_success(), "{path}: {status} {}", first_words(&page));
+        ensure!(status.is_success(), "{path}: {status} {}", main_text_excerpt(&page));
         Ok((next_path, page))
     }
 
     /// The target of the first link with a text on a page.
     pub(crate) async fn find_link(&self, from: Request, text: &str) -> Result<Request> {
-        let html = self.open(from).await?;
+        let html = self.fetch_page(from).await?;
         let before = html.split_once(text).and_then(|(before, _)| before.rsplit_once(r#"href=""#));
         let (target, _) =
             before.and_then(|(_, link)| link.split_once('"')).with_context(|| format!("no link `{text}`"))?;
-        Ok(get(&target.replace("&#38;", "&").replace("&amp;", "&")))
+        Ok(build_get_request(&target.replace("&#38;", "&").replace("&amp;", "&")))
     }
 }
 
@@ -95,13 +95,13 @@ async fn redeem_link(client: &Client, origin: &str, code: &str) -> Result<String
 }
 
 /// The beginning of a page's main text, where its errors are.
-fn first_words(page: &str) -> String {
+fn main_text_excerpt(page: &str) -> String {
     const WORDS: usize = 70;
     let main = page.split_once("<main").map_or(page, |(_, main)| main);
     let texts = main.split('<').filter_map(|element| Some(element.split_once('>')?.1));
     Vec::from_iter(texts.flat_map(str::split_whitespace).take(WORDS)).join(" ")
 }
 
-pub(crate) fn get(path: &str) -> Request {
+pub(crate) fn build_get_request(path: &str) -> Request {
     (path.to_owned(), Vec::new())
 }

@@ -253,7 +253,7 @@ pub(crate) fn main() -> ExitCode {
 fn run(command: Command) -> Result<()> {
     match command {
         // Commands that manage a network of hubs running in the background.
-        Command::Up(options) => up::run(&options),
+        Command::Up(options) => up::found_and_start_network(&options),
         Command::Down { dir, keep } => detached::stop_network(&dir, keep),
         Command::Status { dir } => detached::print_status(&dir),
         Command::Hub { country, action, dir } => detached::run_hub_action(&dir, &country, &action),
@@ -287,7 +287,7 @@ fn run(command: Command) -> Result<()> {
 fn run_torture(torture: Torture, hubs: usize, plan: &TorturePlan<'_>) -> Result<()> {
     match (torture, hubs) {
         (_, 1) => torture::run_on_one_hub(torture, plan),
-        (Torture::Kill, 3) => torture::kill_among_three(plan),
+        (Torture::Kill, 3) => torture::run_three_hub_kill_test(plan),
         _ => bail!("--hubs must be 1; only `torture kill` also accepts 3"),
     }
 }
@@ -323,20 +323,22 @@ fn run_scenario(arguments: ScenarioArgs) -> Result<()> {
         }
         Scenario::Withdrawal => run_in_directory(dir, "withdrawal", keep, withdrawal::run),
         Scenario::Restrictions => run_in_directory(dir, "restrictions", keep, restrictions::run),
-        Scenario::Diagnosis => run_in_directory(dir, "diagnosis", keep, diagnosis::run),
+        Scenario::Diagnosis => run_in_directory(dir, "diagnosis", keep, diagnosis::run_fault_diagnosis_scenario),
         Scenario::Firewalls => run_in_directory(dir, "firewalls", keep, firewalls::run),
         Scenario::EarlyWarning => run_in_directory(dir, "early-warning", keep, early_warning::run),
-        Scenario::Desk => run_in_directory(dir, "desk", keep, desk::run),
-        Scenario::Files => run_in_directory(dir, "files", keep, files::run),
+        Scenario::Desk => run_in_directory(dir, "desk", keep, desk::run_operator_tasks_scenario),
+        Scenario::Files => run_in_directory(dir, "files", keep, files::run_file_publishing_scenario),
         Scenario::Attachments => {
-            run_in_directory(dir, "attachments", keep, |directory| attachments::run(directory, mib))
+            run_in_directory(dir, "attachments", keep, |directory| attachments::run_attachment_scenario(directory, mib))
         }
         Scenario::Formats => run_in_directory(dir, "formats", keep, formats::run),
-        Scenario::Standing => run_in_directory(dir, "standing", keep, |directory| standing::run(directory, seed)),
-        Scenario::History => run_in_directory(dir, "history", keep, history::run),
+        Scenario::Standing => {
+            run_in_directory(dir, "standing", keep, |directory| standing::run_membership_scenario(directory, seed))
+        }
+        Scenario::History => run_in_directory(dir, "history", keep, history::run_late_admission_scenario),
         Scenario::Members => run_in_directory(dir, "members", keep, members::run),
-        Scenario::National => run_in_directory(dir, "national", keep, national::run),
-        Scenario::Ring => run_in_directory(dir, "ring", keep, ring::run),
+        Scenario::National => run_in_directory(dir, "national", keep, national::run_national_api_scenario),
+        Scenario::Ring => run_in_directory(dir, "ring", keep, ring::run_misp_ring_scenario),
         Scenario::Large => run_in_directory(dir, "large", keep, |directory| large::run(directory, attributes as usize)),
         Scenario::Transfers => run_in_directory(dir, "transfers", keep, |directory| transfers::run(directory, seed)),
         Scenario::Bridged => {
@@ -357,7 +359,7 @@ fn run_scenario(arguments: ScenarioArgs) -> Result<()> {
 }
 
 fn print_ports(count: u16) -> Result<()> {
-    let taken: Vec<String> = (0..count).map(|_| Ok(ports::take()?.to_string())).collect::<Result<_>>()?;
+    let taken: Vec<String> = (0..count).map(|_| Ok(ports::reserve_free_port()?.to_string())).collect::<Result<_>>()?;
     println!("{}", taken.join(" "));
     Ok(())
 }

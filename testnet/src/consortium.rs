@@ -10,7 +10,7 @@ use crate::answers::ShowOutput;
 use crate::hub::Hub;
 use crate::network::Network;
 use crate::officers::Officers;
-use crate::process::{Programs, run};
+use crate::process::{Programs, run_expecting_exit_codes};
 use crate::story::StepReporter;
 use crate::topology::Topology;
 use crate::{audit, founding};
@@ -101,19 +101,19 @@ impl<'a> Consortium<'a> {
             options.extend(self.partner_options(*partner, BRIDGE, "green")?);
         }
         self.change_roster(&options)?;
-        add_account(self.hub(BRIDGE), BRIDGE_ACCOUNT, "--kind organisation")
+        add_read_only_account(self.hub(BRIDGE), BRIDGE_ACCOUNT, "--kind organisation")
     }
 
     /// Restarts a hub, so that it reads its configuration.
-    pub(crate) fn reconfigure(&mut self, n: usize) -> Result<()> {
+    pub(crate) fn restart_hub(&mut self, n: usize) -> Result<()> {
         self.network.stop(n)?;
-        self.network.restart(n)?;
+        self.network.start_stopped_hub(n)?;
         self.network.wait_until_connected()
     }
 
     /// Waits until a hub serves an object.
     pub(crate) fn wait_for_object(&mut self, n: usize, uuid: &str) -> Result<ShowOutput> {
-        self.network.wait_for(n, &format!("object {uuid}"), DEADLINE, |hub| hub.show(uuid))
+        self.network.wait_for(n, &format!("object {uuid}"), DEADLINE, |hub| hub.fetch_object(uuid))
     }
 
     /// Waits until no hub serves an object.
@@ -123,7 +123,7 @@ impl<'a> Consortium<'a> {
 
     /// Waits until hub `n` no longer serves an object.
     pub(crate) fn wait_for_withdrawal_at(&mut self, n: usize, uuid: &str) -> Result<()> {
-        let is_gone = |hub: Hub<'_>| Ok(hub.show(uuid)?.is_none().then_some(()));
+        let is_gone = |hub: Hub<'_>| Ok(hub.fetch_object(uuid)?.is_none().then_some(()));
         self.network.wait_for(n, &format!("the withdrawal of {uuid}"), DEADLINE, is_gone)
     }
 
@@ -140,7 +140,7 @@ impl<'a> Consortium<'a> {
     }
 
     /// Replays bundles with these options. Heartbeats confirm logs once a minute, and nothing here waits for them.
-    pub(crate) fn check_bundles(&self, bundles: &[PathBuf], options: &[&str]) -> Result<audit::AuditRunResult> {
+    pub(crate) fn replay_bundles(&self, bundles: &[PathBuf], options: &[&str]) -> Result<audit::AuditRunResult> {
         let replay = audit::replay_with(self.programs, bundles, &self.id, options)?;
         let name = self.name;
         let verdict = &replay.verdict;
@@ -154,7 +154,7 @@ impl<'a> Consortium<'a> {
 }
 
 /// Adds an account that only reads, with these options of `cresset account add`.
-pub(crate) fn add_account(hub: Hub<'_>, name: &str, options: &str) -> Result<()> {
+pub(crate) fn add_read_only_account(hub: Hub<'_>, name: &str, options: &str) -> Result<()> {
     let arguments = ["account", "add", name, "--organisation", "National CERT"];
     hub.run(&Vec::from_iter(arguments.into_iter().chain(options.split(' '))), &[0]).map(drop)
 }
@@ -163,7 +163,7 @@ pub(crate) fn add_account(hub: Hub<'_>, name: &str, options: &str) -> Result<()>
 pub(crate) fn configure_incoming_transfer(hub: Hub<'_>, partner: &str, directory: &Path) -> Result<PathBuf> {
     std::fs::create_dir_all(directory)?;
     let key = hub.site.directory.join("transfer.key");
-    run(hub.command(&["transfer", "key", "--out"]).arg(&key), &[0])?;
+    run_expecting_exit_codes(hub.command(&["transfer", "key", "--out"]).arg(&key), &[0])?;
     hub.site.append_config(&format!("[[transfer_in]]\npartner = {partner:?}\ndirectory = {directory:?}"))?;
     Ok(key)
 }

@@ -32,8 +32,9 @@ pub(crate) struct HubErrorResponse {
 impl ControlConnection {
     /// Connects to a running hub.
     pub(crate) async fn connect(site: &HubSite) -> Result<Self> {
-        let stream =
-            UnixStream::connect(site.socket()).await.with_context(|| format!("cannot connect to {}", site.name))?;
+        let stream = UnixStream::connect(site.control_socket_path())
+            .await
+            .with_context(|| format!("cannot connect to {}", site.name))?;
         let (sender, connection) = handshake(TokioIo::new(stream)).await?;
         // The task ends when `sender` is dropped.
         tokio::spawn(connection);

@@ -11,7 +11,7 @@ use anyhow::{Result, bail};
 use cresset_sim::SeededRandom;
 
 use crate::answers::PublishedObject;
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::fixture;
 use crate::hub::{Hub, PublishOutcome};
 use crate::network::Network;
@@ -120,7 +120,7 @@ impl PublishQueue<'_> {
 
     /// Waits until `count` publishes are acknowledged, or all clients have finished.
     fn wait_for_acknowledgements(&self, count: usize, clients: &[ScopedJoinHandle<'_, ()>]) -> Result<()> {
-        eventually("the first acknowledgements", ACKNOWLEDGED_DEADLINE, || {
+        poll_until_some("the first acknowledgements", ACKNOWLEDGED_DEADLINE, || {
             let all_finished = clients.iter().all(|client| client.is_finished());
             Ok((all_finished || self.acknowledged.load(Ordering::SeqCst) >= count).then_some(()))
         })
@@ -128,7 +128,7 @@ impl PublishQueue<'_> {
 }
 
 /// Checks that every acknowledged leaf and object is present at every hub.
-pub(crate) fn check_promises(
+pub(crate) fn check_acknowledged_data_present(
     network: &mut Network<'_>,
     publisher: usize,
     promises: &AcknowledgedPublishes,
@@ -144,7 +144,7 @@ pub(crate) fn check_promises(
         for object in &promises.objects {
             let what = format!("acknowledged object {} of {country}", object.uuid);
             network.wait_for(n, &what, OPENED_DEADLINE, |hub| {
-                Ok(hub.show(&object.uuid)?.filter(|shown| shown.summary.version == object.version).map(drop))
+                Ok(hub.fetch_object(&object.uuid)?.filter(|shown| shown.summary.version == object.version).map(drop))
             })?;
         }
     }

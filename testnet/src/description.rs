@@ -25,11 +25,11 @@ pub(crate) fn describe_hub(site: &HubSite) -> Value {
         "country": site.country,
         "directory": site.directory,
         "config": site.config_file(),
-        "socket": site.socket(),
+        "socket": site.control_socket_path(),
         "log": site.log_file(),
         "pid": site.pid,
         "environment": environment.into_iter().map(|(name, file)| (name, json!(file))).collect::<Value>(),
-        "certificate": site.certificate(),
+        "certificate": site.api_certificate_path(),
         "urls": {
             "national": url("https", site.national_port),
             "metrics": url("http", site.metrics_port),

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Subcommand;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::hub::Hub;
 use crate::network::Network;
 use crate::process::{DaemonLifetime, Programs, STOP_DEADLINE};
@@ -53,7 +53,7 @@ pub(crate) fn run_hub_action(directory: &Path, country: &str, action: &DetachedH
         DetachedHubAction::Configure { toml } => configure_hub(&site, toml)?,
         DetachedHubAction::AddMachine { directory } => {
             // The network does not record the added machine, so there is nothing to save.
-            println!("{:#}", description::describe_hub(&site.add_machine(absolute_path(directory)?)?));
+            println!("{:#}", description::describe_hub(&site.create_second_machine_site(absolute_path(directory)?)?));
             return Ok(());
         }
     }
@@ -108,7 +108,7 @@ pub(crate) fn stop_network(directory: &Path, keep: bool) -> Result<()> {
     }
     if let Some(desk) = find_desk_process(&topology) {
         kill_process(desk, Signal::TERM)?;
-        eventually("the issuing service to end", STOP_DEADLINE, || Ok(has_ended(desk).then_some(())))?;
+        poll_until_some("the issuing service to end", STOP_DEADLINE, || Ok(has_ended(desk).then_some(())))?;
     }
     topology.save()?;
     if !keep {
@@ -153,7 +153,7 @@ fn start_hub(topology: &mut Topology, site: &mut HubSite) -> Result<()> {
 fn stop_hub(site: &mut HubSite, signal: Signal) -> Result<()> {
     if let Some(process) = find_hub_process(site) {
         kill_process(process, signal)?;
-        eventually("the daemon to end", STOP_DEADLINE, || Ok(has_ended(process).then_some(())))
+        poll_until_some("the daemon to end", STOP_DEADLINE, || Ok(has_ended(process).then_some(())))
             .with_context(|| format!("{} does not stop", site.name))?;
     }
     site.pid = None;

@@ -8,7 +8,7 @@ const POLL_PAUSE_MIN: Duration = Duration::from_millis(50);
 const POLL_PAUSE_MAX: Duration = Duration::from_millis(250);
 
 /// Polls `condition` until it returns a value. A timeout error includes `what` and the last error.
-pub(crate) fn eventually<T>(
+pub(crate) fn poll_until_some<T>(
     what: &str,
     deadline: Duration,
     mut condition: impl FnMut() -> Result<Option<T>>,

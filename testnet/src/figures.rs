@@ -11,7 +11,7 @@ use crate::topology::HubSite;
 const METRICS_DEADLINE: Duration = Duration::from_secs(60);
 
 /// Milliseconds that the token took for the two signatures of the last head.
-pub(crate) fn sign_ms(site: &HubSite) -> Result<Option<f64>> {
+pub(crate) fn read_last_signing_ms(site: &HubSite) -> Result<Option<f64>> {
     Ok(parse_sample(&scrape_metrics(site)?, "cresset_checkpoint_sign_seconds").map(|seconds| seconds * 1_000.0))
 }
 
@@ -21,7 +21,7 @@ pub(crate) fn objects_received(site: &HubSite) -> Result<Option<u64>> {
 }
 
 /// Changes whose extracts the hub has yet to store. `None` for a release without extracts.
-pub(crate) fn extract_lag(site: &HubSite) -> Result<Option<u64>> {
+pub(crate) fn read_extract_backlog(site: &HubSite) -> Result<Option<u64>> {
     Ok(parse_sample(&scrape_metrics(site)?, "cresset_extract_lag_changes").map(|count| count as u64))
 }
 

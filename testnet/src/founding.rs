@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use serde::Deserialize;
 
 use crate::hub::Hub;
-use crate::process::{Daemon, DaemonLifetime, Programs, run};
+use crate::process::{Daemon, DaemonLifetime, Programs, run_expecting_exit_codes};
 use crate::story::StepReporter;
 use crate::token;
 use crate::topology::{HubSite, NETWORK, Topology, keystore_toml};
@@ -64,11 +64,11 @@ pub(crate) fn admit_hub(
 }
 
 /// Drafts, signs and assembles a version of the roster, and returns the chain's file.
-fn next_roster(office: &TestPkiAdmin<'_>, consortium: &str, version: u64, options: &[&OsStr]) -> Result<PathBuf> {
+fn issue_next_roster(office: &TestPkiAdmin<'_>, consortium: &str, version: u64, options: &[&OsStr]) -> Result<PathBuf> {
     let body = office.topology.root.join(format!("roster-{version}.body.cbor"));
     let mut next = office.programs.command("cresset-pki");
     next.args(["roster", "next"]).args(options).arg("--out").arg(&body);
-    run(office.add_roster_arguments(&mut next, version - 1, consortium), &[0])?;
+    run_expecting_exit_codes(office.add_roster_arguments(&mut next, version - 1, consortium), &[0])?;
     office.sign_and_assemble(&body, version, consortium)?;
     Ok(office.roster_path(version))
 }
@@ -81,7 +81,7 @@ pub(crate) fn add_log_generation(
     version: u64,
     request: &Path,
 ) -> Result<PathBuf> {
-    next_roster(
+    issue_next_roster(
         &TestPkiAdmin { programs, topology },
         consortium,
         version,
@@ -98,7 +98,7 @@ pub(crate) fn add_renewed_keys(
     request: &Path,
     changeover: &str,
 ) -> Result<PathBuf> {
-    next_roster(
+    issue_next_roster(
         &TestPkiAdmin { programs, topology },
         consortium,
         version,
@@ -121,13 +121,13 @@ pub(crate) fn reissue_welcome_bundle(
 }
 
 /// Renews the roster without other changes. Returns the roster file.
-pub(crate) fn extend_roster(
+pub(crate) fn renew_roster(
     programs: &Programs,
     topology: &Topology,
     consortium: &str,
     version: u64,
 ) -> Result<PathBuf> {
-    next_roster(&TestPkiAdmin { programs, topology }, consortium, version, &["--renew".as_ref()])
+    issue_next_roster(&TestPkiAdmin { programs, topology }, consortium, version, &["--renew".as_ref()])
 }
 
 /// Assigns a role to a hub. Returns the roster file.
@@ -160,7 +160,7 @@ pub(crate) fn change_roster(
 }
 
 /// Revokes a hub's certificates. Returns the CRL file.
-pub(crate) fn revoke(
+pub(crate) fn revoke_hub_certificates(
     programs: &Programs,
     topology: &Topology,
     consortium: &str,
@@ -210,7 +210,7 @@ impl TestPkiAdmin<'_> {
     fn run_ceremony(&self, story: &StepReporter) -> Result<String> {
         let all_tokens = self.create_ceremony_tokens()?;
         let mut command = self.build_ceremony_command()?;
-        run(token::with_token(&mut command, &all_tokens), &[0])?;
+        run_expecting_exit_codes(token::with_token(&mut command, &all_tokens), &[0])?;
 
         let id_file = self.ceremony_directory().join("consortium.id");
         let text = std::fs::read_to_string(&id_file).with_context(|| format!("`{}` is missing", id_file.display()))?;
@@ -227,7 +227,7 @@ impl TestPkiAdmin<'_> {
         for directory in &holders {
             let label = directory.file_name().unwrap_or_default().to_string_lossy();
             token::create(self.programs, directory, &label)?;
-            self.write_keyholder(directory, &label)?;
+            self.write_keyholder_config(directory, &label)?;
         }
 
         // The ceremony is one process that uses every token.
@@ -241,7 +241,8 @@ impl TestPkiAdmin<'_> {
         let mut command = self.programs.command("cresset-pki");
         command.args(["ceremony", "found", "--name", NAME, "--quorum", &self.quorum().to_string()]);
         // Earlier releases lack the option, and start at version 1.
-        let help = run(self.programs.command("cresset-pki").args(["ceremony", "found", "--help"]), &[0])?;
+        let help =
+            run_expecting_exit_codes(self.programs.command("cresset-pki").args(["ceremony", "found", "--help"]), &[0])?;
         if String::from_utf8_lossy(&help.stdout).contains("--wire-version") {
             command.arg("--wire-version=3");
         }
@@ -328,7 +329,7 @@ impl TestPkiAdmin<'_> {
         command.arg("--evidence").arg(&act);
         command.arg("--recovery-key-out").arg(site.directory.join("recovery.key"));
         command.arg("--founding").arg(self.roster_path(0)).arg("-o").arg(request_file(site));
-        run(&mut command, &[0])?;
+        run_expecting_exit_codes(&mut command, &[0])?;
         Ok(())
     }
 
@@ -337,7 +338,7 @@ impl TestPkiAdmin<'_> {
         for site in sites {
             let mut review = self.programs.command("cresset-pki");
             review.arg("review").arg(request_file(site));
-            run(self.add_roster_arguments(&mut review, version, consortium), &[0])
+            run_expecting_exit_codes(self.add_roster_arguments(&mut review, version, consortium), &[0])
                 .with_context(|| format!("the request of {} does not pass review", site.name))?;
             for (n, officer) in self.topology.officers.iter().take(self.quorum()).enumerate() {
                 let approval = site.directory.join(format!("approval-{}.cbor", n + 1));
@@ -360,7 +361,7 @@ impl TestPkiAdmin<'_> {
     ) -> Result<Option<String>> {
         let body = self.topology.root.join("roster-1.body.cbor");
         let mut next = self.build_first_roster_command(&body, approvals, group);
-        let written = run(self.add_roster_arguments(&mut next, 0, consortium), &[0])?;
+        let written = run_expecting_exit_codes(self.add_roster_arguments(&mut next, 0, consortium), &[0])?;
 
         self.sign_and_assemble(&body, 1, consortium)?;
         match group {
@@ -401,14 +402,14 @@ impl TestPkiAdmin<'_> {
             self.run_as(officer, self.add_roster_arguments(&mut sign, before, consortium))?;
             assemble.arg("--signature").arg(&signature);
         }
-        run(self.add_roster_arguments(&mut assemble, before, consortium), &[0])?;
+        run_expecting_exit_codes(self.add_roster_arguments(&mut assemble, before, consortium), &[0])?;
         Ok(())
     }
 
     fn admit(&self, site: &HubSite, consortium: &str, version: u64) -> Result<()> {
         let welcome = self.issue_welcome_bundle(site, consortium, version, &request_file(site), "welcome")?;
         let mut finish = Hub::new(self.programs, site).command(&["enrol", "finish"]);
-        run(finish.arg(&welcome), &[0])?;
+        run_expecting_exit_codes(finish.arg(&welcome), &[0])?;
         Ok(())
     }
 
@@ -431,7 +432,7 @@ impl TestPkiAdmin<'_> {
     }
 
     pub(crate) fn run_as(&self, holder: &Path, command: &mut Command) -> Result<Output> {
-        run(token::with_token(command, &token::configuration_file(holder)), &[0])
+        run_expecting_exit_codes(token::with_token(command, &token::configuration_file(holder)), &[0])
     }
 
     pub(crate) fn add_roster_arguments<'c>(
@@ -443,7 +444,7 @@ impl TestPkiAdmin<'_> {
         command.arg("--roster").arg(self.roster_path(version)).args(["--consortium", consortium])
     }
 
-    fn write_keyholder(&self, directory: &Path, label: &str) -> Result<()> {
+    fn write_keyholder_config(&self, directory: &Path, label: &str) -> Result<()> {
         let role = if label.starts_with("officer") { format!("role = \"{label}\"\n\n") } else { String::new() };
         let text = format!("{role}[keystore]\n{}", keystore_toml(directory, &self.programs.softtoken, label));
         std::fs::write(keyholder_file(directory), text).context("cannot write a key holder's configuration")
@@ -467,7 +468,7 @@ pub(crate) fn roster_file(topology: &Topology, version: u64) -> PathBuf {
 }
 
 /// The last version that has a [`roster_file`].
-pub(crate) fn newest_roster(topology: &Topology) -> Result<u64> {
+pub(crate) fn newest_roster_version(topology: &Topology) -> Result<u64> {
     (1..).take_while(|version| roster_file(topology, *version).exists()).last().context("there is no roster file")
 }
 

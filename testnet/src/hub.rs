@@ -10,7 +10,7 @@ use crate::answers::{
     Evidence, EvidenceItem, ExportOutput, Fsck, Leaf, ListOutput, ListOutputEntry, Log, Peer, Peers, PublishOutput,
     RecoverOutput, SearchCommandJson, ShowOutput, Status,
 };
-use crate::process::{Programs, capture_output, run};
+use crate::process::{Programs, capture_output, run_expecting_exit_codes};
 use crate::token;
 use crate::topology::HubSite;
 
@@ -58,7 +58,7 @@ impl<'a> Hub<'a> {
     }
 
     pub(crate) fn run(&self, arguments: &[&str], accepted: &[i32]) -> Result<Output> {
-        run(&mut self.command(arguments), accepted).with_context(|| self.error_context())
+        run_expecting_exit_codes(&mut self.command(arguments), accepted).with_context(|| self.error_context())
     }
 
     /// Whether the daemon responds, even with an error.
@@ -75,14 +75,14 @@ impl<'a> Hub<'a> {
     }
 
     /// Logs that this hub knows to have signed two histories.
-    pub(crate) fn evidence(&self) -> Result<Vec<EvidenceItem>> {
+    pub(crate) fn fetch_fork_evidence(&self) -> Result<Vec<EvidenceItem>> {
         Ok(self.run_json::<Evidence>(&["evidence"])?.evidence)
     }
 
     /// Publishes a file, and fails unless it is acknowledged.
     pub(crate) fn publish(&self, file: &Path, options: &[&str]) -> Result<PublishOutput> {
-        let output =
-            run(&mut self.publish_command(file, options), &[0, PENDING]).with_context(|| self.error_context())?;
+        let output = run_expecting_exit_codes(&mut self.publish_command(file, options), &[0, PENDING])
+            .with_context(|| self.error_context())?;
         parse(&output)
     }
 
@@ -96,13 +96,13 @@ impl<'a> Hub<'a> {
     }
 
     /// The object as this hub holds it; `None` if it does not.
-    pub(crate) fn show(&self, uuid: &str) -> Result<Option<ShowOutput>> {
+    pub(crate) fn fetch_object(&self, uuid: &str) -> Result<Option<ShowOutput>> {
         let output = self.run(&["--json", "show", uuid], &[0, NOT_FOUND])?;
         if output.status.success() { parse(&output).map(Some) } else { Ok(None) }
     }
 
     /// The newest thousand objects that the hub serves.
-    pub(crate) fn list(&self) -> Result<Vec<ListOutputEntry>> {
+    pub(crate) fn list_newest_objects(&self) -> Result<Vec<ListOutputEntry>> {
         Ok(self.run_json::<ListOutput>(&["list", "--limit", "1000"])?.objects)
     }
 
@@ -117,7 +117,7 @@ impl<'a> Hub<'a> {
     }
 
     /// Size and root of this hub's copy of a log.
-    pub(crate) fn log_state(&self, origin: &str) -> Result<(u64, String)> {
+    pub(crate) fn fetch_log_size_and_root(&self, origin: &str) -> Result<(u64, String)> {
         let log: Log = self.run_json(&["log", origin, "--limit", "1"])?;
         Ok((log.size, log.root))
     }
@@ -138,7 +138,7 @@ impl<'a> Hub<'a> {
 
     pub(crate) fn export(&self, directory: &Path) -> Result<ExportOutput> {
         let mut command = self.command(&["--json", "export"]);
-        parse(&run(command.arg(directory), &[0]).with_context(|| self.error_context())?)
+        parse(&run_expecting_exit_codes(command.arg(directory), &[0]).with_context(|| self.error_context())?)
     }
 
     pub(crate) fn fsck(&self) -> Result<Fsck> {
@@ -152,12 +152,12 @@ impl<'a> Hub<'a> {
 
     /// Backs up a running hub.
     pub(crate) fn backup(&self, directory: &Path) -> Result<()> {
-        run(self.command(&["backup"]).arg(directory), &[0]).map(drop)
+        run_expecting_exit_codes(self.command(&["backup"]).arg(directory), &[0]).map(drop)
     }
 
     /// Restores the newest backup into a data directory without a database.
     pub(crate) fn restore(&self, directory: &Path) -> Result<()> {
-        run(self.command(&["restore"]).arg(directory), &[0]).map(drop)
+        run_expecting_exit_codes(self.command(&["restore"]).arg(directory), &[0]).map(drop)
     }
 
     /// Brings back a hub whose data directory is gone.
@@ -166,38 +166,40 @@ impl<'a> Hub<'a> {
         command.arg("--recovery-key").arg(self.site.directory.join("recovery.key"));
         command.arg("--welcome").arg(self.site.directory.join("welcome.cbor"));
         // Exit code 3 means a partial recovery; the output lists what is missing.
-        parse(&run(&mut command, &[0, PENDING]).with_context(|| self.error_context())?)
+        parse(&run_expecting_exit_codes(&mut command, &[0, PENDING]).with_context(|| self.error_context())?)
     }
 
     /// Asks for the next generation of its log after a fork.
     pub(crate) fn request_next_generation(&self, request: &Path) -> Result<()> {
         let mut command = self.command(&["next-generation", "--reason", "forked", "-o"]);
-        run(command.arg(request), &[0]).with_context(|| self.error_context())?;
+        run_expecting_exit_codes(command.arg(request), &[0]).with_context(|| self.error_context())?;
         Ok(())
     }
 
     /// Writes a renewal request for one kind of key. New encryption keys take effect immediately.
-    pub(crate) fn renew(&self, keys: &str, request: &Path) -> Result<()> {
+    pub(crate) fn request_key_renewal(&self, keys: &str, request: &Path) -> Result<()> {
         let mut command = self.command(&["renew", "--keys", keys, "--at-once", "-o"]);
         command.arg(request).arg("--recovery-out").arg(self.site.directory.join("recovery.supplement"));
-        run(&mut command, &[0]).with_context(|| self.error_context())?;
+        run_expecting_exit_codes(&mut command, &[0]).with_context(|| self.error_context())?;
         Ok(())
     }
 
     /// Writes a renewal request that keeps the current keys.
-    pub(crate) fn renew_certificate(&self, request: &Path) -> Result<()> {
+    pub(crate) fn request_certificate_renewal(&self, request: &Path) -> Result<()> {
         let mut command = self.command(&["renew", "--certificate-only", "-o"]);
-        run(command.arg(request), &[0]).with_context(|| self.error_context())?;
+        run_expecting_exit_codes(command.arg(request), &[0]).with_context(|| self.error_context())?;
         Ok(())
     }
 
     pub(crate) fn import_revocations(&self, file: &Path) -> Result<()> {
-        run(self.command(&["crl", "import"]).arg(file), &[0]).with_context(|| self.error_context())?;
+        run_expecting_exit_codes(self.command(&["crl", "import"]).arg(file), &[0])
+            .with_context(|| self.error_context())?;
         Ok(())
     }
 
     pub(crate) fn import_roster(&self, file: &Path) -> Result<()> {
-        run(self.command(&["roster", "import"]).arg(file), &[0]).with_context(|| self.error_context())?;
+        run_expecting_exit_codes(self.command(&["roster", "import"]).arg(file), &[0])
+            .with_context(|| self.error_context())?;
         Ok(())
     }
 

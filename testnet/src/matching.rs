@@ -63,7 +63,7 @@ impl Query {
 }
 
 /// Assigns the role `matching` to the first `count` hubs.
-pub(crate) fn give_roles(consortium: &mut Consortium<'_>, count: usize) -> Result<()> {
+pub(crate) fn assign_matching_role(consortium: &mut Consortium<'_>, count: usize) -> Result<()> {
     let hubs = consortium.network.hubs().take(count);
     consortium.change_roster(&Vec::from_iter(hubs.map(|hub| format!("--roles={}=matching", hub.site.country))))
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::hub::Hub;
 use crate::process::{Daemon, DaemonLifetime, Programs, command_in_namespace};
 use crate::topology::{HubSite, Topology};
@@ -73,17 +73,17 @@ impl<'a> Network<'a> {
     }
 
     /// Starts a hub that was stopped or killed, and waits until it answers.
-    pub(crate) fn restart(&mut self, n: usize) -> Result<()> {
+    pub(crate) fn start_stopped_hub(&mut self, n: usize) -> Result<()> {
         self.launch(n)?;
         self.wait_until_answering(n)
     }
 
     /// Starts a hub. Returns false if it exits before responding.
-    pub(crate) fn try_restart(&mut self, n: usize) -> Result<bool> {
+    pub(crate) fn try_start_hub(&mut self, n: usize) -> Result<bool> {
         self.launch(n)?;
         let hub = self.hub(n);
         let daemon = self.daemons[n].as_mut().context("the hub is not running")?;
-        eventually(&format!("{} to answer or to end", hub.site.name), START_DEADLINE, || {
+        poll_until_some(&format!("{} to answer or to end", hub.site.name), START_DEADLINE, || {
             match daemon.exit_status()? {
                 Some(_) => Ok(Some(false)),
                 None => Ok(hub.is_responding()?.then_some(true)),
@@ -92,7 +92,7 @@ impl<'a> Network<'a> {
     }
 
     /// Kills all at once, then starts them all before any has answered.
-    pub(crate) fn crash_all(&mut self) -> Result<()> {
+    pub(crate) fn kill_and_restart_all(&mut self) -> Result<()> {
         (0..self.daemons.len()).try_for_each(|n| self.kill(n))?;
         self.start_all()
     }
@@ -147,8 +147,8 @@ impl<'a> Network<'a> {
         let what = format!("{} to hold the log of {}", self.topology.hubs[n].name, site.name);
 
         self.wait_for(n, &what, CATCH_UP_DEADLINE, |hub| {
-            let mirror = hub.log_state(&site.country)?;
-            let original = owner_hub.log_state(&site.country)?;
+            let mirror = hub.fetch_log_size_and_root(&site.country)?;
+            let original = owner_hub.fetch_log_size_and_root(&site.country)?;
             if mirror != original {
                 bail!("it holds {} of {} leaves", mirror.0, original.0);
             }
@@ -174,7 +174,7 @@ impl<'a> Network<'a> {
 
         // Stop polling as soon as the daemon has ended, instead of waiting for the deadline.
         let mut exit_status = None;
-        let outcome = eventually(what, deadline, || {
+        let outcome = poll_until_some(what, deadline, || {
             if let Some(daemon) = daemon.as_mut() {
                 exit_status = daemon.exit_status()?;
             }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 
 use crate::founding::{TestPkiAdmin, keyholder_file};
-use crate::process::{Programs, run as run_program};
+use crate::process::{Programs, run_expecting_exit_codes as run_program};
 use crate::topology::{HubSite, Topology};
 
 /// The officers of a founded consortium.
@@ -33,7 +33,7 @@ impl Officers<'_> {
     }
 
     /// Removes a hub from the roster. Returns the roster file.
-    pub(crate) fn remove(&mut self, hub: &HubSite) -> Result<PathBuf> {
+    pub(crate) fn remove_hub_from_roster(&mut self, hub: &HubSite) -> Result<PathBuf> {
         let next = self.version + 1;
         let body = self.topology.root.join(format!("roster-{next}.body.cbor"));
         let mut command = self.programs.command("cresset-pki");

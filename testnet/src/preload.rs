@@ -45,7 +45,7 @@ impl ShiftedClock {
         Self::with_library(directory, build_library(directory, "shifted_clock", SHIFTED_CLOCK)?)
     }
 
-    /// A clock for all programs that can also [skip](Self::skip) time.
+    /// A clock for all programs that can also [skip](Self::advance_wall_and_monotonic) time.
     pub(crate) fn create_skippable(directory: &Path) -> Result<Self> {
         Ok(Self::with_library(directory, build_library(directory, "skipping_clock", SKIPPING_CLOCK)?)?
             .for_all_programs())
@@ -93,7 +93,7 @@ impl ShiftedClock {
     }
 
     /// Advances the wall clock and the monotonic clock. A program's timers notice it when the program gets SIGURG.
-    pub(crate) fn skip(&self, time: Duration) -> Result<()> {
+    pub(crate) fn advance_wall_and_monotonic(&self, time: Duration) -> Result<()> {
         self.write(SKIPPED_AT, self.read(SKIPPED_AT)? + i64::try_from(time.as_nanos())?)
     }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::preload::ShiftedClock;
 
 /// How long a program may run that is not a daemon.
@@ -134,7 +134,7 @@ pub(crate) fn command_in_namespace(holder: u32, command: &Command) -> Command {
 }
 
 /// Runs a command, and fails unless its exit code is in `accepted`.
-pub(crate) fn run(command: &mut Command, accepted: &[i32]) -> Result<Output> {
+pub(crate) fn run_expecting_exit_codes(command: &mut Command, accepted: &[i32]) -> Result<Output> {
     let line = describe(command);
     let output = capture_output(command).with_context(|| format!("cannot run {line}"))?;
     match output.status.code() {
@@ -188,7 +188,7 @@ impl Daemon {
     /// Like [`Self::start`], and waits until the daemon listens on a loopback port.
     pub(crate) fn start_listening(command: &mut Command, log: &Path, port: u16) -> Result<Self> {
         let mut daemon = Self::start(command, log)?;
-        eventually("the daemon to listen", COMMAND_DEADLINE, || {
+        poll_until_some("the daemon to listen", COMMAND_DEADLINE, || {
             let is_listening = std::net::TcpStream::connect(("127.0.0.1", port)).is_ok();
             Ok((is_listening || daemon.exit_status()?.is_some()).then_some(()))
         })?;
@@ -211,7 +211,7 @@ impl Daemon {
         if let Some(pid) = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw) {
             kill_process(pid, Signal::TERM)?;
         }
-        eventually("the daemon to end", STOP_DEADLINE, || Ok(self.child.try_wait()?.map(drop)))
+        poll_until_some("the daemon to end", STOP_DEADLINE, || Ok(self.child.try_wait()?.map(drop)))
     }
 
     /// SIGKILL: what a crash looks like.

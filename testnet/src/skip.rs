@@ -6,7 +6,7 @@ use std::io::Write;
 use anyhow::{Result, ensure};
 
 /// Reports that `step` is skipped because `what` is missing; an error if `CRESSET_REQUIRE` lists `requirement`.
-pub(crate) fn report_skipped(step: &str, what: &str, requirement: &str) -> Result<()> {
+pub(crate) fn report_skip_or_fail(step: &str, what: &str, requirement: &str) -> Result<()> {
     let required = std::env::var("CRESSET_REQUIRE").unwrap_or_default();
     let is_required = required.split(',').any(|entry| entry == requirement);
     ensure!(!is_required, "{step} needs {what}, and CRESSET_REQUIRE demands it");

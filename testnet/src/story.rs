@@ -43,7 +43,7 @@ impl StepReporter {
 
     /// A paragraph, wrapped.
     pub(crate) fn print_text(&self, text: &str) {
-        wrap(text, WIDTH - INDENT.len()).iter().for_each(|line| (self.print)(&format!("{INDENT}{line}")));
+        wrap_text(text, WIDTH - INDENT.len()).iter().for_each(|line| (self.print)(&format!("{INDENT}{line}")));
     }
 
     /// What a program printed, line by line.
@@ -76,7 +76,7 @@ fn render_table(rows: &[Vec<String>], width: usize) -> Vec<String> {
         }
 
         let last = row.get(columns.saturating_sub(1)).map(String::as_str).unwrap_or_default();
-        let mut wrapped = wrap(last, width.saturating_sub(before).max(20)).into_iter();
+        let mut wrapped = wrap_text(last, width.saturating_sub(before).max(20)).into_iter();
         line.push_str(&wrapped.next().unwrap_or_default());
         lines.push(line.trim_end().to_owned());
         lines.extend(wrapped.map(|rest| format!("{:before$}{rest}", "")));
@@ -84,7 +84,7 @@ fn render_table(rows: &[Vec<String>], width: usize) -> Vec<String> {
     lines
 }
 
-fn wrap(text: &str, width: usize) -> Vec<String> {
+fn wrap_text(text: &str, width: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     for word in text.split_whitespace() {
         let line = lines.last_mut().map(|line| line.chars().count()).unwrap_or(0);
@@ -107,9 +107,9 @@ mod tests {
 
     #[test]
     fn lines_are_wrapped_at_words() {
-        assert_eq!(wrap("one two three", 7), ["one two", "three"]);
-        assert_eq!(wrap("", 7), [""]);
-        assert_eq!(wrap("averylongword x", 4), ["averylongword", "x"]);
+        assert_eq!(wrap_text("one two three", 7), ["one two", "three"]);
+        assert_eq!(wrap_text("", 7), [""]);
+        assert_eq!(wrap_text("averylongword x", 4), ["averylongword", "x"]);
     }
 
     #[test]

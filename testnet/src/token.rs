@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use cresset_token::softtoken_configuration;
 
-use crate::process::{Programs, run};
+use crate::process::{Programs, run_expecting_exit_codes};
 use crate::topology::pin_file;
 
 /// Environment variables that name the modules' configuration files.
@@ -33,7 +33,7 @@ pub(crate) fn create(programs: &Programs, directory: &Path, label: &str) -> Resu
     command.args(["token", "init", "--label", label, "--module"]).arg(module);
     // Test networks use the same PIN for the user and the security officer.
     command.arg("--so-pin-file").arg(pin_file(directory)).arg("--pin-file").arg(pin_file(directory));
-    run(with_token(&mut command, &configuration_file(directory)), &[0])
+    run_expecting_exit_codes(with_token(&mut command, &configuration_file(directory)), &[0])
         .with_context(|| format!("cannot make the token `{label}`"))?;
     Ok(())
 }

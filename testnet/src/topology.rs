@@ -188,7 +188,7 @@ impl HubSite {
     pub(crate) fn create(root: &Path, country: &str, name: &str) -> Result<Self> {
         let directory = root.join(country.to_lowercase());
         make_token_folder(&directory)?;
-        let [port, metrics_port, national_port] = ports::take_many()?;
+        let [port, metrics_port, national_port] = ports::reserve_free_ports()?;
         let postgres = match std::env::var(POSTGRES_VARIABLE) {
             Ok(hosts) => hosts.split_terminator(',').map(str::to_owned).collect(),
             Err(_) => Vec::new(),
@@ -223,7 +223,7 @@ impl HubSite {
     }
 
     /// Socket of its control API.
-    pub(crate) fn socket(&self) -> PathBuf {
+    pub(crate) fn control_socket_path(&self) -> PathBuf {
         self.directory.join("api.sock")
     }
 
@@ -233,15 +233,15 @@ impl HubSite {
 
     /// A duplicate of this hub in another directory and on other ports, like a forgotten standby.
     pub(crate) fn duplicate_in(&self, directory: PathBuf) -> Result<Self> {
-        let [port, metrics_port, national_port] = ports::take_many()?;
+        let [port, metrics_port, national_port] = ports::reserve_free_ports()?;
         Ok(Self { directory, port, metrics_port, national_port, pid: None, ..self.clone() })
     }
 
     /// A second machine of the hub, as a standby or a gateway process needs it: the same token, an empty disk and other ports.
-    pub(crate) fn add_machine(&self, directory: PathBuf) -> Result<Self> {
+    pub(crate) fn create_second_machine_site(&self, directory: PathBuf) -> Result<Self> {
         let created = DirBuilder::new().mode(0o700).create(&directory);
         created.with_context(|| format!("cannot create `{}`", directory.display()))?;
-        let console_port = self.console_port.map(|_| ports::take()).transpose()?;
+        let console_port = self.console_port.map(|_| ports::reserve_free_port()).transpose()?;
         let machine =
             Self { console_port, first_machine: Some(self.directory.clone()), ..self.duplicate_in(directory)? };
 
@@ -267,7 +267,7 @@ impl HubSite {
     }
 
     /// The national API's certificate, shared by all machines of the hub.
-    pub(crate) fn certificate(&self) -> PathBuf {
+    pub(crate) fn api_certificate_path(&self) -> PathBuf {
         self.token_directory().join("data/national/certificate.pem")
     }
 
@@ -276,13 +276,13 @@ impl HubSite {
     }
 
     /// Adds a `[[notify]]` section to its configuration.
-    pub(crate) fn add_channel(&self, name: &str, settings: &str) -> Result<()> {
+    pub(crate) fn add_notification_channel(&self, name: &str, settings: &str) -> Result<()> {
         self.append_config(&format!("[[notify]]\nname = {name:?}\n{settings}"))
     }
 
     /// Adds a console on a port of its own to its configuration, and returns the port.
     pub(crate) fn add_console(&self) -> Result<u16> {
-        let port = ports::take()?;
+        let port = ports::reserve_free_port()?;
         self.append_config(&format!("[console]\nlisten = \"127.0.0.1:{port}\""))?;
         Ok(port)
     }
@@ -306,7 +306,7 @@ impl HubSite {
             address = self.address(),
             port = self.port,
             network = self.network,
-            socket = self.socket().display(),
+            socket = self.control_socket_path().display(),
             metrics = self.metrics_port,
             national = self.national_port,
         );

@@ -51,11 +51,11 @@ pub(crate) struct Options {
 }
 
 /// Runs `cresset-testnet up`: founds a consortium of local hubs, leaves them running, and prints how to use them.
-pub(crate) fn run(options: &Options) -> Result<()> {
+pub(crate) fn found_and_start_network(options: &Options) -> Result<()> {
     let mut programs =
         if options.keys_in_files { Programs::with_keys_in_files()? } else { Programs::with_any_token()? };
     let mut topology = create_topology(options)?;
-    let desk_port = ports::take()?;
+    let desk_port = ports::reserve_free_port()?;
     topology.desk_port = Some(desk_port);
     programs.clock = if options.month { Some(month::create_clock(&topology.root)?) } else { None };
 
@@ -79,7 +79,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     // Add the demonstration data that was asked for.
     if let Some(clock) = &programs.clock {
         appoint_warning_recipient(&programs, &topology, &network, &consortium)?;
-        share_month(&story, &mut network, clock, &group)?;
+        generate_month_of_traffic(&story, &mut network, clock, &group)?;
     }
     if options.samples {
         story.run_step("Add accounts and an event", || {
@@ -137,7 +137,12 @@ fn appoint_warning_recipient(
     network.hubs().try_for_each(|hub| hub.import_roster(&roster))
 }
 
-fn share_month(story: &StepReporter, network: &mut Network<'_>, clock: &ShiftedClock, group: &str) -> Result<()> {
+fn generate_month_of_traffic(
+    story: &StepReporter,
+    network: &mut Network<'_>,
+    clock: &ShiftedClock,
+    group: &str,
+) -> Result<()> {
     story.run_step("Share a month of invented traffic", || month::generate_traffic(network, clock, group))
 }
 
@@ -202,7 +207,7 @@ fn print_next_steps(programs: &Programs, topology: &Topology, options: &Options)
 fn add_accounts(network: &Network<'_>, running: &mut Topology, accounts: &[Account]) -> Result<()> {
     for (hub, site) in network.hubs().zip(&mut running.hubs) {
         for account in accounts {
-            site.accounts.insert(account.name.clone(), account.add(hub)?);
+            site.accounts.insert(account.name.clone(), account.create_and_save_key(hub)?);
         }
     }
     Ok(())

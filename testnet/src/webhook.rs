@@ -41,7 +41,7 @@ impl Webhook {
     }
 
     /// The `[[notify]]` settings for this receiver.
-    pub(crate) fn settings(&self) -> String {
+    pub(crate) fn notify_settings(&self) -> String {
         format!("url = {:?}\nkey_file = {:?}\nnetworks = [\"127.0.0.1\"]\n", self.url, self.key_file)
     }
 

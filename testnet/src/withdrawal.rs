@@ -14,17 +14,21 @@ use crate::story::StepReporter;
 const DEADLINE: Duration = Duration::from_secs(60);
 
 /// The first of three hubs withdraws an event; the second destroys its copy, and the third keeps it under a legal hold.
-pub(crate) fn demonstrate(story: &StepReporter, network: &mut Network<'_>, directory: &Path) -> Result<()> {
+pub(crate) fn demonstrate_withdrawal_and_legal_hold(
+    story: &StepReporter,
+    network: &mut Network<'_>,
+    directory: &Path,
+) -> Result<()> {
     let (uuid, file) = fixture::write_small(directory, "mistake")?;
     network.hub(0).publish(&file, &["--lane", "urgent"])?;
     for n in [1, 2] {
-        network.wait_for(n, "the event", DEADLINE, |hub| hub.show(&uuid))?;
+        network.wait_for(n, "the event", DEADLINE, |hub| hub.fetch_object(&uuid))?;
     }
     network.hub(2).run(&["legal-hold", "add", &uuid, "--ground", "evidence in a court case"], &[0])?;
     withdraw(network.hub(0), &uuid, "personal-data", "it names a customer")?;
     for n in 0..3 {
-        confirm(network, n, &uuid)?;
-        ensure!(network.hub(n).show(&uuid)?.is_none(), "{} still serves it", network.hub(n).site.name);
+        destroy_copy_once_withdrawn(network, n, &uuid)?;
+        ensure!(network.hub(n).fetch_object(&uuid)?.is_none(), "{} still serves it", network.hub(n).site.name);
     }
     wait_for_receipts(network, 0, &uuid, &[(1, "destroyed"), (2, "held")])?;
     story.print_text(
@@ -39,7 +43,7 @@ pub(crate) fn withdraw(hub: Hub<'_>, uuid: &str, class: &str, reason: &str) -> R
 }
 
 /// Destroys a hub's copy as soon as it knows of the withdrawal.
-pub(crate) fn confirm(network: &mut Network<'_>, n: usize, uuid: &str) -> Result<()> {
+pub(crate) fn destroy_copy_once_withdrawn(network: &mut Network<'_>, n: usize, uuid: &str) -> Result<()> {
     network.wait_for(n, "the withdrawal", DEADLINE, |hub| {
         hub.run(&["withdrawals", "confirm", uuid], &[0]).map(|_| Some(()))
     })

@@ -76,7 +76,7 @@ fn concurrent_processes_and_threads_get_different_ports() {
     let in_process = || -> Vec<u16> {
         stdout(&["ports", &EACH.to_string()]).split_whitespace().map(|port| port.parse().unwrap()).collect()
     };
-    let in_thread = || ports::take_many::<EACH>().unwrap().to_vec();
+    let in_thread = || ports::reserve_free_ports::<EACH>().unwrap().to_vec();
     let taken: BTreeSet<u16> = std::thread::scope(|scope| {
         let callers: Vec<_> = (0..CALLERS).flat_map(|_| [scope.spawn(in_process), scope.spawn(in_thread)]).collect();
         callers.into_iter().flat_map(|caller| caller.join().unwrap()).collect()

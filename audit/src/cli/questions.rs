@@ -142,7 +142,7 @@ impl CommonQueryArgs {
         self.audit.terms.public_only = is_public;
 
         let replay = self.audit.replay_bundles(question.needs())?;
-        let answer = question.answer(&replay, self.unverified).map_err(|error| to_usage_error(&error))?;
+        let answer = question.answer(&replay, self.unverified).map_err(|error| convert_query_error(&error))?;
 
         print_with(|out| answer.write(format, out))?;
 
@@ -165,7 +165,7 @@ impl CommonQueryArgs {
 }
 
 /// Adds a hint and an exit code to the error of a query.
-fn to_usage_error(error: &AuditQueryError) -> AuditUsageError {
+fn convert_query_error(error: &AuditQueryError) -> AuditUsageError {
     match error {
         AuditQueryError::UnknownObject(cause) => {
             AuditUsageError::not_found(cause, "check the UUID, and add its owner's bundle for the time of its release")

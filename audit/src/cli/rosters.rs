@@ -37,7 +37,12 @@ impl RosterSourceArgs {
             (None, Some(file)) => {
                 let bytes = read_limited(file, ROSTER_CHAIN_BYTES_MAX)?;
                 if let Some(kind) = FileKind::detect(&bytes).filter(|kind| *kind != FileKind::Roster) {
-                    bail!("`{}` is {}; --roster needs {}", file.display(), kind.name(), FileKind::Roster.name());
+                    bail!(
+                        "`{}` is {}; --roster needs {}",
+                        file.display(),
+                        kind.name_with_article(),
+                        FileKind::Roster.name_with_article()
+                    );
                 }
                 evidence::chain_of_file(&bytes, &self.consortium)
             }

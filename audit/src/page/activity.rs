@@ -57,11 +57,11 @@ impl<'h> SharingActivity<'h> {
         let mut objects = BTreeSet::new();
         let mut withdrawals = BTreeMap::new();
 
-        for (log, release) in history.releases() {
+        for (log, release) in history.releases_without_messages() {
             // Each recipient has one copy. A release that reached nobody is not counted.
             let copies = history.list_copies(log, release);
             if period.contains(UnixSeconds(release.time)) && !copies.is_empty() {
-                activity.count_release(log.hub, release.time, &copies);
+                activity.count_release_and_deliveries(log.hub, release.time, &copies);
                 objects.insert(release.object);
             }
 
@@ -76,7 +76,7 @@ impl<'h> SharingActivity<'h> {
     }
 
     /// Counts a release under its strictest label, and each of its copies as a delivery.
-    fn count_release(&mut self, owner: HubId, time: u64, copies: &[RecipientCopy<'h>]) {
+    fn count_release_and_deliveries(&mut self, owner: HubId, time: u64, copies: &[RecipientCopy<'h>]) {
         if let Some(tlp) = copies.iter().map(|copy| copy.tlp).max() {
             self.releases.push((time, tlp));
         }

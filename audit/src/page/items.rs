@@ -30,7 +30,7 @@ pub(super) fn render(activity: &SharingActivity<'_>, titles: &ObjectTitles) -> S
         return String::new();
     }
     let mut seen = BTreeSet::new();
-    let mut latest = activity.history.releases();
+    let mut latest = activity.history.releases_without_messages();
     latest.reverse();
     latest.retain(|(_, release)| {
         release.tlp().is_some() && activity.period.contains(UnixSeconds(release.time)) && seen.insert(release.object)

@@ -16,7 +16,7 @@ use cresset_protocol::log::bundle_signature::Period;
 
 use self::activity::SharingActivity;
 use self::text::format_date;
-use crate::formatting::{format_list, sanitise};
+use crate::formatting::{format_list, sanitise_for_terminal};
 use crate::history::AuditHistory;
 use crate::replay::ReplayOutput;
 use crate::report::Report;
@@ -49,7 +49,8 @@ pub fn render(examined: &ReplayOutput) -> String {
         report,
         activity,
         style: include_str!("style.css"),
-        consortium: history.map_or("Cresset".to_owned(), |history| sanitise(&history.chain.current().body().name)),
+        consortium: history
+            .map_or("Cresset".to_owned(), |history| sanitise_for_terminal(&history.chain.current().body().name)),
         scope: describe_scope(report),
         verdict_html: verdict::render(report, activity),
         findings_html: findings::render(report, activity),

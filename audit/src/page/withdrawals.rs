@@ -64,7 +64,7 @@ pub(super) fn render(activity: &SharingActivity<'_>) -> String {
 /// Says how many recipients confirmed that they stopped serving withdrawn items, and how fast.
 fn summarise_responses(activity: &SharingActivity<'_>) -> String {
     let responses: Vec<_> = activity.withdrawals.iter().flat_map(|withdrawal| withdrawal.holders.values()).collect();
-    let stopped: Vec<_> = responses.iter().filter(|response| has_stopped(response)).collect();
+    let stopped: Vec<_> = responses.iter().filter(|response| has_stopped_serving(response)).collect();
     let mut summary = format!(
         "A sender can take an item back. Recipients confirmed in {} of {} that they stopped serving it",
         format_thousands(stopped.len() as u64),
@@ -97,7 +97,7 @@ fn describe_delays(mut delays: Vec<u64>) -> String {
     }
 }
 
-fn has_stopped(response: &WithdrawalCompliance<'_>) -> bool {
+fn has_stopped_serving(response: &WithdrawalCompliance<'_>) -> bool {
     matches!(response.state, CopyState::StoppedServing | CopyState::Kept | CopyState::Destroyed)
 }
 
@@ -110,7 +110,7 @@ fn build_row<'a>(names: &'a HubNameTable, withdrawal: &'a Withdrawal<'a>) -> Wit
     let mut stop_delays = Vec::new();
     let mut destroy_delays = Vec::new();
     for response in withdrawal.holders.values() {
-        if has_stopped(response) {
+        if has_stopped_serving(response) {
             stop_delays.push(response.stopped_after);
         }
         if response.state == CopyState::Destroyed {

@@ -8,7 +8,7 @@ use cresset_protocol::log::slot::ReceiptOutcome;
 
 use super::table::{AuditQueryError, QueryTable, Row, into_row_generator, to_time_cell};
 use crate::facts::{LeafEvent, LeafEventKind, ReleaseFacts, ReleaseReasons};
-use crate::formatting::{class_name, format_count, format_list, format_rfc3339};
+use crate::formatting::{format_count, format_list, format_rfc3339, withdrawal_class_name};
 use crate::history::{AuditHistory, CopyState, LogHistory, RecipientCopy};
 use crate::names::HubNameTable;
 use crate::report::Report;
@@ -214,7 +214,7 @@ fn build_export_step(ledger: &TransferLedger, hub: HubId, export: &LoggedExport)
     let (kind, detail) = match export.item {
         ExportedItem::View { .. } => (RowKind::Transferred, destination),
         ExportedItem::Withdrawal(class) => {
-            (RowKind::WithdrawalTransferred, format!("{destination}, as {}", class_name(class)))
+            (RowKind::WithdrawalTransferred, format!("{destination}, as {}", withdrawal_class_name(class)))
         }
     };
 
@@ -428,9 +428,9 @@ impl JourneyRow {
             LeafEventKind::Received(ReceiptOutcome::RefusedByPolicy | ReceiptOutcome::RefusedInvalid, reason) => {
                 (RowKind::Refused, text(reason))
             }
-            LeafEventKind::Withdrawn(class, None) => (RowKind::Withdrew, class_name(*class).to_owned()),
+            LeafEventKind::Withdrawn(class, None) => (RowKind::Withdrew, withdrawal_class_name(*class).to_owned()),
             LeafEventKind::Withdrawn(class, Some(reason)) => {
-                (RowKind::Withdrew, format!("{}: {reason}", class_name(*class)))
+                (RowKind::Withdrew, format!("{}: {reason}", withdrawal_class_name(*class)))
             }
             LeafEventKind::Served(hub) => (RowKind::Served, format!("the content to {}", names.short_name(hub))),
             LeafEventKind::StoppedServing => (RowKind::Stopped, String::new()),

@@ -82,7 +82,9 @@ fn select_messages<'h>(history: &'h AuditHistory, filter: &MatchFilter) -> Resul
     for (log, release) in history.all_releases() {
         if filter.period.contains(UnixSeconds(release.time)) {
             messages.extend(
-                list_messages(log, release).into_iter().filter(|message| is_between(message, &askers, &holders)),
+                list_messages(log, release)
+                    .into_iter()
+                    .filter(|message| matches_askers_and_holders(message, &askers, &holders)),
             );
         }
     }
@@ -90,7 +92,7 @@ fn select_messages<'h>(history: &'h AuditHistory, filter: &MatchFilter) -> Resul
 }
 
 /// Returns whether a message passes the filters on askers and holders.
-fn is_between(message: &MatchRow<'_>, askers: &[HubId], holders: &[HubId]) -> bool {
+fn matches_askers_and_holders(message: &MatchRow<'_>, askers: &[HubId], holders: &[HubId]) -> bool {
     let has_wanted_asker = match &message.asker {
         Some(asker) => passes_filter(askers, asker),
         // An offer has no asker, so any filter on askers excludes it.

@@ -5,7 +5,7 @@ use cresset_protocol::membership::snapshot::VerifiedRoster;
 use serde_json::Value;
 
 use super::table::{QueryTable, Row, into_row_generator, overlaps, to_time_cell};
-use crate::formatting::{format_count, format_rfc3339, sanitise};
+use crate::formatting::{format_count, format_rfc3339, sanitise_for_terminal};
 use crate::history::AuditHistory;
 use crate::membership_periods::{MemberKind, MembershipPeriod, list_membership_periods};
 use crate::report::Report;
@@ -49,7 +49,7 @@ fn summarise_roster(roster: &VerifiedRoster) -> String {
     let body = roster.body();
     format!(
         "The newest roster of \"{}\" is version {} of {}: {}, {} and {}.",
-        sanitise(&body.name),
+        sanitise_for_terminal(&body.name),
         body.version,
         format_rfc3339(body.issued.0),
         format_count(roster.active_hubs().count() as u64, "active hub"),

@@ -6,7 +6,7 @@ use cresset_protocol::ids::{HubId, PolicyDigest};
 use cresset_protocol::log::bundle_signature::Period;
 
 use super::table::{AuditQueryError, QueryTable, Row, into_row_generator, overlaps, to_time_cell};
-use crate::formatting::{format_count, sanitise};
+use crate::formatting::{format_count, sanitise_for_terminal};
 use crate::history::AuditHistory;
 use crate::policy::{BundleInForce, PolicyInForce};
 use crate::report::Report;
@@ -158,9 +158,9 @@ fn build_rule_rows(history: &AuditHistory, bundle: &BundleInForce, stack: &[Poli
     for rule in engine.rules().filter(|rule| rule.layer == layer) {
         rows.push(vec![
             bundle.name.clone().into(),
-            sanitise(&rule.id).into(),
-            rule.clause.as_deref().map(sanitise).into(),
-            sanitise(&rule.words).into(),
+            sanitise_for_terminal(&rule.id).into(),
+            rule.clause.as_deref().map(sanitise_for_terminal).into(),
+            sanitise_for_terminal(&rule.words).into(),
             bundle.digest.as_str().into(),
         ]);
     }

@@ -97,8 +97,8 @@ pub(super) fn build_table<'h>(
     let mut selected = SelectedReleases::new(history, filter)?;
 
     // Private-matching messages carry no threat intelligence, and have a query of their own.
-    let messages = selected.releases.iter().filter(|(_, release)| release.is_message()).count() as u64;
-    selected.releases.retain(|(_, release)| !release.is_message());
+    let messages = selected.releases.iter().filter(|(_, release)| release.is_matching_message()).count() as u64;
+    selected.releases.retain(|(_, release)| !release.is_matching_message());
 
     let mut summary = selected.format_summary(report);
     if messages > 0 {

@@ -8,7 +8,7 @@ use cresset_protocol::log::bundle_signature::Period;
 use serde_json::Value;
 
 use super::table::{QueryTable, Row, RowGenerator, to_time_cell};
-use crate::formatting::{class_name, format_list};
+use crate::formatting::{format_list, withdrawal_class_name};
 use crate::history::AuditHistory;
 use crate::membership::find_log_entry;
 use crate::report::{PartnerReport, Report};
@@ -110,7 +110,7 @@ fn build_export_row(history: &AuditHistory, hub: &HubId, export: &LoggedExport) 
             let origin = find_log_entry(&history.chain, origin).map(|(hub, _)| names.short_name(&hub.id));
             ("object", origin, Some(&**format), None)
         }
-        ExportedItem::Withdrawal(class) => ("withdrawal", None, None, Some(class_name(*class))),
+        ExportedItem::Withdrawal(class) => ("withdrawal", None, None, Some(withdrawal_class_name(*class))),
     };
 
     vec![
@@ -161,7 +161,7 @@ fn build_import_row(
         import.link.map(PartnerLinkKind::as_str).into(),
         Value::from(&*import.format),
         import.tlp.label().into(),
-        class.map(class_name).into(),
+        class.map(withdrawal_class_name).into(),
         to_time_cell(withdrawn),
         names.domain(hub).into(),
         import.partner.to_string().into(),

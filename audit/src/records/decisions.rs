@@ -12,7 +12,7 @@ use cresset_protocol::object::publish_share::PublishShare;
 use super::{IndexedLeaf, RecordChecker};
 use crate::attachments::FetchRecord;
 use crate::facts::CheckedDecisionTable;
-use crate::formatting::{sanitise, short_format_name};
+use crate::formatting::{sanitise_for_terminal, short_format_name};
 use crate::matching::MatchSummary;
 use crate::release::{ReleaseEvaluation, evaluate_release};
 use crate::tiles::TreeBuilder;
@@ -57,7 +57,12 @@ impl RecordChecker<'_, '_> {
         for (verdict, message) in &evaluation.faults {
             // Without a table, the only fault is its absence, which is allowed outside the audited period.
             match audit {
-                Some(_) => self.accumulator.findings.of_leaf(*verdict, &self.log, current.index, sanitise(message)),
+                Some(_) => self.accumulator.findings.of_leaf(
+                    *verdict,
+                    &self.log,
+                    current.index,
+                    sanitise_for_terminal(message),
+                ),
                 None => self.report_missing_record(current.index, message),
             }
         }
@@ -103,7 +108,7 @@ impl RecordChecker<'_, '_> {
 
     /// Checks that a RELEASE does not use an outdated roster, and records it if its roster had expired.
     fn check_release_roster(&mut self, current: &IndexedLeaf<'_>, share: &ReleaseShare) {
-        if let Some(fault) = self.roster_order.check_release(share.roster_version, current.leaf.time) {
+        if let Some(fault) = self.roster_order.outdated_roster_error(share.roster_version, current.leaf.time) {
             self.report_invalid(current, fault);
         }
         self.roster_order.record_reference(share.roster_version, share.roster_digest, current.index, current.leaf.time);
@@ -119,7 +124,7 @@ impl RecordChecker<'_, '_> {
     /// Describes a release for the object's journey, with the reason why each active hub was left out.
     fn describe_release(&self, evaluation: &ReleaseEvaluation) -> String {
         let (excluded_hubs, decided_at) = &evaluation.left_out;
-        let mut description = sanitise(&evaluation.description);
+        let mut description = sanitise_for_terminal(&evaluation.description);
         for hub in excluded_hubs {
             let domain =
                 self.cx.chain.as_ref().and_then(|chain| chain.current().hub(hub).map(|hub| hub.domain.clone()));
@@ -205,7 +210,7 @@ impl RecordChecker<'_, '_> {
         self.out.attachments.record_view((share.uuid, release.index.0), current.index, Some(share.media_type.as_str()));
 
         // The decision must permit the view's marking, and then its recipients.
-        let permitted = release.check_publish(share, audit, current.leaf.kind);
+        let permitted = release.count_and_match_publish(share, audit, current.leaf.kind);
         self.close_if_complete(&audit.release);
         match permitted {
             Ok(permitted) => {
@@ -279,9 +284,9 @@ impl RecordChecker<'_, '_> {
     }
 
     /// Reports released views without a PUBLISH leaf, and checks views that precede their key grant.
-    pub(super) fn finish_views(&mut self) {
+    pub(super) fn check_outstanding_views(&mut self) {
         (self.out.recipients, self.out.counts.audiences_confirmed) =
-            self.audiences.finish(&self.out.selection.period, &mut self.accumulator.findings);
+            self.audiences.check_deferred_views(&self.out.selection.period, &mut self.accumulator.findings);
         if !self.expects_private_records {
             return;
         }

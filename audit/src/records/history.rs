@@ -52,7 +52,7 @@ pub(crate) fn find_grant_violation(
         }
 
         let is_within_grant = !recipient.named
-            && has_grant(chain, roster, record, recipient)
+            && has_history_grant(chain, roster, record, recipient)
             && released_classes.is_subset(&covered_classes);
         if !is_within_grant {
             return Some(format!("hub {} got history that no grant in the roster covers", recipient.hub));
@@ -62,7 +62,7 @@ pub(crate) fn find_grant_violation(
 }
 
 /// Whether the rosters grant `recipient` this history: by its date, or through a sharing group.
-fn has_grant(
+fn has_history_grant(
     chain: &RosterChain,
     roster: &Arc<VerifiedRoster>,
     record: &HistoryRecord,

@@ -34,7 +34,7 @@ use crate::bundle::{Bundle, BundleReadError};
 use crate::context::{LogOwner, ReplayAccumulator, ReplayContext};
 use crate::departure::{DepartureDeclaration, DisposalTracker};
 use crate::facts::{LeafEvent, LeafEventKind, RetainedLogRecords};
-use crate::formatting::{format_error, sanitise};
+use crate::formatting::{format_error, sanitise_for_terminal};
 use crate::policy::PolicyTracker;
 use crate::silence::SilenceDetector;
 use crate::tiles::TreeBuilder;
@@ -226,7 +226,7 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
         tree: &TreeBuilder<'_>,
     ) -> Result<(), BundleReadError> {
         let current = IndexedLeaf { index, leaf, header: item.and_then(|item| item.header.as_deref()) };
-        self.count_leaf(leaf);
+        self.count_leaf_and_record_silence(leaf);
         self.check_leaf_position(&current);
 
         // First check the part that every hub sees. If that is broken, the record cannot be trusted.
@@ -235,7 +235,7 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
             return Ok(());
         }
         if !leaf.kind.is_known() {
-            self.report_unknown(&current, &format!("leaf {}", leaf.kind));
+            self.report_unsupported_data(&current, &format!("leaf {}", leaf.kind));
         }
 
         // Then check the record that the leaf commits to.
@@ -253,9 +253,9 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
     }
 
     /// Counts a leaf by its kind, and records the silence that it ends, if any.
-    fn count_leaf(&mut self, leaf: &Leaf) {
+    fn count_leaf_and_record_silence(&mut self, leaf: &Leaf) {
         *self.out.counts.leaves.entry(leaf.kind.name()).or_default() += 1;
-        self.out.silences.extend(self.silence.observe(leaf));
+        self.out.silences.extend(self.silence.detect_silence_before(leaf));
     }
 
     /// Reports a leaf that breaks the fixed order in which a log starts.
@@ -326,7 +326,7 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
     }
 
     /// Runs the checks that need the whole log.
-    pub(crate) fn finish(mut self) -> Result<RecordsReplay, BundleReadError> {
+    pub(crate) fn run_whole_log_checks(mut self) -> Result<RecordsReplay, BundleReadError> {
         let log = self.log;
         if let Some(at) = self.closed_at {
             self.out.closed = true;
@@ -336,14 +336,14 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
         }
 
         self.report_absent_openings();
-        self.finish_views();
-        self.finish_transfers();
+        self.check_outstanding_views();
+        self.report_unchecked_imports_per_partner();
         self.out.departure = self.check_departure();
         self.check_withdrawals();
         self.check_evidence_files()?;
 
         self.out.facts.truncate(self.out.signed_size);
-        self.out.alerts.finish(self.out.signed_size);
+        self.out.alerts.discard_unsigned_steps(self.out.signed_size);
         Ok(self.out)
     }
 
@@ -365,7 +365,7 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
     }
 
     /// Reports data from a newer version as INCOMPLETE: the log's signatures cover it, but its content cannot be checked.
-    fn report_unknown(&mut self, current: &IndexedLeaf<'_>, message: &str) {
+    fn report_unsupported_data(&mut self, current: &IndexedLeaf<'_>, message: &str) {
         let message = format!("{message} is not known to this auditor and was not replayed; use a newer cresset-audit");
         self.accumulator.findings.of_leaf(Verdict::Incomplete, &self.log, current.index, message);
     }
@@ -378,7 +378,12 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
     }
 
     fn report_invalid(&mut self, current: &IndexedLeaf<'_>, message: impl AsRef<str>) {
-        self.accumulator.findings.of_leaf(Verdict::Invalid, &self.log, current.index, sanitise(message.as_ref()));
+        self.accumulator.findings.of_leaf(
+            Verdict::Invalid,
+            &self.log,
+            current.index,
+            sanitise_for_terminal(message.as_ref()),
+        );
     }
 
     /// Returns the value, or reports the error as an INVALID leaf.

@@ -75,7 +75,7 @@ impl RecordChecker<'_, '_> {
         if let Err(fault) = self.read_audit_part(current, opening)? {
             self.report_invalid(current, fault);
         } else if current.leaf.kind.is_known() {
-            self.report_unknown(current, "the kind of its record");
+            self.report_unsupported_data(current, "the kind of its record");
         }
         Ok(())
     }
@@ -101,7 +101,7 @@ impl RecordChecker<'_, '_> {
             RecordKind::Withdraw => self.check_withdraw_record(current, opening, audit, tree),
             RecordKind::Slot => self.check_slot(current, opening, audit),
             RecordKind::AlertAck => self.out.alerts.record_step(current.index, current.leaf.time.0, &opening.share),
-            RecordKind::Transfer => self.check_transfer(current, opening, audit),
+            RecordKind::Transfer => self.check_and_record_transfer(current, opening, audit),
             RecordKind::Fetch => self.record_fetch(current, opening),
             _ => {}
         }

@@ -22,7 +22,7 @@ impl RecordChecker<'_, '_> {
             // The caller has already reported the unknown leaf kind.
             Err(_) if !current.leaf.kind.is_known() => {}
             Err(ShareError::Codec(kind, CodecError::UnknownContent)) => {
-                self.report_unknown(current, &format!("a field of its {kind} record"));
+                self.report_unsupported_data(current, &format!("a field of its {kind} record"));
             }
             Err(error) => self.report_invalid(current, format_error(&error)),
         }

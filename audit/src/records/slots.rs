@@ -10,7 +10,7 @@ use cresset_protocol::log::slot::{LeafRef, ReceiptOutcome, SlotAudit, SlotShare,
 use super::{IndexedLeaf, Receipt, RecordChecker};
 use crate::departure::DepartureDeclaration;
 use crate::facts::LeafEventKind;
-use crate::formatting::sanitise;
+use crate::formatting::sanitise_for_terminal;
 use crate::journey::JourneyStep;
 use crate::verdict::Verdict;
 
@@ -32,17 +32,17 @@ impl RecordChecker<'_, '_> {
         }
 
         for statement in &part.statements {
-            self.check_statement(current, statement);
+            self.record_and_check_statement(current, statement);
         }
     }
 
     /// Records a statement about a leaf of another log, and checks the leaf's hash if that log is available.
-    fn check_statement(&mut self, current: &IndexedLeaf<'_>, statement: &SlotStatement) {
+    fn record_and_check_statement(&mut self, current: &IndexedLeaf<'_>, statement: &SlotStatement) {
         self.out.counts.statements += 1;
         self.disposals.record_statement(statement);
 
         let target = *statement.target();
-        self.compare_target_hash(&target);
+        self.report_target_hash_mismatch(&target);
         self.record_receipt(current, statement);
         self.record_event(current, target.log, target.index, LeafEventKind::from_statement(statement));
 
@@ -56,7 +56,7 @@ impl RecordChecker<'_, '_> {
     }
 
     /// Reports a fork if the target's log is available, and has another leaf at that index.
-    fn compare_target_hash(&mut self, target: &LeafRef) {
+    fn report_target_hash_mismatch(&mut self, target: &LeafRef) {
         let actual_hash = self.cx.trees.get(&target.log).and_then(|tree| tree.leaf_hash_at(target.index));
         if actual_hash.is_some_and(|hash| hash != target.leaf) {
             let message =
@@ -99,11 +99,14 @@ impl RecordChecker<'_, '_> {
 fn describe_statement(statement: &SlotStatement) -> (String, UnixSeconds) {
     match statement {
         SlotStatement::Receive { outcome, at, reason, .. } => {
-            let reason = reason.as_deref().map_or(String::new(), |reason| format!(" ({})", sanitise(reason)));
+            let reason =
+                reason.as_deref().map_or(String::new(), |reason| format!(" ({})", sanitise_for_terminal(reason)));
             (format!("received: {outcome:?}{reason}"), *at)
         }
         SlotStatement::Erase { extent, cause, at, kept_on, .. } => {
-            let ground = kept_on.as_deref().map_or(String::new(), |ground| format!(", kept on {}", sanitise(ground)));
+            let ground = kept_on
+                .as_deref()
+                .map_or(String::new(), |ground| format!(", kept on {}", sanitise_for_terminal(ground)));
             (format!("erased: {extent:?}, {cause:?}{ground}"), *at)
         }
         SlotStatement::Ack { at, .. } => ("acknowledged".to_owned(), *at),

@@ -9,7 +9,7 @@ use cresset_protocol::log::slot::LeafRef;
 
 use super::{IndexedLeaf, RecordChecker};
 use crate::facts::LeafEventKind;
-use crate::formatting::sanitise;
+use crate::formatting::sanitise_for_terminal;
 use crate::journey::JourneyStep;
 use crate::membership::find_log_entry;
 use crate::tiles::{ReplayedTree, TreeBuilder};
@@ -41,7 +41,9 @@ impl RecordChecker<'_, '_> {
 
     /// Adds a withdrawal to its object's history. Its auditor-only part, `audit`, is the reason in free text.
     fn record_withdrawal(&mut self, current: &IndexedLeaf<'_>, share: &WithdrawShare, audit: Option<&[u8]>) {
-        let reason = audit.filter(|text| !text.is_empty()).map(|text| sanitise(&String::from_utf8_lossy(text)).into());
+        let reason = audit
+            .filter(|text| !text.is_empty())
+            .map(|text| sanitise_for_terminal(&String::from_utf8_lossy(text)).into());
         let event = (LeafEventKind::Withdrawn(share.reason.0, reason), current.leaf.time.0);
         self.record_event(current, share.target_log.unwrap_or(self.log), share.target, event);
 

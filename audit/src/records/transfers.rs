@@ -21,7 +21,12 @@ use crate::verdict::Verdict;
 impl RecordChecker<'_, '_> {
     /// Checks that the roster allowed a transfer file to another consortium, and records each item in it as an
     /// export.
-    pub(super) fn check_transfer(&mut self, current: &IndexedLeaf<'_>, opening: &Opening, audit: Option<&[u8]>) {
+    pub(super) fn check_and_record_transfer(
+        &mut self,
+        current: &IndexedLeaf<'_>,
+        opening: &Opening,
+        audit: Option<&[u8]>,
+    ) {
         let share = match TransferShare::decode(&opening.share) {
             Ok(share) => share,
             Err(error) => return self.report_invalid(current, error.to_string()),
@@ -55,7 +60,7 @@ impl RecordChecker<'_, '_> {
         // Withdrawals may be transferred even without an agreement.
         let has_objects = items.iter().any(|item| matches!(item, TransferItem::Object(_)));
         let agreed_ceiling = if has_objects { self.check_export_agreement(current, share) } else { None };
-        agreed_ceiling.unwrap_or(share.link.ceiling_max())
+        agreed_ceiling.unwrap_or(share.link.max_allowed_tlp())
     }
 
     /// Returns the strictest label that the agreement with the receiver allows, and reports if there is no agreement.
@@ -102,7 +107,7 @@ impl RecordChecker<'_, '_> {
                 .agreements
                 .find_permitting_agreement(transfer, &share.receiver.consortium)
                 .map(|entry| entry.ceiling),
-            PartnerLinkKind::AirGap => Ok(PartnerLinkKind::AirGap.ceiling_max()),
+            PartnerLinkKind::AirGap => Ok(PartnerLinkKind::AirGap.max_allowed_tlp()),
         }
     }
 
@@ -212,7 +217,7 @@ impl RecordChecker<'_, '_> {
         transfer: &TransferContext,
         link: Option<PartnerLinkKind>,
     ) -> Result<OriginProofStatus, String> {
-        if share.parents != Some(vec![proof.leaf()]) {
+        if share.parents != Some(vec![proof.claimed_leaf_ref()]) {
             return Err("the record must name the leaf in its origin proof as its only parent".to_owned());
         }
 
@@ -240,7 +245,7 @@ impl RecordChecker<'_, '_> {
     }
 
     /// Adds one finding per partner with the number of imports whose origin could not be checked.
-    pub(super) fn finish_transfers(&mut self) {
+    pub(super) fn report_unchecked_imports_per_partner(&mut self) {
         self.out.transfers.truncate(self.out.signed_size);
         if !self.expects_private_records {
             return;

@@ -1,7 +1,7 @@
 //! The report's list of limitations: what a replay cannot prove.
 
 use super::{AuditLimitations, LogReport};
-use crate::formatting::{format_rfc3339, sanitise};
+use crate::formatting::{format_rfc3339, sanitise_for_terminal};
 use crate::release::{CLAIMED_INPUTS, VERIFIED_INPUTS};
 use crate::request::{ReplayOptions, ReplayRequest};
 
@@ -65,7 +65,7 @@ impl AuditLimitations {
         logs: &[LogReport],
     ) {
         if !options.concerning.is_empty() {
-            let hubs = sanitise(&options.concerning.join(", "));
+            let hubs = sanitise_for_terminal(&options.concerning.join(", "));
             list.push(format!(
                 "The exporting hub chose which records concern {hubs}. Only a bundle from {hubs} can show that one is missing."
             ));

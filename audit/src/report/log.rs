@@ -63,7 +63,7 @@ impl LogReport {
         confirmed_until: Option<u64>,
         worst_finding: Option<Verdict>,
     ) -> Self {
-        let verdict = judge_log(replay, &confirmations, worst_finding);
+        let verdict = compute_log_verdict(replay, &confirmations, worst_finding);
 
         Self {
             log: replay.listed.log.to_string(),
@@ -118,7 +118,11 @@ impl LogReport {
 }
 
 /// Returns a log's verdict. The confirmations decide the best that it can get, and findings can only make it worse.
-fn judge_log(replay: &LogReplay, confirmations: &ConfirmationTally, worst_finding: Option<Verdict>) -> Verdict {
+fn compute_log_verdict(
+    replay: &LogReplay,
+    confirmations: &ConfirmationTally,
+    worst_finding: Option<Verdict>,
+) -> Verdict {
     let best_possible = if confirmations.confirmed_size < replay.records.scope_end {
         Verdict::SignedOnly
     } else if replay.prologue.is_some() {

@@ -18,7 +18,7 @@ use crate::alerts::AlertReport;
 use crate::bundle::Bundle;
 use crate::context::ReplayAccumulator;
 use crate::finding::{Finding, Findings};
-use crate::formatting::sanitise;
+use crate::formatting::sanitise_for_terminal;
 use crate::journey::ObjectJourney;
 use crate::notices::Notice;
 use crate::release::{CLAIMED_INPUTS, VERIFIED_INPUTS};
@@ -212,7 +212,7 @@ impl Report {
             consortium: consortium.map(|id| id.to_string()),
             consortium_named: request.consortium.is_some(),
             since: options.since.map(|since| since.0),
-            concerning: options.concerning.iter().map(|hub| sanitise(hub)).collect(),
+            concerning: options.concerning.iter().map(|hub| sanitise_for_terminal(hub)).collect(),
             until: request.until.map(|until| until.0),
             scope_chosen_by: chosen_by,
             bundles,

@@ -18,7 +18,7 @@ use super::state::{FindingKind, Prerequisite, PrivateProgress, WatchedLog};
 use super::tree::StoredTree;
 use crate::bundle::AUDIT_FRAME_BYTES;
 use crate::finding::Findings;
-use crate::formatting::{format_count, format_error, sanitise};
+use crate::formatting::{format_count, format_error, sanitise_for_terminal};
 use crate::policy::PolicyTracker;
 use crate::records::history::{NO_GRANT, find_grant_violation};
 use crate::release::{ReleaseEvaluation, evaluate_release};
@@ -51,7 +51,7 @@ pub(super) fn check_private_records(
 
     // A later ERASE leaf may excuse a missing record, so report them only at the end of the log.
     if progress.size == reader.listed.size.0 {
-        report_missing_records(reader, progress, findings);
+        report_and_clear_missing_records(reader, progress, findings);
     }
     Ok(())
 }
@@ -60,12 +60,20 @@ pub(super) fn check_private_records(
 fn report_faults(reader: &LogReader<'_>, index: u64, faults: Vec<(Verdict, String)>, findings: &mut NewFindings) {
     for (verdict, message) in faults {
         let kind = if verdict == Verdict::Invalid { FindingKind::Invalid } else { FindingKind::NotReplayed };
-        findings.push((kind, reader.entry.origin.clone(), format!("leaf {index}: {}", sanitise(&message))));
+        findings.push((
+            kind,
+            reader.entry.origin.clone(),
+            format!("leaf {index}: {}", sanitise_for_terminal(&message)),
+        ));
     }
 }
 
 /// Reports the private records that no bundle has shown, and forgets them.
-fn report_missing_records(reader: &LogReader<'_>, progress: &mut PrivateProgress, findings: &mut NewFindings) {
+fn report_and_clear_missing_records(
+    reader: &LogReader<'_>,
+    progress: &mut PrivateProgress,
+    findings: &mut NewFindings,
+) {
     if let Some(&first) = progress.unopened.first() {
         let missing = format_count(std::mem::take(&mut progress.unopened).len() as u64, "private record");
         let message = format!("{missing} neither shown nor erased, the first at leaf {first}");

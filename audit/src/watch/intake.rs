@@ -40,7 +40,7 @@ pub(super) struct Intake<'w> {
 impl Intake<'_> {
     /// Fails only if the watcher's own directory does.
     pub(super) fn run(mut self, chain: &mut Option<RosterChain>) -> io::Result<()> {
-        if let Err(error) = self.read_bundle(chain) {
+        if let Err(error) = self.verify_and_ingest_bundle(chain) {
             self.record_error(error, "the bundle")?;
         }
         for (kind, subject, what) in self.findings {
@@ -71,7 +71,7 @@ impl Intake<'_> {
     }
 
     /// Verifies the bundle's rosters, signature and logs, and adds what is new in them to the watcher's state.
-    fn read_bundle(&mut self, chain: &mut Option<RosterChain>) -> IntakeResult<()> {
+    fn verify_and_ingest_bundle(&mut self, chain: &mut Option<RosterChain>) -> IntakeResult<()> {
         let archive = TarBundle::open(self.path).map_err(|error| IntakeError::Unreadable(format!("it {error}")))?;
         let bundle = Bundle::open_lazily(&archive)?;
         self.check_consortium_and_date(&bundle)?;
@@ -84,7 +84,7 @@ impl Intake<'_> {
             self.findings.push((FindingKind::Fork, "roster".to_owned(), message));
         }
 
-        self.read_logs(&bundle, chain)?;
+        self.verify_and_read_logs(&bundle, chain)?;
         Ok(self.compare_heads(chain)?)
     }
 
@@ -106,7 +106,7 @@ impl Intake<'_> {
     }
 
     /// Verifies the bundle's signature, and reads each of its logs that a roster lists.
-    fn read_logs(&mut self, bundle: &Bundle<'_>, chain: &RosterChain) -> IntakeResult<()> {
+    fn verify_and_read_logs(&mut self, bundle: &Bundle<'_>, chain: &RosterChain) -> IntakeResult<()> {
         let signature = VerifiedBundleSignature::verify(bundle, chain).map_err(IntakeError::Invalid)?;
         for listed in &bundle.manifest().logs {
             let Some((hub, entry)) = find_log_entry(chain, &listed.log) else { continue };

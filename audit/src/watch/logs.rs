@@ -159,7 +159,7 @@ fn apply_entries(
             entry.opening = None;
         }
         entry.clone().check(&reader.bundle.manifest().consortium, &reader.listed.log).map_err(invalid_error)?;
-        if let Some((from, until)) = log.silence.observe(&entry.leaf) {
+        if let Some((from, until)) = log.silence.detect_silence_before(&entry.leaf) {
             findings.push((FindingKind::PastSilence, reader.entry.origin.clone(), describe_past_silence(from, until)));
         }
         apply_public_record(reader, log, index, &entry, findings);

@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::logs::NewFindings;
 use super::state::{FindingKind, WatchState, WatchedLog};
 use crate::demand::QuorumFraction;
-use crate::formatting::{format_count, format_rfc3339, sanitise};
+use crate::formatting::{format_count, format_rfc3339, sanitise_for_terminal};
 use crate::silence::STALE_SECONDS;
 use crate::verdict::Verdict;
 
@@ -145,23 +145,27 @@ impl WatchStatus {
         });
         let exports: Vec<String> = self.exports.iter().map(|(hub, time)| format!("{{hub=\"{hub}\"}} {time}")).collect();
         let scanned = [format!(" {}", now.0)];
-        let checkpoints = self.sample_logs(|log| log.newest);
-        let confirmed = self.sample_logs(|log| log.confirmed_size);
+        let checkpoints = self.format_log_metric_samples(|log| log.newest);
+        let confirmed = self.format_log_metric_samples(|log| log.confirmed_size);
 
         [
             format_gauge("scan_timestamp_seconds", "When the watcher last looked for bundles.", &scanned),
             format_gauge("findings", "Findings by kind.", &findings),
             format_gauge("bundle_timestamp_seconds", "When a hub exported its newest bundle.", &exports),
             format_gauge("checkpoint_timestamp_seconds", "When a log signed its newest checkpoint.", &checkpoints),
-            format_gauge("leaves", "Verified leaves.", &self.sample_logs(|log| log.size)),
+            format_gauge("leaves", "Verified leaves.", &self.format_log_metric_samples(|log| log.size)),
             format_gauge("confirmed_leaves", "Leaves that a majority of the other Member States confirm.", &confirmed),
-            format_gauge("releases", "Releases whose decisions were checked.", &self.sample_logs(|log| log.releases)),
+            format_gauge(
+                "releases",
+                "Releases whose decisions were checked.",
+                &self.format_log_metric_samples(|log| log.releases),
+            ),
         ]
         .concat()
     }
 
     /// Returns one sample of `value` for each log.
-    fn sample_logs(&self, value: fn(&LogStatus) -> u64) -> Vec<String> {
+    fn format_log_metric_samples(&self, value: fn(&LogStatus) -> u64) -> Vec<String> {
         self.logs.iter().map(|log| format!("{{log=\"{}\"}} {}", log.origin, value(log))).collect()
     }
 }
@@ -182,8 +186,8 @@ fn collect_findings(state: &WatchState, roster: Option<&VerifiedRoster>, limits:
     let mut findings = Vec::new();
     for (kind, name, _) in KINDS {
         for (_, subject, message, found) in unsorted.iter().filter(|(other_kind, ..)| *other_kind == kind) {
-            let subject = sanitise(subject);
-            findings.push(FindingStatus { kind: name, subject, what: sanitise(message), found: *found });
+            let subject = sanitise_for_terminal(subject);
+            findings.push(FindingStatus { kind: name, subject, what: sanitise_for_terminal(message), found: *found });
         }
     }
     findings

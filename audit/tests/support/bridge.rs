@@ -100,7 +100,7 @@ impl Bridge {
         logs.iter_mut().for_each(Log::checkpoint);
         let states: Vec<LogState<'_>> = logs.iter().map(state).collect();
         let mut file = Vec::new();
-        closed.write(&records, &states, &mut file).unwrap();
+        closed.write_encrypted(&records, &states, &mut file).unwrap();
         let partner = entry("north", &self.north);
         let heads = PartnerLogHeads::default();
         let now = UnixSeconds(self.north.now);
@@ -140,7 +140,7 @@ impl Bridge {
         let time = UnixSeconds(self.north.now);
         let header =
             TransferHeader { to: &to, link: self.link, roster: &roster, number: self.files, time, fills: None };
-        let closed = draft.close(&header).unwrap();
+        let closed = draft.finalise_with_log_records(&header).unwrap();
         let mut records = Vec::new();
         for record in closed.records() {
             let index = self.north.story.record(BRIDGE, LeafKind::Private, &record.share, &record.audit);

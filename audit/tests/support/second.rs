@@ -27,7 +27,7 @@ static WORKER: LazyLock<Option<Mutex<Pipes>>> = LazyLock::new(|| {
 
 fn python(module: &str) -> Option<Command> {
     let Some(python) = std::env::var_os("CRESSET_VERIFIER_PYTHON") else {
-        cresset_test_support::skip("verifier", "the Python verifier (CRESSET_VERIFIER_PYTHON)");
+        cresset_test_support::report_skip_or_panic("verifier", "the Python verifier (CRESSET_VERIFIER_PYTHON)");
         return None;
     };
     // `make test` leaves the comparison to `make test-system`, which runs these tests again.

@@ -167,7 +167,7 @@ impl Deadline {
     }
 
     /// How urgent it is.
-    pub fn level(&self, now: UnixSeconds) -> DeadlineLevel {
+    pub fn urgency_level(&self, now: UnixSeconds) -> DeadlineLevel {
         match self.kind.grace_seconds() {
             Some(grace) if now.0 >= self.at.saturating_add(grace) => DeadlineLevel::Failed,
             _ if self.is_due(now) => DeadlineLevel::Due,
@@ -230,14 +230,14 @@ mod tests {
     fn a_certificate_that_is_renewed_at_two_thirds_never_warns() {
         for life in [6, 45, 90] {
             let deadline = Deadline::new(DeadlineKind::HttpsCertificate, "", day(life)).with_issue_date(day(0));
-            assert_eq!([life / 3 * 2, life - 1, life].map(|at| deadline.level(day(at))), [Ok, Due, Failed]);
+            assert_eq!([life / 3 * 2, life - 1, life].map(|at| deadline.urgency_level(day(at))), [Ok, Due, Failed]);
         }
     }
 
     #[test]
     fn a_roster_fails_after_its_grace_period() {
         let roster = Deadline::new(DeadlineKind::Roster, "", day(100));
-        assert_eq!([39, 40, 113, 114].map(|at| roster.level(day(at))), [Ok, Due, Due, Failed]);
+        assert_eq!([39, 40, 113, 114].map(|at| roster.urgency_level(day(at))), [Ok, Due, Due, Failed]);
         assert_eq!(roster.describe_expiry(day(95)), "the roster expires on 1970-04-11, in 5 days");
         assert_eq!(roster.describe_expiry(day(100)), "the roster expired on 1970-04-11");
     }
@@ -249,6 +249,6 @@ mod tests {
             (1..1_000).filter(|at| vetting.reminder_number(day(*at)) != vetting.reminder_number(day(at - 1))).collect();
         assert_eq!(days[..7], [70, 86, 93, 99, 100, 107, 114]);
         assert_eq!(days.last(), Some(&996));
-        assert_eq!(vetting.level(day(999)), Due);
+        assert_eq!(vetting.urgency_level(day(999)), Due);
     }
 }

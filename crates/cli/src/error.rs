@@ -6,7 +6,7 @@ use clap::error::ErrorKind;
 use serde_json::{Value, json};
 
 /// Whether `--json` is among the arguments. Works when they cannot be parsed.
-pub fn wants_json() -> bool {
+pub fn has_json_flag() -> bool {
     std::env::args_os().skip(1).take_while(|argument| argument != "--").any(|argument| argument == "--json")
 }
 
@@ -26,7 +26,7 @@ pub fn print_error(json: bool, error: &dyn Error, hint: Option<&str>, exit_code:
 
 pub(crate) fn exit_with_usage(error: &clap::Error) -> ! {
     const USAGE: u8 = 2;
-    if !error.use_stderr() || !wants_json() {
+    if !error.use_stderr() || !has_json_flag() {
         error.exit();
     }
     let text = match error.kind() {

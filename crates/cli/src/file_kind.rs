@@ -98,7 +98,7 @@ impl FileKind {
     }
 
     /// The name with its article, to follow "this is".
-    pub fn name(self) -> &'static str {
+    pub fn name_with_article(self) -> &'static str {
         match self {
             Self::Certificate => "a certificate",
             Self::RevocationList => "a certificate revocation list",

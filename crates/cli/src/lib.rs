@@ -15,7 +15,7 @@ use std::io::Write;
 use clap::{ArgMatches, Command, Parser};
 use clap_complete::Shell;
 
-pub use error::{print_error, wants_json};
+pub use error::{has_json_flag, print_error};
 pub use file_kind::FileKind;
 pub use help::HelpLayout;
 

@@ -37,7 +37,7 @@ impl FileCipher {
         self.remaining_bytes.min(SEGMENT_BYTES.into()) as usize
     }
 
-    fn next_nonce(&mut self) -> Nonce {
+    fn advance_segment_and_derive_nonce(&mut self) -> Nonce {
         self.remaining_bytes -= self.next_segment_len() as u64;
         self.number += 1;
         Nonce::assume_unique_for_key(segment_nonce(self.number - 1, self.remaining_bytes == 0))
@@ -85,7 +85,7 @@ impl<W: Write> Write for EncryptingWriter<W> {
         self.segment.extend_from_slice(taken);
 
         if room > 0 && taken.len() == room {
-            let nonce = self.segments.next_nonce();
+            let nonce = self.segments.advance_segment_and_derive_nonce();
             let sealed = self.segments.key.seal_in_place_append_tag(nonce, Aad::empty(), &mut self.segment);
             sealed.map_err(|_| encryption_error())?;
             self.out.write_all(&self.segment)?;
@@ -144,7 +144,7 @@ impl<R: Read> DecryptingReader<R> {
         self.segment.resize(len + SEGMENT_TAG_BYTES, 0);
         self.file.read_exact(&mut self.segment)?;
 
-        let nonce = self.segments.next_nonce();
+        let nonce = self.segments.advance_segment_and_derive_nonce();
         self.segments
             .key
             .open_in_place(nonce, Aad::empty(), &mut self.segment)

@@ -191,7 +191,7 @@ impl TransferDraft {
     ///
     /// # Errors
     /// [`DraftError::Randomness`].
-    pub fn close(self, header: &TransferHeader<'_>) -> Result<ClosedTransfer, DraftError> {
+    pub fn finalise_with_log_records(self, header: &TransferHeader<'_>) -> Result<ClosedTransfer, DraftError> {
         // A record has room for only so many items, so a file may need several.
         let mut audits = Vec::new();
         for items in split_into_batches(self.items) {
@@ -234,7 +234,7 @@ fn encode_records(
             part,
             parts: audits.len() as u32,
             manifest,
-            root: audit.root()?,
+            root: audit.compute_merkle_root()?,
         };
         records.push(EncodedTransferRecord { share: share.to_bytes(), audit: audit.to_bytes() });
     }
@@ -319,7 +319,12 @@ impl ClosedTransfer {
     ///
     /// # Errors
     /// A record or log is missing, a checkpoint does not cover a leaf, or `out` fails.
-    pub fn write(&self, records: &[LoggedLeaf], logs: &[LogState<'_>], out: impl Write) -> Result<(), DraftError> {
+    pub fn write_encrypted(
+        &self,
+        records: &[LoggedLeaf],
+        logs: &[LogState<'_>],
+        out: impl Write,
+    ) -> Result<(), DraftError> {
         let (proofs, preambles) = self.encode_proofs(records, logs)?;
 
         // The header states the length, so measure the parts before writing them.

@@ -61,7 +61,7 @@ impl PartnerLogHeads {
     /// Checks a new checkpoint (the signed size and Merkle root) of a partner's log against the known one, and
     /// keeps the larger. `earlier` proves the log's roots at earlier sizes; after a lost file, the known size may
     /// not be among them.
-    pub(crate) fn advance(
+    pub(crate) fn verify_and_advance_head(
         &mut self,
         signed: &PartnerCheckpoint<'_>,
         earlier: &[EarlierSizeProof],

@@ -35,7 +35,7 @@ pub use heads::{PartnerLogHead, PartnerLogHeads};
 pub use imported_share::{append_imported_share, extract_imported_share};
 pub use inclusion::{LoggedLeaf, ProofError};
 pub use key::{Fingerprint, KeyFileError, ReceiverKey, ReceiverKeyPair};
-pub use name::{file_name, is_file_name, partial_file_name};
+pub use name::{file_name, is_importable_file_name, partial_file_name};
 pub use origin::{OriginError, OriginProof, VerifiedOrigin};
 pub use partners::{BRIDGE_ROLE, Partner, PartnerLinkKind, Partners, PartnersError, TransferDenial};
 pub use record::{ObjectItem, ReceivingHub, RecordError, TransferAudit, TransferItem, TransferShare, Withdrawal};

@@ -17,6 +17,6 @@ pub fn partial_file_name(sender: &HubId, receiver: &ReceivingHub, number: u64) -
 }
 
 /// Whether an importer reads a file of this name. Transfer tools may add a prefix, and hide a file until it is complete.
-pub fn is_file_name(name: &str) -> bool {
+pub fn is_importable_file_name(name: &str) -> bool {
     name.ends_with(ENDING) && !name.starts_with('.')
 }

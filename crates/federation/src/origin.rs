@@ -81,7 +81,7 @@ impl OriginProof {
     }
 
     /// The origin's log and leaf hash, as claimed by this unverified proof.
-    pub fn leaf(&self) -> ParentRef {
+    pub fn claimed_leaf_ref(&self) -> ParentRef {
         self.included.logged.to_parent_ref()
     }
 
@@ -90,7 +90,7 @@ impl OriginProof {
     /// # Errors
     /// [`OriginError::NoRoom`].
     pub fn attach(&self, mut share: PublishShare) -> Result<PublishShare, OriginError> {
-        share.parents = Some(vec![self.leaf()]);
+        share.parents = Some(vec![self.claimed_leaf_ref()]);
         share.origin_proof = Some(self.to_bytes().into());
         match share.to_bytes().len() {
             len if len > SHARE_BYTES_MAX => Err(OriginError::NoRoom(len)),

@@ -37,7 +37,7 @@ impl PartnerLinkKind {
     }
 
     /// The strictest TLP label that this kind of link may carry.
-    pub const fn ceiling_max(self) -> Tlp {
+    pub const fn max_allowed_tlp(self) -> Tlp {
         match self {
             Self::Bridge => Tlp::Amber,
             Self::AirGap => Tlp::AmberStrict,
@@ -114,7 +114,7 @@ impl Partner {
 
     /// Returns why the agreement forbids transferring content with this marking, or `None` if it is allowed.
     pub fn denial_reason(&self, marking: &Marking, now: UnixSeconds) -> Option<TransferDenial> {
-        let ceiling = self.ceiling.min(self.link.ceiling_max());
+        let ceiling = self.ceiling.min(self.link.max_allowed_tlp());
         let names_members = marking.groups.is_some() || !marking.not_releasable_to_hubs.is_empty();
         if !self.is_in_force(now) {
             Some(TransferDenial::Ended)
@@ -164,7 +164,7 @@ impl Partners {
     /// The first violated rule of section 18.1 of the specification.
     pub fn new(mut partners: Vec<Partner>) -> Result<Self, PartnersError> {
         partners.sort_by(|a, b| a.name.cmp(&b.name));
-        Self::validate(partners)
+        Self::new_validated(partners)
     }
 
     /// The partners in the bytes of a roster body.
@@ -173,7 +173,7 @@ impl Partners {
     /// The extension is malformed. The roster is still valid, but has no partners.
     pub fn from_roster_body(body: &[u8]) -> Result<Self, PartnersError> {
         match codec::map_entries(body)?.get(&PARTNERS_KEY) {
-            Some(value) => Self::validate(codec::decode(value, PARTNERS_BYTES_MAX)?),
+            Some(value) => Self::new_validated(codec::decode(value, PARTNERS_BYTES_MAX)?),
             None => Ok(Self::default()),
         }
     }
@@ -244,7 +244,7 @@ impl Partners {
         &self.0
     }
 
-    fn validate(partners: Vec<Partner>) -> Result<Self, PartnersError> {
+    fn new_validated(partners: Vec<Partner>) -> Result<Self, PartnersError> {
         if partners.len() > PARTNERS_MAX {
             return Err(PartnersError::TooMany(partners.len()));
         }
@@ -254,7 +254,7 @@ impl Partners {
             if !is_role(name) {
                 return Err(PartnersError::Name(name.clone()));
             }
-            if *ceiling > link.ceiling_max() {
+            if *ceiling > link.max_allowed_tlp() {
                 return Err(PartnersError::Ceiling { name: name.clone(), link: *link });
             }
             if !consortia.insert(*consortium) {

@@ -186,14 +186,14 @@ impl TransferAudit {
     /// The encoding is not canonical, or the items do not match the share's root.
     pub fn decode_and_verify(bytes: &[u8], share: &TransferShare) -> Result<Self, RecordError> {
         let audit: Self = codec::decode(bytes, AUDIT_BYTES_MAX)?;
-        if audit.root()? == share.root { Ok(audit) } else { Err(RecordError::Root) }
+        if audit.compute_merkle_root()? == share.root { Ok(audit) } else { Err(RecordError::Root) }
     }
 
     /// Computes the Merkle root over the salted items.
     ///
     /// # Errors
     /// [`RecordError::Items`].
-    pub fn root(&self) -> Result<NodeHash, RecordError> {
+    pub fn compute_merkle_root(&self) -> Result<NodeHash, RecordError> {
         self.build_tree().map(|tree| tree.root())
     }
 

@@ -204,7 +204,7 @@ fn advance_heads(
     let mut heads = known.clone();
     for proof in &proofs.logs {
         let (checkpoint, _) = checkpoints.get(&proof.log)?;
-        heads.advance(checkpoint, &proof.earlier)?;
+        heads.verify_and_advance_head(checkpoint, &proof.earlier)?;
     }
     Ok(heads)
 }
@@ -221,7 +221,9 @@ fn read_items(
     for proven in items {
         match &proven.item {
             TransferItem::Withdrawal(withdrawal) => withdrawals.push(*withdrawal),
-            TransferItem::Object(item) => objects.push(read_object(parts, item, record, &proven, checkpoints)?),
+            TransferItem::Object(item) => {
+                objects.push(read_and_verify_object(parts, item, record, &proven, checkpoints)?)
+            }
         }
     }
     Ok(objects)
@@ -267,14 +269,14 @@ fn read_rosters(
         if roster_digest(&signed.body) != *digest {
             return Err(DamagedFileError::NotLogged("a roster version").into());
         }
-        changed |= accept_roster(&mut chain, &signed, context)?;
+        changed |= extend_or_start_chain(&mut chain, &signed, context)?;
     }
 
     Ok((chain.ok_or(FileError::MissingRoster(RosterVersion(0)))?, changed))
 }
 
 /// Adds a roster version to the partner's chain, or founds the chain with it. Returns whether the chain changed.
-fn accept_roster(
+fn extend_or_start_chain(
     chain: &mut Option<RosterChain>,
     signed: &SignedRoster,
     context: &ImportContext<'_>,
@@ -404,7 +406,7 @@ fn is_authorised_sender(sender: &HubEntry, chain: &RosterChain, partner: &Partne
 }
 
 /// Reads the next object, and verifies that it is the one that the sender logged as `item`, and who its origin is.
-fn read_object(
+fn read_and_verify_object(
     parts: &mut PartReader<impl Read>,
     item: &ObjectItem,
     record: &LeafWithProof,

@@ -13,13 +13,13 @@ use crate::publish::Publisher;
 use crate::publish::hold::queue::{self, HoldError};
 use crate::review::{self, ReviewQueueCase};
 
-pub(crate) async fn run(publisher: Arc<Publisher>) {
+pub(crate) async fn run_erasure_cleanup(publisher: Arc<Publisher>) {
     let follower = Follower::new(publisher.catalog().clone(), "cleanup").only_removals();
-    follower.follow_changes(|changes| remove_traces(&publisher, changes)).await;
+    follower.follow_changes(|changes| clean_up_erased_versions(&publisher, changes)).await;
 }
 
 /// Removes the held publishes, review cases and sightings of the erased versions among `changes`.
-fn remove_traces(publisher: &Publisher, changes: &[Change]) -> Result<(), ServiceError> {
+fn clean_up_erased_versions(publisher: &Publisher, changes: &[Change]) -> Result<(), ServiceError> {
     let erased = changes.iter().filter(|change| change.kind == ChangeKind::Erased);
     let erased: Vec<&ObjectRecord> = erased.map(|change| &change.record).collect();
     if erased.is_empty() {
@@ -31,7 +31,7 @@ fn remove_traces(publisher: &Publisher, changes: &[Change]) -> Result<(), Servic
 
     // Sightings belong to the whole object, so they stay while a later version is live.
     for uuid in erased.iter().map(|record| record.object.uuid).collect::<BTreeSet<_>>() {
-        if !matches!(publisher.catalog().current(&uuid)?, CurrentVersion::Live(_)) {
+        if !matches!(publisher.catalog().current_version(&uuid)?, CurrentVersion::Live(_)) {
             publisher.store().sightings.remove_event_sightings(&uuid)?;
         }
     }

@@ -21,11 +21,11 @@ impl CompressedBuffer {
     }
 
     /// Decompresses the content.
-    pub fn to_bytes(&self) -> Vec<u8> {
+    pub fn decompress(&self) -> Vec<u8> {
         decompress_blocks(self.blocks.iter(), &self.tail)
     }
 
-    /// Like [`Self::to_bytes`], but frees each block once it is decompressed.
+    /// Like [`Self::decompress`], but frees each block once it is decompressed.
     pub fn into_bytes(self) -> Vec<u8> {
         decompress_blocks(self.blocks.into_iter(), &self.tail)
     }
@@ -89,7 +89,7 @@ mod tests {
             for buffer in [written, CompressedBuffer::from(bytes.to_vec())] {
                 assert_eq!((buffer.uncompressed_len(), buffer.blocks.len()), (length, length / BLOCK_BYTES));
                 assert!(buffer.blocks.iter().all(|block| block.len() < BLOCK_BYTES / 16));
-                assert!(buffer.to_bytes() == bytes, "{length}");
+                assert!(buffer.decompress() == bytes, "{length}");
                 assert!(buffer.into_bytes() == bytes, "{length}");
             }
         }

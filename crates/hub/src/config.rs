@@ -72,7 +72,7 @@ impl HubConfig {
     }
 
     /// The directory of the objects' data keys, outside the database.
-    pub fn erase_dir(&self) -> PathBuf {
+    pub fn data_keys_dir(&self) -> PathBuf {
         self.data_dir.join("erase")
     }
 }
@@ -266,7 +266,7 @@ pub enum UnreadTextAction {
 
 impl UnreadTextAction {
     /// Whether the list waits for a review if nobody is there to ask.
-    pub fn holds_unattended(self) -> bool {
+    pub fn needs_review_when_unattended(self) -> bool {
         self != Self::Warn
     }
 }

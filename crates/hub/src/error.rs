@@ -57,7 +57,7 @@ impl ServiceError {
     }
 
     /// The request is wrong or not allowed.
-    pub fn usage(message: impl Display) -> Self {
+    pub fn usage_error(message: impl Display) -> Self {
         Self::new(ErrorKind::Invalid, message)
     }
 
@@ -67,13 +67,13 @@ impl ServiceError {
     }
 
     /// [`Self::not_found`] with a whole message.
-    pub fn not_found_text(message: impl Display) -> Self {
+    pub fn not_found_with_message(message: impl Display) -> Self {
         Self::new(ErrorKind::NotFound, message)
     }
 
     /// The log writer's queue is full.
     pub fn busy() -> Self {
-        Self::retryable_error("too many log entries are waiting to be signed").hint("try again in a second")
+        Self::retryable_error("too many log entries are waiting to be signed").with_hint("try again in a second")
     }
 
     /// The request may succeed later.
@@ -82,7 +82,7 @@ impl ServiceError {
     }
 
     /// Data does not verify.
-    pub fn integrity(message: impl Display) -> Self {
+    pub fn integrity_error(message: impl Display) -> Self {
         Self::new(ErrorKind::Integrity, message)
     }
 
@@ -92,7 +92,7 @@ impl ServiceError {
     }
 
     /// Adds what to do next.
-    pub fn hint(mut self, hint: impl Into<String>) -> Self {
+    pub fn with_hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
         self
     }

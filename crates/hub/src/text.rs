@@ -68,7 +68,7 @@ pub fn format_hubs_with_imports(hubs: &str, imported_from: &[String]) -> String 
 }
 
 /// A title as lists show it, so that an exercise does not look real.
-pub fn mark_exercise(title: &str, is_exercise: bool) -> String {
+pub fn title_with_exercise_marker(title: &str, is_exercise: bool) -> String {
     if is_exercise { format!("[EXERCISE] {title}") } else { title.to_owned() }
 }
 

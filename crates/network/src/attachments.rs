@@ -23,7 +23,7 @@ use crate::frame::{self, Frame, FrameError};
 use crate::handle::{NetworkHandle, RequestError};
 use crate::messages::{AttachmentRequest, ChunkRange, RequestRejection};
 use crate::rate_limit::{RateLimitedResource, RateLimits};
-use crate::streams::{STREAM_LIFETIME_MAX, send_rejection};
+use crate::streams::{STREAM_LIFETIME_MAX, reject_and_close};
 
 /// Maximum number of chunks per request.
 pub const CHUNKS_PER_REQUEST_MAX: u32 = 4;
@@ -72,7 +72,7 @@ impl AttachmentStream {
 
     /// Reads the next piece, unverified, into a buffer of exactly its length.
     pub async fn read_piece(&mut self, piece: &mut [u8]) -> Result<(), RequestError> {
-        Ok(frame::read_into(&mut self.0, piece).await?)
+        Ok(frame::fill_buffer_from_data_frames(&mut self.0, piece).await?)
     }
 
     /// Closes the stream after all responses were read, and waits until the origin has freed its stream slot.
@@ -130,7 +130,7 @@ async fn serve_stream(
     slot: Option<OwnedSemaphorePermit>,
     stream: &mut Stream,
 ) -> Result<(), FrameError> {
-    let Some(slot) = slot else { return send_rejection(stream, RequestRejection::Busy).await };
+    let Some(slot) = slot else { return reject_and_close(stream, RequestRejection::Busy).await };
     let final_frame = serve_requests(source, limits, hub, stream).await?;
 
     // Free the slot first: the peer may open its next stream as soon as it sees the final frame.
@@ -155,7 +155,7 @@ async fn serve_requests(
     let mut answers = requests.flatten().buffered(READ_AHEAD).boxed();
     loop {
         match answers.next().await.unwrap_or(Break(Ok(Frame::End))) {
-            Continue(bytes) => frame::write_bytes(&mut writer, &bytes).await?,
+            Continue(bytes) => frame::write_data_frames(&mut writer, &bytes).await?,
             Break(end) => return end,
         }
     }
@@ -171,18 +171,18 @@ async fn read_next_request(
 ) -> Vec<BoxFuture<'static, PieceOrEnd>> {
     let payload = match frame::read(reader).await {
         Ok(Frame::Data(payload)) => payload,
-        Ok(Frame::End | Frame::Refused(_)) => return end_stream(Ok(Frame::End)),
-        Err(error) => return end_stream(Err(error)),
+        Ok(Frame::End | Frame::Refused(_)) => return build_final_response(Ok(Frame::End)),
+        Err(error) => return build_final_response(Err(error)),
     };
 
     let Ok(request) = codec::decode::<AttachmentRequest>(&payload, FRAME_BYTES_MAX) else {
-        return end_stream(Ok(Frame::Refused(RequestRejection::Invalid)));
+        return build_final_response(Ok(Frame::Refused(RequestRejection::Invalid)));
     };
     let Some(requested_pieces) = list_requested_pieces(&request) else {
-        return end_stream(Ok(Frame::Refused(RequestRejection::Invalid)));
+        return build_final_response(Ok(Frame::Refused(RequestRejection::Invalid)));
     };
     if !limits.try_consume(hub, RateLimitedResource::AttachmentRequests, 1) {
-        return end_stream(Ok(Frame::Refused(RequestRejection::Busy)));
+        return build_final_response(Ok(Frame::Refused(RequestRejection::Busy)));
     }
 
     // The caller polls only a few of these at once, which bounds the pieces in memory.
@@ -195,7 +195,7 @@ async fn read_next_request(
 }
 
 /// A single response that ends the stream with this frame or error.
-fn end_stream(end: Result<Frame, FrameError>) -> Vec<BoxFuture<'static, PieceOrEnd>> {
+fn build_final_response(end: Result<Frame, FrameError>) -> Vec<BoxFuture<'static, PieceOrEnd>> {
     vec![ready(Break(end)).boxed()]
 }
 

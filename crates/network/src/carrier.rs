@@ -24,7 +24,7 @@ use crate::frame::{self, FRAME_TIMEOUT, FrameError};
 use crate::handle::{NetworkHandle, RequestError};
 use crate::messages::RequestRejection;
 use crate::rate_limit::RateLimitedResource;
-use crate::streams::send_rejection;
+use crate::streams::reject_and_close;
 use crate::transport::{CONNECT_TIMEOUT, MembershipReader, Tunnel};
 
 /// Circuits that begin or end at one hub. Half of a connection's streams remain for its own traffic.
@@ -36,7 +36,7 @@ const BUFFER_BYTES: usize = 32 << 10;
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Asks `carrier` for a circuit to the hub `to`.
-pub(crate) async fn connect(network: &NetworkHandle, carrier: HubId, to: HubId) -> io::Result<Stream> {
+pub(crate) async fn request_circuit(network: &NetworkHandle, carrier: HubId, to: HubId) -> io::Result<Stream> {
     let opening = async {
         let mut stream = network.open_stream(carrier, CARRY_PROTOCOL).await?;
         frame::write_message(&mut stream, &to).await?;
@@ -88,7 +88,7 @@ pub(crate) async fn accept_circuits(
         let may_carry = membership.borrow().may_carry(&carrier);
         // After any failure, dropping the stream resets it, and the other hub dials again.
         if !may_carry {
-            let _ = timeout(CONFIRM_TIMEOUT, send_rejection(&mut stream, RequestRejection::Invalid)).await;
+            let _ = timeout(CONFIRM_TIMEOUT, reject_and_close(&mut stream, RequestRejection::Invalid)).await;
             continue;
         }
 
@@ -131,7 +131,7 @@ impl Carrier {
     }
 
     /// Serves until the swarm is gone; dropping the future ends every circuit.
-    pub(crate) async fn run(self, mut incoming: IncomingStreams) {
+    pub(crate) async fn serve_incoming_circuits(self, mut incoming: IncomingStreams) {
         let carrier = Arc::new(self);
         let mut running = JoinSet::new();
         while let Some((peer, stream)) = incoming.next().await {
@@ -152,7 +152,7 @@ impl Carrier {
         let to: HubId = frame::read_message(&mut source).await?;
         let (target, _slots) = match self.connect_to_target(from, to).await {
             Ok(reached) => reached,
-            Err(rejection) => return send_rejection(&mut source, rejection).await,
+            Err(rejection) => return reject_and_close(&mut source, rejection).await,
         };
         frame::write_message(&mut source, &to).await?;
 

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use crate::behaviour::Behaviour;
 use crate::dialer::Dialer;
 use crate::peers::{DialAttempt, Peers};
-use crate::proxy::authority;
+use crate::proxy::format_host_and_port;
 use crate::routing::Routing;
 use crate::transport::{Clock, Membership, MembershipReader, Tunnel, peer_id};
 use crate::{NetworkParts, resolve, to_multiaddr};
@@ -75,7 +75,7 @@ impl Dialling {
         self.carriers = carriers;
 
         for (hub, failures) in self.schedule.take_due_hubs(now, |hub| direct.contains(hub)) {
-            let Some(dial) = self.prepare_dial(&membership, hub, failures) else {
+            let Some(dial) = self.choose_key_and_endpoints(&membership, hub, failures) else {
                 self.schedule.record_failure(&hub, now);
                 continue;
             };
@@ -84,7 +84,7 @@ impl Dialling {
     }
 
     /// Picks the key and the endpoints for an attempt. `None` if the roster has no key for `hub`.
-    fn prepare_dial(&self, membership: &Membership, hub: HubId, failures: u32) -> Option<PendingDial> {
+    fn choose_key_and_endpoints(&self, membership: &Membership, hub: HubId, failures: u32) -> Option<PendingDial> {
         let member = membership.hub(&hub)?;
 
         // During a key rotation a hub has two TLS keys; failed dials alternate between them.
@@ -143,7 +143,7 @@ impl Dialling {
         // No path is left. The failure is worth logging only if the hub has not connected in another way.
         self.schedule.record_failure(&hub, Instant::now());
         if !is_connected {
-            self.log_new_cause(&dial, &cause);
+            self.log_dial_failure_once(&dial, &cause);
         }
         self.record_attempt(&dial, Some(cause));
     }
@@ -155,7 +155,7 @@ impl Dialling {
     }
 
     /// Logs why a dial failed. Dials repeat every few seconds, so each distinct cause is logged only once.
-    fn log_new_cause(&mut self, dial: &PendingDial, cause: &str) {
+    fn log_dial_failure_once(&mut self, dial: &PendingDial, cause: &str) {
         let hub = dial.hub;
         let logged = self.logged_causes.entry(hub).or_default();
         if logged.len() < LOGGED_CAUSES_MAX && logged.insert(cause.to_owned()) {
@@ -220,7 +220,8 @@ impl Dialling {
 
 impl PendingDial {
     fn format_endpoints(&self) -> String {
-        let all: Vec<String> = self.endpoints.iter().map(|endpoint| authority(&endpoint.host, endpoint.port)).collect();
+        let all: Vec<String> =
+            self.endpoints.iter().map(|endpoint| format_host_and_port(&endpoint.host, endpoint.port)).collect();
         if all.is_empty() { "no address".to_owned() } else { all.join(", ") }
     }
 }

@@ -33,14 +33,14 @@ pub(crate) enum Frame {
 /// Reads one frame of at most [`FRAME_BYTES_MAX`] payload bytes; the limit is checked before allocating.
 pub(crate) async fn read<R: AsyncRead + Unpin>(stream: &mut R) -> Result<Frame, FrameError> {
     let reading = async {
-        let (kind, length) = read_head(stream).await?;
+        let (kind, length) = read_kind_and_length(stream).await?;
         read_payload(stream, kind, length).await
     };
     tokio::time::timeout(FRAME_TIMEOUT, reading).await.map_err(|_| FrameError::Stalled)?
 }
 
 /// The kind of a frame and the length of its payload.
-async fn read_head<R: AsyncRead + Unpin>(stream: &mut R) -> Result<(u8, usize), FrameError> {
+async fn read_kind_and_length<R: AsyncRead + Unpin>(stream: &mut R) -> Result<(u8, usize), FrameError> {
     let mut head = [0; 5];
     stream.read_exact(&mut head).await?;
     let [a, b, c, d, kind] = head;
@@ -100,7 +100,7 @@ where
 }
 
 /// Writes bytes as data frames of [`CHUNK_BYTES`].
-pub(crate) async fn write_bytes<W: AsyncWrite + Unpin>(stream: &mut W, bytes: &[u8]) -> Result<(), FrameError> {
+pub(crate) async fn write_data_frames<W: AsyncWrite + Unpin>(stream: &mut W, bytes: &[u8]) -> Result<(), FrameError> {
     write_bytes_unflushed(stream, bytes).await?;
     flush(stream).await
 }
@@ -114,7 +114,7 @@ where
     write_frame_unflushed(stream, KIND_DATA, &codec::encode(message)).await
 }
 
-/// [`write_bytes`] without a flush.
+/// [`write_data_frames`] without a flush.
 pub(crate) async fn write_bytes_unflushed<W: AsyncWrite + Unpin>(
     stream: &mut W,
     bytes: &[u8],
@@ -163,9 +163,12 @@ pub(crate) async fn read_bytes<R: AsyncRead + Unpin>(stream: &mut R, length: u64
 }
 
 /// Fills `buffer` directly from data frames. The last frame must end exactly at the end of the buffer.
-pub(crate) async fn read_into<R: AsyncRead + Unpin>(stream: &mut R, mut buffer: &mut [u8]) -> Result<(), FrameError> {
+pub(crate) async fn fill_buffer_from_data_frames<R: AsyncRead + Unpin>(
+    stream: &mut R,
+    mut buffer: &mut [u8],
+) -> Result<(), FrameError> {
     while !buffer.is_empty() {
-        let reading = tokio::time::timeout(FRAME_TIMEOUT, read_data(stream, buffer));
+        let reading = tokio::time::timeout(FRAME_TIMEOUT, read_one_data_frame(stream, buffer));
         let length = reading.await.map_err(|_| FrameError::Stalled)??;
         buffer = buffer.split_at_mut(length).1;
     }
@@ -173,8 +176,8 @@ pub(crate) async fn read_into<R: AsyncRead + Unpin>(stream: &mut R, mut buffer: 
 }
 
 /// Reads one data frame into the start of a buffer, and returns its length.
-async fn read_data<R: AsyncRead + Unpin>(stream: &mut R, buffer: &mut [u8]) -> Result<usize, FrameError> {
-    let (kind, length) = read_head(stream).await?;
+async fn read_one_data_frame<R: AsyncRead + Unpin>(stream: &mut R, buffer: &mut [u8]) -> Result<usize, FrameError> {
+    let (kind, length) = read_kind_and_length(stream).await?;
     if kind != KIND_DATA || length == 0 {
         return Err(match read_payload(stream, kind, length).await? {
             Frame::Refused(refusal) => FrameError::Refused(refusal),

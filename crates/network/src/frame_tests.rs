@@ -35,7 +35,7 @@ async fn every_wrong_frame_is_refused_by_name() {
 async fn bytes_arrive_in_chunks_and_exactly_as_many_as_announced() {
     let bytes = vec![3; CHUNK_BYTES * 2 + 1];
     let mut wire = Cursor::new(Vec::new());
-    write_bytes(&mut wire, &bytes).await.unwrap();
+    write_data_frames(&mut wire, &bytes).await.unwrap();
     let wire = wire.into_inner();
     let length = bytes.len() as u64;
     assert_eq!(read_bytes(&mut Cursor::new(&wire), length).await.unwrap(), bytes);

@@ -142,7 +142,7 @@ pub fn check_frames(input: &[u8]) {
         rest = after;
 
         if let Frame::Data(payload) = frame {
-            check_messages(&payload);
+            try_every_message_type(&payload);
         }
     }
 
@@ -150,12 +150,12 @@ pub fn check_frames(input: &[u8]) {
     let announced = input.last().copied().unwrap_or_default();
     let bytes = RUNTIME.block_on(frame::read_bytes(&mut Cursor::new(input), announced.into())).ok();
     let mut buffer = vec![0; usize::from(announced)];
-    let is_filled = RUNTIME.block_on(frame::read_into(&mut Cursor::new(input), &mut buffer)).is_ok();
+    let is_filled = RUNTIME.block_on(frame::fill_buffer_from_data_frames(&mut Cursor::new(input), &mut buffer)).is_ok();
     assert_eq!(bytes, is_filled.then_some(buffer));
 }
 
 /// Tries `payload` as every message type.
-fn check_messages(payload: &[u8]) {
+fn try_every_message_type(payload: &[u8]) {
     check_round_trip::<LogRequest>(payload);
     check_round_trip::<LogResponse>(payload);
     check_round_trip::<RosterRequest>(payload);

@@ -39,7 +39,7 @@ impl<B> FullSessionsOnly<B> {
     }
 
     /// The peer that authenticated on an admitted connection.
-    pub(crate) fn session(&self, peer: PeerId, connection: ConnectionId) -> Option<&AuthenticatedPeer> {
+    pub(crate) fn authenticated_peer(&self, peer: PeerId, connection: ConnectionId) -> Option<&AuthenticatedPeer> {
         self.connections.get(&(peer, connection))
     }
 
@@ -61,7 +61,7 @@ impl<B> FullSessionsOnly<B> {
     }
 
     fn is_limited(&self, peer: PeerId, connection: ConnectionId) -> bool {
-        self.session(peer, connection).is_some_and(|session| session.limited)
+        self.authenticated_peer(peer, connection).is_some_and(|session| session.limited)
     }
 
     /// Counts the peer's limited connections other than `except`.
@@ -92,7 +92,7 @@ impl<B: NetworkBehaviour> FullSessionsOnly<B> {
     }
 
     /// Forgets a closed connection, and tells the inner behaviour if it was a full one.
-    fn forward_closed(&mut self, mut closed: ConnectionClosed<'_>) {
+    fn remove_connection_and_forward_close(&mut self, mut closed: ConnectionClosed<'_>) {
         let was_limited = self.is_limited(closed.peer_id, closed.connection_id);
         self.remove_connection(closed.connection_id);
         if was_limited {
@@ -165,7 +165,7 @@ impl<B: NetworkBehaviour> NetworkBehaviour for FullSessionsOnly<B> {
     fn on_swarm_event(&mut self, event: FromSwarm) {
         match event {
             FromSwarm::ConnectionEstablished(established) => self.forward_established(established),
-            FromSwarm::ConnectionClosed(closed) => self.forward_closed(closed),
+            FromSwarm::ConnectionClosed(closed) => self.remove_connection_and_forward_close(closed),
             FromSwarm::AddressChange(change) if self.is_limited(change.peer_id, change.connection_id) => {}
 
             // Another behaviour may deny a connection after we admitted it, so failures need cleaning up too.

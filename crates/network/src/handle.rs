@@ -149,7 +149,7 @@ impl NetworkHandle {
         let logs: Vec<LogId> = wanted.iter().map(|one| one.log).collect();
         match self.log(hub, LogRequest::Notes(wanted)).await? {
             // Expect at most one note per requested log, in request order.
-            LogResponse::Notes(notes) if is_subsequence(&notes, &logs) => Ok(notes),
+            LogResponse::Notes(notes) if note_logs_are_subsequence(&notes, &logs) => Ok(notes),
             LogResponse::Refused(refusal) => Err(RequestError::Refused(refusal)),
             _ => Err(RequestError::UnexpectedAnswer),
         }
@@ -302,7 +302,7 @@ impl NetworkHandle {
 
         let mut stream = self.open_stream(hub, StreamKind::Deliver.protocol()).await?;
         frame::write_message(&mut stream, head).await?;
-        frame::write_bytes(&mut stream, &delivery.envelope).await?;
+        frame::write_data_frames(&mut stream, &delivery.envelope).await?;
         Ok(frame::read_message(&mut stream).await?)
     }
 
@@ -440,7 +440,7 @@ pub fn roster_push_bytes(rosters: &[SignedRoster]) -> usize {
 }
 
 /// Whether the notes' logs form a subsequence of `logs`.
-fn is_subsequence(notes: &[Head], logs: &[LogId]) -> bool {
+fn note_logs_are_subsequence(notes: &[Head], logs: &[LogId]) -> bool {
     let mut logs = logs.iter();
     notes.iter().all(|note| logs.any(|log| *log == note.log))
 }

@@ -114,7 +114,7 @@ impl RunningNetwork {
 /// A consortium whose hubs listen on free loopback ports.
 fn on_loopback(n: u8) -> (Consortium, Vec<SocketAddr>) {
     let mut consortium = Consortium::found(n);
-    let address = |_| SocketAddr::from(([127, 0, 0, 1], cresset_test_support::ports::take().unwrap()));
+    let address = |_| SocketAddr::from(([127, 0, 0, 1], cresset_test_support::ports::reserve_free_port().unwrap()));
     let addresses: Vec<_> = (0..n).map(address).collect();
     for (hub, address) in addresses.iter().enumerate() {
         consortium.set_endpoint(hub, *address);

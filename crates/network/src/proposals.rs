@@ -17,7 +17,7 @@ use crate::frame::{self, FrameError};
 use crate::handle::{NetworkHandle, RequestError};
 use crate::messages::RequestRejection;
 use crate::rate_limit::RateLimitedResource;
-use crate::streams::send_rejection;
+use crate::streams::reject_and_close;
 
 /// Maximum duration of a request and its response.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -69,7 +69,7 @@ impl NetworkHandle {
             let hub_slots = slots.entry(hub).or_insert_with(|| Arc::new(Semaphore::new(STREAMS_PER_HUB_MAX)));
             let Ok(slot) = hub_slots.clone().try_acquire_owned() else { continue };
 
-            let serving = tokio::time::timeout(EXCHANGE_TIMEOUT, serve_exchange(handler.clone(), stream));
+            let serving = tokio::time::timeout(EXCHANGE_TIMEOUT, serve_proposal_request(handler.clone(), stream));
             running.spawn_boxed(async move {
                 if let Ok(Err(error)) = serving.await {
                     tracing::debug!(%hub, %error, "an exchange of proposals ended early");
@@ -80,7 +80,7 @@ impl NetworkHandle {
     }
 }
 
-async fn serve_exchange(handler: Arc<dyn ProposalHandler>, mut stream: Stream) -> Result<(), FrameError> {
+async fn serve_proposal_request(handler: Arc<dyn ProposalHandler>, mut stream: Stream) -> Result<(), FrameError> {
     let request = read_message(&mut stream).await?;
     let response = cresset_tasks::spawn_blocking(move || handler.respond(request)).await;
     match response.unwrap_or(Err(RequestRejection::Failed)) {
@@ -88,14 +88,14 @@ async fn serve_exchange(handler: Arc<dyn ProposalHandler>, mut stream: Stream) -
             write_message(&mut stream, &response).await?;
             stream.close().await.map_err(FrameError::Io)
         }
-        Err(rejection) => send_rejection(&mut stream, rejection).await,
+        Err(rejection) => reject_and_close(&mut stream, rejection).await,
     }
 }
 
 async fn write_message(stream: &mut Stream, message: &ProposalMessage) -> Result<(), FrameError> {
     let bytes = message.to_bytes();
     frame::write_message_unflushed(stream, &(bytes.len() as u64)).await?;
-    frame::write_bytes(stream, &bytes).await
+    frame::write_data_frames(stream, &bytes).await
 }
 
 async fn read_message(stream: &mut Stream) -> Result<ProposalMessage, FrameError> {

@@ -43,9 +43,9 @@ impl Proxy {
 
         // Report an unusable file at start-up, not at the first dial.
         if let Some(path) = credentials_file {
-            read_credentials(path)?;
+            read_credentials_as_base64(path)?;
         }
-        Ok(Self { address: authority(host, port), credentials_file: credentials_file.map(Path::to_owned) })
+        Ok(Self { address: format_host_and_port(host, port), credentials_file: credentials_file.map(Path::to_owned) })
     }
 
     /// Asks the proxy for a tunnel to `target` (`HOST:PORT`). If it refuses, the error tells the operator what to
@@ -77,7 +77,7 @@ impl Proxy {
         let head = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n");
         Ok(Zeroizing::new(match &self.credentials_file {
             Some(file) => {
-                let credentials = read_credentials(file).map_err(io::Error::other)?;
+                let credentials = read_credentials_as_base64(file).map_err(io::Error::other)?;
                 [head.as_str(), "Proxy-Authorization: Basic ", credentials.as_str(), "\r\n\r\n"].concat()
             }
             None => head + "\r\n",
@@ -101,7 +101,7 @@ pub async fn connect(proxy: Option<&Proxy>, host: &str, port: u16) -> io::Result
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "invalid host name"));
     }
 
-    let target = authority(host, port);
+    let target = format_host_and_port(host, port);
     let connecting = async {
         match proxy {
             Some(proxy) => proxy.open_tunnel(&target).await,
@@ -119,7 +119,7 @@ pub async fn connect(proxy: Option<&Proxy>, host: &str, port: u16) -> io::Result
 }
 
 /// `HOST:PORT`, with an IPv6 address in brackets.
-pub(crate) fn authority(host: &str, port: u16) -> String {
+pub(crate) fn format_host_and_port(host: &str, port: u16) -> String {
     if host.contains(':') && !host.starts_with('[') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
@@ -139,7 +139,7 @@ async fn read_status(stream: &mut TcpStream) -> io::Result<u16> {
 }
 
 /// Returns the file's `USER:PASSWORD` in Base64.
-fn read_credentials(path: &Path) -> Result<Zeroizing<String>, ProxyError> {
+fn read_credentials_as_base64(path: &Path) -> Result<Zeroizing<String>, ProxyError> {
     use std::io::Read;
     // Allocated once: growing would leave copies of the password behind.
     let mut text = Zeroizing::new(String::with_capacity(CREDENTIALS_BYTES_MAX + 1));

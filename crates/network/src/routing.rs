@@ -40,6 +40,6 @@ pub(crate) async fn open_tunnel(
         Tunnel::Proxy { host, port } => {
             Either::Left(tcp::tokio::TcpStream(proxy::connect(proxy.as_ref(), &host, port).await?))
         }
-        Tunnel::Carrier { carrier, to } => Either::Right(carrier::connect(&network, carrier, to).await?),
+        Tunnel::Carrier { carrier, to } => Either::Right(carrier::request_circuit(&network, carrier, to).await?),
     })
 }

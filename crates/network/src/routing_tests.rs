@@ -77,7 +77,7 @@ async fn a_circuit_needs_the_role_and_two_direct_sessions() {
     let [first, second, carrier] = [0, 1, CARRIER].map(|hub| consortium.hubs[hub].id);
     until("sessions", || nodes.iter().all(|node| node.network.handle.peers().len() == 2)).await;
     let refusal = async |from: usize, through: HubId, to: HubId| {
-        crate::carrier::connect(&nodes[from].network.handle, through, to).await.unwrap_err().to_string()
+        crate::carrier::request_circuit(&nodes[from].network.handle, through, to).await.unwrap_err().to_string()
     };
     assert!(refusal(CARRIER, second, first).await.contains("its role"));
     consortium.roster.hubs[1].roles.insert(CARRIER_ROLE.to_owned());

@@ -48,7 +48,7 @@ fn start_stream_servers(
             clock: parts.clock.clone(),
         };
         if let Ok(incoming) = control.accept(kind.protocol()) {
-            services.spawn_boxed(server.run(incoming));
+            services.spawn_boxed(server.serve_incoming_streams(incoming));
         }
     }
 }
@@ -67,7 +67,7 @@ fn start_circuit_services(
     // Forward traffic between other hubs. This always runs, because a new roster may grant the role at any time.
     if let Ok(incoming) = control.accept(CARRY_PROTOCOL) {
         let carrier = Carrier::new(me, network.clone(), parts.membership.clone(), routing.carrier_bytes_per_s);
-        services.spawn_boxed(carrier.run(incoming));
+        services.spawn_boxed(carrier.serve_incoming_circuits(incoming));
     }
 
     // Accept connections that another hub forwards to us.

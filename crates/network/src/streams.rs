@@ -68,7 +68,7 @@ pub(crate) struct StreamServer {
 
 impl StreamServer {
     /// Serves until the swarm is gone; dropping the future ends every stream.
-    pub(crate) async fn run(self, mut incoming: IncomingStreams) {
+    pub(crate) async fn serve_incoming_streams(self, mut incoming: IncomingStreams) {
         let mut running = JoinSet::new();
         let mut slots = BTreeMap::new();
         while let Some((peer, stream)) = incoming.next().await {
@@ -103,13 +103,13 @@ impl StreamServer {
         running.spawn_boxed(async move {
             // Freed however the task ends, also by a panic.
             let _slot = slot;
-            serve_within_lifetime(kind, &server, &clock, peer, &mut stream).await;
+            serve_stream_with_timeout(kind, &server, &clock, peer, &mut stream).await;
         });
     }
 }
 
 /// Answers the request on a stream of the given kind, and gives up after [`STREAM_LIFETIME_MAX`].
-async fn serve_within_lifetime(
+async fn serve_stream_with_timeout(
     kind: StreamKind,
     server: &RequestServer,
     clock: &Clock,
@@ -122,7 +122,7 @@ async fn serve_within_lifetime(
             StreamKind::Envelopes => serve_envelopes(server, peer, stream).await,
             StreamKind::Deliver => serve_delivery(server, peer, stream).await,
             StreamKind::Receipts => serve_receipts(server, peer, stream).await,
-            StreamKind::Time => respond(stream, Ok(clock())).await,
+            StreamKind::Time => respond_and_close(stream, Ok(clock())).await,
         }
     };
 
@@ -136,7 +136,7 @@ async fn serve_within_lifetime(
 async fn serve_entries(server: &RequestServer, peer: Peer, stream: &mut Stream) -> Result<(), FrameError> {
     let request: EntriesRequest = frame::read_message(stream).await?;
     if !is_valid_entries_request(&request) {
-        return send_rejection(stream, RequestRejection::Invalid).await;
+        return reject_and_close(stream, RequestRejection::Invalid).await;
     }
 
     let mut at = request.from;
@@ -147,8 +147,8 @@ async fn serve_entries(server: &RequestServer, peer: Peer, stream: &mut Stream) 
                 frame::write(stream, &Frame::Data(package)).await?;
                 at = next;
             }
-            Ok(_) => return send_rejection(stream, RequestRejection::Failed).await,
-            Err(refusal) => return send_rejection(stream, refusal).await,
+            Ok(_) => return reject_and_close(stream, RequestRejection::Failed).await,
+            Err(refusal) => return reject_and_close(stream, refusal).await,
         }
     }
 
@@ -166,7 +166,7 @@ pub(crate) fn is_valid_entries_request(request: &EntriesRequest) -> bool {
 async fn serve_envelopes(server: &RequestServer, peer: Peer, stream: &mut Stream) -> Result<(), FrameError> {
     let request: EnvelopesRequest = frame::read_message(stream).await?;
     if !is_valid_envelopes_request(&request) {
-        return send_rejection(stream, RequestRejection::Invalid).await;
+        return reject_and_close(stream, RequestRejection::Invalid).await;
     }
 
     // Large requests use a separate pool, so that they do not delay alerts.
@@ -247,11 +247,11 @@ pub(crate) fn is_valid_envelopes_request(request: &EnvelopesRequest) -> bool {
 async fn serve_delivery(server: &RequestServer, peer: Peer, stream: &mut Stream) -> Result<(), FrameError> {
     let head: DeliveryHead = frame::read_message(stream).await?;
     if !is_valid_delivery(&head) {
-        return send_rejection(stream, RequestRejection::Invalid).await;
+        return reject_and_close(stream, RequestRejection::Invalid).await;
     }
     let envelope = frame::read_bytes(stream, head.envelope_bytes).await?;
     let ack = server.run_blocking(move |serve| serve.deliver(&peer, Delivery { head, envelope })).await;
-    respond(stream, ack.flatten()).await
+    respond_and_close(stream, ack.flatten()).await
 }
 
 pub(crate) fn is_valid_delivery(head: &DeliveryHead) -> bool {
@@ -264,24 +264,27 @@ pub(crate) fn is_valid_delivery(head: &DeliveryHead) -> bool {
 async fn serve_receipts(server: &RequestServer, peer: Peer, stream: &mut Stream) -> Result<(), FrameError> {
     let request: ReceiptsRequest = frame::read_message(stream).await?;
     if request.views.len() > RECEIPTS_PER_REQUEST_MAX {
-        return send_rejection(stream, RequestRejection::Invalid).await;
+        return reject_and_close(stream, RequestRejection::Invalid).await;
     }
     let receipts = server.run_blocking(move |serve| serve.receipts(&peer, &request)).await;
-    respond(stream, receipts.flatten()).await
+    respond_and_close(stream, receipts.flatten()).await
 }
 
 /// Ends the stream with one message, or with the rejection.
-async fn respond(stream: &mut Stream, response: Result<impl Encode<()>, RequestRejection>) -> Result<(), FrameError> {
+async fn respond_and_close(
+    stream: &mut Stream,
+    response: Result<impl Encode<()>, RequestRejection>,
+) -> Result<(), FrameError> {
     match response {
         Ok(message) => {
             frame::write_message(stream, &message).await?;
             close_with_frame(stream, &Frame::End).await
         }
-        Err(refusal) => send_rejection(stream, refusal).await,
+        Err(refusal) => reject_and_close(stream, refusal).await,
     }
 }
 
-pub(crate) async fn send_rejection(stream: &mut Stream, refusal: RequestRejection) -> Result<(), FrameError> {
+pub(crate) async fn reject_and_close(stream: &mut Stream, refusal: RequestRejection) -> Result<(), FrameError> {
     close_with_frame(stream, &Frame::Refused(refusal)).await
 }
 

@@ -201,7 +201,7 @@ impl SwarmTask {
                         permit.send(event);
                     }
                 }
-                _ = ticks.tick() => self.on_tick(Instant::now()),
+                _ = ticks.tick() => self.dial_and_close_stale_connections(Instant::now()),
             }
         }
 
@@ -237,7 +237,7 @@ impl SwarmTask {
     }
 
     /// Starts the dials that are due, and closes connections that are replaced, too old or silent.
-    fn on_tick(&mut self, now: Instant) {
+    fn dial_and_close_stale_connections(&mut self, now: Instant) {
         let peers = self.peers.clone();
         let direct = self.connections.values().filter(|connection| connection.carrier.is_none());
         self.dialling.start_due_dials(now, &direct.map(|connection| connection.session.hub).collect());
@@ -338,7 +338,12 @@ impl SwarmTask {
         if carrier.is_some_and(|hub| !membership.may_carry(&hub)) {
             return None;
         }
-        self.swarm.behaviour().full.session(peer, connection).filter(|session| session.stands(&membership)).cloned()
+        self.swarm
+            .behaviour()
+            .full
+            .authenticated_peer(peer, connection)
+            .filter(|session| session.stands(&membership))
+            .cloned()
     }
 
     /// Updates the peer table after a connection to `hub` has opened or closed. Of several sessions, the newest
@@ -398,7 +403,9 @@ impl SwarmTask {
     }
 
     fn on_log_event(&mut self, event: Event<LogRequest, LogResponse>) {
-        let Some((peer, request, channel)) = dispatch_event(&mut self.log_requests, event) else { return };
+        let Some((peer, request, channel)) = forward_response_or_return_request(&mut self.log_requests, event) else {
+            return;
+        };
         let peer = match self.check_request_limits(&peer, RateLimitedResource::LogRequests) {
             Ok(peer) => peer,
             Err(refusal) => return self.send_response(OutgoingResponse::Log(channel, LogResponse::Refused(refusal))),
@@ -413,7 +420,10 @@ impl SwarmTask {
 
     /// Answers a peer's roster request in the background, or passes a response to the caller that waits for it.
     fn on_roster_event(&mut self, event: Event<RosterRequest, RosterResponse>) {
-        let Some((peer, request, channel)) = dispatch_event(&mut self.roster_requests, event) else { return };
+        let Some((peer, request, channel)) = forward_response_or_return_request(&mut self.roster_requests, event)
+        else {
+            return;
+        };
         let peer = match self.admit_roster_request(&peer, &request) {
             Ok(peer) => peer,
             Err(refusal) => {
@@ -460,7 +470,7 @@ impl SwarmTask {
     /// given up.
     fn on_command(&mut self, command: Command) {
         match command {
-            Command::Publish { bytes, reply } => drop(reply.send(self.publish(bytes))),
+            Command::Publish { bytes, reply } => drop(reply.send(self.publish_gossip(bytes))),
             Command::Report { id, from, verdict } => self.report_verdict(id, from, verdict),
 
             // The reply channel is stored until the peer responds. A limited session may only exchange rosters.
@@ -501,7 +511,7 @@ impl SwarmTask {
         self.report_validation(&gossipsub::MessageId::from(id.0.to_vec()), &source, acceptance);
     }
 
-    fn publish(&mut self, bytes: Vec<u8>) -> Result<(), RequestError> {
+    fn publish_gossip(&mut self, bytes: Vec<u8>) -> Result<(), RequestError> {
         let gossip = &mut self.swarm.behaviour_mut().full.inner.gossip;
         match gossip.publish(self.topic.hash(), bytes) {
             Ok(_) | Err(PublishError::Duplicate | PublishError::NoPeersSubscribedToTopic) => Ok(()),
@@ -520,7 +530,7 @@ fn select_rate_limit(request: &RosterRequest) -> RateLimitedResource {
 }
 
 /// Passes a response or failure to the caller that waits for it. Returns an incoming request, which must be answered.
-fn dispatch_event<Req, Resp>(
+fn forward_response_or_return_request<Req, Resp>(
     pending: &mut HashMap<OutboundRequestId, oneshot::Sender<Result<Resp, RequestError>>>,
     event: Event<Req, Resp>,
 ) -> Option<(PeerId, Req, ResponseChannel<Resp>)> {
@@ -529,7 +539,7 @@ fn dispatch_event<Req, Resp>(
             Message::Request { request, channel, .. } => return Some((peer, request, channel)),
             Message::Response { request_id, response } => (request_id, Ok(response)),
         },
-        Event::OutboundFailure { request_id, error, .. } => (request_id, Err(request_error(&error))),
+        Event::OutboundFailure { request_id, error, .. } => (request_id, Err(convert_outbound_failure(&error))),
         _ => return None,
     };
 
@@ -538,7 +548,7 @@ fn dispatch_event<Req, Resp>(
     None
 }
 
-fn request_error(failure: &OutboundFailure) -> RequestError {
+fn convert_outbound_failure(failure: &OutboundFailure) -> RequestError {
     match failure {
         OutboundFailure::Timeout => RequestError::TimedOut,
         OutboundFailure::Io(error) if error.kind() == std::io::ErrorKind::InvalidData => RequestError::UnexpectedAnswer,

@@ -20,7 +20,7 @@ use crate::frame::{self, FrameError};
 use crate::handle::{NetworkHandle, RequestError};
 use crate::messages::RequestRejection;
 use crate::rate_limit::RateLimitedResource;
-use crate::streams::send_rejection;
+use crate::streams::reject_and_close;
 
 /// Time for the other hub to queue the request and build the view.
 const PREPARATION: Duration = Duration::from_secs(180);
@@ -150,7 +150,7 @@ async fn serve_view(
     let mut next_turn = next_turn.lock().await;
     tokio::time::sleep_until(*next_turn).await;
     let Ok(_permit) = tokio::time::timeout(PREPARATION / 2, response_slots.acquire_owned()).await else {
-        return send_rejection(&mut stream, RequestRejection::Busy).await;
+        return reject_and_close(&mut stream, RequestRejection::Busy).await;
     };
 
     // The longer this view takes to build, the longer the hub waits for its next one.
@@ -159,11 +159,11 @@ async fn serve_view(
     *next_turn = Instant::now() + start.elapsed() * PAUSE_FACTOR;
     let payload = match response.unwrap_or(Err(RequestRejection::Failed)) {
         Ok(payload) => payload,
-        Err(rejection) => return send_rejection(&mut stream, rejection).await,
+        Err(rejection) => return reject_and_close(&mut stream, rejection).await,
     };
 
     frame::write_message_unflushed(&mut stream, &(payload.len() as u64)).await?;
-    let written = tokio::time::timeout(request.timeout(), frame::write_bytes(&mut stream, &payload)).await;
+    let written = tokio::time::timeout(request.timeout(), frame::write_data_frames(&mut stream, &payload)).await;
     written.map_err(|_| FrameError::Stalled)??;
     stream.close().await.map_err(FrameError::Io)
 }

@@ -20,7 +20,7 @@ const SYSTEM_AUTHORITIES: [&str; 3] =
     ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
 
 /// The system's list of certificate authorities, as one PEM file.
-pub fn system_authorities() -> Option<&'static Path> {
+pub fn system_ca_bundle_path() -> Option<&'static Path> {
     SYSTEM_AUTHORITIES.iter().map(Path::new).find(|path| path.is_file())
 }
 

@@ -60,7 +60,7 @@ impl PolicyTestCase {
         fields.reject_unknown_keys()?;
 
         let mut situation = read_context(context)?;
-        let marking = read_resource(resource, &mut situation)?;
+        let marking = read_marking_and_object_facts(resource, &mut situation)?;
 
         let principal = read_principal(question, principal)?;
 
@@ -182,7 +182,7 @@ const NOW: UnixSeconds = UnixSeconds(1_767_225_600);
 
 /// Reads a test case's `resource` table, in which only `tlp` is required. Returns the marking, and puts the facts
 /// about the whole object into `situation`.
-fn read_resource(
+fn read_marking_and_object_facts(
     mut resource: CaseTableReader<'_>,
     situation: &mut DecisionContext,
 ) -> Result<MarkingClass, CaseError> {
@@ -198,13 +198,13 @@ fn read_resource(
         not_releasable_to_hubs: resource.read_hubs("notReleasableToHubs")?.unwrap_or_default(),
         groups: resource.read_groups("groups")?,
         // How and when it may be used.
-        purposes: resource.read_texts("purposes")?,
-        lawful_bases: resource.read_texts("lawfulBases")?,
+        purposes: resource.read_string_set("purposes")?,
+        lawful_bases: resource.read_string_set("lawfulBases")?,
         classified: resource.read_flag("classified")?,
         exercise: resource.read_flag("exercise")?,
         not_before: resource.read_time("notBefore")?,
         destroy_by: resource.read_time("destroyBy")?,
-        licences: resource.read_texts("licences")?,
+        licences: resource.read_string_set("licences")?,
         strip_attribution: resource.read_flag("stripAttribution")?,
         // What parsers and detectors would have found.
         identifier_role: resource.read_enum("role")?.unwrap_or_default(),
@@ -243,7 +243,7 @@ const SOMEBODY: HubId = HubId([0; 16]);
 
 fn read_hub_principal(mut principal: CaseTableReader<'_>) -> Result<HubPrincipal, CaseError> {
     let country: Country = principal.read_country("country")?.ok_or_else(|| principal.missing_key_error("country"))?;
-    let mut roles = principal.read_texts("roles")?;
+    let mut roles = principal.read_string_set("roles")?;
     roles.extend(principal.read_tier("contribution")?.map(|tier| format!("contribution-{tier}")));
 
     let hub = HubPrincipal {

@@ -127,7 +127,7 @@ impl EntityBuilder {
         let (principal, attributes) = self.build_principal(input);
         let principal_entity =
             Entity::new(principal.clone(), attributes, HashSet::new()).map_err(EngineError::from_cedar)?;
-        let entities = [principal_entity, self.build_resource(input, identifier)?];
+        let entities = [principal_entity, self.get_or_build_resource(input, identifier)?];
         Ok(CedarInput {
             principal,
             resource: self.resource.clone(),
@@ -158,7 +158,7 @@ impl EntityBuilder {
     }
 
     /// Returns the resource entity. It is cached because a plan evaluates the same resource for each hub in turn.
-    fn build_resource(&self, input: &DecisionInput, identifier: IdentifierForm) -> Result<Entity, EngineError> {
+    fn get_or_build_resource(&self, input: &DecisionInput, identifier: IdentifierForm) -> Result<Entity, EngineError> {
         let mut cache = self.cached_resource.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((inputs, entity)) = cache.as_ref()
             && inputs.matches_input(input, identifier)

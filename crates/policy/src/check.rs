@@ -13,7 +13,7 @@ use self::dead::ParsedPolicy;
 use self::finding::UnlocatedFinding;
 use crate::bundle::{Layer, PolicyBundle};
 use crate::decision::Rule;
-use crate::engine::{EngineBuilder, EngineError, RuleAnnotationError, bounds, never_applies};
+use crate::engine::{EngineBuilder, EngineError, RuleAnnotationError, bounds, is_impossible_policy_warning};
 use crate::source::PolicySourceText;
 use crate::statement::{Statement, split_statements};
 
@@ -59,7 +59,7 @@ pub fn check(
         // Load the statements one by one, so that an error in one does not hide the others.
         let mut checker = PolicyChecker { layer, builder, policies: Vec::new(), findings: Vec::new() };
         for statement in split_statements(source.text()) {
-            checker.check_statement(statement);
+            checker.check_and_load_statement(statement);
         }
 
         Ok(checker.into_report(source, below))
@@ -84,7 +84,7 @@ impl Statement<'_> {
     }
 
     /// The range of the string literal `word` in the condition, or else of the keyword.
-    fn find_literal(&self, word: &str) -> Range<usize> {
+    fn literal_or_keyword_range(&self, word: &str) -> Range<usize> {
         let condition = self.text.get(self.effect - self.start..).unwrap_or_default();
         let quoted = format!("\"{word}\"");
         match condition.find(&quoted) {
@@ -104,7 +104,7 @@ struct PolicyChecker<'a> {
 impl<'a> PolicyChecker<'a> {
     /// Parses, validates and loads one policy statement. Stops at the first stage that finds errors, and records
     /// them.
-    fn check_statement(&mut self, statement: Statement<'a>) {
+    fn check_and_load_statement(&mut self, statement: Statement<'a>) {
         // Check the size first, because deep nesting could overflow the parser's stack.
         if let Some(excess) = bounds::find_exceeded_limit(statement.text) {
             let hint = SPLIT.to_owned();
@@ -119,7 +119,8 @@ impl<'a> PolicyChecker<'a> {
 
         // Cedar only warns of a rule that can never apply. Here it is an error, since its author relies on it.
         let result = self.builder.validator().validate(&parsed, ValidationMode::Strict);
-        if result.validation_errors().next().is_some() || result.validation_warnings().any(never_applies) {
+        if result.validation_errors().next().is_some() || result.validation_warnings().any(is_impossible_policy_warning)
+        {
             return self.add_validation_errors(statement, &result);
         }
 
@@ -154,7 +155,7 @@ impl<'a> PolicyChecker<'a> {
         for error in result.validation_errors() {
             self.add_cedar_diagnostic(Severity::Error, statement, &DetailedError::from(error));
         }
-        for warning in result.validation_warnings().filter(|warning| never_applies(warning)) {
+        for warning in result.validation_warnings().filter(|warning| is_impossible_policy_warning(warning)) {
             self.add_cedar_diagnostic(Severity::Error, statement, &DetailedError::from(warning));
         }
     }
@@ -163,7 +164,7 @@ impl<'a> PolicyChecker<'a> {
     fn add_load_error(&mut self, statement: Statement<'_>, error: &EngineError) {
         let (message, hint) = describe_error(error);
         let range = match error {
-            EngineError::Word { word, .. } => statement.find_literal(word),
+            EngineError::Word { word, .. } => statement.literal_or_keyword_range(word),
             _ => statement.keyword_range(),
         };
         self.findings.push(UnlocatedFinding { severity: Severity::Error, message, hint, range });

@@ -21,7 +21,7 @@ mod load;
 mod unlabelled;
 
 pub use crate::error::{EngineError, RuleAnnotationError};
-pub(crate) use load::{EngineBuilder, includes_action, never_applies};
+pub(crate) use load::{EngineBuilder, includes_action, is_impossible_policy_warning};
 
 pub use self::RuleAnnotationError as AnnotationFault; // former name
 
@@ -146,7 +146,7 @@ impl Engine {
 
     /// Decides an input, using the cache.
     pub fn decide(&self, input: &DecisionInput) -> Arc<Decision> {
-        let key = self.cache_key(input);
+        let key = self.compute_cache_key(input);
         let cached = self.cache.read().unwrap_or_else(PoisonError::into_inner).get(&key).cloned();
         if let Some(decision) = cached {
             return decision;
@@ -209,7 +209,7 @@ impl Engine {
         let obliging_rule_ids = obliging.as_ref().map(deciding_rule_ids).unwrap_or_default();
         let obligations = self.collect_obligations(&obliging_rule_ids);
         rule_ids.extend(obliging_rule_ids);
-        Some(Decision { outcome: Outcome::Permit, rules: self.rank_rules(rule_ids), obligations })
+        Some(Decision { outcome: Outcome::Permit, rules: self.rules_sorted_by_rank(rule_ids), obligations })
     }
 
     /// Converts an input for Cedar. Returns `None` if conversion or evaluation fails.
@@ -246,10 +246,10 @@ impl Engine {
     }
 
     fn build_denial(&self, ids: BTreeSet<&str>) -> Decision {
-        Decision { outcome: Outcome::Forbid, rules: self.rank_rules(ids), obligations: BTreeSet::new() }
+        Decision { outcome: Outcome::Forbid, rules: self.rules_sorted_by_rank(ids), obligations: BTreeSet::new() }
     }
 
-    fn rank_rules(&self, ids: BTreeSet<&str>) -> Vec<Arc<Rule>> {
+    fn rules_sorted_by_rank(&self, ids: BTreeSet<&str>) -> Vec<Arc<Rule>> {
         let mut rules: Vec<_> = ids.into_iter().filter_map(|id| self.rules.get(id).cloned()).collect();
         rules.sort_by(|a, b| (a.rank, &a.id).cmp(&(b.rank, &b.id)));
         rules
@@ -257,7 +257,7 @@ impl Engine {
 
     /// Hashes the canonical input. Unless a policy reads `context.now` or `resource.logged`, the time is reduced to whether the
     /// embargo and the retention period have ended.
-    fn cache_key(&self, input: &DecisionInput) -> [u8; 32] {
+    fn compute_cache_key(&self, input: &DecisionInput) -> [u8; 32] {
         let s = &input.situation;
         let phase = (is_embargoed(&input.marking, s), is_expired(&input.marking, s));
         let times = self.reads_clock.then_some((s.now, s.object.logged));

@@ -129,7 +129,7 @@ impl HistoryRecord {
     /// # Errors
     /// Fails if the table becomes too large.
     pub fn add_to_table(&self, table: &mut Vec<u8>) -> Result<(), ReleaseError> {
-        add_extension(table, self);
+        append_map_extension(table, self);
         if table.len() > RELEASE_AUDIT_BYTES_MAX { Err(ReleaseError::TooLarge { len: table.len() }) } else { Ok(()) }
     }
 
@@ -137,7 +137,7 @@ impl HistoryRecord {
     pub fn encode_share(&self, mut share: PublishShare) -> Vec<u8> {
         share.parents = Some(vec![ParentRef { log: self.parent.log, leaf: self.parent.leaf }]);
         let mut bytes = share.to_bytes();
-        add_extension(&mut bytes, &self.first_released);
+        append_map_extension(&mut bytes, &self.first_released);
         bytes
     }
 }
@@ -153,7 +153,7 @@ pub fn first_released(share: &[u8]) -> Option<UnixSeconds> {
     minicbor::decode::<Extensions>(share).ok()?.first_released
 }
 
-fn add_extension(map: &mut Vec<u8>, value: &impl Encode<()>) {
+fn append_map_extension(map: &mut Vec<u8>, value: &impl Encode<()>) {
     // Both maps have fewer than 23 entries, so the first byte holds their number. This key sorts last.
     if let Some(head) = map.first_mut() {
         *head += 1;

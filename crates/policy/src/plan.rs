@@ -134,7 +134,7 @@ impl PlannedView {
 
         move |number, unit, field| {
             let is_container = number == 0;
-            if hides_count && is_container && field.is_some_and(|field| is_count(schema, unit, field)) {
+            if hides_count && is_container && field.is_some_and(|field| is_count_field(schema, unit, field)) {
                 return false;
             }
             is_whole || self.discloses_in(schema, number, unit, field)
@@ -144,7 +144,7 @@ impl PlannedView {
     /// Whether the object states more indicators than this view holds.
     fn would_count_reveal_more(&self, schema: &dyn Schema, object: &CtiObject) -> bool {
         let Some(container) = object.units.first() else { return false };
-        let Some(count) = container.attributes.iter().find(|field| is_count(schema, &container, field)) else {
+        let Some(count) = container.attributes.iter().find(|field| is_count_field(schema, &container, field)) else {
             return false;
         };
 
@@ -153,7 +153,7 @@ impl PlannedView {
     }
 }
 
-fn is_count(schema: &dyn Schema, unit: &Unit, field: &Attribute) -> bool {
+fn is_count_field(schema: &dyn Schema, unit: &Unit, field: &Attribute) -> bool {
     schema.roles(unit, field).has(FieldRoles::COUNT)
 }
 

@@ -147,11 +147,11 @@ fn list_distinct_changes(inputs: &[DecisionInput], groups: &BTreeSet<GroupId>) -
 
 /// Returns whether `changes` has all the changes of one of `solutions`, and so is not minimal.
 fn includes_known_solution(changes: &[SuggestedChange], solutions: &[Vec<SuggestedChange>]) -> bool {
-    solutions.iter().any(|solution| solution.iter().all(|change| has_kind(changes, change)))
+    solutions.iter().any(|solution| solution.iter().all(|change| contains_same_change_variant(changes, change)))
 }
 
 /// Whether `way` has a change of the same variant. Once a stricter label suffices, laxer ones need not be suggested.
-fn has_kind(way: &[SuggestedChange], change: &SuggestedChange) -> bool {
+fn contains_same_change_variant(way: &[SuggestedChange], change: &SuggestedChange) -> bool {
     way.iter().any(|one| std::mem::discriminant(one) == std::mem::discriminant(change))
 }
 
@@ -164,7 +164,8 @@ fn list_combinations(items: &[SuggestedChange], size: usize) -> Vec<Vec<Suggeste
     let mut all = Vec::new();
     for (number, first) in items.iter().enumerate() {
         let rest = items.get(number + 1..).unwrap_or_default();
-        let others = list_combinations(rest, size - 1).into_iter().filter(|others| !has_kind(others, first));
+        let others =
+            list_combinations(rest, size - 1).into_iter().filter(|others| !contains_same_change_variant(others, first));
         all.extend(others.map(|others| [vec![first.clone()], others].concat()));
     }
     all

@@ -125,7 +125,7 @@ impl minicbor::encode::Write for ComparingWriter<'_> {
 }
 
 /// Length of the shortest CBOR head for an integer or a length.
-pub(crate) const fn head_bytes(argument: u64) -> usize {
+pub(crate) const fn cbor_head_len(argument: u64) -> usize {
     match argument {
         0..=23 => 1,
         24..=0xff => 2,
@@ -315,7 +315,7 @@ impl<'a> CborValidator<'a> {
         let mut walker = Self::new(bytes, None);
         walker.validate_item(0, true)?;
         if walker.offset != bytes.len() {
-            return Err(walker.violation_error(CanonicalViolation::TrailingBytes));
+            return Err(walker.not_canonical_error(CanonicalViolation::TrailingBytes));
         }
         Ok(walker.has_extensions)
     }
@@ -326,11 +326,11 @@ impl<'a> CborValidator<'a> {
     fn validate_item(&mut self, depth: usize, keep: bool) -> Result<(), CodecError> {
         // The depth includes the outermost item and the innermost scalar.
         if depth >= NESTING_DEPTH_MAX {
-            return Err(self.violation_error(CanonicalViolation::Depth));
+            return Err(self.not_canonical_error(CanonicalViolation::Depth));
         }
         self.items += 1;
         if self.items > CBOR_ITEMS_MAX {
-            return Err(self.violation_error(CanonicalViolation::Items));
+            return Err(self.not_canonical_error(CanonicalViolation::Items));
         }
 
         // The head gives the item's type and a number: its value, its length in bytes, or its count of members.
@@ -339,18 +339,18 @@ impl<'a> CborValidator<'a> {
         match major {
             MAJOR_BYTES | MAJOR_TEXT => {
                 self.validate_string(major, argument)?;
-                self.copy_from(start, keep);
+                self.copy_input_if_kept(start, keep);
             }
             MAJOR_ARRAY => {
-                self.copy_from(start, keep);
+                self.copy_input_if_kept(start, keep);
                 for _ in 0..argument {
                     self.validate_item(depth + 1, keep)?;
                 }
             }
             MAJOR_MAP => self.validate_map(argument, depth, keep)?,
-            MAJOR_TAG => return Err(self.violation_error(CanonicalViolation::Tag)),
+            MAJOR_TAG => return Err(self.not_canonical_error(CanonicalViolation::Tag)),
             // Integers and simple values consist of their head.
-            _ => self.copy_from(start, keep),
+            _ => self.copy_input_if_kept(start, keep),
         }
 
         Ok(())
@@ -360,7 +360,7 @@ impl<'a> CborValidator<'a> {
     fn validate_string(&mut self, major: u8, len: u64) -> Result<(), CodecError> {
         let body = self.read_bytes(len)?;
         if major == MAJOR_TEXT && std::str::from_utf8(body).is_err() {
-            return Err(self.violation_error(CanonicalViolation::Utf8));
+            return Err(self.not_canonical_error(CanonicalViolation::Utf8));
         }
         Ok(())
     }
@@ -398,7 +398,7 @@ impl<'a> CborValidator<'a> {
             // Extensions are validated like any other entry, but not copied.
             let keep_entry = keep && key < EXTENSION_KEY_MIN;
             self.has_extensions |= !keep_entry;
-            self.copy_from(key_start, keep_entry);
+            self.copy_input_if_kept(key_start, keep_entry);
             self.validate_item(depth + 1, keep_entry)?;
             copied_count += u64::from(keep_entry);
         }
@@ -409,10 +409,10 @@ impl<'a> CborValidator<'a> {
     fn read_map_key(&mut self, last_key: Option<u64>) -> Result<u64, CodecError> {
         let (major, key) = self.read_head()?;
         if major != MAJOR_UNSIGNED {
-            return Err(self.violation_error(CanonicalViolation::KeyType));
+            return Err(self.not_canonical_error(CanonicalViolation::KeyType));
         }
         if last_key.is_some_and(|last| last >= key) {
-            return Err(self.violation_error(CanonicalViolation::KeyOrder));
+            return Err(self.not_canonical_error(CanonicalViolation::KeyOrder));
         }
         Ok(key)
     }
@@ -420,7 +420,8 @@ impl<'a> CborValidator<'a> {
     /// Reads the head of a CBOR item (RFC 8949 section 3), and returns its major type and argument. The argument of
     /// a simple value is that value.
     fn read_head(&mut self) -> Result<(u8, u64), CodecError> {
-        let first = *self.input.get(self.offset).ok_or_else(|| self.violation_error(CanonicalViolation::Truncated))?;
+        let first =
+            *self.input.get(self.offset).ok_or_else(|| self.not_canonical_error(CanonicalViolation::Truncated))?;
         let major = first >> 5;
         let info = first & 0x1f;
 
@@ -431,10 +432,10 @@ impl<'a> CborValidator<'a> {
     /// Reads a simple value. Only `false`, `true` and `null` are allowed, and no floats.
     fn read_simple_value(&mut self, info: u8) -> Result<u64, CodecError> {
         if info == INFO_INDEFINITE {
-            return Err(self.violation_error(CanonicalViolation::Indefinite));
+            return Err(self.not_canonical_error(CanonicalViolation::Indefinite));
         }
         if !SIMPLE_FALSE_TRUE_NULL.contains(&info) {
-            return Err(self.violation_error(CanonicalViolation::Simple));
+            return Err(self.not_canonical_error(CanonicalViolation::Simple));
         }
 
         self.offset += 1;
@@ -447,8 +448,8 @@ impl<'a> CborValidator<'a> {
         let width = match info {
             0..=23 => 0,
             24..=27 => 1usize << (info - 24),
-            INFO_INDEFINITE => return Err(self.violation_error(CanonicalViolation::Indefinite)),
-            _ => return Err(self.violation_error(CanonicalViolation::Reserved)),
+            INFO_INDEFINITE => return Err(self.not_canonical_error(CanonicalViolation::Indefinite)),
+            _ => return Err(self.not_canonical_error(CanonicalViolation::Reserved)),
         };
 
         let start = self.offset + 1;
@@ -461,8 +462,8 @@ impl<'a> CborValidator<'a> {
         };
 
         // Only the shortest form is accepted, so that each value has one encoding.
-        if 1 + width != head_bytes(argument) {
-            return Err(self.violation_error(CanonicalViolation::NotShortest));
+        if 1 + width != cbor_head_len(argument) {
+            return Err(self.not_canonical_error(CanonicalViolation::NotShortest));
         }
 
         self.offset += 1 + width;
@@ -472,12 +473,12 @@ impl<'a> CborValidator<'a> {
     fn read_bytes(&mut self, len: u64) -> Result<&[u8], CodecError> {
         let end = usize::try_from(len).ok().and_then(|len| self.offset.checked_add(len));
         let body = end.and_then(|end| self.input.get(self.offset..end));
-        let body = body.ok_or_else(|| self.violation_error(CanonicalViolation::Truncated))?;
+        let body = body.ok_or_else(|| self.not_canonical_error(CanonicalViolation::Truncated))?;
         self.offset += body.len();
         Ok(body)
     }
 
-    fn copy_from(&mut self, start: usize, keep: bool) {
+    fn copy_input_if_kept(&mut self, start: usize, keep: bool) {
         if keep
             && let Some(out) = &mut self.out
             && let Some(bytes) = self.input.get(start..self.offset)
@@ -486,7 +487,7 @@ impl<'a> CborValidator<'a> {
         }
     }
 
-    fn violation_error(&self, fault: CanonicalViolation) -> CodecError {
+    fn not_canonical_error(&self, fault: CanonicalViolation) -> CodecError {
         CodecError::NotCanonical { offset: self.offset, fault }
     }
 }

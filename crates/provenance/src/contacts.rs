@@ -55,7 +55,7 @@ impl Store {
         let context = encryption_context(hub);
         let sealed = self.keys.data_keys()?.encrypt(&[(context.as_slice(), card)])?;
         let (id, ciphertext) = sealed.into_iter().next().ok_or(StoreError::Inconsistent { what: "contact" })?;
-        self.put_contacts_row(hub, &ContactsRow { issued, data_key: Some(id), ciphertext })?;
+        self.write_and_compact_contacts(hub, &ContactsRow { issued, data_key: Some(id), ciphertext })?;
         Ok(true)
     }
 
@@ -86,7 +86,10 @@ impl Store {
             return Ok(());
         }
         self.destroy_contacts(hub, Some(&stored))?;
-        self.put_contacts_row(hub, &ContactsRow { issued: stored.issued, data_key: None, ciphertext: Vec::new() })
+        self.write_and_compact_contacts(
+            hub,
+            &ContactsRow { issued: stored.issued, data_key: None, ciphertext: Vec::new() },
+        )
     }
 
     fn decrypt_contacts(&self, hub: &HubId, stored: &ContactsRow) -> Result<Option<Zeroizing<Vec<u8>>>> {
@@ -103,7 +106,7 @@ impl Store {
         }
     }
 
-    fn put_contacts_row(&self, hub: &HubId, row: &ContactsRow) -> Result<()> {
+    fn write_and_compact_contacts(&self, hub: &HubId, row: &ContactsRow) -> Result<()> {
         self.db.write(|batch| batch.put_row(Cf::Contact, Key::from_hub(hub), row))?;
         self.db.compact(Cf::Contact, hub.as_bytes());
         Ok(())

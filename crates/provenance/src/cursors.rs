@@ -34,7 +34,7 @@ impl Cursors {
 
     /// Sets a cursor. Not synced, because the work it tracks is repeatable. Values under `private/` are encrypted.
     pub fn set_cursor(&self, name: &str, value: &[u8]) -> Result<()> {
-        let value = self.keys.seal_row(Cf::Cursor, name, value)?;
+        let value = self.keys.encrypt_row_if_private(Cf::Cursor, name, value)?;
         self.db.write_unsynced(|batch| batch.put(Cf::Cursor, name, value)).inspect(|()| self.notify_observer(name))
     }
 
@@ -45,7 +45,7 @@ impl Cursors {
 
     /// Reads a cursor.
     pub fn cursor(&self, name: &str) -> Result<Option<Vec<u8>>> {
-        self.keys.get_private(Cf::Cursor, name)
+        self.keys.get_decrypted_row(Cf::Cursor, name)
     }
 
     /// Reads a cursor as a big-endian `u64`. `None` if it is missing or has another length.
@@ -64,7 +64,7 @@ impl Cursors {
     pub fn cursors_from(&self, prefix: &str, from: &str, limit: usize) -> Result<Vec<(String, Vec<u8>)>> {
         let open = |(key, value): crate::db::Row| {
             let name = String::from_utf8_lossy(key.get(prefix.len()..).unwrap_or_default()).into_owned();
-            Ok(self.keys.open_row(Cf::Cursor, &key, value.into_vec())?.map(|value| (name, value)))
+            Ok(self.keys.decrypt_row_if_sealed(Cf::Cursor, &key, value.into_vec())?.map(|value| (name, value)))
         };
         let start = format!("{prefix}{from}");
         let rows = self.db.scan(Cf::Cursor, prefix.as_bytes(), Some(start.as_bytes()));
@@ -73,11 +73,13 @@ impl Cursors {
 
     /// Sets cursors, and removes those without a value, in one synced batch.
     pub fn change_cursors(&self, changes: impl IntoIterator<Item = (String, Option<Vec<u8>>)>) -> Result<()> {
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         let mut names = Vec::new();
         for (name, value) in changes {
             match value {
-                Some(value) => batch.put(Cf::Cursor, &name, self.keys.seal_row(Cf::Cursor, &name, &value)?),
+                Some(value) => {
+                    batch.put(Cf::Cursor, &name, self.keys.encrypt_row_if_private(Cf::Cursor, &name, &value)?)
+                }
                 None => batch.delete(Cf::Cursor, &name),
             }
             names.push(name);

@@ -115,7 +115,7 @@ impl Db {
     /// The current storage problem, if any.
     pub(crate) fn current_problem(&self) -> Option<StorageProblem> {
         match self.databases().map(|databases| databases.main.ensure_lease_held()) {
-            None => self.problems.current(),
+            None => self.problems.most_urgent_problem(),
             // Only a lost lease is persistent: a rejected statement does not affect the next one.
             Some(held) => held.err().map(|lost| StorageProblem::Refused { detail: lost.to_string() }),
         }
@@ -128,16 +128,26 @@ impl Db {
     pub(crate) fn get(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>> {
         self.counters.count_reads(1);
         match &self.backend {
-            Backend::Embedded(rocks) => rocks.get(cf, key.as_ref()).map_err(|e| self.record_read_error(&e)),
+            Backend::Embedded(rocks) => {
+                rocks.get(cf, key.as_ref()).map_err(|e| self.classify_and_record_read_error(&e))
+            }
             Backend::Postgres(databases) => Ok(databases.main.get(cf.name(), key.as_ref())?),
         }
     }
 
     /// Passes a value to `read` without copying it. Useful for reading a small part of a long row.
-    pub(crate) fn read<T>(&self, cf: Cf, key: impl AsRef<[u8]>, read: impl FnOnce(&[u8]) -> T) -> Result<Option<T>> {
+    pub(crate) fn with_borrowed_value<T>(
+        &self,
+        cf: Cf,
+        key: impl AsRef<[u8]>,
+        read: impl FnOnce(&[u8]) -> T,
+    ) -> Result<Option<T>> {
         let Backend::Embedded(rocks) = &self.backend else { return Ok(self.get(cf, key)?.map(|value| read(&value))) };
         self.counters.count_reads(1);
-        Ok(rocks.get_pinned(cf, key.as_ref()).map_err(|e| self.record_read_error(&e))?.map(|value| read(&value)))
+        Ok(rocks
+            .get_pinned(cf, key.as_ref())
+            .map_err(|e| self.classify_and_record_read_error(&e))?
+            .map(|value| read(&value)))
     }
 
     /// The values of several keys, from one snapshot and in one call or round trip.
@@ -146,7 +156,7 @@ impl Db {
         let keys: Vec<&[u8]> = keys.iter().map(AsRef::as_ref).collect();
         match &self.backend {
             _ if keys.is_empty() => Ok(Vec::new()),
-            Backend::Embedded(rocks) => rocks.get_many(cf, &keys).map_err(|e| self.record_read_error(&e)),
+            Backend::Embedded(rocks) => rocks.get_many(cf, &keys).map_err(|e| self.classify_and_record_read_error(&e)),
             Backend::Postgres(databases) => Ok(databases.main.get_many(cf.name(), &keys)?),
         }
     }
@@ -156,7 +166,7 @@ impl Db {
     }
 
     pub(crate) fn contains(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<bool> {
-        let Some(databases) = self.databases() else { return Ok(self.read(cf, key, |_| ())?.is_some()) };
+        let Some(databases) = self.databases() else { return Ok(self.with_borrowed_value(cf, key, |_| ())?.is_some()) };
         self.counters.count_reads(1);
         Ok(databases.main.contains(cf.name(), key.as_ref())?)
     }
@@ -169,8 +179,8 @@ impl Db {
     }
 
     /// Fails if an earlier read may have seen a commit whose outcome is unknown. Call it before acknowledging what was only read.
-    pub(crate) fn confirm_reads(&self) -> Result<()> {
-        self.databases().map_or(Ok(()), |databases| Ok(databases.main.confirm_reads()?))
+    pub(crate) fn ensure_reads_were_committed(&self) -> Result<()> {
+        self.databases().map_or(Ok(()), |databases| Ok(databases.main.ensure_reads_were_committed()?))
     }
 
     pub(crate) fn notify_change(&self) {
@@ -184,7 +194,7 @@ impl Db {
         match &self.backend {
             Backend::Embedded(rocks) => rocks.compact(cf, prefix),
             // These rows reveal no title or value once the data key is gone, and a rewrite would block every query.
-            Backend::Postgres(_) if cf.is_queried() => {}
+            Backend::Postgres(_) if cf.is_randomly_accessed() => {}
             Backend::Postgres(databases) => {
                 if let Err(error) = databases.main.schedule_scrub(cf.name()) {
                     tracing::warn!(%error, family = cf.name(), "cannot schedule the removal of deleted rows from PostgreSQL's files");
@@ -213,7 +223,7 @@ impl Db {
     pub(crate) fn flush(&self) -> Result<()> {
         match &self.backend {
             Backend::Embedded(rocks) => Cf::ALL.iter().try_for_each(|cf| self.flush_family(rocks, *cf)),
-            Backend::Postgres(_) => self.batch().commit(),
+            Backend::Postgres(_) => self.new_batch().commit(),
         }
     }
 
@@ -243,9 +253,9 @@ impl Db {
         };
         let _alone = self.separate_writes.lock().unwrap_or_else(PoisonError::into_inner);
         for (key, value) in rows {
-            let mut batch = self.batch();
+            let mut batch = self.new_batch();
             batch.put(cf, key, value);
-            batch.commit_unlogged()?;
+            batch.commit_without_wal()?;
         }
         self.flush_family(rocks, cf)
     }
@@ -285,7 +295,7 @@ impl Db {
         }
     }
 
-    fn record_read_error(&self, error: &rocksdb::Error) -> StoreError {
+    fn classify_and_record_read_error(&self, error: &rocksdb::Error) -> StoreError {
         let fault = classify_error(error, &self.path);
         self.problems.record_read_error(&fault);
         fault

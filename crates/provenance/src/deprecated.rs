@@ -59,7 +59,7 @@ impl Store {
         let Some(record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(()) };
         let Some(mut details) = self.catalog.details(&record)? else { return Ok(()) };
         details.observables = observables.iter().map(|value| truncate_observable(value).to_owned()).collect();
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         entry::put_details(&mut batch, &key, &self.catalog.seal_details(&record, &details)?);
         batch.commit_unsynced()
     }

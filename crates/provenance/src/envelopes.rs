@@ -94,7 +94,7 @@ impl Envelopes {
     /// Deletes another hub's envelope that no longer matches its header, so that the next copy received is stored.
     pub fn drop_damaged_envelope(&self, header: &HeaderDigest) -> Result<()> {
         let _commit = self.db.lock_commit();
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         if self.status(header)?.is_some_and(|status| status.holding == EnvelopeRetention::Foreign) {
             batch.delete_stored_bytes(Cf::Envelope, header)?;
         }
@@ -107,7 +107,7 @@ impl Envelopes {
         if self.status(header)?.is_some() {
             return Ok(());
         }
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         let status = EnvelopeStatus { holding: EnvelopeRetention::Kept, len: bytes.len() as u64, expires: None };
         batch.put(Cf::Envelope, header, Key::from_bytes(log.as_bytes()).append(bytes));
         batch.put_row(Cf::EnvelopeMeta, header, &status);
@@ -134,7 +134,7 @@ impl Envelopes {
         if self.is_erased(header)? {
             return Err(StoreError::Erased);
         }
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         Self::put_own_envelope(&mut batch, header, &bytes)?;
         batch.commit()
     }
@@ -183,7 +183,7 @@ impl Envelopes {
     /// Erases an envelope, even one not yet received. It is never fetched, stored or served again.
     pub fn erase_envelope(&self, header: &HeaderDigest) -> Result<()> {
         let _commit = self.db.lock_commit();
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         self.destroy_envelope(&mut batch, header)?;
         batch.commit()?;
         self.db.compact(Cf::Envelope, header.as_bytes());
@@ -193,7 +193,7 @@ impl Envelopes {
     /// Erases several envelopes in one write, skipping those that are already erased.
     pub fn erase_envelopes(&self, headers: &[HeaderDigest]) -> Result<()> {
         let commit = self.db.lock_commit();
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         let mut to_compact = Vec::<&HeaderDigest>::new();
         let mut is_changed = false;
         for header in headers {

@@ -15,7 +15,7 @@ use cresset_protocol::domain::AT_REST;
 use cresset_token::keystore::{KeyName, KeyStore};
 use zeroize::Zeroizing;
 
-use crate::error::{Result, StoreError, skip_if_unreadable};
+use crate::error::{Result, StoreError, none_if_payload_unreadable};
 use crate::files::{create_private_folder, read_if_present, sync_folder, write_atomically};
 use crate::postgres::KeySlots;
 use crate::schema::SLOTS_PER_SEGMENT;
@@ -85,7 +85,7 @@ impl DataKeys {
                     std::fs::rename(&segment, segment.with_extension("orphaned"))
                         .map_err(StoreError::from_io(&segment))?;
                 }
-                let kek = Zeroizing::new(random::<KEY_BYTES>(dir)?.to_vec());
+                let kek = Zeroizing::new(random_byte_array::<KEY_BYTES>(dir)?.to_vec());
                 let wrapped = keys.wrap(name, AT_REST.as_bytes(), &kek)?;
                 write_atomically(&path, &wrapped)?;
                 kek
@@ -155,21 +155,22 @@ impl DataKeys {
     /// # Errors
     /// I/O errors. The keys may then not be on disk.
     pub fn encrypt(&self, payloads: &[(&[u8], &[u8])]) -> Result<Vec<(DataKeyId, Vec<u8>)>> {
-        let sealed = payloads.iter().map(|(context, plaintext)| self.seal(context, plaintext));
+        let sealed = payloads.iter().map(|(context, plaintext)| self.encrypt_under_new_key(context, plaintext));
         let (keys, ciphertexts): (Vec<_>, Vec<_>) = sealed.collect::<Result<Vec<_>>>()?.into_iter().unzip();
         Ok(self.persist_keys(&keys)?.into_iter().zip(ciphertexts).collect())
     }
 
     pub(crate) fn generate_key(&self) -> Result<DataKey> {
-        Ok(DataKey(Zeroizing::new(random::<KEY_BYTES>(&self.dir)?)))
+        Ok(DataKey(Zeroizing::new(random_byte_array::<KEY_BYTES>(&self.dir)?)))
     }
 
     /// Encrypts a payload under a new key, which the caller must persist.
-    pub(crate) fn seal(&self, context: &[u8], plaintext: &[u8]) -> Result<(DataKey, Vec<u8>)> {
+    pub(crate) fn encrypt_under_new_key(&self, context: &[u8], plaintext: &[u8]) -> Result<(DataKey, Vec<u8>)> {
         let key = self.generate_key()?;
         let cipher = self.create_cipher(&key)?;
         // The key encrypts this one payload, so its nonce may be constant.
-        let sealed = seal(&cipher, [0; NONCE_LEN], context, plaintext).ok_or_else(|| data_keys_error(&self.dir))?;
+        let sealed =
+            aead_encrypt(&cipher, [0; NONCE_LEN], context, plaintext).ok_or_else(|| data_keys_error(&self.dir))?;
         Ok((key, sealed))
     }
 
@@ -179,7 +180,10 @@ impl DataKeys {
     /// I/O errors. The keys may then not be on disk.
     pub(crate) fn persist_keys(&self, keys: &[DataKey]) -> Result<Vec<DataKeyId>> {
         let ids = self.allocate_ids(keys.len() as u64);
-        let slots = ids.clone().zip(keys).map(|(id, key)| self.seal_with_nonce(&self.kek, &slot_context(id), &*key.0));
+        let slots = ids
+            .clone()
+            .zip(keys)
+            .map(|(id, key)| self.encrypt_with_random_nonce(&self.kek, &slot_context(id), &*key.0));
         let slots = slots.collect::<Result<Vec<_>>>()?;
         self.write_slots(ids.clone(), &slots)?;
         Ok(ids.map(DataKeyId).collect())
@@ -191,7 +195,7 @@ impl DataKeys {
     /// [`StoreError::Erased`] if the key was destroyed, [`StoreError::DataKeys`] if it is missing or decryption fails.
     pub fn decrypt(&self, id: DataKeyId, context: &[u8], ciphertext: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
         let cipher = self.create_cipher(&self.load_key(id)?)?;
-        open(&cipher, [0; NONCE_LEN], context, ciphertext.to_vec()).ok_or_else(|| data_keys_error(&self.dir))
+        aead_decrypt(&cipher, [0; NONCE_LEN], context, ciphertext.to_vec()).ok_or_else(|| data_keys_error(&self.dir))
     }
 
     fn create_cipher(&self, key: &DataKey) -> Result<LessSafeKey> {
@@ -201,7 +205,7 @@ impl DataKeys {
     /// Decrypts a payload, or returns `None` if `id` is not its key. After a loss of `erase/`, an old row may refer to a missing
     /// key or to another payload's key, which must not cause an error or be destroyed.
     pub fn decrypt_own(&self, id: DataKeyId, context: &[u8], ciphertext: &[u8]) -> Result<Option<Zeroizing<Vec<u8>>>> {
-        skip_if_unreadable(self.decrypt(id, context, ciphertext))
+        none_if_payload_unreadable(self.decrypt(id, context, ciphertext))
     }
 
     /// Destroys data keys. When this returns, no file below `erase/` holds them.
@@ -245,7 +249,7 @@ impl DataKeys {
     /// # Errors
     /// Fails only if the operating system's random number generator fails.
     pub fn wrap(&self, context: &[u8], secret: &[u8]) -> Result<Vec<u8>> {
-        self.seal_with_nonce(&self.kek, &AT_REST.message(&[context]), secret)
+        self.encrypt_with_random_nonce(&self.kek, &AT_REST.message(&[context]), secret)
     }
 
     /// Undoes [`DataKeys::wrap`].
@@ -253,18 +257,18 @@ impl DataKeys {
     /// # Errors
     /// [`StoreError::DataKeys`] if decryption fails.
     pub fn unwrap(&self, context: &[u8], wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
-        self.open_sealed(&self.kek, &AT_REST.message(&[context]), wrapped)
+        self.decrypt_nonce_prefixed(&self.kek, &AT_REST.message(&[context]), wrapped)
     }
 
-    fn open_sealed(&self, key: &LessSafeKey, aad: &[u8], wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
+    fn decrypt_nonce_prefixed(&self, key: &LessSafeKey, aad: &[u8], wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
         let (nonce, sealed) = wrapped.split_first_chunk::<NONCE_LEN>().ok_or_else(|| data_keys_error(&self.dir))?;
-        open(key, *nonce, aad, sealed.to_vec()).ok_or_else(|| data_keys_error(&self.dir))
+        aead_decrypt(key, *nonce, aad, sealed.to_vec()).ok_or_else(|| data_keys_error(&self.dir))
     }
 
     /// Encrypts under a random nonce, which precedes the ciphertext.
-    fn seal_with_nonce(&self, key: &LessSafeKey, aad: &[u8], secret: &[u8]) -> Result<Vec<u8>> {
-        let nonce = random::<NONCE_LEN>(&self.dir)?;
-        let sealed = seal(key, nonce, aad, secret).ok_or_else(|| data_keys_error(&self.dir))?;
+    fn encrypt_with_random_nonce(&self, key: &LessSafeKey, aad: &[u8], secret: &[u8]) -> Result<Vec<u8>> {
+        let nonce = random_byte_array::<NONCE_LEN>(&self.dir)?;
+        let sealed = aead_encrypt(key, nonce, aad, secret).ok_or_else(|| data_keys_error(&self.dir))?;
         Ok([nonce.as_slice(), &sealed].concat())
     }
 
@@ -315,7 +319,7 @@ fn slot_context(id: u64) -> Vec<u8> {
     AT_REST.message(&[b"slot", &id.to_be_bytes()])
 }
 
-fn random<const N: usize>(dir: &Path) -> Result<[u8; N]> {
+fn random_byte_array<const N: usize>(dir: &Path) -> Result<[u8; N]> {
     random_bytes().map_err(|_| data_keys_error(dir))
 }
 
@@ -323,14 +327,14 @@ fn create_gcm_key(key: &[u8]) -> Option<LessSafeKey> {
     UnboundKey::new(&AES_256_GCM, key).ok().map(LessSafeKey::new)
 }
 
-fn seal(key: &LessSafeKey, nonce: [u8; NONCE_LEN], aad: &[u8], plaintext: &[u8]) -> Option<Vec<u8>> {
+fn aead_encrypt(key: &LessSafeKey, nonce: [u8; NONCE_LEN], aad: &[u8], plaintext: &[u8]) -> Option<Vec<u8>> {
     let mut out = Vec::with_capacity(plaintext.len() + TAG_BYTES);
     out.extend_from_slice(plaintext);
     key.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(aad), &mut out).ok()?;
     Some(out)
 }
 
-fn open(key: &LessSafeKey, nonce: [u8; NONCE_LEN], aad: &[u8], sealed: Vec<u8>) -> Option<Zeroizing<Vec<u8>>> {
+fn aead_decrypt(key: &LessSafeKey, nonce: [u8; NONCE_LEN], aad: &[u8], sealed: Vec<u8>) -> Option<Zeroizing<Vec<u8>>> {
     let mut buffer = Zeroizing::new(sealed);
     let len = key.open_in_place(Nonce::assume_unique_for_key(nonce), Aad::from(aad), &mut buffer).ok()?.len();
     buffer.truncate(len);

@@ -236,7 +236,7 @@ impl StoreError {
 }
 
 /// Turns an error that affects only one payload, such as its erasure, into `None`.
-pub(crate) fn skip_if_unreadable<T>(result: Result<T>) -> Result<Option<T>> {
+pub(crate) fn none_if_payload_unreadable<T>(result: Result<T>) -> Result<Option<T>> {
     match result {
         Ok(value) => Ok(Some(value)),
         Err(error) if error.is_of_one_payload() => Ok(None),

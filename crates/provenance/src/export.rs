@@ -144,10 +144,10 @@ impl Store {
     ) -> Result<UnfinishedBundle> {
         export_rosters(&mut writer, &scope.rosters)?;
         if !scope.suspensions.is_empty() {
-            writer.add(SUSPENSIONS_PATH, &scope.suspensions)?;
+            writer.add_listed_file(SUSPENSIONS_PATH, &scope.suspensions)?;
         }
         for (digest, bundle) in self.policies.policies()? {
-            writer.add(&policy_path(&digest), &bundle)?;
+            writer.add_listed_file(&policy_path(&digest), &bundle)?;
         }
 
         let BundleScope { consortium, created, .. } = *scope;
@@ -187,7 +187,7 @@ impl Store {
             self.export_kept_backups(writer, record, size)?;
         }
 
-        self.finish_log(writer, record, size, is_own).map(Some)
+        self.export_evidence_and_describe_log(writer, record, size, is_own).map(Some)
     }
 
     /// Writes a selection of the checkpoints within the `stored` leaves, and returns the size of the newest.
@@ -205,14 +205,14 @@ impl Store {
 
         let paths = LogPaths(record.id);
         for head in &heads {
-            writer.add(&paths.checkpoint_at(head.head.size), head.note.as_bytes())?;
+            writer.add_listed_file(&paths.checkpoint_at(head.head.size), head.note.as_bytes())?;
         }
-        writer.add(&paths.checkpoint(), newest.note.as_bytes())?;
+        writer.add_listed_file(&paths.checkpoint(), newest.note.as_bytes())?;
         Ok(Some(newest.head.size))
     }
 
     /// Adds the fork evidence against a log, and returns its entry for the manifest.
-    fn finish_log(
+    fn export_evidence_and_describe_log(
         &self,
         writer: &mut BundleWriter,
         record: &LogRecord,
@@ -220,7 +220,7 @@ impl Store {
         own: bool,
     ) -> Result<BundledLog> {
         for (number, (_, evidence)) in (0u64..).zip(self.logs.evidence(&record.id)?) {
-            writer.add(&LogPaths(record.id).evidence(number), &evidence)?;
+            writer.add_listed_file(&LogPaths(record.id).evidence(number), &evidence)?;
         }
         let origin = Origin::parse(&record.origin).map_err(|_| StoreError::Inconsistent { what: "log" })?;
         Ok(BundledLog { log: record.id, origin, size, own })
@@ -245,7 +245,10 @@ impl Store {
     fn export_tiles(&self, writer: &mut BundleWriter, record: &LogRecord, size: TreeSize) -> Result<()> {
         let tree = self.logs.tree(&record.id)?;
         for (tile, width) in tiles_of(size) {
-            writer.add(&LogPaths(record.id).tile(tile, width), &tree.tile_bytes(tile.level, tile.index, width)?)?;
+            writer.add_listed_file(
+                &LogPaths(record.id).tile(tile, width),
+                &tree.tile_bytes(tile.level, tile.index, width)?,
+            )?;
         }
         Ok(())
     }
@@ -306,7 +309,7 @@ impl Store {
 
         let mut entries = self.logs.entries(&record.id, start..start + width)?;
         let leaves: Vec<Leaf> = entries.iter().map(|entry| entry.leaf).collect();
-        writer.add(&paths.leaves(number, width), &encode_leaves(&leaves))?;
+        writer.add_listed_file(&paths.leaves(number, width), &encode_leaves(&leaves))?;
 
         // So far, the entries have only their public openings.
         if let Some(filter) = private_filter {
@@ -316,7 +319,7 @@ impl Store {
 
         let sidecar = build_sidecar(entries);
         if !sidecar.items.is_empty() {
-            writer.add(&paths.sidecar(number, width), &sidecar.to_bytes())?;
+            writer.add_listed_file(&paths.sidecar(number, width), &sidecar.to_bytes())?;
         }
         Ok(())
     }
@@ -330,7 +333,7 @@ impl Store {
                 }
                 let kept = self.envelopes.kept_backup(&HeaderDigest(entry.leaf.binding.0))?;
                 if let Some((_, backup)) = kept.filter(|(log, _)| *log == record.id) {
-                    writer.add(&LogPaths(record.id).backup(LeafIndex(index)), &backup)?;
+                    writer.add_listed_file(&LogPaths(record.id).backup(LeafIndex(index)), &backup)?;
                 }
             }
         }
@@ -350,7 +353,7 @@ impl Store {
             let page = self.logs.audit_parts(&record.id, from, 1)?;
             let Some((index, audit)) = page.first().filter(|(index, _)| index.0 < range.end) else { return Ok(()) };
             if !withheld.contains(&index.0) {
-                writer.add(&LogPaths(record.id).audit(*index), &codec::encode(audit))?;
+                writer.add_listed_file(&LogPaths(record.id).audit(*index), &codec::encode(audit))?;
             }
             from = LeafIndex(index.0 + 1);
         }
@@ -362,7 +365,7 @@ fn export_rosters(writer: &mut BundleWriter, rosters: &[(RosterVersion, Vec<u8>)
     for same_version in rosters.chunk_by(|(a, _), (b, _)| a == b) {
         for (number, (version, roster)) in same_version.iter().enumerate() {
             let path = if number == 0 { roster_path(*version) } else { twin_path(*version, number) };
-            writer.add(&path, roster)?;
+            writer.add_listed_file(&path, roster)?;
         }
     }
     Ok(())

@@ -108,10 +108,11 @@ impl Fence {
         let slot = FenceSlot { origin: self.origin.clone(), value: *new, sequence };
         if let FenceBackend::Row(tables) = &self.backend {
             // A row write is atomic, so the previous value is not needed. Both slots are filled to match the file format.
-            return Ok(tables.put(FENCES, self.name(), &encode_slot(&slot).repeat(2))?);
+            return Ok(tables.put(FENCES, self.file_name_bytes(), &encode_slot(&slot).repeat(2))?);
         }
 
-        let result = if newest.is_some() { self.overwrite_older_slot(&slot) } else { self.create(&slot) };
+        let result =
+            if newest.is_some() { self.overwrite_older_slot(&slot) } else { self.create_file_atomically(&slot) };
         result.map_err(StoreError::from_io(&self.file))
     }
 
@@ -124,7 +125,7 @@ impl Fence {
     }
 
     /// Creates the file atomically, because a partial file would prevent the next start.
-    fn create(&self, slot: &FenceSlot) -> std::io::Result<()> {
+    fn create_file_atomically(&self, slot: &FenceSlot) -> std::io::Result<()> {
         let temporary = self.file.with_extension("new");
         let file = private_write_options().create(true).truncate(true).open(&temporary)?;
         file.set_len(2 * SLOT_BYTES as u64)?;
@@ -135,13 +136,13 @@ impl Fence {
         File::open(&self.dir)?.sync_all()
     }
 
-    fn name(&self) -> &[u8] {
+    fn file_name_bytes(&self) -> &[u8] {
         self.file.file_name().unwrap_or_default().as_encoded_bytes()
     }
 
     fn read_content(&self) -> Result<Option<Vec<u8>>> {
         match &self.backend {
-            FenceBackend::Row(tables) => Ok(tables.get(FENCES, self.name())?),
+            FenceBackend::Row(tables) => Ok(tables.get(FENCES, self.file_name_bytes())?),
             FenceBackend::File { .. } => read_if_present(&self.file),
         }
     }

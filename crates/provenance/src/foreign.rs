@@ -115,13 +115,13 @@ impl Store {
         // The keys go first, so that no receipt claims the destruction of an object that can still be read.
         self.destroy_data_keys(&decisions)?;
 
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         let mut destroyed = 0;
         let mut receipts = Vec::new();
         for ObjectDecision { disposition, record, .. } in decisions {
             let receipt = match disposition {
                 ObjectDisposition::Destroyed(receipt) => {
-                    self.objects.clear_object_content(&mut batch, &record.object, ObjectStatus::Withdrawn)?;
+                    self.objects.delete_content_and_set_status(&mut batch, &record.object, ObjectStatus::Withdrawn)?;
                     destroyed += 1;
                     receipt
                 }
@@ -131,7 +131,7 @@ impl Store {
             receipts.push(receipt);
         }
 
-        statements::add(&mut batch, receipts)?;
+        statements::enqueue_statements(&mut batch, receipts)?;
         batch.commit()?;
         Ok(destroyed)
     }
@@ -179,9 +179,9 @@ impl Store {
     fn delete_audience_keys_and_inbox(&self, log: &LogId) -> Result<()> {
         let inbox = Key::from_log(self.logs.log_number(log)?);
         let _commit = self.db.lock_commit();
-        let mut batch = self.db.batch();
-        batch.delete_from(Cf::AudienceKey, log.as_bytes(), log.as_bytes());
-        batch.delete_from(Cf::Inbox, inbox.as_ref(), inbox.as_ref());
+        let mut batch = self.db.new_batch();
+        batch.delete_prefixed_rows_from(Cf::AudienceKey, log.as_bytes(), log.as_bytes());
+        batch.delete_prefixed_rows_from(Cf::Inbox, inbox.as_ref(), inbox.as_ref());
         batch.commit()
     }
 
@@ -201,7 +201,7 @@ impl Store {
             let Some((last, _)) = page.last() else { return Ok(()) };
             from = LeafIndex(last.0 + 1);
             let indexes: Vec<LeafIndex> = page.iter().map(|(index, _)| *index).collect();
-            let mut batch = self.db.batch();
+            let mut batch = self.db.new_batch();
             for (index, entry) in indexes.iter().zip(self.logs.entries_at(log, &indexes)?) {
                 if !entry.leaf.kind.opening_is_public() && !kept.contains(&(*log, *index)) {
                     batch.delete(Cf::Opening, Key::from_leaf(number, *index));
@@ -215,7 +215,7 @@ impl Store {
         let _commit = self.db.lock_commit();
         let mut rows = self.db.scan(cf, &[], None).peekable();
         while rows.peek().is_some() {
-            let mut batch = self.db.batch();
+            let mut batch = self.db.new_batch();
             for row in rows.by_ref().take(ROWS_PER_BATCH) {
                 let (key, value) = row?;
                 delete(&mut batch, &key, &value)?;

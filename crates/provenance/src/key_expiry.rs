@@ -29,7 +29,7 @@ impl Store {
         followed: UnixSeconds,
         now: UnixSeconds,
     ) -> Result<usize> {
-        let mut due = self.retire_audience_keys(log, followed, now)?;
+        let mut due = self.schedule_destruction_and_list_due(log, followed, now)?;
         if !due.is_empty() {
             let awaited = self.find_needed_audiences(consortium, log)?;
             due.retain(|audience| !awaited.contains(audience));
@@ -45,7 +45,7 @@ impl Store {
     /// Deletes the keys of these audiences, and compacts their rows away.
     fn destroy_audience_keys(&self, log: &LogId, audiences: &[AudienceId]) -> Result<()> {
         // Remember the highest serial number and which keys expired, because both are lost with the keys' rows.
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         batch.put(Cf::Cursor, serial_cursor_name(log), self.highest_grant_serial(log)?.0.to_be_bytes());
         for audience in audiences {
             batch.delete(Cf::AudienceKey, audience_row_key(log, audience));
@@ -58,7 +58,12 @@ impl Store {
     }
 
     /// Sets the time of destruction for keys whose life ended before `followed`. Returns those for which it has come.
-    fn retire_audience_keys(&self, log: &LogId, followed: UnixSeconds, now: UnixSeconds) -> Result<Vec<AudienceId>> {
+    fn schedule_destruction_and_list_due(
+        &self,
+        log: &LogId,
+        followed: UnixSeconds,
+        now: UnixSeconds,
+    ) -> Result<Vec<AudienceId>> {
         let mut due = Vec::new();
         for (audience, info) in self.keys.audiences(log)? {
             let rotated = info.granted.0.saturating_add(AUDIENCE_LIFE_S);
@@ -104,7 +109,7 @@ impl Store {
         let grant = self.find_grant(consortium, log, audience, index)?;
 
         // Delete the key and its expiry marker, so that the next leaf for this audience does not repeat the search.
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         batch.put(Cf::Cursor, serial_cursor_name(log), self.highest_grant_serial(log)?.0.to_be_bytes());
         batch.delete(Cf::AudienceKey, audience_row_key(log, audience));
         batch.delete(Cf::Cursor, expiry_cursor_name(log, audience));

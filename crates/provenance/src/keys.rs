@@ -66,7 +66,7 @@ impl Keys {
         key: &[u8; 32],
         info: AudienceKeyInfo,
     ) -> Result<()> {
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         self.put_audience_key_row(&mut batch, log, audience, key, info)?;
         batch.commit()
     }
@@ -140,8 +140,8 @@ impl Keys {
     /// Updates the set of undecryptable items from the outcome of a read.
     pub(crate) fn record_read_outcome<T>(&self, item: EncryptedItem, outcome: &Result<T>) {
         match outcome {
-            Ok(_) | Err(StoreError::Erased) => drop(self.unreadable_items().remove(&item)),
-            Err(error) if error.is_of_one_payload() => drop(self.unreadable_items().insert(item)),
+            Ok(_) | Err(StoreError::Erased) => drop(self.lock_unreadable_items().remove(&item)),
+            Err(error) if error.is_of_one_payload() => drop(self.lock_unreadable_items().insert(item)),
             Err(_) => {}
         }
     }
@@ -155,7 +155,7 @@ impl Keys {
         }
     }
 
-    pub(crate) fn unreadable_items(&self) -> MutexGuard<'_, BTreeSet<EncryptedItem>> {
+    pub(crate) fn lock_unreadable_items(&self) -> MutexGuard<'_, BTreeSet<EncryptedItem>> {
         self.unreadable.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -125,7 +125,7 @@ impl Logs {
     pub fn commit_head(&self, id: &LogId, head: &StoredHead) -> Result<()> {
         let _commit = self.db.lock_commit();
         let number = self.log_number(id)?;
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         if self.put_head_if_newer(&mut batch, id, number, head)? { batch.commit() } else { Ok(()) }
     }
 
@@ -147,7 +147,7 @@ impl Logs {
     ) -> Result<TreeSize> {
         let _commit = self.db.lock_commit();
         let number = self.log_number(id)?;
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         let rows: Vec<&Entry> = entries.iter().collect();
         let edges = self.put_entries(&mut batch, number, first, &rows)?;
 
@@ -162,7 +162,7 @@ impl Logs {
         }
 
         // Use the same batch, so that a crash cannot leave a leaf without its inbox entry.
-        inbox::add(&mut batch, number, awaited)?;
+        inbox::add_mirrored_leaves(&mut batch, number, awaited)?;
         batch.commit()?;
 
         // Update the cached right edge of the tree only after the commit has succeeded.
@@ -213,7 +213,7 @@ impl Logs {
         while at < end {
             let stop = end.min((at / BUNDLE_LEAVES + 1) * BUNDLE_LEAVES);
             for (index, row) in (at..).zip(self.read_leaf_rows(number, at..stop)?) {
-                entries.push(self.complete_entry(number, LeafIndex(index), row)?);
+                entries.push(self.load_entry_with_opening(number, LeafIndex(index), row)?);
             }
             at = stop;
         }
@@ -251,7 +251,7 @@ impl Logs {
         let mut entries = Vec::with_capacity(indexes.len());
         for (index, row) in (first.0..).map(LeafIndex).zip(rows) {
             if wanted.next_if_eq(&&index).is_some() {
-                entries.push(self.complete_entry(number, index, row)?);
+                entries.push(self.load_entry_with_opening(number, index, row)?);
             }
         }
         Ok(entries)
@@ -270,20 +270,21 @@ impl Logs {
 /// Shared by mirrors and this hub's log.
 impl Logs {
     pub(crate) fn log_number(&self, id: &LogId) -> Result<LogNumber> {
-        self.find_log(|numbers| numbers.get(id).copied())?.ok_or(StoreError::UnknownLog { log: *id })
+        self.look_up_log_numbers(|numbers| numbers.get(id).copied())?.ok_or(StoreError::UnknownLog { log: *id })
     }
 
     pub(crate) fn log_ids(&self) -> Option<Vec<LogId>> {
-        self.find_log(|numbers| Some(numbers.keys().copied().collect())).ok().flatten()
+        self.look_up_log_numbers(|numbers| Some(numbers.keys().copied().collect())).ok().flatten()
     }
 
     pub(crate) fn find_log_id(&self, number: LogNumber) -> Option<LogId> {
-        let id = self.find_log(|numbers| numbers.iter().find(|(_, known)| **known == number).map(|(id, _)| *id));
+        let id =
+            self.look_up_log_numbers(|numbers| numbers.iter().find(|(_, known)| **known == number).map(|(id, _)| *id));
         id.ok().flatten()
     }
 
     /// A replica reloads the logs on a miss, because the writer may have registered a new one.
-    fn find_log<T>(&self, find: impl Fn(&BTreeMap<LogId, LogNumber>) -> Option<T>) -> Result<Option<T>> {
+    fn look_up_log_numbers<T>(&self, find: impl Fn(&BTreeMap<LogId, LogNumber>) -> Option<T>) -> Result<Option<T>> {
         let found = find(&self.numbers.read().unwrap_or_else(PoisonError::into_inner));
         if found.is_some() || !self.db.is_read_only() {
             return Ok(found);
@@ -334,7 +335,7 @@ impl Logs {
         let hashes: Vec<NodeHash> = entries.iter().map(|entry| entry.leaf.hash()).collect();
         Self::index_entries(batch, number, first.0, entries, &hashes);
         self.put_bundles(batch, number, first.0, entries)?;
-        edges.append(batch, number, hashes.into_iter());
+        edges.append_and_put_tiles(batch, number, hashes.into_iter());
         Ok(edges)
     }
 

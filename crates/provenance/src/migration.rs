@@ -6,7 +6,7 @@
 use crate::catalog::entry::{StoredEntry, put_details};
 use crate::catalog::{VersionDetails, rebuild};
 use crate::db::{Batch, Db, decode_row};
-use crate::error::{Result, StoreError, skip_if_unreadable};
+use crate::error::{Result, StoreError, none_if_payload_unreadable};
 use crate::keys::private_rows::{PRIVATE_ROWS, is_sealed};
 use crate::own_log::DurableAppend;
 use crate::progress::ProgressLogger;
@@ -43,20 +43,20 @@ pub(crate) fn upgrade_schema(db: &Db) -> Result<()> {
     for version in found..SCHEMA_VERSION {
         upgrade_one_version(db, version, found)?;
     }
-    rebuild::resume_feed(db)
+    rebuild::resume_feed_rebuild(db)
 }
 
 /// Migrates from `version` to the next. `found` is the version at which the upgrade began, or 0 for a new database.
 fn upgrade_one_version(db: &Db, version: u32, found: u32) -> Result<()> {
-    let mut batch = db.batch();
+    let mut batch = db.new_batch();
     match version {
         1 => crate::logs::leaf_index::shorten_index_keys(db)?,
         // Review entries of schema 2 cannot be acted on. Their objects stay held until their next version.
-        2 if found > 0 => batch.delete_from(Cf::Review, &[], &[]),
+        2 if found > 0 => batch.delete_prefixed_rows_from(Cf::Review, &[], &[]),
         // Version 6 adds the catalog. The marker has titles and values encrypted once the keys are attached.
         5 if found > 0 || db.last_key(Cf::Object, &[])?.is_some() => {
             rebuild::rebuild_indexes(db)?;
-            rebuild::clear_feed(&mut batch);
+            rebuild::clear_feed_for_rebuild(&mut batch);
             batch.put(Cf::Meta, PLAINTEXT_KEY, []);
         }
         // Versions 4, 5, 7 and 8 only add row formats. Raising the version keeps older programs from opening the database.
@@ -93,12 +93,12 @@ impl Store {
     /// Replaces the plaintext in object records, queued appends and private rows.
     fn encrypt_rows_in_place(&self) -> Result<()> {
         self.rewrite_rows(Cf::Object, &[], |batch, key, value| self.encrypt_record(batch, key, value))?;
-        self.rewrite_rows(Cf::Intake, &[], |batch, key, value| self.encrypt_intake(batch, key, value))?;
+        self.rewrite_rows(Cf::Intake, &[], |batch, key, value| self.encrypt_queued_append(batch, key, value))?;
 
         for (cf, prefix) in PRIVATE_ROWS {
             self.rewrite_rows(cf, prefix, |batch, key, value| {
                 if !is_sealed(value) {
-                    batch.put(cf, key, self.keys.seal_row(cf, key, value)?);
+                    batch.put(cf, key, self.keys.encrypt_row_if_private(cf, key, value)?);
                 }
                 Ok(())
             })?;
@@ -123,7 +123,7 @@ impl Store {
         for row in self.db.scan(Cf::Object, &[], None) {
             let record: ObjectRecord = decode_row(Cf::Object, &row?.1)?;
             let Some(id) = record.data_key else { continue };
-            if skip_if_unreadable(self.keys.data_keys().and_then(|keys| keys.load_key(id)))?.is_some() {
+            if none_if_payload_unreadable(self.keys.data_keys().and_then(|keys| keys.load_key(id)))?.is_some() {
                 return Ok(false);
             }
             is_lost = true;
@@ -137,14 +137,14 @@ impl Store {
         prefix: &[u8],
         change: impl Fn(&mut Batch<'_>, &[u8], &[u8]) -> Result<()>,
     ) -> Result<()> {
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         let mut progress = ProgressLogger::new("encrypting titles and values");
         for row in self.db.scan(cf, prefix, None) {
             let (key, value) = row?;
             change(&mut batch, &key, &value)?;
-            progress.count_row();
-            if batch.bytes() >= BATCH_BYTES {
-                std::mem::replace(&mut batch, self.db.batch()).commit_unsynced()?;
+            progress.count_row_and_log_periodically();
+            if batch.size_in_bytes() >= BATCH_BYTES {
+                std::mem::replace(&mut batch, self.db.new_batch()).commit_unsynced()?;
             }
         }
         batch.commit()
@@ -162,7 +162,7 @@ impl Store {
         Ok(())
     }
 
-    fn encrypt_intake(&self, batch: &mut Batch<'_>, key: &[u8], value: &[u8]) -> Result<()> {
+    fn encrypt_queued_append(&self, batch: &mut Batch<'_>, key: &[u8], value: &[u8]) -> Result<()> {
         let mut intake: DurableAppend = decode_row(Cf::Intake, value)?;
         for object in intake.leaves.iter_mut().filter_map(|leaf| leaf.object.as_mut()) {
             if object.entry.is_none() {
@@ -177,8 +177,8 @@ impl Store {
 
     /// Removes and encrypts a record's title and values. If the data key is lost they are dropped, as the payload also has them.
     fn take_and_encrypt_details(&self, record: &mut ObjectRecord) -> Result<Option<Vec<u8>>> {
-        let details = VersionDetails::take(record);
-        skip_if_unreadable(self.catalog.seal_details(record, &details))
+        let details = VersionDetails::take_from_record(record);
+        none_if_payload_unreadable(self.catalog.seal_details(record, &details))
     }
 }
 

@@ -49,13 +49,13 @@ impl Objects {
     /// [`StoreError::UnknownLog`].
     pub fn object(&self, object: &ObjectRef) -> Result<Option<ObjectRecord>> {
         let record = self.db.get_row(Cf::Object, self.logs.object_key(object)?)?;
-        record.map(|record| self.attach_details(record)).transpose()
+        record.map(|record| self.with_decrypted_details(record)).transpose()
     }
 
     /// All records of a uuid, by version, then origin log.
     pub fn object_versions(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>> {
         let rows = self.db.scan(Cf::Object, uuid.as_bytes(), None);
-        rows.map(|row| self.attach_details(decode_row(Cf::Object, &row?.1)?)).collect()
+        rows.map(|row| self.with_decrypted_details(decode_row(Cf::Object, &row?.1)?)).collect()
     }
 
     /// Records in the order of storing, from a time on, at most `limit`.
@@ -73,7 +73,7 @@ impl Objects {
     /// Records by uuid, version and log, from a uuid on.
     pub fn objects_from(&self, from: &ObjectUuid) -> impl Iterator<Item = Result<ObjectRecord>> {
         let rows = self.db.scan(Cf::Object, &[], Some(from.as_bytes()));
-        rows.map(move |row| self.attach_details(decode_row(Cf::Object, &row?.1)?))
+        rows.map(move |row| self.with_decrypted_details(decode_row(Cf::Object, &row?.1)?))
     }
 
     /// Decrypts an object's whole payload. [`Objects::read_payload`] streams it instead.
@@ -90,7 +90,7 @@ impl Objects {
         let _commit = self.db.lock_commit();
         let key = self.logs.object_key(object)?;
         let Some(record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(()) };
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         put_status(&mut batch, &key, record, standing)?;
         batch.commit()
     }
@@ -111,8 +111,8 @@ impl Objects {
             self.keys.data_keys()?.destroy(self.find_verified_data_key(key.as_ref(), &record)?.as_slice())?;
         }
 
-        let mut batch = self.db.batch();
-        self.clear_object_content(&mut batch, object, standing)?;
+        let mut batch = self.db.new_batch();
+        self.delete_content_and_set_status(&mut batch, object, standing)?;
         batch.commit()?;
         self.db.compact(Cf::Payload, key.as_ref());
         self.db.compact(Cf::Object, key.as_ref());
@@ -121,7 +121,7 @@ impl Objects {
 
     /// Deletes the content of one version of an object and everything derived from it, and gives its record the
     /// status `standing`. Does nothing if the version is unknown.
-    pub(crate) fn clear_object_content(
+    pub(crate) fn delete_content_and_set_status(
         &self,
         batch: &mut Batch<'_>,
         object: &ObjectRef,
@@ -139,10 +139,10 @@ impl Objects {
 
         // Note the old state for the change feed, then delete extracts, search entry, payload and details.
         let before = ChangeKind::from_record(&record);
-        extracts::delete(batch, &record);
-        entry::delete(batch, &key)?;
+        extracts::delete_version_extracts(batch, &record);
+        entry::delete_version_entry(batch, &key)?;
         batch.delete_stored_bytes(Cf::Payload, &key)?;
-        VersionDetails::take(&mut record);
+        VersionDetails::take_from_record(&mut record);
 
         // The record stays, without its key and marking, to show what became of the object.
         let cleared = ObjectRecord { data_key: None, marking: Vec::new(), standing, ..record };
@@ -156,7 +156,7 @@ impl Objects {
             let entry = payload.take_entry();
             let (key, ciphertext) = self.encrypt_payload(&payload_context(&record.object), payload)?;
             record.observables = observables.iter().map(|value| truncate_observable(value).to_owned()).collect();
-            let entry = Some(self.catalog.seal_entry(&key, &mut record, entry)?);
+            let entry = Some(self.catalog.seal_details_into_entry(&key, &mut record, entry)?);
             keys.push(key);
             encrypted.push(EncryptedObject { record, ciphertext, entry });
         }
@@ -185,11 +185,11 @@ impl Objects {
 
     fn read_record(&self, key: &[u8]) -> Result<ObjectRecord> {
         let record = self.db.get_row(Cf::Object, key)?.ok_or(StoreError::Inconsistent { what: "object index" })?;
-        self.attach_details(record)
+        self.with_decrypted_details(record)
     }
 
     /// A record with its title and values decrypted, where that is possible.
-    fn attach_details(&self, mut record: ObjectRecord) -> Result<ObjectRecord> {
+    fn with_decrypted_details(&self, mut record: ObjectRecord) -> Result<ObjectRecord> {
         if let Some(details) = self.catalog.details(&record)? {
             record.title = details.title;
             record.observables = details.observables;
@@ -240,8 +240,8 @@ pub(crate) fn put_objects(batch: &mut Batch<'_>, objects: &[(LogNumber, LeafInde
         entries.push((key, object.entry.as_ref().unwrap_or(&unindexed)));
     }
 
-    entry::put_all(batch, &entries)?;
-    feed::append(batch, &changes)
+    entry::put_and_index_entries(batch, &entries)?;
+    feed::append_changes(batch, &changes)
 }
 
 /// Changes a record's status. The caller holds the commit lock.
@@ -259,16 +259,16 @@ fn put_record_and_change(
     batch.put_row(Cf::Object, key, record);
     let gone = if record.data_key.is_some() { ChangeKind::Withdrawn } else { ChangeKind::Erased };
     match ChangeKind::from_record(record).or(before.map(|_| gone)) {
-        Some(kind) if Some(kind) != before => feed::append(batch, &[(kind, key, record.stored)]),
+        Some(kind) if Some(kind) != before => feed::append_changes(batch, &[(kind, key, record.stored)]),
         _ => Ok(()),
     }
 }
 
 pub(crate) fn delete_record(batch: &mut Batch<'_>, key: &Key, record: &ObjectRecord) -> Result<()> {
-    extracts::delete(batch, record);
+    extracts::delete_version_extracts(batch, record);
     batch.delete(Cf::Object, key);
     batch.delete(Cf::ObjectByTime, time_key(key, record));
-    entry::delete(batch, key)
+    entry::delete_version_entry(batch, key)
 }
 
 pub(crate) fn truncate_observable(value: &str) -> &str {

@@ -33,12 +33,12 @@ impl Store {
     }
 
     fn lock_and_open(path: &Path, options: &StoreOptions) -> Result<Self> {
-        Self::open_locked(path, options, StoreLock::acquire(path)?)
+        Self::open_with_lock(path, options, StoreLock::acquire(path)?)
     }
 
-    pub(crate) fn open_locked(path: &Path, options: &StoreOptions, lock: StoreLock) -> Result<Self> {
+    pub(crate) fn open_with_lock(path: &Path, options: &StoreOptions, lock: StoreLock) -> Result<Self> {
         let db = open_embedded(path, options, lock)?;
-        db.refuse_if_moved()?;
+        db.ensure_no_migration_marker()?;
         let store = Self::from_db(db)?;
         store.remove_interrupted_backup();
         // A full or damaged disk must not keep a node from starting.

@@ -163,7 +163,7 @@ impl Store {
         let state = self.db.get_row(Cf::PublishKey, key.0)?;
         // A duplicate publish is acknowledged based on this read, so check that the row is durably committed.
         if state.is_some() {
-            self.db.confirm_reads()?;
+            self.db.ensure_reads_were_committed()?;
         }
         Ok(state)
     }
@@ -218,7 +218,7 @@ impl Store {
     ) -> Result<()> {
         let _commit = self.db.lock_commit();
         let number = self.logs.log_number(log)?;
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
 
         // The stored tree must be exactly the one that is about to be signed.
         let entries: Vec<&Entry> = leaves.iter().map(|leaf| &leaf.entry).collect();
@@ -244,7 +244,7 @@ impl Store {
 
     pub(crate) fn persist_note(&self, log: &LogId, note: &StoredHead) -> Result<()> {
         let number = self.logs.log_number(log)?;
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         Logs::put_own_head(&mut batch, number, note);
         batch.delete(Cf::Head, pending_key(number));
         batch.commit()
@@ -267,7 +267,7 @@ impl Store {
 
     pub(crate) fn enqueue_append(&self, intake: &DurableAppend) -> Result<u64> {
         let _commit = self.db.lock_commit();
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         let number = reserve_number(&mut batch, "intake")?;
         batch.put_row(Cf::Intake, Key::from_number(number), intake);
         intake.leaves.iter().flat_map(PreparedLeaf::pieces).for_each(|pieces| batch.retain_pieces(pieces));

@@ -28,7 +28,7 @@ impl Policies {
         approval: &[u8],
         is_over: impl Fn(&[u8]) -> bool,
     ) -> Result<()> {
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         for row in self.db.scan(Cf::Approval, &[], None) {
             let (key, value) = row?;
             if is_over(&value) {
@@ -66,7 +66,7 @@ impl Policies {
     /// Appends to the local access log. Not synced: it must not slow reading down.
     pub fn put_access(&self, entry: &[u8]) -> Result<()> {
         let _commit = self.db.lock_commit();
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         let number = reserve_number(&mut batch, "access")?;
         batch.put(Cf::Access, Key::from_number(number), entry);
         batch.commit_unsynced()

@@ -15,7 +15,7 @@ impl ProgressLogger {
         Self { step, rows: 0, logged: Instant::now() }
     }
 
-    pub(crate) fn count_row(&mut self) {
+    pub(crate) fn count_row_and_log_periodically(&mut self) {
         self.rows += 1;
         if self.logged.elapsed() >= PROGRESS_PERIOD {
             tracing::info!(rows = self.rows, "database: {}", self.step);

@@ -55,7 +55,7 @@ pub struct Queues {
 impl Queues {
     /// Changes the state of leaves in the inbox. Not synced: an older state only means one more try.
     pub fn put_inbox(&self, rows: &[(LogId, LeafIndex, InboxEntry)]) -> Result<()> {
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         for (log, index, entry) in rows {
             batch.put_row(Cf::Inbox, Key::from_leaf(self.logs.log_number(log)?, *index), entry);
         }
@@ -70,7 +70,7 @@ impl Queues {
     /// Among a log's first `limit` inbox entries, makes those waiting for `awaits` due now.
     pub fn wake_inbox(&self, log: &LogId, awaits: InboxWaitReason, limit: usize) -> Result<()> {
         let number = self.logs.log_number(log)?;
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         for row in inbox::scan(&self.db, number).take(limit) {
             let (index, entry) = row?;
             if entry.awaits == awaits && entry.next_try != UnixSeconds(0) {
@@ -87,7 +87,7 @@ impl Queues {
     /// Takes a leaf out of the inbox.
     pub fn remove_inbox(&self, log: &LogId, index: LeafIndex) -> Result<()> {
         let _commit = self.db.lock_commit();
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         inbox::remove(&mut batch, &[(self.logs.log_number(log)?, index)])?;
         batch.commit_unsynced()
     }
@@ -107,7 +107,7 @@ impl Queues {
     /// Queues a delivery.
     pub fn put_delivery(&self, delivery: &Delivery) -> Result<QueueNumber> {
         let _commit = self.db.lock_commit();
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         let number = reserve_number(&mut batch, "outbox")?;
         batch.put_row(Cf::Outbox, outbox_key(&delivery.to, number), delivery);
         batch.commit()?;
@@ -159,7 +159,7 @@ impl Queues {
     /// Dequeues statements that a time-slot leaf has logged. Normally done in that leaf's batch ([`crate::NewLeaf::statements`]).
     pub fn remove_statements(&self, numbers: &[QueueNumber]) -> Result<()> {
         let _commit = self.db.lock_commit();
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         statements::remove(&mut batch, &numbers.iter().map(|number| number.0).collect())?;
         batch.commit()
     }

@@ -29,12 +29,12 @@ impl Store {
             return Ok(());
         }
 
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         batch.put(Cf::ObjectByTime, time_key(&key, &record), []);
         batch.put_row(Cf::Object, &key, &record);
         // Followers learn both that the version exists, and that it is not served.
         let changes = [ChangeKind::Stored, ChangeKind::Withdrawn].map(|kind| (kind, &key, record.stored));
-        feed::append(&mut batch, &changes)?;
+        feed::append_changes(&mut batch, &changes)?;
         batch.commit()
     }
 
@@ -47,7 +47,7 @@ impl Store {
         let target = self.logs.object_key(&ObjectRef { index: release, ..*view })?;
 
         let _commit = self.db.lock_commit();
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         let mut moved = self.objects.take_object(&mut batch, view)?.ok_or(StoreError::PayloadLost)?;
         moved.record.header = None;
         moved.record.stored = now;
@@ -75,7 +75,7 @@ impl Store {
         self.db.write(|batch| batch.put_row(Cf::Object, &key, &dropped))?;
         self.destroy_data_key(&key, &record)?;
 
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         batch.delete_stored_bytes(Cf::Payload, &key)?;
         delete_record(&mut batch, &key, &record)?;
         batch.commit()

@@ -99,7 +99,7 @@ impl Store {
 
         // Counters and statuses are read and then updated.
         let _commit = self.db.lock_commit();
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         for object in &objects {
             self.objects.delete_replaced_records(&mut batch, &object.record.object)?;
         }
@@ -109,7 +109,7 @@ impl Store {
 
         // Receipts and inbox share the batch, so after a crash each leaf is either done or still waiting.
         let receipts = receptions.iter_mut().filter_map(|reception| reception.statement.take());
-        statements::add(&mut batch, receipts.collect())?;
+        statements::enqueue_statements(&mut batch, receipts.collect())?;
         self.put_receptions(&mut batch, &receptions)?;
         self.commit_and_destroy_envelopes(batch, &destroyed)
     }
@@ -215,7 +215,7 @@ impl Store {
         }
         if let Some(review) = &reception.review {
             let key = Key::from_number(reserve_number(batch, "review")?);
-            batch.put(Cf::Review, &key, self.keys.seal_row(Cf::Review, &key, review)?);
+            batch.put(Cf::Review, &key, self.keys.encrypt_row_if_private(Cf::Review, &key, review)?);
         }
         Ok(())
     }

@@ -47,7 +47,7 @@ pub struct ClosedPublish {
 pub const OWN_LOG_LOST: &str = "own-log/lost";
 
 /// Writes a row of the durable queue, or deletes it if no leaves remain.
-fn put_queue_row(batch: &mut Batch<'_>, row: u64, urgent: bool, leaves: Vec<PreparedLeaf>) {
+fn put_or_delete_queue_row(batch: &mut Batch<'_>, row: u64, urgent: bool, leaves: Vec<PreparedLeaf>) {
     if leaves.is_empty() {
         batch.delete(Cf::Intake, Key::from_number(row));
     } else {
@@ -63,7 +63,7 @@ fn discard_leaves(batch: &mut Batch<'_>, leaves: Vec<PreparedLeaf>) -> Result<()
             batch.delete(Cf::PublishKey, key.0);
         }
         if leaf.object.is_some() {
-            put_queue_row(batch, CLOSED | next_row, false, vec![leaf]);
+            put_or_delete_queue_row(batch, CLOSED | next_row, false, vec![leaf]);
             next_row += 1;
         } else {
             leaf.delete_large_values(batch);
@@ -106,7 +106,7 @@ struct PublishCanceller {
 impl PublishCanceller {
     /// Removes each policy decision that is no longer valid from a queue row, together with the leaves that it
     /// permitted. Returns the leaves that stay queued.
-    fn cancel_invalid(
+    fn cancel_invalid_publishes(
         &mut self,
         batch: &mut Batch<'_>,
         leaves: Vec<PreparedLeaf>,
@@ -137,7 +137,7 @@ impl PublishCanceller {
     fn cancel_leaf(&mut self, batch: &mut Batch<'_>, leaf: PreparedLeaf) -> Option<PreparedLeaf> {
         if leaf.object.is_some() {
             // Keep the object in a row that the writer ignores, so that it can be published again.
-            put_queue_row(batch, CLOSED | self.next_row, false, vec![leaf]);
+            put_or_delete_queue_row(batch, CLOSED | self.next_row, false, vec![leaf]);
             self.next_row += 1;
             self.cancelled += 1;
             return None;
@@ -177,7 +177,7 @@ impl Store {
 
         // All changes go into one batch. Discarded leaves must no longer be delivered to peers.
         let _commit = self.db.lock_commit();
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         self.take_deliveries(&mut batch, number, LeafIndex(first.0))?;
 
         // Discard the leaves beyond `size`, and then the queued ones, in their original order.
@@ -224,7 +224,7 @@ impl Store {
 
     /// Deletes a discarded publish once it has been repeated.
     pub fn finish_closed_publish(&self, number: QueueNumber) -> Result<()> {
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         if let Some(row) = self.db.get_row::<DurableAppend>(Cf::Intake, Key::from_number(number.0))? {
             row.leaves.iter().for_each(|leaf| leaf.delete_large_values(&mut batch));
         }
@@ -259,7 +259,7 @@ impl Store {
         let queued = self.load_queued_appends()?;
 
         let _commit = self.db.lock_commit();
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         let mut deliveries_by_leaf = self.take_deliveries(&mut batch, number, first)?;
         let mut undo_records: BTreeMap<LeafIndex, LeafUndoRecord> =
             pending.taken.unwrap_or_default().into_iter().map(|record| (record.index, record)).collect();
@@ -308,7 +308,7 @@ impl Store {
 
             // A requeued row combines several appends, and another node may have written only some of them.
             let _commit = self.db.lock_commit();
-            let mut batch = self.db.batch();
+            let mut batch = self.db.new_batch();
             let waiting = self.dequeue_logged_leaves(&mut batch, log, number, append.leaves, repeats_genesis)?;
 
             if !waiting.is_empty() {
@@ -318,7 +318,7 @@ impl Store {
             // Rewrite the row only if some of its leaves have left it.
             if waiting.len() < queued_count {
                 outcome.found += 1;
-                put_queue_row(&mut batch, row, append.urgent, waiting);
+                put_or_delete_queue_row(&mut batch, row, append.urgent, waiting);
                 batch.commit()?;
             }
         }
@@ -366,14 +366,14 @@ impl Store {
     pub fn take_back_publishes(&self, mut is_valid: impl FnMut(&Entry, Option<&AuditPart>) -> bool) -> Result<usize> {
         let queued = self.load_queued_appends()?;
         let _commit = self.db.lock_commit();
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         let mut canceller = PublishCanceller { next_row: reserve_number(&mut batch, "intake")?, cancelled: 0 };
 
         for (row, DurableAppend { urgent, leaves }) in queued {
             let queued_count = leaves.len();
-            let remaining = canceller.cancel_invalid(&mut batch, leaves, &mut is_valid);
+            let remaining = canceller.cancel_invalid_publishes(&mut batch, leaves, &mut is_valid);
             if remaining.is_empty() || remaining.len() < queued_count {
-                put_queue_row(&mut batch, row, urgent, remaining);
+                put_or_delete_queue_row(&mut batch, row, urgent, remaining);
             }
         }
 

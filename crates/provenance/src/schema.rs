@@ -146,7 +146,7 @@ impl Cf {
     }
 
     /// Families that queries read at random. Their index and filter blocks stay in memory: each is larger than a shard of the cache.
-    pub(crate) const fn is_queried(self) -> bool {
+    pub(crate) const fn is_randomly_accessed(self) -> bool {
         matches!(self, Self::Object | Self::Payload | Self::Chunk | Self::Summary | Self::Index | Self::Extract)
     }
 

@@ -88,7 +88,7 @@ impl Sightings {
     /// Duplicates are skipped. The others are due for sharing until [`Sightings::settle_sightings`].
     pub fn add_sightings(&self, new: &[NewSighting]) -> Result<BTreeSet<SightingName>> {
         let _commit = self.db.lock_commit();
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         let mut added = BTreeMap::new();
         let mut keys_by_reporter = BTreeMap::<_, BTreeSet<SightingRowKey>>::new();
 
@@ -103,7 +103,7 @@ impl Sightings {
                 Entry::Occupied(entry) => entry.into_mut(),
                 Entry::Vacant(entry) => entry.insert(self.load_row_keys(&name.event, &sighting.reporter)?),
             };
-            if put_within_quota(&mut batch, sighting, row_keys) {
+            if put_and_evict_over_quota(&mut batch, sighting, row_keys) {
                 added.insert(name.uuid, *name);
             }
         }
@@ -113,7 +113,7 @@ impl Sightings {
             batch.commit()?;
             let mut recent = self.lock_recent_changes();
             for (event, _) in keys_by_reporter.keys() {
-                recent.record(*event);
+                recent.record_event_change(*event);
             }
         }
         Ok(added.into_values().collect())
@@ -163,7 +163,7 @@ impl Sightings {
         let _commit = self.db.lock_commit();
         let place = self.db.get(Cf::Sighting, RowKind::Place.key(name.uuid.as_bytes()))?;
         self.db.write(|batch| place.iter().for_each(|place| delete_sighting_rows(batch, place)))?;
-        self.lock_recent_changes().record(name.event);
+        self.lock_recent_changes().record_event_change(name.event);
         Ok(())
     }
 
@@ -179,7 +179,7 @@ impl Sightings {
     pub fn remove_event_sightings(&self, event: &ObjectUuid) -> Result<bool> {
         let commit = self.db.lock_commit();
         let prefix = RowKind::Sighting.key(event.as_bytes());
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         let mut found = false;
         for row in self.db.scan(Cf::Sighting, prefix.as_ref(), None) {
             delete_sighting_rows(&mut batch, row?.0.get(1..).unwrap_or_default());
@@ -188,7 +188,7 @@ impl Sightings {
         if found {
             batch.commit()?;
             drop(commit);
-            self.lock_recent_changes().record(*event);
+            self.lock_recent_changes().record_event_change(*event);
             self.db.compact(Cf::Sighting, prefix.as_ref());
         }
         Ok(found)
@@ -196,8 +196,8 @@ impl Sightings {
 
     /// Deletes all sightings.
     pub fn remove_sightings(&self) -> Result<()> {
-        self.db.write(|batch| batch.delete_from(Cf::Sighting, &[], &[]))?;
-        self.lock_recent_changes().record_all();
+        self.db.write(|batch| batch.delete_prefixed_rows_from(Cf::Sighting, &[], &[]))?;
+        self.lock_recent_changes().mark_all_events_changed();
         self.db.compact(Cf::Sighting, &[]);
         Ok(())
     }
@@ -234,7 +234,11 @@ impl Sightings {
 
 /// Writes a sighting, and evicts the oldest of its reporter's `row_keys` if they exceed the quota. Returns whether it
 /// was written.
-fn put_within_quota(batch: &mut Batch<'_>, sighting: &NewSighting, row_keys: &mut BTreeSet<SightingRowKey>) -> bool {
+fn put_and_evict_over_quota(
+    batch: &mut Batch<'_>,
+    sighting: &NewSighting,
+    row_keys: &mut BTreeSet<SightingRowKey>,
+) -> bool {
     let row_key = sighting.row_key();
     row_keys.insert(row_key.clone());
 

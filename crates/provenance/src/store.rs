@@ -144,7 +144,7 @@ impl Store {
 
     /// Read and write counts since the database was opened.
     pub fn counts(&self) -> StoreCounts {
-        self.db.counters.get()
+        self.db.counters.load_counts()
     }
 
     /// Directory of the database.

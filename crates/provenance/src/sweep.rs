@@ -19,9 +19,9 @@ impl Store {
 
         let referenced = self.list_referenced_pieces()?;
         chunked.retain(|payload| !referenced.contains(&payload.id));
-        self.db.delete_chunked(&chunked)?;
+        self.db.delete_chunked_payloads(&chunked)?;
 
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         while let Some(id) = next_id {
             if !referenced.contains(&id) {
                 batch.delete_pieces(&id);
@@ -53,7 +53,7 @@ impl Store {
     /// Deletes values with a missing piece, so that they are recovered like any lost value. Returns whether leaves in the durable
     /// queue have missing pieces, which cannot be recovered.
     pub(crate) fn delete_incomplete_values(&self) -> Result<bool> {
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         for row in self.db.scan(Cf::Large, &[], None) {
             let (key, value) = row?;
             match (split_large_key(&key), decode_row::<PiecesRef>(Cf::Large, &value)) {

@@ -146,7 +146,7 @@ pub fn prepare_restore(target: &Lease, directories: &EmbeddedStorePaths<'_>) -> 
     }
     let snapshot = Snapshot::begin(&target.databases).map_err(StoreError::from)?;
     snapshot.write_data_keys(directories.data_keys)?;
-    snapshot.end().map_err(StoreError::from)?;
+    snapshot.end_and_check_lease().map_err(StoreError::from)?;
     Ok(side.delete_data_keys()?)
 }
 
@@ -188,10 +188,10 @@ fn copy_and_retire_source(
     target: &MigrationSide<'_>,
     progress: &mut dyn FnMut(MigrationProgress),
 ) -> Result<MigrationTotals, MigrateError> {
-    source.check_keys()?;
+    source.check_data_key_location()?;
     let id = random_bytes().map_err(|_| StoreError::Inconsistent { what: "random source" })?;
     target.db.set_migration_marker(Some(MigrationMarker::Arriving(id)))?;
-    target.clear()?;
+    target.clear_except_migration_marker()?;
 
     copy_rows(source, target, progress)?;
     let totals = verify_copy(source, target, progress)?;
@@ -235,7 +235,7 @@ fn read_batch(
     while done.bytes < batch_end
         && let Some(row) = rows.next().transpose()?
     {
-        done.add(&row);
+        done.count_row(&row);
         batch.push(row);
     }
     Ok(batch)
@@ -275,7 +275,7 @@ fn verify_part(
         let Some(row) = original else { break };
 
         // Report progress at regular steps.
-        done.add(&row);
+        done.count_row(&row);
         if done.bytes - reported_bytes >= STEP_BYTES as u64 {
             progress(MigrationProgress { phase: MigrationPhase::Verifying, part: part.name(), done: *done });
             reported_bytes = done.bytes;
@@ -290,7 +290,7 @@ fn verify_part(
 }
 
 impl MigrationTotals {
-    fn add(&mut self, (key, value): &(Vec<u8>, Vec<u8>)) {
+    fn count_row(&mut self, (key, value): &(Vec<u8>, Vec<u8>)) {
         self.rows += 1;
         self.bytes += (key.len() + value.len()) as u64;
     }

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use crate::db::Batch;
 use crate::erasure::{DataKeyId, DataKeys};
-use crate::error::{Result, StoreError, skip_if_unreadable};
+use crate::error::{Result, StoreError, none_if_payload_unreadable};
 use crate::record::{EncryptedItem, ObjectKeyRecord, ObjectStatus, Queue, QueueNumber};
 use crate::schema::{Cf, SLOTS_PER_SEGMENT, parse_trailing_number};
 use crate::store::Store;
@@ -63,7 +63,7 @@ impl Store {
 
     /// What is known to be unreadable: from [`Store::find_unreadable`], from [`Store::fsck`], and from reads that failed since.
     pub fn unreadable(&self) -> UnreadableCounts {
-        let items = self.keys.unreadable_items();
+        let items = self.keys.lock_unreadable_items();
         let objects = items.iter().filter(|item| matches!(item, EncryptedItem::Object(_))).count() as u64;
         UnreadableCounts { objects, documents: items.len() as u64 - objects }
     }
@@ -101,14 +101,14 @@ impl Store {
             // Even if the key is lost, its id must not be given to another item.
             keys.reserve_slot(id);
             if !was_verified || !slots.is_intact(id) {
-                self.check_item(item)?;
+                self.probe_and_record_readability(item)?;
             }
         }
         keys_checked();
 
         // The items that were skipped above may still have lost their payload.
         if was_verified {
-            self.check_payloads(should_continue)?;
+            self.check_payloads_exist(should_continue)?;
         }
 
         // Update the marker for the next check.
@@ -133,8 +133,8 @@ impl Store {
 
     /// Tries everything unreadable again: it may have been received again or deleted.
     pub fn recheck_unreadable(&self) -> Result<UnreadableCounts> {
-        let items = self.keys.unreadable_items().clone();
-        items.into_iter().try_for_each(|item| self.check_item(item))?;
+        let items = self.keys.lock_unreadable_items().clone();
+        items.into_iter().try_for_each(|item| self.probe_and_record_readability(item))?;
         Ok(self.unreadable())
     }
 
@@ -144,14 +144,14 @@ impl Store {
     /// A database error; the call can be repeated.
     pub fn discard_unreadable(&self) -> Result<UnreadableCounts> {
         let counts = self.unreadable();
-        let items = self.keys.unreadable_items().clone();
+        let items = self.keys.lock_unreadable_items().clone();
 
         let _commit = self.db.lock_commit();
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         for item in &items {
             match item {
                 EncryptedItem::Object(object) => {
-                    self.objects.clear_object_content(&mut batch, object, ObjectStatus::Withdrawn)?
+                    self.objects.delete_content_and_set_status(&mut batch, object, ObjectStatus::Withdrawn)?
                 }
                 EncryptedItem::Document(queue, number) => queue.delete(&mut batch, *number)?,
             }
@@ -161,7 +161,7 @@ impl Store {
         }
         batch.commit()?;
 
-        self.keys.unreadable_items().retain(|item| !items.contains(item));
+        self.keys.lock_unreadable_items().retain(|item| !items.contains(item));
         self.db.compact(Cf::Object, &[]);
         Ok(counts)
     }
@@ -171,7 +171,7 @@ impl Store {
         for queue in Queue::ALL {
             for row in self.db.scan(queue.family(), &[], None) {
                 let (key, value) = row?;
-                if self.keys.open_row(queue.family(), &key, value.into_vec())?.is_none() {
+                if self.keys.decrypt_row_if_sealed(queue.family(), &key, value.into_vec())?.is_none() {
                     batch.delete(queue.family(), key);
                 }
             }
@@ -184,7 +184,7 @@ impl Store {
         for keyed in self.scan_document_key_ids() {
             let (item, id) = keyed?;
             if self.keys.data_keys().is_ok() {
-                self.check_item(item)?
+                self.probe_and_record_readability(item)?
             } else {
                 self.keys.record_read_outcome(item, &self.keys.check_locked_key(id))
             }
@@ -193,14 +193,14 @@ impl Store {
     }
 
     /// Reads an item, which records whether it is readable.
-    fn check_item(&self, item: EncryptedItem) -> Result<()> {
+    fn probe_and_record_readability(&self, item: EncryptedItem) -> Result<()> {
         let read = match item {
             EncryptedItem::Object(object) => self.objects.read_payload(&object),
             EncryptedItem::Document(queue, number) => self.queues.read_document(queue, number),
         };
-        let Some(Some(mut reader)) = skip_if_unreadable(read)? else { return Ok(()) };
+        let Some(Some(mut reader)) = none_if_payload_unreadable(read)? else { return Ok(()) };
         // Only reading every chunk shows that an earlier failure is over.
-        let has_failed = self.keys.unreadable_items().contains(&item);
+        let has_failed = self.keys.lock_unreadable_items().contains(&item);
         if has_failed && reader.chunked().is_some() {
             self.keys.record_read_outcome(item, &reader.authenticate());
         }
@@ -208,7 +208,7 @@ impl Store {
     }
 
     /// Checks that each object's payload exists. Documents need no such check, because key id and content share a row.
-    fn check_payloads(&self, should_continue: impl Fn() -> bool) -> Result<()> {
+    fn check_payloads_exist(&self, should_continue: impl Fn() -> bool) -> Result<()> {
         let mut keyed = self.scan_object_key_ids().peekable();
         while keyed.peek().is_some() && should_continue() {
             let mut items = Vec::new();
@@ -221,7 +221,7 @@ impl Store {
 
             for ((item, key), has_row) in items.into_iter().zip(&keys).zip(self.db.contains_many(Cf::Payload, &keys)?) {
                 if !has_row && !self.db.has_stored_bytes(Cf::Payload, key)? {
-                    self.check_item(item)?;
+                    self.probe_and_record_readability(item)?;
                 }
             }
         }

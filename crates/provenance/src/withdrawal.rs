@@ -33,14 +33,14 @@ impl Store {
     /// An I/O or database error; the call can be repeated.
     pub fn update(&self, update: WithdrawalBatch) -> Result<()> {
         let commit = self.db.lock_commit();
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         self.put_statuses(&mut batch, update.standings)?;
 
         // This destroys the keys at once, so no receipt is stored for an object that can still be read.
         let erased = self.erase_objects(&mut batch, &update.erased)?;
 
-        self.put_sealed_cursors(&mut batch, &update.cursors)?;
-        statements::add(&mut batch, update.statements)?;
+        self.put_or_delete_sealed_cursors(&mut batch, &update.cursors)?;
+        statements::enqueue_statements(&mut batch, update.statements)?;
         batch.commit()?;
 
         // An observer may use the store, so the lock is released first.
@@ -65,10 +65,10 @@ impl Store {
     }
 
     /// Writes each cursor that has a value, and deletes the others.
-    fn put_sealed_cursors(&self, batch: &mut Batch<'_>, cursors: &[(String, Option<Vec<u8>>)]) -> Result<()> {
+    fn put_or_delete_sealed_cursors(&self, batch: &mut Batch<'_>, cursors: &[(String, Option<Vec<u8>>)]) -> Result<()> {
         for (name, value) in cursors {
             match value {
-                Some(value) => batch.put(Cf::Cursor, name, self.keys.seal_row(Cf::Cursor, name, value)?),
+                Some(value) => batch.put(Cf::Cursor, name, self.keys.encrypt_row_if_private(Cf::Cursor, name, value)?),
                 None => batch.delete(Cf::Cursor, name),
             }
         }
@@ -96,7 +96,7 @@ impl Store {
             let record = self.db.get_row::<ObjectRecord>(Cf::Object, &key)?;
             if let Some(record) = record.filter(|record| record.data_key.is_some()) {
                 data_keys.extend(self.objects.find_verified_data_key(key.as_ref(), &record)?);
-                self.objects.clear_object_content(batch, object, ObjectStatus::Withdrawn)?;
+                self.objects.delete_content_and_set_status(batch, object, ObjectStatus::Withdrawn)?;
                 rows.push(key);
             }
         }

@@ -10,11 +10,11 @@ pub struct PublicSuffixes;
 
 impl psl::Psl for PublicSuffixes {
     fn find<'a, T: Iterator<Item = &'a [u8]>>(&self, mut labels: T) -> psl::Info {
-        find(&mut labels)
+        find_public_suffix(&mut labels)
     }
 }
 
 #[inline(never)]
-fn find(labels: &mut dyn Iterator<Item = &[u8]>) -> psl::Info {
+fn find_public_suffix(labels: &mut dyn Iterator<Item = &[u8]>) -> psl::Info {
     psl::Psl::find(&psl::List, labels)
 }

@@ -33,12 +33,12 @@ fn block_in_place_erased(work: &mut dyn FnMut()) {
 /// Starts `work` on the blocking thread pool at once. See [`tokio::task::spawn_blocking`].
 #[track_caller]
 pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> BlockingTask<T> {
-    let handle = spawn_blocking_erased(Box::new(move || Box::new(work())));
+    let handle = spawn_blocking_type_erased(Box::new(move || Box::new(work())));
     BlockingTask { handle, result: PhantomData }
 }
 
 #[track_caller]
-fn spawn_blocking_erased(work: Box<dyn FnOnce() -> ErasedResult + Send>) -> JoinHandle<ErasedResult> {
+fn spawn_blocking_type_erased(work: Box<dyn FnOnce() -> ErasedResult + Send>) -> JoinHandle<ErasedResult> {
     tokio::task::spawn_blocking(work)
 }
 

@@ -107,7 +107,7 @@ impl TimestampToken {
     ///
     /// # Errors
     /// [`TimestampError::OtherData`].
-    pub fn check_covers(&self, checkpoint: &Checkpoint) -> Result<(), TimestampError> {
+    pub fn check_covers_checkpoint(&self, checkpoint: &Checkpoint) -> Result<(), TimestampError> {
         let matches = self.hash == SHA_256 && self.imprint == hash_checkpoint(checkpoint);
         if matches { Ok(()) } else { Err(TimestampError::OtherData) }
     }

@@ -171,14 +171,18 @@ mod tests {
     fn only_the_signer_needs_the_key_usage() {
         let directory = tempfile::tempdir().unwrap();
         let Some(authority) = OpensslAuthority::with_intermediate(directory.path(), "") else { return };
-        let root = TimestampAuthorities::parse(&std::fs::read(authority.root_certificate()).unwrap()).unwrap();
+        let root = TimestampAuthorities::parse(&std::fs::read(authority.root_certificate_path()).unwrap()).unwrap();
         let read = |name: &str| CertificateDer::from_pem_file(directory.path().join(name)).unwrap();
         for (usage, is_accepted) in [
             ("-addext extendedKeyUsage=timeStamping", true),
             ("-addext extendedKeyUsage=serverAuth", false),
             ("", false),
         ] {
-            authority.issue("leaf", "intermediate", &format!("-addext basicConstraints=CA:FALSE {usage}"));
+            authority.issue_certificate_and_key(
+                "leaf",
+                "intermediate",
+                &format!("-addext basicConstraints=CA:FALSE {usage}"),
+            );
             let signer = TimestampSigner { certificate: read("leaf.pem"), others: vec![read("intermediate.pem")] };
             let now = UnixSeconds(UnixTime::now().as_secs() + 60);
             assert_eq!(signer.verify_chain(&root, now).is_ok(), is_accepted, "{usage}");

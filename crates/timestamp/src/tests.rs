@@ -26,13 +26,16 @@ fn tokens_of_openssl_verify_under_their_authority_and_no_other() {
         assert!(authority.is_valid_response(&response, checkpoint(9).to_text().as_bytes()));
         let token = TimestampToken::from_response(&response).unwrap();
         assert!(token.time.0.abs_diff(std::time::UNIX_EPOCH.elapsed().unwrap().as_secs()) < 3_600);
-        assert_eq!((token.nonce, token.check_covers(&checkpoint(9))), (Some(u64::MAX), Ok(())));
-        assert_eq!(token.check_covers(&checkpoint(8)), Err(TimestampError::OtherData));
-        assert_eq!(token.check_signer(&trusted(&authority.root_certificate())), Ok(()));
-        assert_eq!(token.check_signer(&trusted(&authority.certificate())), Ok(()));
-        assert!(matches!(token.check_signer(&trusted(&other.root_certificate())), Err(TimestampError::Untrusted(_))));
+        assert_eq!((token.nonce, token.check_covers_checkpoint(&checkpoint(9))), (Some(u64::MAX), Ok(())));
+        assert_eq!(token.check_covers_checkpoint(&checkpoint(8)), Err(TimestampError::OtherData));
+        assert_eq!(token.check_signer(&trusted(&authority.root_certificate_path())), Ok(()));
+        assert_eq!(token.check_signer(&trusted(&authority.signing_certificate_path())), Ok(()));
+        assert!(matches!(
+            token.check_signer(&trusted(&other.root_certificate_path())),
+            Err(TimestampError::Untrusted(_))
+        ));
         let before_its_certificate = TimestampToken { time: UnixSeconds(token.time.0 - 86_400), ..token };
-        assert!(before_its_certificate.check_signer(&trusted(&authority.root_certificate())).is_err());
+        assert!(before_its_certificate.check_signer(&trusted(&authority.root_certificate_path())).is_err());
     }
 }
 
@@ -44,7 +47,9 @@ fn the_key_usage_of_an_intermediate_does_not_matter_as_in_openssl() {
         let response = authority.respond(&encode_request(&checkpoint(9), 7).unwrap());
         assert!(authority.is_valid_response(&response, checkpoint(9).to_text().as_bytes()), "{usage}");
         assert_eq!(
-            TimestampToken::from_response(&response).unwrap().check_signer(&trusted(&authority.root_certificate())),
+            TimestampToken::from_response(&response)
+                .unwrap()
+                .check_signer(&trusted(&authority.root_certificate_path())),
             Ok(()),
             "{usage}"
         );
@@ -56,7 +61,7 @@ fn no_changed_byte_changes_what_a_token_proves() {
     let directory = tempfile::tempdir().unwrap();
     let Some(authority) = OpensslAuthority::create(directory.path(), RSA) else { return };
     let response = authority.respond(&encode_request(&checkpoint(9), 7).unwrap());
-    let root = trusted(&authority.root_certificate());
+    let root = trusted(&authority.root_certificate_path());
     let honest = TimestampToken::from_response(&response).unwrap();
     let mut refused = 0;
     for at in 0..response.len() {

@@ -25,7 +25,7 @@ impl KeyStoreHealth {
         *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = trouble;
     }
 
-    pub(crate) fn trouble(&self) -> Option<&'static str> {
+    pub(crate) fn current_problem(&self) -> Option<&'static str> {
         *self.trouble.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -9,7 +9,7 @@ use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder};
 use cresset_api::files::to_absolute_path;
 use cresset_api::{CommandError, Output};
 use cresset_control::disk;
-use cresset_control::disk::backup::{back_up, build_backup_response, journal_warning, restore_warnings};
+use cresset_control::disk::backup::{back_up, build_backup_response, lost_journal_warning, restore_warnings};
 use cresset_control::disk::types::{BackupRequest, BackupResponse};
 use cresset_gateway::accounts::merge_backup_revocations;
 use cresset_hub::config::{BackendKind, HubConfig};
@@ -94,10 +94,10 @@ pub(crate) fn run_restore(config: &Config, arguments: &RestoreArguments, output:
 
     // The backup is verified first, because preparing the target moves surviving data keys out of PostgreSQL.
     let staged = StagedRestore::new(&directory, Some(&name), &config.hub.data_dir, &consortium)?;
-    let lease = prepare_target(&config.hub)?;
+    let lease = check_empty_and_acquire_lease(&config.hub)?;
 
     // Put the backup in place. Parts that the hub can run without cause only warnings.
-    let mut warnings = restore_security_state(&config.hub, &data_dir, &directory, &staged)?;
+    let mut warnings = restore_keys_and_security_state(&config.hub, &data_dir, &directory, &staged)?;
     let restored = staged.commit()?;
     warnings.extend(restore_warnings(&restored, &config.hub.data_dir));
     warnings.extend(restore_attachments(config, &directory));
@@ -118,7 +118,7 @@ pub(crate) fn run_restore(config: &Config, arguments: &RestoreArguments, output:
 
 /// Returns the consortium id of the data directory, or else that of `--consortium`.
 fn determine_consortium(data_dir: &DataDir, arguments: &RestoreArguments) -> Result<ConsortiumId, NodeError> {
-    match (data_dir.consortium(), &arguments.consortium) {
+    match (data_dir.load_consortium_id(), &arguments.consortium) {
         (Err(DataDirError::Missing { .. }), Some(argument)) => init::parse_consortium_id(argument),
         (Err(DataDirError::Missing { .. }), None) => Err(NodeError::ConsortiumUnknown),
         (known, _) => Ok(known?),
@@ -145,15 +145,15 @@ fn move_into_postgres(hub: &HubConfig, lease: &Lease) -> Result<(), NodeError> {
 
 /// Restores the wrapped keys, and carries over what the restore must not undo: operator actions, revocations and
 /// erasures. Returns a warning for each that could not be carried over.
-fn restore_security_state(
+fn restore_keys_and_security_state(
     hub: &HubConfig,
     data_dir: &DataDir,
     backups: &Path,
     staged: &StagedRestore,
 ) -> Result<Vec<String>, NodeError> {
     let fence_dir = hub.fence_dir();
-    let mut warnings = Vec::from_iter(journal_warning(&fence_dir));
-    if let Err(error) = journal::restore(backups, &fence_dir, &hub.data_dir) {
+    let mut warnings = Vec::from_iter(lost_journal_warning(&fence_dir));
+    if let Err(error) = journal::merge_from_backup(backups, &fence_dir, &hub.data_dir) {
         warnings.push(format!("operator actions after this backup may be undone; repeat them: {error}"));
     }
 
@@ -181,9 +181,9 @@ fn restore_software_keys(
     warnings: &mut Vec<String>,
 ) -> Result<(), NodeError> {
     let backup_keys = SoftwareKeys::from_backup(|name| staged.folder(name));
-    let Some(keys) = backup_keys.snapshot(staged.manifest().created)? else { return Ok(()) };
+    let Some(keys) = backup_keys.take_snapshot(staged.manifest().created)? else { return Ok(()) };
 
-    if !data_dir.software_keys().has_place_for(&keys) {
+    if !data_dir.software_keys().has_directories_for(&keys) {
         let warning = "the backup has wrapped keys for which the configuration names no `software_keys`; \
                        they are not restored";
         warnings.push(warning.into());
@@ -198,9 +198,9 @@ fn has_fence_file(hub: &HubConfig) -> bool {
 }
 
 /// Checks that the target is empty, and returns the lease if the target is PostgreSQL.
-fn prepare_target(hub: &HubConfig) -> Result<Option<Lease>, NodeError> {
+fn check_empty_and_acquire_lease(hub: &HubConfig) -> Result<Option<Lease>, NodeError> {
     let database = hub.database_dir();
-    let data_keys = hub.erase_dir();
+    let data_keys = hub.data_keys_dir();
     let fences = hub.fence_dir();
     let directories = EmbeddedStorePaths { database: &database, data_keys: &data_keys, fences: &fences };
     if database.exists() {

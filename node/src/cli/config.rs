@@ -32,11 +32,11 @@ struct ConfigCheckReport {
 }
 
 /// Validates the configuration at `path`, and prints its effective settings with any warnings.
-pub(crate) fn check_config(path: &Path, output: Output) -> NodeCommandResult {
+pub(crate) fn validate_and_print_config(path: &Path, output: Output) -> NodeCommandResult {
     // Load the file and the files that it names. Any error here fails the check.
     let config = Config::load(path)?;
     let detectors = config.load_detectors()?;
-    cresset_notify::check_files(&config.notify).map_err(ConfigError::from)?;
+    cresset_notify::check_key_and_certificate_files(&config.notify).map_err(ConfigError::from)?;
     config.check_siem()?;
     let routing = config.hub.network.routing().map_err(ConfigError::from)?;
 
@@ -49,8 +49,8 @@ pub(crate) fn check_config(path: &Path, output: Output) -> NodeCommandResult {
     // These problems do not fail the check.
     let mut warnings = warn_of_subject_claims(&config);
     warnings.extend(warn_of_unlimited_assistants(&config));
-    warnings.extend(check_sources(&config, &mut settings));
-    warnings.extend(check_transfers(&config, &mut settings)?);
+    warnings.extend(list_and_check_sources(&config, &mut settings));
+    warnings.extend(list_and_check_transfers(&config, &mut settings)?);
     warnings.extend(warn_of_local_attachments(
         config.hub.storage.backend,
         &config.attachments_dir(),
@@ -67,7 +67,7 @@ pub(crate) fn check_config(path: &Path, output: Output) -> NodeCommandResult {
 
 /// Checks the configured databases, and returns the storage settings to show.
 fn check_storage_settings(config: &Config) -> Result<Vec<(&'static str, String)>, NodeError> {
-    let databases = crate::storage::check_databases(&config.hub)?;
+    let databases = crate::storage::check_and_describe_databases(&config.hub)?;
     let backend = if databases.is_empty() { "embedded" } else { "postgres" };
 
     let mut settings = vec![("storage.backend", backend.to_owned())];
@@ -79,7 +79,8 @@ fn check_storage_settings(config: &Config) -> Result<Vec<(&'static str, String)>
 fn list_optional_services(config: &Config) -> Vec<(&'static str, String)> {
     let mut settings = Vec::new();
     settings.extend(config.lake.iter().map(|lake| ("lake", format!("{}: {}", lake.name, lake.location()))));
-    settings.extend(config.siem.iter().map(|siem| ("siem", format!("{}: {}", siem.name, siem.destination()))));
+    settings
+        .extend(config.siem.iter().map(|siem| ("siem", format!("{}: {}", siem.name, siem.url_without_credentials()))));
     if let Some(matching) = &config.matching {
         settings.push(("matching", format!("answers up to {} values a day for each hub", matching.per_day)));
     }
@@ -170,7 +171,7 @@ fn warn_of_unlimited_assistants(config: &Config) -> Option<String> {
 }
 
 /// Adds the servers that the hub pulls from to `settings`, and says which of them it cannot use. Nothing is sent.
-fn check_sources(config: &Config, settings: &mut Vec<(&'static str, String)>) -> Vec<String> {
+fn list_and_check_sources(config: &Config, settings: &mut Vec<(&'static str, String)>) -> Vec<String> {
     let mut report = SourceReport { settings, warnings: Vec::new() };
     for server in &config.misp {
         report.add_server("misp", &server.name, &server.url, server.egress(), Some(server.key_file.as_path()));
@@ -184,11 +185,17 @@ fn check_sources(config: &Config, settings: &mut Vec<(&'static str, String)>) ->
 
     // The URL of a download can have a query, which is not shown.
     for source in &config.csaf {
-        let url = strip_query(source.url.as_str());
+        let url = strip_query_and_fragment(source.url.as_str());
         report.add_server("csaf", &source.name, url, source.egress(), source.key_file.as_deref());
     }
     for source in &config.list {
-        report.add_server("list", &source.name, strip_query(&source.url), source.egress(), source.key_file.as_deref());
+        report.add_server(
+            "list",
+            &source.name,
+            strip_query_and_fragment(&source.url),
+            source.egress(),
+            source.key_file.as_deref(),
+        );
     }
 
     report.add_catalogues(config);
@@ -235,7 +242,7 @@ impl SourceReport<'_> {
         let mut files = Vec::new();
         for (kind, name, url, file, egress) in exploited.chain(reference) {
             if let Some(url) = url {
-                self.add_server(kind, name, strip_query(url), egress, None);
+                self.add_server(kind, name, strip_query_and_fragment(url), egress, None);
             }
             if let Some(file) = file {
                 files.push((kind, name, file));
@@ -252,12 +259,15 @@ impl SourceReport<'_> {
     }
 }
 
-fn strip_query(url: &str) -> &str {
+fn strip_query_and_fragment(url: &str) -> &str {
     url.split(['?', '#']).next().unwrap_or_default()
 }
 
 /// Adds the transfers to `settings`, each receiver with the fingerprint of its key, and says which directories are missing.
-fn check_transfers(config: &Config, settings: &mut Vec<(&'static str, String)>) -> Result<Vec<String>, ConfigError> {
+fn list_and_check_transfers(
+    config: &Config,
+    settings: &mut Vec<(&'static str, String)>,
+) -> Result<Vec<String>, ConfigError> {
     cresset_transfer::export::check_config(&config.transfer_out)?;
 
     let mut warnings = Vec::new();

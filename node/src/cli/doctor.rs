@@ -31,7 +31,7 @@ struct DoctorOutput {
 }
 
 /// Runs all checks and prints their findings. A failed check does not stop the others, but sets the exit code.
-pub(crate) fn run(path: &Path, output: Output) -> NodeCommandResult {
+pub(crate) fn run_and_print_checks(path: &Path, output: Output) -> NodeCommandResult {
     let config = Config::load(path)?;
     let data_dir =
         DataDir::from_backend(&crate::storage::open_for_reading(&config.hub).unwrap_or_default(), &config.hub);
@@ -83,7 +83,7 @@ fn check_stored_data(config: &Config, status: Option<&StatusResponse>) -> Vec<Fi
     checks.extend(status.and_then(environment::check_store));
     checks.extend(storage::check_storage(config));
     checks.extend(environment::check_data_keys(config, status));
-    checks.extend(status.and_then(environment::check_contributions));
+    checks.extend(status.and_then(environment::check_pending_contributions));
     checks.extend(status.and_then(environment::check_attachments));
     checks
 }
@@ -92,7 +92,7 @@ fn check_stored_data(config: &Config, status: Option<&StatusResponse>) -> Vec<Fi
 fn check_external_systems(config: &Config, client: &ControlClient, status: Option<&StatusResponse>) -> Vec<Finding> {
     let Some(status) = status else { return config.siem.iter().map(siem::probe_siem).collect() };
 
-    let mut checks: Vec<Finding> = status.targets.iter().map(targets::check_target).collect();
+    let mut checks: Vec<Finding> = status.targets.iter().map(targets::last_attempt_to_finding).collect();
     checks.extend(misp::check_misp_servers(client));
     checks.extend(blocklist::check_block_lists(client));
     checks

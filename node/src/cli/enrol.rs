@@ -28,7 +28,7 @@ pub(crate) enum EnrolCommand {
 
 pub(crate) fn run(config: &Config, command: &EnrolCommand, output: Output) -> NodeCommandResult {
     match command {
-        EnrolCommand::Request(arguments) => request::request_enrolment(config, arguments, output),
+        EnrolCommand::Request(arguments) => request::create_keys_and_enrolment_request(config, arguments, output),
         EnrolCommand::Finish(arguments) => finish::finish_enrolment(config, arguments, output),
         EnrolCommand::CheckRecoveryKey { file } => recovery_key::check_recovery_key(config, file, output),
     }

@@ -10,7 +10,7 @@ use cresset_control::disk::types::{FsckResponse, FsckState};
 use cresset_control::log::commands::FsckArguments;
 use cresset_crypto::Verifier;
 use cresset_hub::state::clock::system_clock;
-use cresset_hub::state::data_dir::{DataDir, wrapping_key};
+use cresset_hub::state::data_dir::{DataDir, wrapping_key_name};
 use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::sync::directory::LogDirectory;
 use cresset_provenance::erasure::DataKeys;
@@ -72,13 +72,14 @@ fn check_stopped_hub(config: &Config, arguments: &FsckArguments, bar: &ProgressB
     let chain = data_dir.load_roster_chain(system_clock()(), &Verifier)?;
     let roster = chain.effective();
     let directory = LogDirectory::from_roster(roster.consortium(), roster.body());
-    let scope = StoreCheckScope { directory: &directory, own: LogManifest::log_id(&data_dir.manifest()?) };
+    let scope = StoreCheckScope { directory: &directory, own: LogManifest::log_id(&data_dir.load_manifest()?) };
 
     // Only PostgreSQL has a lease.
     if let Some(lease) = backend.lease() {
         let progress = |progress: FsckProgress<'_>| update_progress(bar, progress.part, progress.done, progress.total);
         let store = Store::open_postgres(lease, &config.hub.database_dir())?;
-        let keys = store.open_data_keys(&config.hub.erase_dir(), &*key_stores::open(config)?, &wrapping_key()?)?;
+        let keys =
+            store.open_data_keys(&config.hub.data_keys_dir(), &*key_stores::open(config)?, &wrapping_key_name()?)?;
         store.attach_data_keys(keys);
         return Ok(build_fsck_response(&store, &scope.check_store(&store, &progress)?));
     }
@@ -118,8 +119,8 @@ fn discard_unreadable(store: &Store, repair: &mut RepairOutcome) -> Result<u64, 
 
 /// Opens the data keys, or returns why they stay locked, so that a store can be checked even if the token is lost.
 fn try_open_data_keys(config: &Config) -> Result<(KeyAccess, Option<String>), NodeError> {
-    let dir = config.hub.erase_dir();
-    let open = || DataKeys::open_existing(&dir, &*key_stores::open(config)?, &wrapping_key()?);
+    let dir = config.hub.data_keys_dir();
+    let open = || DataKeys::open_existing(&dir, &*key_stores::open(config)?, &wrapping_key_name()?);
     match open() {
         Ok(Some(keys)) => Ok((KeyAccess::Open(Box::new(keys)), None)),
         Ok(None) => Ok((KeyAccess::Locked(dir), None)),

@@ -8,7 +8,7 @@ use crate::config::Config;
 
 /// Reads the certificate files of the listeners that use TLS.
 pub(super) fn read_certificate_deadlines(config: &Config) -> Vec<Deadline> {
-    let self_signed = self_signed_path(&config.national_dir());
+    let self_signed = self_signed_path(&config.gateway_state_dir());
     let listeners = [
         ("[national]", config.national.listen.is_some(), &config.national.certificate),
         ("[console]", config.console.listen.is_some() && !config.console.is_plain_http(), &config.console.certificate),

@@ -37,7 +37,7 @@ struct InitReport {
 
 pub(crate) fn run(path: &Path, arguments: &InitArguments, output: Output) -> NodeCommandResult {
     let consortium = parse_consortium_id(&arguments.consortium)?;
-    let config_written = write_example(path)?;
+    let config_written = write_example_config_if_absent(path)?;
     let config = Config::load(path)?;
     let data_dir = &config.hub.data_dir;
     match ServiceUser::find_owner_if_root(data_dir) {
@@ -59,7 +59,7 @@ pub(super) fn create_data_dir(config: &Config, consortium: &ConsortiumId) -> Res
     let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(&config.hub.data_dir);
     created.map_err(|source| CommandError::file_error(&config.hub.data_dir, source))?;
     let data_dir = DataDir::new(&config.hub);
-    data_dir.create()?;
+    data_dir.create_directories()?;
     Ok(data_dir.set_consortium(consortium)?)
 }
 
@@ -67,7 +67,7 @@ pub(super) fn create_data_dir(config: &Config, consortium: &ConsortiumId) -> Res
 fn rerun_as_user(user: ServiceUser, config: &Path, consortium: &ConsortiumId) -> Result<(), NodeError> {
     let mut command = Command::new("/proc/self/exe");
     command.args(["init", "--consortium", &consortium.to_string(), "--config"]).arg(config);
-    if cresset_cli::wants_json() {
+    if cresset_cli::has_json_flag() {
         command.arg("--json");
     }
     let status = command.uid(user.uid).gid(user.gid).stdout(Stdio::null()).status().map_err(NodeError::Runtime)?;
@@ -95,12 +95,12 @@ pub(super) fn parse_consortium_id(text: &str) -> Result<ConsortiumId, NodeError>
     if parsed.is_ok() || !Path::new(text).is_file() {
         return parsed.map_err(to_error);
     }
-    let file = files::read(Path::new(text), CONSORTIUM_FILE_BYTES_MAX)?;
+    let file = files::read_file_or_stdin(Path::new(text), CONSORTIUM_FILE_BYTES_MAX)?;
     read_consortium_id(&String::from_utf8_lossy(&file)).map_err(to_error)
 }
 
 /// Writes the example configuration unless the file exists, and returns whether it did.
-fn write_example(path: &Path) -> Result<bool, CommandError> {
+fn write_example_config_if_absent(path: &Path) -> Result<bool, CommandError> {
     let to_error = |source| CommandError::file_error(path, source);
     if let Some(directory) = path.parent().filter(|directory| !directory.as_os_str().is_empty()) {
         fs::create_dir_all(directory).map_err(to_error)?;

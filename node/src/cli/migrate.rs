@@ -79,7 +79,7 @@ pub(super) fn migrate_hub(hub: &HubConfig, lease: &Lease, to: MigrationTarget) -
 /// Moves the store, with its data keys and fences, to the back end `to`.
 fn move_store(hub: &HubConfig, lease: &Lease, to: MigrationTarget) -> Result<MigrationTotals, MigrateError> {
     let path = hub.database_dir();
-    let data_keys = hub.erase_dir();
+    let data_keys = hub.data_keys_dir();
     let fences = hub.fence_dir();
     let embedded = EmbeddedStorePaths { database: &path, data_keys: &data_keys, fences: &fences };
     match to {
@@ -100,7 +100,7 @@ fn finish_migration(hub: &HubConfig, database: &StorageBackend, to: MigrationTar
             files::write_marker(hub)?;
         }
         MigrationTarget::Embedded => {
-            StandbyKeySync::discard(database, hub)?;
+            StandbyKeySync::discard_snapshot(database, hub)?;
             files::remove_marker(hub)?;
         }
     }

@@ -65,7 +65,7 @@ pub fn main() -> ProcessExitCode {
         return ExitCode::Usage.into();
     };
 
-    match run(command, &cli.config, output) {
+    match dispatch_command(command, &cli.config, output) {
         Ok(code) => code.into(),
         Err(error) => {
             error.print(cli.json);
@@ -264,17 +264,19 @@ pub(crate) enum Command {
 }
 
 /// Dispatches a command to its handler. `config` is the path of the configuration file.
-fn run(command: &Command, config: &Path, output: Output) -> NodeCommandResult {
+fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCommandResult {
     let outcome = match command {
         // These work on the hub's own files and token, and have this crate's error type.
         Command::Init(arguments) => return init::run(config, arguments, output),
-        Command::Config(ConfigCommand::Check) => return config::check_config(config, output),
-        Command::Doctor => return doctor::run(config, output),
+        Command::Config(ConfigCommand::Check) => return config::validate_and_print_config(config, output),
+        Command::Doctor => return doctor::run_and_print_checks(config, output),
         Command::Enrol(command) => return enrol::run(&load_config_for_writing(config)?, command, output),
         Command::Run(arguments) => return run::run(config, load_config_for_writing(config)?, arguments),
         Command::Migrate(arguments) => return migrate::run(&load_config_for_writing(config)?, arguments, output),
         Command::Signer => return signer::run(),
-        Command::Recover(arguments) => return recover::run(&load_config_for_writing(config)?, arguments, output),
+        Command::Recover(arguments) => {
+            return recover::recover_hub_or_request_welcome(&load_config_for_writing(config)?, arguments, output);
+        }
         Command::Backup(arguments) => return backup::run_backup(&Config::load(config)?, arguments, output),
         Command::Restore(arguments) => {
             return backup::run_restore(&load_config_for_writing(config)?, arguments, output);
@@ -288,8 +290,12 @@ fn run(command: &Command, config: &Path, output: Output) -> NodeCommandResult {
             publish::commands::run(&client, arguments, config.hub.publish.unread_text, output)
         }
         Command::Alert(command) => cresset_alerts::commands::run(&new_control_client(config)?, command, output),
-        Command::Case(command) => cresset_alerts::commands::run_case(&new_control_client(config)?, command, output),
-        Command::Note(command) => cresset_alerts::commands::run_note(&new_control_client(config)?, command, output),
+        Command::Case(command) => {
+            cresset_alerts::commands::run_case_command(&new_control_client(config)?, command, output)
+        }
+        Command::Note(command) => {
+            cresset_alerts::commands::run_note_command(&new_control_client(config)?, command, output)
+        }
         Command::Attachment(command) => {
             cresset_attachments::commands::run(&new_control_client(config)?, command, output)
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use cresset_api::{ExitCode, Output, Table, files};
-use cresset_control::disk::backup::journal_warning;
+use cresset_control::disk::backup::lost_journal_warning;
 use cresset_control::socket;
 use cresset_hub::lifecycle::current_log;
 use cresset_hub::lifecycle::enrol::{EnrolError, finish, recovery};
@@ -15,9 +15,9 @@ use cresset_hub::lifecycle::renewal::connection_keys::authentication_keys;
 use cresset_hub::lifecycle::renewal::request::build_certificate_request;
 use cresset_hub::lifecycle::renewal::supplement::RecoverySupplement;
 use cresset_hub::log::status::RecoveredEnvelopeCounts;
-use cresset_hub::startup::find_log;
+use cresset_hub::startup::discover_current_log;
 use cresset_hub::state::clock::system_clock;
-use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key};
+use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key_name};
 use cresset_hub::state::shared_keys::StandbyKeySync;
 use cresset_protocol::limits::STATEMENT_BYTES_MAX;
 use cresset_protocol::membership::packet::PACKET_BYTES_MAX;
@@ -54,7 +54,11 @@ pub(crate) struct RecoverArguments {
 ///
 /// With `--request`, only writes a request for a new welcome file. Exits with `Pending` if something is still
 /// missing.
-pub(crate) fn run(config: &Config, arguments: &RecoverArguments, output: Output) -> NodeCommandResult {
+pub(crate) fn recover_hub_or_request_welcome(
+    config: &Config,
+    arguments: &RecoverArguments,
+    output: Output,
+) -> NodeCommandResult {
     let file = load_recovery_keys(&DataDir::new(&config.hub), arguments)?;
 
     // A token without ML-DSA leaves those keys on disk, and without them this hub cannot authenticate to others.
@@ -68,7 +72,7 @@ pub(crate) fn run(config: &Config, arguments: &RecoverArguments, output: Output)
     }
 
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(NodeError::Runtime)?;
-    let lost_journal = journal_warning(&config.hub.fence_dir());
+    let lost_journal = lost_journal_warning(&config.hub.fence_dir());
     let mut report = runtime.block_on(recover_from_peers(config, keys, &file, arguments))?;
     report.warnings.extend(lost_journal);
     runtime.shutdown_timeout(THREADS_DEADLINE);
@@ -83,14 +87,14 @@ fn load_recovery_keys(data_dir: &DataDir, arguments: &RecoverArguments) -> Resul
     let mut file = recovery::read(&arguments.recovery_key).map_err(EnrolError::from)?;
     let mut snapshots = Vec::from_iter(file.software_keys.take());
     for path in &arguments.supplement {
-        let bytes = files::read(path, STATEMENT_BYTES_MAX)?;
+        let bytes = files::read_file_or_stdin(path, STATEMENT_BYTES_MAX)?;
         let supplement = RecoverySupplement::from_bytes(&bytes).map_err(EnrolError::from)?;
-        file.encryption_keys.extend(supplement.open(&file.pair).map_err(EnrolError::from)?);
+        file.encryption_keys.extend(supplement.decrypt_keys(&file.pair).map_err(EnrolError::from)?);
         snapshots.extend(supplement.software_keys);
     }
 
     // The key store makes its directory, often `keys/software`, but not the parents.
-    data_dir.create()?;
+    data_dir.create_directories()?;
 
     // Use only the newest snapshot: it is complete, and older ones would restore keys that were destroyed since.
     if let Some(newest) = snapshots.iter().max_by_key(|snapshot| snapshot.taken) {
@@ -139,13 +143,13 @@ fn restore_files(
 ) -> Result<(), NodeError> {
     let manifest = file.manifest.as_ref().ok_or_else(|| NodeError::RecoveryFile(arguments.recovery_key.clone()))?;
     data_dir.set_consortium(&manifest.value().consortium)?;
-    if matches!(data_dir.manifest(), Err(DataDirError::Missing { .. })) {
+    if matches!(data_dir.load_manifest(), Err(DataDirError::Missing { .. })) {
         data_dir.set_manifest(manifest)?;
     }
 
     // This marker shows that an empty database was lost, and is not new. Write it first: a daemon that found the other files
     // without it would start the log from scratch.
-    data_dir.mark_log_begun(&data_dir.manifest()?.value().origin)?;
+    data_dir.mark_log_begun(&data_dir.load_manifest()?.value().origin)?;
 
     restore_encryption_keys(data_dir, keys, file)?;
     install_welcome(data_dir, keys, arguments)
@@ -157,10 +161,10 @@ fn restore_encryption_keys(
     keys: &dyn KeyStore,
     file: &recovery::RecoveryFile,
 ) -> Result<(), NodeError> {
-    let stored_keys = data_dir.encryption_keys(keys, &wrapping_key()?)?;
+    let stored_keys = data_dir.unwrap_encryption_keys(keys, &wrapping_key_name()?)?;
     for (period, pair) in &file.encryption_keys {
         if stored_keys.iter().all(|(stored_period, _)| stored_period != period) {
-            data_dir.add_encryption_key(keys, &wrapping_key()?, *period, pair)?;
+            data_dir.add_encryption_key(keys, &wrapping_key_name()?, *period, pair)?;
         }
     }
     Ok(())
@@ -168,14 +172,15 @@ fn restore_encryption_keys(
 
 /// Installs the roster and certificate of `--welcome`. It is optional if the disk still has a certificate.
 fn install_welcome(data_dir: &DataDir, keys: &dyn KeyStore, arguments: &RecoverArguments) -> Result<(), NodeError> {
-    let needs_welcome = matches!(data_dir.certificates(), Err(DataDirError::Missing { .. }));
+    let needs_welcome = matches!(data_dir.load_certificates(), Err(DataDirError::Missing { .. }));
     let Some(welcome) = &arguments.welcome else {
         return if needs_welcome { Err(NodeError::WelcomeMissing) } else { Ok(()) };
     };
 
     // Roster and certificate of a backup may be older than the keys on the token.
-    let welcome = files::read(welcome, PACKET_BYTES_MAX)?;
-    match finish::finish(data_dir, keys, &welcome, system_clock()(), finish::WelcomePurpose::Recovery) {
+    let welcome = files::read_file_or_stdin(welcome, PACKET_BYTES_MAX)?;
+    match finish::verify_and_store_welcome(data_dir, keys, &welcome, system_clock()(), finish::WelcomePurpose::Recovery)
+    {
         Err(error) if needs_welcome => return Err(error.into()),
         Err(error) => eprintln!("the welcome bundle is not used, the certificate on this disk stays: {error}"),
         Ok(_) => {}
@@ -202,10 +207,10 @@ async fn recover_from_peers(
     loop {
         let backend = storage::open_for_writing(&config.hub)?;
         // A recovery supplement (written at key renewal) may contain newer keys than the restored database.
-        StandbyKeySync::discard(&backend, &config.hub)?;
+        StandbyKeySync::discard_snapshot(&backend, &config.hub)?;
 
         eprintln!("asking other hubs which log this hub writes now");
-        find_log(&config.hub, &backend, keys.clone()).await.map_err(StartError::Hub)?;
+        discover_current_log(&config.hub, &backend, keys.clone()).await.map_err(StartError::Hub)?;
 
         let node = Node::start(config, backend, keys.clone()).await?;
         let recovered = tokio::select! {

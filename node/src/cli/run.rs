@@ -47,7 +47,7 @@ use crate::config::Config;
 use crate::features::Features;
 use crate::key_stores::KeyStores;
 use crate::monitoring::{self, ProcessRole};
-use crate::service::notify::notify;
+use crate::service::notify::notify_systemd;
 use crate::startup::Node;
 use crate::storage;
 use crate::telemetry::names;
@@ -78,25 +78,25 @@ pub(crate) struct RunArguments {
 pub(crate) fn run(config_file: &Path, config: Config, arguments: &RunArguments) -> NodeCommandResult {
     if config.hub.storage.backend == BackendKind::Postgres {
         // A standby's disk may be new, and the key store makes its own directory but not the parents.
-        DataDir::new(&config.hub).create()?;
+        DataDir::new(&config.hub).create_directories()?;
     }
     let keys =
         KeyStores::open(&config, |keys| cresset_token::open_isolated(keys, signer::build_command))?.to_combined_store();
 
     // Load hub names for log lines now, because peers connect during start-up. Start-up reports an unreadable roster.
     if let Ok(chain) = DataDir::new(&config.hub).load_roster_chain(system_clock()(), &Verifier) {
-        names::register_roster(&chain.effective());
+        names::register_hub_names(&chain.effective());
     }
 
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(NodeError::Runtime)?;
-    let outcome = runtime.block_on(serve(config_file, config, keys, arguments));
+    let outcome = runtime.block_on(run_hub_with_restarts(config_file, config, keys, arguments));
     runtime.shutdown_timeout(THREADS_DEADLINE);
     outcome
 }
 
 /// Runs the hub until it is told to stop or fails, and restarts it within this process for any other
 /// [`StopReason`].
-async fn serve(
+async fn run_hub_with_restarts(
     config_file: &Path,
     mut config: Config,
     keys: Arc<dyn KeyStore>,
@@ -203,14 +203,17 @@ async fn run_as_writer(
 
         // Only PostgreSQL has a lease to give back.
         let Some(lease) = backend.lease() else { return result };
-        cresset_tasks::block_in_place(|| release_lease(lease, result))
+        cresset_tasks::block_in_place(|| release_lease_and_classify_stop(lease, result))
     })
     .await
 }
 
 /// Releases the lease after a run. A failure may only be the first sign of a lost lease, after which this process
 /// becomes a standby and does not exit.
-fn release_lease(lease: &Lease, result: Result<StopReason, NodeError>) -> Result<StopReason, NodeError> {
+fn release_lease_and_classify_stop(
+    lease: &Lease,
+    result: Result<StopReason, NodeError>,
+) -> Result<StopReason, NodeError> {
     let has_failed = matches!(result, Err(_) | Ok(StopReason::Failed(_)));
     let lost = if has_failed { lease.wait_lost(LEASE_VERDICT_WAIT) } else { None };
     lease.release();
@@ -227,7 +230,7 @@ async fn run_as_gateway(
     signals: &mut Signals,
 ) -> Result<StopReason, NodeError> {
     run_with_monitoring(config, async |role| {
-        gateway::serve(config, keys, role, signals).await.map(StopReason::from_signal)
+        gateway::serve_replica_until_signal(config, keys, role, signals).await.map(StopReason::from_signal)
     })
     .await
 }
@@ -241,8 +244,8 @@ async fn run_with_monitoring(
     let listener = TcpListener::bind(address).await.map_err(|source| NodeError::Metrics { address, source })?;
     let (role, watched) = watch::channel(ProcessRole::Changing);
     let stop = CancellationToken::new();
-    let server =
-        axum::serve(listener, monitoring::router(watched)).with_graceful_shutdown(stop.clone().cancelled_owned());
+    let server = axum::serve(listener, monitoring::build_monitoring_router(watched))
+        .with_graceful_shutdown(stop.clone().cancelled_owned());
     let server = cresset_tasks::spawn(server.into_future());
 
     let result = work(&role).await;
@@ -264,7 +267,7 @@ async fn run_node(
 ) -> Result<StopReason, NodeError> {
     let authority = config.build_timestamp_client()?;
     let mut node = Node::start(config, backend.clone(), keys).await?;
-    let frontends = match open_features(config, &node) {
+    let frontends = match open_writer_frontends(config, &node) {
         Ok(opened) => opened,
         Err(error) => {
             node.stop().await;
@@ -274,7 +277,7 @@ async fn run_node(
     tracing::info!(socket = %config.api.socket.display(), metrics = %config.metrics.listen, "the hub runs");
 
     let (mut tasks, domain) = start_servers(&node, frontends, control, authority, role);
-    notify("READY=1");
+    notify_systemd("READY=1");
 
     // Run until there is a reason to stop.
     let lifecycle = &node.services.lifecycle;
@@ -301,7 +304,7 @@ async fn run_node(
 /// Tells systemd and the monitoring that the hub is about to exit or to start again.
 fn announce_stop(reason: &StopReason, role: &watch::Sender<ProcessRole>) {
     let will_exit = matches!(reason, StopReason::Asked | StopReason::Failed(_));
-    notify(if will_exit { "STOPPING=1" } else { "RELOADING=1" });
+    notify_systemd(if will_exit { "STOPPING=1" } else { "RELOADING=1" });
     role.send_replace(ProcessRole::Changing);
 }
 
@@ -315,20 +318,20 @@ fn start_servers(
 ) -> (ServerTasks, String) {
     let WriterFrontends { features, console, https } = frontends;
     let extractors = features.all.iter().flat_map(|feature| feature.extracts()).collect();
-    let extracting = features.context.access.clone().follow_extracts(extractors);
+    let extracting = features.context.access.clone().keep_extracts_updated(extractors);
     role.send_replace(ProcessRole::Writer(Box::new(node.control.status.clone())));
 
     // Operators use the control socket. HTTPS, for all other clients, is optional.
     let mut tasks = ServerTasks::new();
-    let control_api = crate::routes::router(node, &features, console.clone());
+    let control_api = crate::routes::build_control_router(node, &features, console.clone());
     tasks.serve_control_api(control, control_api);
     if let Some((listener, tokens)) = https {
-        tasks.running.spawn_boxed(listener.serve(features.router(tokens), tasks.https_handle.clone()));
+        tasks.running.spawn_boxed(listener.serve(features.build_router(tokens), tasks.https_handle.clone()));
     }
 
     tasks.spawn_housekeeping(node, &features, extracting.boxed());
     tasks.spawn_features(node, &features, console, authority);
-    tasks.spawn_until_stopped(follow_names(node.services.log.membership.subscribe()).boxed());
+    tasks.spawn_until_stopped(register_names_on_roster_change(node.services.log.membership.subscribe()).boxed());
 
     // The features are dropped here: they would keep the database open after the node has stopped.
     (tasks, domain_or_localhost(&features))
@@ -354,10 +357,10 @@ impl ServerTasks {
     /// Starts the tasks that keep caches, extracts and submissions in step with the store, and the service log.
     fn spawn_housekeeping(&mut self, node: &Node, features: &Features, extracting: BoxFuture<'static, ()>) {
         let context = &features.context;
-        self.spawn_until_stopped(context.access.clone().evict_removed().boxed());
+        self.spawn_until_stopped(context.access.clone().run_eviction_loop().boxed());
         self.spawn_until_stopped(extracting);
         let changes = context.access.follower("submissions");
-        self.spawn_until_stopped(context.submissions.clone().discard_erased(changes).boxed());
+        self.spawn_until_stopped(context.submissions.clone().run_erased_copy_cleanup(changes).boxed());
         self.spawn_until_stopped(service_log::log_warnings_periodically(node.control.status.clone()).boxed());
     }
 
@@ -404,10 +407,10 @@ impl ServerTasks {
     }
 }
 
-async fn follow_names(mut changes: watch::Receiver<Arc<MembershipSnapshot>>) {
+async fn register_names_on_roster_change(mut changes: watch::Receiver<Arc<MembershipSnapshot>>) {
     changes.mark_changed();
     while changes.changed().await.is_ok() {
-        names::register_roster(&changes.borrow_and_update().roster);
+        names::register_hub_names(&changes.borrow_and_update().roster);
     }
 }
 
@@ -423,10 +426,10 @@ struct WriterFrontends {
 }
 
 /// Constructs the features, the console and the HTTPS listener, without serving anything yet.
-fn open_features(config: &Config, node: &Node) -> Result<WriterFrontends, NodeError> {
+fn open_writer_frontends(config: &Config, node: &Node) -> Result<WriterFrontends, NodeError> {
     let folder = node.services.accounts_folder.clone();
     let accounts = Arc::new(Accounts::open_as_writer(folder.clone(), &config.hub.fence_dir())?);
-    let features = Features::open(node, accounts, folder.clone(), config, config.misp_connectors())?;
+    let features = Features::open(node, accounts, folder.clone(), config, config.misp_and_feed_connector_configs())?;
 
     let subjects = node.services.subjects.with_gateways(features.data.clone());
     debug_assert_eq!(subjects.unattached_datasets(), [], "add their features to `Features::data`");
@@ -437,13 +440,13 @@ fn open_features(config: &Config, node: &Node) -> Result<WriterFrontends, NodeEr
 
     let folder = folder.with_store(node.services.store.clone());
     let console = features.open_console(node, config, folder.clone())?;
-    let listener = open_https_listener(config, node, &features, folder)?;
+    let listener = open_and_announce_https_listener(config, node, &features, folder)?;
     let tokens = config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?;
     Ok(WriterFrontends { features, console, https: listener.map(|listener| (listener, tokens)) })
 }
 
 /// Opens and announces the HTTPS listener, if one is configured, and adds its certificate to the hub's status.
-fn open_https_listener(
+fn open_and_announce_https_listener(
     config: &Config,
     node: &Node,
     features: &Features,

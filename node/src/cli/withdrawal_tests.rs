@@ -49,7 +49,9 @@ async fn the_publisher_learns_which_recipients_are_sent_no_withdrawal() {
     roster.version.0 += 1;
     roster.predecessors = vec![log.membership.snapshot().roster.digest()];
     roster.hubs.iter_mut().find(|hub| hub.country.as_str() == "LU").unwrap().status = HubStatus::Suspended;
-    log.membership.accept(&RosterFile::from_bytes(&hub.signed_roster(&roster)).unwrap().rosters, log.now()).unwrap();
+    log.membership
+        .verify_and_apply_rosters(&RosterFile::from_bytes(&hub.signed_roster(&roster)).unwrap().rosters, log.now())
+        .unwrap();
     let listed = control.withdrawals.list(None, 10).await.unwrap();
     let reasons: Vec<_> = listed.own[0].hubs.iter().map(|hub| hub.undelivered).collect();
     assert_eq!(reasons, [Some(UndeliveredReason::Blocked), Some(UndeliveredReason::Suspended)]);

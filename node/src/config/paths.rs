@@ -18,7 +18,7 @@ impl Config {
         paths.retain(|path| path.is_relative());
 
         let expected: Vec<&PathBuf> = paths.iter().map(|path| &**path).chain([&roster]).collect();
-        let base = choose_base(&expected, directory, working_directory);
+        let base = choose_base_directory(&expected, directory, working_directory);
 
         for path in paths {
             *path = base.join(&*path);
@@ -32,7 +32,7 @@ impl Config {
 }
 
 /// Returns `directory`, unless more of the relative `paths` exist in the working directory.
-fn choose_base<'a>(paths: &[&PathBuf], directory: &'a Path, working_directory: &'a Path) -> &'a Path {
+fn choose_base_directory<'a>(paths: &[&PathBuf], directory: &'a Path, working_directory: &'a Path) -> &'a Path {
     let count_existing = |base: &Path| paths.iter().filter(|path| base.join(path).exists()).count();
     if count_existing(working_directory) <= count_existing(directory) {
         return directory;
@@ -100,7 +100,7 @@ fn collect_paths_mut(config: &mut Config) -> Vec<&mut PathBuf> {
     paths.extend(config.exploited.iter_mut().flat_map(|section| section.paths()));
     paths.extend(config.siem.iter_mut().flat_map(|section| section.paths()));
     paths.extend(config.lake.iter_mut().flat_map(|section| section.paths()));
-    paths.extend(config.transfer_out.iter_mut().flat_map(|section| section.paths()));
+    paths.extend(config.transfer_out.iter_mut().flat_map(|section| section.paths_mut()));
     paths.extend(config.transfer_in.iter_mut().map(|section| &mut section.directory));
     paths.extend(config.notify.iter_mut().flat_map(|section| section.paths()));
     paths.extend(config.timestamps.iter_mut().flat_map(|section| section.paths()));

@@ -7,7 +7,7 @@ use axum::http::{Request, header};
 use axum::{Extension, Router};
 use axum_server::tls::TlsInfo;
 use cresset_api::caller::Caller;
-use cresset_console::operations::user_number;
+use cresset_console::operations::derive_user_number;
 use cresset_console::{Console, ConsoleConfig};
 use cresset_control::console::types::LinkRequest;
 use cresset_gateway::GatewayContext;
@@ -79,8 +79,8 @@ impl Bench {
             read_only: false,
             days: 365,
         };
-        let added =
-            AccountAdmin::new(self.context.accounts.clone(), self.context.hub.clone()).apply_request(1_001, request);
+        let added = AccountAdmin::new(self.context.accounts.clone(), self.context.hub.clone())
+            .apply_and_log_account_change(1_001, request);
         let id = AccountId::parse(&added.unwrap().accounts[0].id).unwrap();
         self.context.accounts.snapshot().get(&id).unwrap().clone()
     }
@@ -129,7 +129,7 @@ impl Browser {
     }
 
     fn new(account: AccountId, router: Router) -> Self {
-        Self { user: user_number(&account), account, router, cookie: String::new(), token: String::new() }
+        Self { user: derive_user_number(&account), account, router, cookie: String::new(), token: String::new() }
     }
 
     fn keep_cookie(&mut self, reply: &TestResponse) {

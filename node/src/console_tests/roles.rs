@@ -48,9 +48,9 @@ async fn links_and_unix_users_can_be_kept_from_counting_as_a_second_person() {
     assert!(linked.post(&plan, &release).await.text().contains(UNCOUNTED));
 
     let admin = AccountAdmin::new(bench.context.accounts.clone(), bench.context.hub.clone());
-    admin.apply_request(1_001, AccountRequest::Disable { account: second.account.to_string() }).unwrap();
+    admin.apply_and_log_account_change(1_001, AccountRequest::Disable { account: second.account.to_string() }).unwrap();
     assert!(first.post(&plan, &release).await.text().contains("disabled or removed"));
-    admin.apply_request(1_001, AccountRequest::Enable { account: second.account.to_string() }).unwrap();
+    admin.apply_and_log_account_change(1_001, AccountRequest::Enable { account: second.account.to_string() }).unwrap();
     assert!(bench.record(1).is_none());
     assert!(first.post(&plan, &release).await.text().contains("<h1>Released</h1>"));
 

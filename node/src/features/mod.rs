@@ -144,8 +144,8 @@ impl Features {
         Ok(Self { context, all, data, misp, block_lists, alerts, matching, reports })
     }
 
-    pub(crate) fn router(&self, tokens: Option<TokenVerifier>) -> Router {
-        cresset_gateway::router(&self.context, tokens, &self.all)
+    pub(crate) fn build_router(&self, tokens: Option<TokenVerifier>) -> Router {
+        cresset_gateway::build_api_router(&self.context, tokens, &self.all)
     }
 
     /// The OpenAPI description of the HTTPS API. Needs no running node.

@@ -30,7 +30,7 @@ pub(super) fn register_transfers(registry: &mut Registry, status: &TransferStatu
         withdrawals.get_or_create(&labels).inc_by(import.totals.withdrawals);
         last_file.get_or_create(&labels).set(saturate_to_i64(import.last_imported.unwrap_or(0)));
         skipped.get_or_create(&labels).inc_by(import.totals.skipped);
-        missing.get_or_create(&labels).set(saturate_to_i64(import.missing_files()));
+        missing.get_or_create(&labels).set(saturate_to_i64(import.missing_file_count()));
         set_aside.get_or_create(&labels).set(saturate_to_i64(import.set_aside.len() as u64));
     }
 

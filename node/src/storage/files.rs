@@ -54,24 +54,25 @@ pub(crate) fn write_marker(config: &HubConfig) -> Result<(), DataDirError> {
         return Ok(());
     }
     data_dir::create_private_directory(&config.data_dir)?;
-    data_dir::write(&marker_path(config), MARKER_TEXT)
+    data_dir::write_atomically(&marker_path(config), MARKER_TEXT)
 }
 
 pub(crate) fn remove_marker(config: &HubConfig) -> Result<(), DataDirError> {
     StateDirectory::from(&config.data_dir).remove(MARKER)
 }
 
-pub(crate) fn has_hub(config: &HubConfig, backend: &StorageBackend) -> Result<bool, DataDirError> {
+pub(crate) fn has_hub_manifest(config: &HubConfig, backend: &StorageBackend) -> Result<bool, DataDirError> {
     backend.keys_directory(config).has_file(MANIFEST)
 }
 
 /// Whether a hub has run on this disk and has not been migrated.
 pub(super) fn has_embedded_hub(config: &HubConfig) -> bool {
-    config.database_dir().join("CURRENT").exists() && has_hub(config, &StorageBackend::Embedded).unwrap_or(false)
+    config.database_dir().join("CURRENT").exists()
+        && has_hub_manifest(config, &StorageBackend::Embedded).unwrap_or(false)
 }
 
 pub(crate) fn require_same_hub(config: &HubConfig, database: &StorageBackend) -> Result<(), StorageError> {
-    let hub = |backend| match DataDir::from_backend(backend, config).manifest() {
+    let hub = |backend| match DataDir::from_backend(backend, config).load_manifest() {
         Err(DataDirError::Missing { .. }) => Ok(None),
         manifest => manifest.map(|manifest| Some(manifest.value().hub)),
     };
@@ -84,7 +85,7 @@ pub(crate) fn require_same_hub(config: &HubConfig, database: &StorageBackend) ->
 /// Moves the files from `init` and `enrol` into a database that has no hub yet. This happens at most once per data directory.
 pub(super) fn move_into_empty_database(config: &HubConfig, database: &StorageBackend) -> Result<(), StorageError> {
     require_same_hub(config, database)?;
-    if has_hub(config, database)? || marker_path(config).exists() {
+    if has_hub_manifest(config, database)? || marker_path(config).exists() {
         return Ok(write_marker(config)?);
     }
     let files = StateFileSet::load(config, &StorageBackend::Embedded)?;
@@ -99,7 +100,7 @@ pub(crate) fn check_movable(
     source: &StorageBackend,
     target: &StorageBackend,
 ) -> Result<(), StorageError> {
-    if !has_hub(config, source)? && !has_hub(config, target)? {
+    if !has_hub_manifest(config, source)? && !has_hub_manifest(config, target)? {
         return Err(StorageError::NoFiles);
     }
     StateFileSet::load(config, source)?;
@@ -114,8 +115,8 @@ pub(crate) fn move_files(
     target: &StorageBackend,
 ) -> Result<usize, StorageError> {
     // The source has no files if an interrupted migration is being reversed: they are still at the target.
-    if !has_hub(config, source)? {
-        return if has_hub(config, target)? { Ok(0) } else { Err(StorageError::NoFiles) };
+    if !has_hub_manifest(config, source)? {
+        return if has_hub_manifest(config, target)? { Ok(0) } else { Err(StorageError::NoFiles) };
     }
     let files = StateFileSet::load(config, source)?;
     StateFileSet::load(config, target)?.remove(config, target)?;
@@ -130,10 +131,10 @@ pub(crate) fn resume_move(
     source: &StorageBackend,
     target: &StorageBackend,
 ) -> Result<usize, StorageError> {
-    if !has_hub(config, source)? {
+    if !has_hub_manifest(config, source)? {
         return Ok(0);
     }
-    if !has_hub(config, target)? {
+    if !has_hub_manifest(config, target)? {
         return move_files(config, source, target);
     }
     let files = StateFileSet::load(config, source)?;
@@ -150,9 +151,9 @@ impl StateFileSet {
         let mut files = BTreeMap::new();
         for (number, (folder, patterns)) in state_directories(config, backend).iter().zip(NAMES).enumerate() {
             let is_state = |name: &str| {
-                matches_any_pattern(patterns, name) && !is_configured(config, &folder.directory().join(name))
+                matches_any_pattern(patterns, name) && !is_referenced_by_config(config, &folder.directory().join(name))
             };
-            let exists = folder.is_shared() || folder.directory().is_dir();
+            let exists = folder.is_in_postgres() || folder.directory().is_dir();
             if !exists {
                 continue;
             }
@@ -181,7 +182,7 @@ impl StateFileSet {
     }
 
     fn remove(&self, config: &HubConfig, backend: &StorageBackend) -> Result<(), StorageError> {
-        self.for_each_file(config, backend, |folder, name, _| match name == CERTIFICATE && !folder.is_shared() {
+        self.for_each_file(config, backend, |folder, name, _| match name == CERTIFICATE && !folder.is_in_postgres() {
             true => Ok(()),
             false => Ok(folder.remove(name)?),
         })
@@ -218,7 +219,7 @@ fn matches_any_pattern(patterns: &[&str], name: &str) -> bool {
 }
 
 /// Whether the configuration refers to the file, in which case the operator manages it.
-fn is_configured(config: &HubConfig, path: &Path) -> bool {
+fn is_referenced_by_config(config: &HubConfig, path: &Path) -> bool {
     let Ok(path) = path.canonicalize() else { return false };
     config.configured_paths.iter().any(|other| other.canonicalize().is_ok_and(|other| other == path))
 }

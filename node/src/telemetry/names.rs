@@ -12,7 +12,7 @@ type HubNamesById = BTreeMap<String, String>;
 static NAMES: RwLock<HubNamesById> = RwLock::new(HubNamesById::new());
 
 /// Registers the names of a roster's hubs. Names from earlier rosters are kept.
-pub(crate) fn register_roster(roster: &VerifiedRoster) {
+pub(crate) fn register_hub_names(roster: &VerifiedRoster) {
     let mut names = NAMES.write();
     for hub in roster.hubs() {
         names.insert(hub.id.to_string(), hub.domain.clone());

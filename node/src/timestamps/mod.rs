@@ -101,7 +101,9 @@ impl HubFeature for Timestamper {
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        Box::pin(async move { connector::run(vec![(self.handle.clone(), Self::clone(&self))], stop).await })
+        Box::pin(async move {
+            connector::run_connectors_until_stopped(vec![(self.handle.clone(), Self::clone(&self))], stop).await
+        })
     }
 }
 
@@ -116,7 +118,7 @@ impl Connector for Timestamper {
             return Ok(StepProgress::Postponed(self.resume_schedule(last)));
         }
 
-        let outcome = self.authority.stamp_newest_checkpoint(&self.log, &self.store).await;
+        let outcome = self.authority.timestamp_newest_checkpoint(&self.log, &self.store).await;
         self.status.failing.store(outcome.is_err(), Ordering::Relaxed);
         match outcome {
             Ok(Some(time)) => {
@@ -136,7 +138,7 @@ impl Connector for Timestamper {
 
 impl AuthorityClient {
     /// Gets and stores a token for the newest checkpoint, unless it has one. Returns the authority's time.
-    async fn stamp_newest_checkpoint(&self, log: &LocalLog, store: &Store) -> Result<Option<u64>, StampError> {
+    async fn timestamp_newest_checkpoint(&self, log: &LocalLog, store: &Store) -> Result<Option<u64>, StampError> {
         let Some(newest) = store.logs.head(&log.id)? else { return Ok(None) };
         let checkpoint = Checkpoint { origin: log.origin.clone(), size: newest.head.size, root: newest.head.root };
         let name = cresset_timestamp::response_path(&log.id, checkpoint.size);
@@ -147,7 +149,7 @@ impl AuthorityClient {
         // Ask the RFC 3161 authority to sign the checkpoint together with a random nonce.
         let (_, nonce) = uuid::Uuid::new_v4().as_u64_pair();
         let query = cresset_timestamp::encode_request(&checkpoint, nonce)?;
-        let request = self.remote.post().header(CONTENT_TYPE, "application/timestamp-query").body(query);
+        let request = self.remote.build_post_request().header(CONTENT_TYPE, "application/timestamp-query").body(query);
         let response = self.remote.send(request, RESPONSE_BYTES_MAX).await?;
         if !response.status.is_success() {
             return Err(StampError::Status(response.status, connector::parse_retry_after(&response.headers)));
@@ -155,7 +157,7 @@ impl AuthorityClient {
 
         // The token must be for this checkpoint, and its nonce shows that it is no replay of an earlier response.
         let token = TimestampToken::from_response(&response.body)?;
-        token.check_covers(&checkpoint)?;
+        token.check_covers_checkpoint(&checkpoint)?;
         if token.nonce != Some(nonce) {
             return Err(StampError::Nonce);
         }

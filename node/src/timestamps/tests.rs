@@ -63,7 +63,7 @@ async fn an_authority_that_is_away_shows_in_the_metrics_and_its_later_token_is_e
         Checkpoint { origin: log.origin.clone(), size: TreeSize(1), root: cresset_protocol::ids::NodeHash([0; 32]) };
     *behaviour.lock() = Behaviour::Repeats(openssl.respond(&cresset_timestamp::encode_request(&other, 1).unwrap()));
     assert!(matches!(
-        authority().stamp_newest_checkpoint(log, log.store()).await,
+        authority().timestamp_newest_checkpoint(log, log.store()).await,
         Err(StampError::Response(TimestampError::OtherData))
     ));
 

@@ -62,11 +62,11 @@ enum RoleArgument {
     Auditor,
 }
 
-pub(crate) fn run(command: &AssociateCommand) -> Result<CommandReport> {
+pub(crate) fn run_associate_command(command: &AssociateCommand) -> Result<CommandReport> {
     match command {
         AssociateCommand::Request(arguments) => create_request(arguments),
-        AssociateCommand::Open(arguments) => open::run(arguments),
-        AssociateCommand::Openings(arguments) => openings::run(arguments),
+        AssociateCommand::Open(arguments) => open::decrypt_and_list_contacts(arguments),
+        AssociateCommand::Openings(arguments) => openings::decrypt_backups_into_bundle(arguments),
     }
 }
 

@@ -31,8 +31,8 @@ pub(crate) struct OpenArguments {
 }
 
 /// Decrypts a copy of the contact directory with the associate's key, and lists the contacts of each hub.
-pub(super) fn run(arguments: &OpenArguments) -> Result<CommandReport> {
-    let chain = membership::load(&arguments.chain)?;
+pub(super) fn decrypt_and_list_contacts(arguments: &OpenArguments) -> Result<CommandReport> {
+    let chain = membership::load_verified_chain(&arguments.chain)?;
     let roster = chain.current();
     let copy = SealedContactDirectory::from_bytes(&files::read(&arguments.file, FILE_BYTES_MAX)?)?;
     let holder = Keyholder::open(&arguments.member)?;
@@ -40,7 +40,7 @@ pub(super) fn run(arguments: &OpenArguments) -> Result<CommandReport> {
     let SealedContactDirectory { from, to, sealed, .. } = &copy;
     // Use the verified chain's consortium id, not the file's.
     let info = SealedContactDirectory::info(Suite::Hybrid2026, &roster.consortium(), from, to);
-    let plaintext = hpke_open(&encryption_key::open(&holder)?, &info, &[], sealed)?;
+    let plaintext = hpke_open(&encryption_key::load_key_pair(&holder)?, &info, &[], sealed)?;
     let directory = ContactDirectory::from_bytes(&plaintext)?;
 
     let mut lines = vec![format!("Contacts provided by {}", format_hub_name(&roster, from))];

@@ -44,20 +44,20 @@ pub(crate) struct OpeningsArguments {
 }
 
 /// Decrypts the audited hub's backups in another hub's bundle, and writes them out as the audited hub's own bundle.
-pub(super) fn run(arguments: &OpeningsArguments) -> Result<CommandReport> {
+pub(super) fn decrypt_backups_into_bundle(arguments: &OpeningsArguments) -> Result<CommandReport> {
     if arguments.out.exists() {
         return Err(PkiError::Exists { path: arguments.out.clone() });
     }
 
     // Find the audited hub's log in the member list.
-    let roster = membership::load(&arguments.chain)?.current();
+    let roster = membership::load_verified_chain(&arguments.chain)?.current();
     let hub = roster.find(&arguments.hub)?;
     let log = hub.current_log().ok_or_else(|| PkiError::NotListed(hub.domain.clone()))?.id;
 
     // The backups are encrypted to the auditor, whose key reveals that log's private records.
     let bundle = AuditBundleDirectory::open(&arguments.bundle, &roster.consortium())?;
-    let auditor_key = encryption_key::open(&Keyholder::open(&arguments.member)?)?;
-    let DecryptedBackups { leaves, backups, unreadable } = bundle.open_backups(&log, &auditor_key)?;
+    let auditor_key = encryption_key::load_key_pair(&Keyholder::open(&arguments.member)?)?;
+    let DecryptedBackups { leaves, backups, unreadable } = bundle.decrypt_backups(&log, &auditor_key)?;
     if leaves.is_empty() {
         return Err(PkiError::NoBackups { hub: hub.domain.clone(), closed: unreadable });
     }
@@ -100,7 +100,7 @@ impl AuditBundleDirectory {
         Ok(Self { directory: directory.to_owned(), manifest })
     }
 
-    fn read(&self, path: &str) -> Result<Vec<u8>> {
+    fn read_verified_file(&self, path: &str) -> Result<Vec<u8>> {
         let altered = || PkiError::Altered { path: path.to_owned() };
         let file = self.manifest.file(path).ok_or_else(altered)?;
         // Manifest paths cannot escape the directory.
@@ -109,7 +109,7 @@ impl AuditBundleDirectory {
     }
 
     fn read_leaves(&self, log: &LogId, n: u64, width: u64) -> Result<Vec<Leaf>> {
-        Ok(decode_leaves(&self.read(&LogPaths(*log).leaves(n, width))?)?)
+        Ok(decode_leaves(&self.read_verified_file(&LogPaths(*log).leaves(n, width))?)?)
     }
 
     fn read_leaf(&self, log: &LogId, index: LeafIndex) -> Result<Option<Leaf>> {
@@ -121,7 +121,7 @@ impl AuditBundleDirectory {
     }
 
     /// Decrypts a log's backups. Each backup is itself logged; if a later backup has a fuller record of that leaf, it is used.
-    fn open_backups(&self, log: &LogId, pair: &EncryptionKeyPair) -> Result<DecryptedBackups> {
+    fn decrypt_backups(&self, log: &LogId, pair: &EncryptionKeyPair) -> Result<DecryptedBackups> {
         let mut opened = DecryptedBackups { leaves: BTreeMap::new(), backups: 0, unreadable: 0 };
         let prefix = LogPaths(*log).backup(LeafIndex(0));
         let prefix = prefix.rsplit_once('/').map_or("", |(folder, _)| folder);
@@ -130,7 +130,7 @@ impl AuditBundleDirectory {
             let number = file.path.rsplit('/').next().and_then(|name| name.parse().ok());
             let Some(index) = number.map(LeafIndex) else { continue };
             let Some(leaf) = self.read_leaf(log, index)? else { continue };
-            match self.open_backup(log, index, &leaf, &self.read(&file.path)?, pair) {
+            match self.decrypt_backup(log, index, &leaf, &self.read_verified_file(&file.path)?, pair) {
                 Some((slot, backup)) => {
                     opened.backups += 1;
                     opened.leaves.entry(index.0).or_insert(slot);
@@ -142,7 +142,7 @@ impl AuditBundleDirectory {
         Ok(opened)
     }
 
-    fn open_backup(
+    fn decrypt_backup(
         &self,
         log: &LogId,
         index: LeafIndex,
@@ -176,7 +176,7 @@ impl AuditBundleDirectory {
         self.write_sidecars(&mut writer, log, decrypted)?;
         for leaf in decrypted.values() {
             if let Some(audit) = &leaf.audit {
-                writer.add(&LogPaths(*log).audit(leaf.index), &codec::encode(audit))?;
+                writer.write_and_record_file(&LogPaths(*log).audit(leaf.index), &codec::encode(audit))?;
             }
         }
 
@@ -184,7 +184,7 @@ impl AuditBundleDirectory {
         for listed in &mut manifest.logs {
             listed.own = listed.log == *log;
         }
-        writer.finish(manifest)
+        writer.write_manifest(manifest)
     }
 
     /// Copies what does not depend on who exports the bundle.
@@ -193,7 +193,7 @@ impl AuditBundleDirectory {
             let is_private = is_private_file(&file.path, log)
                 || exporter.is_some_and(|exporter| is_private_file(&file.path, &exporter));
             if !is_private && !file.path.contains("/backup/") {
-                writer.add(&file.path, &self.read(&file.path)?)?;
+                writer.write_and_record_file(&file.path, &self.read_verified_file(&file.path)?)?;
             }
         }
         Ok(())
@@ -211,13 +211,13 @@ impl AuditBundleDirectory {
         for (tile, width) in leaf_bundles(listed.size) {
             let path = LogPaths(*log).sidecar(tile, width);
             let exported = match self.manifest.file(&path) {
-                Some(_) => Sidecar::decode(&self.read(&path)?)?,
+                Some(_) => Sidecar::decode(&self.read_verified_file(&path)?)?,
                 None => Sidecar::default(),
             };
 
             let items = build_sidecar_items(tile, &self.read_leaves(log, tile, width)?, &exported, decrypted);
             if !items.is_empty() {
-                writer.add(&path, &Sidecar { items }.to_bytes())?;
+                writer.write_and_record_file(&path, &Sidecar { items }.to_bytes())?;
             }
         }
         Ok(())
@@ -261,7 +261,7 @@ struct AuditBundleWriter {
 }
 
 impl AuditBundleWriter {
-    fn add(&mut self, path: &str, content: &[u8]) -> Result<()> {
+    fn write_and_record_file(&mut self, path: &str, content: &[u8]) -> Result<()> {
         self.write(path, content)?;
         self.files.insert(path.to_owned(), BundledFile::of(path, content));
         Ok(())
@@ -274,7 +274,7 @@ impl AuditBundleWriter {
     }
 
     /// Writes the manifest last, so that interrupted output is not a valid bundle.
-    fn finish(self, mut manifest: BundleManifest) -> Result<usize> {
+    fn write_manifest(self, mut manifest: BundleManifest) -> Result<usize> {
         manifest.files = self.files.values().cloned().collect();
         self.write(MANIFEST_PATH, &manifest.to_bytes())?;
         Ok(manifest.files.len())

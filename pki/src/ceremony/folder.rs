@@ -60,7 +60,7 @@ impl CeremonyDirectory {
     }
 
     /// Creates the directory, or reopens that of an interrupted ceremony with the same plan.
-    pub(super) fn create(path: &Path, plan: CeremonyPlan) -> Result<Self> {
+    pub(super) fn create_or_reopen(path: &Path, plan: CeremonyPlan) -> Result<Self> {
         if path.exists() {
             let begun = Self::open(path).ok().filter(|begun| begun.plan == plan && !begun.is_finished());
             return begun.ok_or_else(|| PkiError::Exists { path: path.to_owned() });
@@ -77,7 +77,7 @@ impl CeremonyDirectory {
 
     /// Creates and stores a step. An existing step is kept if the same keys signed it, so that an interrupted ceremony can resume.
     /// A step signed with other keys is an error.
-    pub(super) fn add_step(
+    pub(super) fn create_step_if_missing(
         &self,
         role: &str,
         round: CeremonyRound,
@@ -102,12 +102,12 @@ impl CeremonyDirectory {
     pub(super) fn load_keys(&self) -> Result<CeremonyKeys> {
         let mut steps = self.read_steps(&self.key_round_roles(), CeremonyRound::Keys)?;
         let issuing = steps.pop().ok_or(CeremonyError::OtherOfficers)?;
-        Ok(CeremonyKeys::check(self.plan.clone(), &steps, &issuing)?)
+        Ok(CeremonyKeys::verify_key_round(self.plan.clone(), &steps, &issuing)?)
     }
 
     /// Loads and verifies the first two rounds.
     pub(super) fn load_draft(&self) -> Result<CeremonyDraft> {
-        Ok(CeremonyDraft::check(&self.load_keys()?, &self.read_draft_step()?)?)
+        Ok(CeremonyDraft::verify_draft_round(&self.load_keys()?, &self.read_draft_step()?)?)
     }
 
     /// Loads all steps without verifying them.
@@ -115,7 +115,7 @@ impl CeremonyDirectory {
         let mut officers = self.read_steps(&self.key_round_roles(), CeremonyRound::Keys)?;
         let issuing = officers.pop().ok_or(CeremonyError::OtherOfficers)?;
         let draft = self.read_draft_step()?;
-        let signatures = self.read_steps(&self.officers(), CeremonyRound::Signature)?;
+        let signatures = self.read_steps(&self.officer_roles(), CeremonyRound::Signature)?;
         Ok(Transcript { plan: self.plan.text().to_owned(), officers, issuing, draft, signatures })
     }
 
@@ -135,7 +135,7 @@ impl CeremonyDirectory {
         let rounds = [
             (CeremonyRound::Keys, self.key_round_roles()),
             (CeremonyRound::Draft, vec![ROOT]),
-            (CeremonyRound::Signature, self.officers()),
+            (CeremonyRound::Signature, self.officer_roles()),
         ];
         rounds
             .into_iter()
@@ -143,13 +143,13 @@ impl CeremonyDirectory {
             .find(|(_, roles)| !roles.is_empty())
     }
 
-    fn officers(&self) -> Vec<&str> {
+    fn officer_roles(&self) -> Vec<&str> {
         self.plan.officers.iter().map(String::as_str).collect()
     }
 
     /// Who makes keys in the first round: officers by ascending role, then the issuing CA.
     fn key_round_roles(&self) -> Vec<&str> {
-        self.officers().into_iter().chain([ISSUING]).collect()
+        self.officer_roles().into_iter().chain([ISSUING]).collect()
     }
 
     fn read_draft_step(&self) -> Result<SignedCeremonyStep> {

@@ -38,17 +38,17 @@ use crate::{clock, consent, files, membership};
 
 const SIGN_QUESTION: &str = "Do all officers see these keys and this id, and do you sign?";
 
-pub(crate) fn run(command: &CeremonyCommand) -> Result<CommandReport> {
+pub(crate) fn run_ceremony_command(command: &CeremonyCommand) -> Result<CommandReport> {
     match command {
         CeremonyCommand::Found(arguments) => run_whole_ceremony(arguments),
         CeremonyCommand::Keys(arguments) => create_keys(arguments),
         CeremonyCommand::Draft(arguments) => create_draft(arguments),
-        CeremonyCommand::Sign(arguments) => sign(arguments),
+        CeremonyCommand::Sign(arguments) => confirm_and_sign_draft(arguments),
         CeremonyCommand::Status(arguments) => {
             Ok(report_status(&CeremonyDirectory::open(&arguments.folder)?, "Plan and steps so far."))
         }
         CeremonyCommand::Finish(arguments) => finish_ceremony(&CeremonyDirectory::open(&arguments.folder)?),
-        CeremonyCommand::Verify(arguments) => verify(arguments),
+        CeremonyCommand::Verify(arguments) => verify_transcript(arguments),
         CeremonyCommand::Id(arguments) => show_consortium_id(arguments),
     }
 }
@@ -60,18 +60,18 @@ fn run_whole_ceremony(arguments: &FoundArguments) -> Result<CommandReport> {
     let plan = resolve_plan(arguments, &officers)?;
 
     // Every PIN is checked before the first key is made.
-    [&root, &issuing].into_iter().chain(&officers).try_for_each(|holder| holder.store().map(drop))?;
+    [&root, &issuing].into_iter().chain(&officers).try_for_each(|holder| holder.get_or_open_key_store().map(drop))?;
 
-    let folder = CeremonyDirectory::create(&arguments.out, plan)?;
+    let folder = CeremonyDirectory::create_or_reopen(&arguments.out, plan)?;
     for officer in &officers {
         turns::create_officer_keys(&folder, officer)?;
     }
     turns::create_issuing_key(&folder, &issuing)?;
 
-    turns::write_draft(&folder, &root)?;
+    turns::create_root_and_draft(&folder, &root)?;
     let draft = folder.load_draft()?;
     for officer in &officers {
-        turns::sign_draft(&folder, &draft, officer)?;
+        turns::sign_draft_and_save_id(&folder, &draft, officer)?;
     }
     finish_ceremony(&folder)
 }
@@ -112,7 +112,7 @@ fn create_keys(arguments: &KeysArguments) -> Result<CommandReport> {
 
 fn create_draft(arguments: &DraftArguments) -> Result<CommandReport> {
     let folder = CeremonyDirectory::open(&arguments.folder)?;
-    let path = turns::write_draft(&folder, &Keyholder::open(&arguments.root)?)?;
+    let path = turns::create_root_and_draft(&folder, &Keyholder::open(&arguments.root)?)?;
     display::describe_draft(&folder.load_draft()?).iter().for_each(|line| eprintln!("{line}"));
     let line = format!(
         "Version 0 is written. Give {} to the officers, and compare root and id with what they see; then lock the token away.",
@@ -122,14 +122,14 @@ fn create_draft(arguments: &DraftArguments) -> Result<CommandReport> {
 }
 
 /// Shows the draft, so that the officer can compare it with the others, and signs after confirmation.
-fn sign(arguments: &SignArguments) -> Result<CommandReport> {
+fn confirm_and_sign_draft(arguments: &SignArguments) -> Result<CommandReport> {
     let folder = CeremonyDirectory::open(&arguments.folder)?;
     let draft = folder.load_draft()?;
     let holder = Keyholder::open(&arguments.officer)?;
     crate::officer::check_is_among_officers(&holder, &draft.body.officers)?;
     display::describe_draft(&draft).iter().for_each(|line| eprintln!("{line}"));
     consent::require_confirmation(SIGN_QUESTION, arguments.yes)?;
-    let path = turns::sign_draft(&folder, &draft, &holder)?;
+    let path = turns::sign_draft_and_save_id(&folder, &draft, &holder)?;
     Ok(report_status(&folder, &format!("Signed. Give {} to the others.", path.display())))
 }
 
@@ -189,7 +189,7 @@ fn report_founded(folder: &CeremonyDirectory, ceremony: &CompletedCeremony) -> C
     CommandReport::new(lines, to_json(ceremony, &folder.path))
 }
 
-fn verify(arguments: &VerifyArguments) -> Result<CommandReport> {
+fn verify_transcript(arguments: &VerifyArguments) -> Result<CommandReport> {
     let transcript = Transcript::from_bytes(&files::read(&arguments.transcript, TRANSCRIPT_BYTES_MAX)?)?;
     let founded = transcript.verify()?;
     let found = founded.draft.consortium();

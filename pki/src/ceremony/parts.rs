@@ -101,7 +101,7 @@ impl FoundingParts {
     }
 
     /// Writes the choice into the plan. Fails if that would change a plan that somebody has signed.
-    pub(crate) fn choose_renewal(&mut self, renewal: &CertificateRenewal) -> Result<()> {
+    pub(crate) fn set_plan_renewal(&mut self, renewal: &CertificateRenewal) -> Result<()> {
         let plan = self.plan.as_ref().ok_or(PacketError::NoPlan)?;
         let chosen = plan.with_renewal(Some(renewal))?;
         if chosen != *plan && !self.steps.is_empty() {
@@ -151,7 +151,7 @@ impl FoundingParts {
 
         // The draft commits to the whole first round, so all of that must be present now.
         let keys = self.require_first_round(plan)?;
-        let draft = CeremonyDraft::check(&keys, self.require_step(plan, CeremonyRound::Draft, ROOT)?)?;
+        let draft = CeremonyDraft::verify_draft_round(&keys, self.require_step(plan, CeremonyRound::Draft, ROOT)?)?;
         self.verify_signature_steps(&keys, &draft)?;
 
         if let Some(expected) = consortium {
@@ -167,7 +167,7 @@ impl FoundingParts {
             officer_steps.push(self.require_step(plan, CeremonyRound::Keys, role)?.clone());
         }
         let issuing_step = self.require_step(plan, CeremonyRound::Keys, ISSUING)?;
-        Ok(CeremonyKeys::check(plan.clone(), &officer_steps, issuing_step)?)
+        Ok(CeremonyKeys::verify_key_round(plan.clone(), &officer_steps, issuing_step)?)
     }
 
     /// Verifies the signatures on the draft. Officers sign one after another, so some may still be missing.

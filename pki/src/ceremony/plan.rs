@@ -51,7 +51,7 @@ impl CeremonyPlan {
     pub(super) fn parse(text: &str) -> Result<Self, CeremonyError> {
         let file: CeremonyPlanFile = toml::from_str(text).map_err(|source| CeremonyError::Plan(Box::new(source)))?;
         if !is_name(&file.name) {
-            return Err(term_error("name", &file.name));
+            return Err(invalid_value_error("name", &file.name));
         }
 
         // Who signs the member list, and how many of them must agree.
@@ -62,18 +62,18 @@ impl CeremonyPlan {
 
         // How long the first member list is valid.
         if file.days == 0 || file.days.saturating_mul(SECONDS_PER_DAY) > ROSTER_LIFETIME_SECONDS_MAX {
-            return Err(term_error("validity in days", file.days));
+            return Err(invalid_value_error("validity in days", file.days));
         }
 
         let renewal = match &file.desk {
-            Some(desk) => Some(desk.parse().map_err(|_| term_error("desk (HOST:PORT or `manual`)", desk))?),
+            Some(desk) => Some(desk.parse().map_err(|_| invalid_value_error("desk (HOST:PORT or `manual`)", desk))?),
             None => None,
         };
 
         // The consortium starts with a protocol version that this program speaks.
         let wire_version = file.wire_version.unwrap_or(1);
         if !(WIRE_VERSIONS.min..=WIRE_VERSIONS.max).contains(&wire_version) {
-            return Err(term_error("wire version (this program does not support it)", wire_version));
+            return Err(invalid_value_error("wire version (this program does not support it)", wire_version));
         }
 
         Ok(Self { text: text.to_owned(), name: file.name, officers, quorum, days: file.days, renewal, wire_version })
@@ -109,13 +109,13 @@ impl CeremonyPlan {
 /// Checks the number of officers, and that their sorted roles are valid and distinct.
 fn check_officers(officers: &[String]) -> Result<(), CeremonyError> {
     if officers.is_empty() || officers.len() > OFFICERS_MAX {
-        return Err(term_error("number of officers", officers.len()));
+        return Err(invalid_value_error("number of officers", officers.len()));
     }
     if let Some(role) = officers.iter().find(|role| !is_role(role) || [ROOT, ISSUING].contains(&role.as_str())) {
-        return Err(term_error("officer's role", role));
+        return Err(invalid_value_error("officer's role", role));
     }
     if let Some((role, _)) = officers.iter().zip(officers.iter().skip(1)).find(|(role, next)| role == next) {
-        return Err(term_error("officer's role (duplicate)", role));
+        return Err(invalid_value_error("officer's role (duplicate)", role));
     }
     Ok(())
 }
@@ -125,13 +125,13 @@ fn resolve_quorum(planned: Option<u32>, officers: &[String]) -> Result<u32, Cere
     let officer_count = u32::try_from(officers.len()).unwrap_or(u32::MAX);
     let quorum = planned.unwrap_or(officer_count / 2 + 1);
     if quorum > officer_count || quorum.saturating_mul(2) <= officer_count {
-        return Err(term_error("quorum (must be a majority of the officers)", quorum));
+        return Err(invalid_value_error("quorum (must be a majority of the officers)", quorum));
     }
     Ok(quorum)
 }
 
 /// Builds the error for an invalid value in the plan.
-fn term_error(what: &'static str, value: impl ToString) -> CeremonyError {
+fn invalid_value_error(what: &'static str, value: impl ToString) -> CeremonyError {
     CeremonyError::Term { what, value: value.to_string() }
 }
 

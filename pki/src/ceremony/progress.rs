@@ -66,7 +66,7 @@ fn run_issuing_steps(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<(
 }
 
 fn run_root_steps(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<()> {
-    turns::write_draft(folder, holder)?;
+    turns::create_root_and_draft(folder, holder)?;
 
     let draft = folder.load_draft()?;
     display::describe_draft(&draft).iter().for_each(|line| eprintln!("{line}"));
@@ -84,7 +84,7 @@ fn run_officer_steps(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<(
     crate::officer::check_is_among_officers(holder, &draft.body.officers)?;
     display::describe_draft(&draft).iter().for_each(|line| eprintln!("{line}"));
     if consent::ask_yes_no(SIGN_QUESTION) {
-        turns::sign_draft(folder, &draft, holder)?;
+        turns::sign_draft_and_save_id(folder, &draft, holder)?;
     }
     Ok(())
 }

@@ -30,7 +30,7 @@ pub(super) struct CeremonyKeys {
 impl CeremonyKeys {
     /// Checks the first round of the founding ceremony, in which each officer and the issuing CA announce their
     /// public keys in a signed step. `officer_steps` must be sorted by role, as in the plan.
-    pub(super) fn check(
+    pub(super) fn verify_key_round(
         plan: CeremonyPlan,
         officer_steps: &[SignedCeremonyStep],
         issuing_step: &SignedCeremonyStep,
@@ -115,7 +115,7 @@ pub(super) struct CeremonyDraft {
 
 impl CeremonyDraft {
     /// Checks the second round: the root's signature, both certificates, and that version 0 is exactly as planned.
-    pub(super) fn check(keys: &CeremonyKeys, step: &SignedCeremonyStep) -> Result<Self, CeremonyError> {
+    pub(super) fn verify_draft_round(keys: &CeremonyKeys, step: &SignedCeremonyStep) -> Result<Self, CeremonyError> {
         let step_body = step.decode_expected(ROOT, &keys.head)?;
         let CeremonyAction::Draft { root, issuing, body: bytes } = step_body.act else {
             return Err(CeremonyError::Act(ROOT.to_owned()));
@@ -157,7 +157,10 @@ pub(super) struct CompletedCeremony {
 
 impl CompletedCeremony {
     /// Checks the third round: officers' steps in ascending role.
-    pub(super) fn check(draft: CeremonyDraft, steps: &[SignedCeremonyStep]) -> Result<Self, CeremonyError> {
+    pub(super) fn verify_signature_round(
+        draft: CeremonyDraft,
+        steps: &[SignedCeremonyStep],
+    ) -> Result<Self, CeremonyError> {
         let mut signatures = Vec::new();
         for (officer, step) in draft.body.officers.iter().zip(steps) {
             let role = &officer.role;

@@ -38,12 +38,12 @@ impl Transcript {
 
     /// Verifies all three rounds.
     pub(super) fn verify(&self) -> Result<CompletedCeremony, CeremonyError> {
-        let keys = CeremonyKeys::check(CeremonyPlan::parse(&self.plan)?, &self.officers, &self.issuing)?;
-        let draft = CeremonyDraft::check(&keys, &self.draft)?;
+        let keys = CeremonyKeys::verify_key_round(CeremonyPlan::parse(&self.plan)?, &self.officers, &self.issuing)?;
+        let draft = CeremonyDraft::verify_draft_round(&keys, &self.draft)?;
         if self.signatures.len() != self.officers.len() {
             return Err(CeremonyError::OtherOfficers);
         }
-        CompletedCeremony::check(draft, &self.signatures)
+        CompletedCeremony::verify_signature_round(draft, &self.signatures)
     }
 
     /// What each step says, in the order of the rounds.

@@ -26,24 +26,24 @@ pub(super) fn create_officer_keys(folder: &CeremonyDirectory, holder: &Keyholder
         let act = CeremonyAction::OfficerKeys(officer::ensure_keys(holder)?);
         sign_as_officer(holder, &StepBody::new(folder.plan.initial_digest(), role, act))
     };
-    folder.add_step(role, CeremonyRound::Keys, || officer_signer(holder), make)
+    folder.create_step_if_missing(role, CeremonyRound::Keys, || officer_signer(holder), make)
 }
 
 pub(super) fn create_issuing_key(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<PathBuf> {
     let make = || {
-        let key = AuthorityKey::open_or_create(holder.store()?, ISSUING_KEY)?;
+        let key = AuthorityKey::open_or_create(holder.get_or_open_key_store()?, ISSUING_KEY)?;
         let act = CeremonyAction::IssuingKey(key.public_key().clone());
         sign_as_authority(holder, ISSUING_KEY, &StepBody::new(folder.plan.initial_digest(), ISSUING, act))
     };
-    folder.add_step(ISSUING, CeremonyRound::Keys, || authority_signer(holder, ISSUING_KEY), make)
+    folder.create_step_if_missing(ISSUING, CeremonyRound::Keys, || authority_signer(holder, ISSUING_KEY), make)
 }
 
 /// Creates the root key, certifies the issuing CA and writes roster version 0. The root token is then locked away.
-pub(super) fn write_draft(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<PathBuf> {
+pub(super) fn create_root_and_draft(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<PathBuf> {
     let founding_keys = folder.load_keys()?;
     let make_step = || {
         let now = clock::now();
-        let key = AuthorityKey::open_or_create(holder.store()?, ROOT_KEY)?;
+        let key = AuthorityKey::open_or_create(holder.get_or_open_key_store()?, ROOT_KEY)?;
         let root = sign_root_certificate(&key, &founding_keys.plan.name, now)?;
         let issuing = sign_issuing_certificate(&key, &founding_keys.issuing, &founding_keys.plan.name, now)?;
 
@@ -56,22 +56,27 @@ pub(super) fn write_draft(folder: &CeremonyDirectory, holder: &Keyholder) -> Res
         };
 
         let step = sign_as_authority(holder, ROOT_KEY, &StepBody::new(founding_keys.head, ROOT, act))?;
-        CeremonyDraft::check(&founding_keys, &step)?;
+        CeremonyDraft::verify_draft_round(&founding_keys, &step)?;
         Ok(step)
     };
 
-    folder.add_step(ROOT, CeremonyRound::Draft, || authority_signer(holder, ROOT_KEY), make_step)
+    folder.create_step_if_missing(ROOT, CeremonyRound::Draft, || authority_signer(holder, ROOT_KEY), make_step)
 }
 
 /// Signs roster version 0, which the officer has confirmed. Saves the consortium id locally, since the shared directory is
 /// untrusted.
-pub(super) fn sign_draft(folder: &CeremonyDirectory, draft: &CeremonyDraft, holder: &Keyholder) -> Result<PathBuf> {
+pub(super) fn sign_draft_and_save_id(
+    folder: &CeremonyDirectory,
+    draft: &CeremonyDraft,
+    holder: &Keyholder,
+) -> Result<PathBuf> {
     let role = holder.role()?;
     let make = || {
-        let signature = officer::sign_roster(holder, &draft.consortium(), draft.body.version, draft.digest())?;
+        let signature =
+            officer::record_and_sign_roster(holder, &draft.consortium(), draft.body.version, draft.digest())?;
         sign_as_officer(holder, &StepBody::new(draft.head, role, CeremonyAction::RosterSignature(signature.signatures)))
     };
-    let path = folder.add_step(role, CeremonyRound::Signature, || officer_signer(holder), make)?;
+    let path = folder.create_step_if_missing(role, CeremonyRound::Signature, || officer_signer(holder), make)?;
     files::write(&holder.directory.join(ID_FILE), format!("{}\n", draft.consortium()).as_bytes())?;
     Ok(path)
 }
@@ -81,7 +86,7 @@ fn officer_signer(holder: &Keyholder) -> Result<StepSigner> {
 }
 
 fn authority_signer(holder: &Keyholder, name: &str) -> Result<StepSigner> {
-    Ok(StepSigner::Authority(AuthorityKey::open(holder.store()?, name)?.public_key().clone()))
+    Ok(StepSigner::Authority(AuthorityKey::open(holder.get_or_open_key_store()?, name)?.public_key().clone()))
 }
 
 fn sign_as_officer(holder: &Keyholder, step: &StepBody) -> Result<SignedCeremonyStep> {
@@ -89,7 +94,7 @@ fn sign_as_officer(holder: &Keyholder, step: &StepBody) -> Result<SignedCeremony
 }
 
 fn sign_as_authority(holder: &Keyholder, key: &str, step: &StepBody) -> Result<SignedCeremonyStep> {
-    Ok(step.signed_by_authority(holder.store()?.sign_p384(&KeyName::new(key)?, &step.signing_bytes())?))
+    Ok(step.signed_by_authority(holder.get_or_open_key_store()?.sign_p384(&KeyName::new(key)?, &step.signing_bytes())?))
 }
 
 #[cfg(test)]
@@ -112,13 +117,13 @@ mod tests {
             Keyholder::open(&path).unwrap()
         };
         let plan = CeremonyPlan::parse("name = \"Test\"\nofficers = [\"officer-1\"]").unwrap();
-        let folder = CeremonyDirectory::create(&directory.path().join("folder"), plan).unwrap();
+        let folder = CeremonyDirectory::create_or_reopen(&directory.path().join("folder"), plan).unwrap();
         create_officer_keys(&folder, &holder("officer-1", "role = \"officer-1\"\n")).unwrap();
         create_issuing_key(&folder, &holder("issuing", "")).unwrap();
         let seated = folder.load_keys().unwrap();
         let root = holder("root", "");
         let now = clock::now();
-        let key = AuthorityKey::open_or_create(root.store().unwrap(), ROOT_KEY).unwrap();
+        let key = AuthorityKey::open_or_create(root.get_or_open_key_store().unwrap(), ROOT_KEY).unwrap();
         let certificate = sign_root_certificate(&key, "Test", now).unwrap();
 
         let draft = |certified: &P384PublicKey, change: &dyn Fn(&mut RosterBody)| {
@@ -131,7 +136,7 @@ mod tests {
                 body: seated.encode(&body).unwrap(),
             };
             let step = sign_as_authority(&root, ROOT_KEY, &StepBody::new(seated.head, ROOT, act)).unwrap();
-            CeremonyDraft::check(&seated, &step).err()
+            CeremonyDraft::verify_draft_round(&seated, &step).err()
         };
         assert!(draft(&seated.issuing, &|_| {}).is_none());
         assert!(matches!(draft(key.public_key(), &|_| {}), Some(CeremonyError::OtherIssuingKey)));

@@ -74,7 +74,7 @@ async fn handle_status(State(server): State<Server>, client: Client) -> Response
 }
 
 async fn handle_revocation_list(State(server): State<Server>, client: Client) -> Response {
-    server.respond(client, "application/pkix-crl", IssuingService::revocation_list).await
+    server.respond(client, "application/pkix-crl", IssuingService::load_or_reissue_crl).await
 }
 
 async fn handle_roster_upload(State(server): State<Server>, client: Client, body: Body) -> Response {

@@ -35,8 +35,9 @@ struct CachedChain {
 impl RosterStore {
     /// Verifies the chain from the consortium id. One of the two files must exist.
     pub(super) fn open(consortium: &ConsortiumId, saved: PathBuf, offered: PathBuf) -> Result<Self> {
-        let chain = Arc::new(membership::verify(if saved.exists() { &saved } else { &offered }, consortium)?);
-        let files = [file_state(&saved), None];
+        let chain =
+            Arc::new(membership::read_and_verify_chain(if saved.exists() { &saved } else { &offered }, consortium)?);
+        let files = [modified_time_and_size(&saved), None];
         Ok(Self {
             saved_path: saved,
             offered_path: offered,
@@ -50,10 +51,10 @@ impl RosterStore {
     }
 
     /// Verifies and adds rosters, up to the first that is invalid.
-    pub(super) fn accept(&self, rosters: &[SignedRoster]) -> Result<()> {
+    pub(super) fn verify_and_add_rosters(&self, rosters: &[SignedRoster]) -> Result<()> {
         let mut cache = self.lock_and_refresh();
         let outcome = cache.extend(rosters);
-        cache.save(&self.saved_path).and(outcome)
+        cache.save_if_changed(&self.saved_path).and(outcome)
     }
 
     /// Locks the cached chain, extends it from any roster file that has changed, and saves it if it grew.
@@ -63,7 +64,7 @@ impl RosterStore {
         self.load_changed_files(&mut cache);
 
         // Every request retries a failed write, but only the first failure is logged here.
-        if let Err(error) = cache.save(&self.saved_path)
+        if let Err(error) = cache.save_if_changed(&self.saved_path)
             && !has_failed_before
         {
             tracing::warn!(%error, "cannot save the roster");
@@ -75,13 +76,15 @@ impl RosterStore {
     fn load_changed_files(&self, cache: &mut CachedChain) {
         let mut states = cache.files;
         for (path, known) in [&self.saved_path, &self.offered_path].into_iter().zip(&mut states) {
-            let state = file_state(path);
+            let state = modified_time_and_size(path);
             let previous_state = std::mem::replace(known, state);
             if state == previous_state || state.is_none() {
                 continue;
             }
 
-            if let Err(error) = membership::read(path).and_then(|file| cache.extend(&file.rosters)) {
+            if let Err(error) =
+                membership::read_unverified_roster_file(path).and_then(|file| cache.extend(&file.rosters))
+            {
                 tracing::warn!(%error, file = %path.display(), "cannot use the roster file");
             }
         }
@@ -90,7 +93,7 @@ impl RosterStore {
 }
 
 impl CachedChain {
-    fn save(&mut self, path: &Path) -> Result<()> {
+    fn save_if_changed(&mut self, path: &Path) -> Result<()> {
         if self.is_unsaved {
             files::write(path, &self.chain.to_file().to_bytes())?;
             self.is_unsaved = false;
@@ -111,7 +114,7 @@ impl CachedChain {
     }
 }
 
-fn file_state(path: &Path) -> FileState {
+fn modified_time_and_size(path: &Path) -> FileState {
     let metadata = fs::metadata(path).ok()?;
     Some((metadata.modified().ok()?, metadata.len()))
 }

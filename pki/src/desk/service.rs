@@ -40,7 +40,7 @@ pub(super) struct IssuingService {
 impl IssuingService {
     /// Logs in to the token, and fails if it does not match the CA's certificate.
     pub(super) fn open(holder: Keyholder, ceremony: PathBuf, rosters: RosterStore) -> Result<Self> {
-        holder.store()?;
+        holder.get_or_open_key_store()?;
         let service = Self { holder, ceremony, rosters, issuing: Mutex::default() };
         if let Some(warning) = service.load_authority()?.expiry_warning(clock::now()) {
             tracing::warn!("{warning}");
@@ -67,7 +67,7 @@ impl IssuingService {
 
     /// Adds rosters from anybody; the officers' signatures authenticate them.
     pub(super) fn accept_rosters(&self, file: &[u8]) -> Result<()> {
-        self.rosters.accept(&RosterFile::from_bytes(file)?.rosters)
+        self.rosters.verify_and_add_rosters(&RosterFile::from_bytes(file)?.rosters)
     }
 
     /// The rosters of one version (several after a conflict), for a member.
@@ -81,25 +81,29 @@ impl IssuingService {
 
     /// The encoded certificate chain for a renewal request, leaf first.
     pub(super) fn issue_certificates(&self, request: &[u8]) -> Result<Vec<u8>> {
-        let (_, certificates) = self.certify(&self.rosters.chain(), request)?;
+        let (_, certificates) = self.authenticate_and_certify(&self.rosters.chain(), request)?;
         Ok(codec::encode(&certificates.map(CertificateDer).to_vec()))
     }
 
     /// The certificates and the roster chain, encrypted to the requesting hub.
     pub(super) fn issue_welcome(&self, request: &[u8]) -> Result<Vec<u8>> {
         let chain = self.rosters.chain();
-        let (applicant, certificates) = self.certify(&chain, request)?;
+        let (applicant, certificates) = self.authenticate_and_certify(&chain, request)?;
         Ok(issue::build_welcome(&chain, &applicant, certificates)?.to_bytes())
     }
 
     /// The revocation list in DER, re-issued first if it is due.
-    pub(super) fn revocation_list(&self) -> Result<Vec<u8>> {
+    pub(super) fn load_or_reissue_crl(&self) -> Result<Vec<u8>> {
         let list = crl::load_or_reissue(&self.load_authority()?, &self.rosters.chain(), clock::now())?;
         Ok(list.to_der().map_err(CertificateError::from)?)
     }
 
     /// Authenticates an active hub's renewal request, and returns the hub with a certificate chain for its TLS key.
-    fn certify(&self, chain: &RosterChain, request: &[u8]) -> Result<(CertificateApplicant, [Vec<u8>; 3])> {
+    fn authenticate_and_certify(
+        &self,
+        chain: &RosterChain,
+        request: &[u8],
+    ) -> Result<(CertificateApplicant, [Vec<u8>; 3])> {
         // An enrolment request is refused here: it is not signed by the authentication key that the roster lists now.
         RenewalRequest::from_bytes(request)?;
         let roster = chain.settled()?;
@@ -117,7 +121,7 @@ impl IssuingService {
         // Repeated requests get the same certificate, so that a hub cannot fill the register.
         let certificates = match find_reusable_certificate(&authority, hub, key)? {
             Some(recent) => authority.build_chain(&recent)?,
-            None => authority.certify(chain, hub, key)?,
+            None => authority.issue_hub_certificate_chain(chain, hub, key)?,
         };
 
         tracing::info!(%hub, domain = roster.hub(hub).map(|entry| entry.domain.as_str()), "certificate sent");
@@ -126,7 +130,7 @@ impl IssuingService {
 
     /// Reads the CA's certificates for each request, so that new ones need no restart.
     fn load_authority(&self) -> Result<IssuingAuthority> {
-        crate::root::certificates::install(&self.rosters.chain(), &self.ceremony)?;
+        crate::root::certificates::update_after_root_replacement(&self.rosters.chain(), &self.ceremony)?;
         IssuingAuthority::with_holder(self.holder.clone(), &self.ceremony)
     }
 }

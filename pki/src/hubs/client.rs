@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_pinning::{PinningVerifier, system_authorities};
+use cresset_pinning::{PinningVerifier, system_ca_bundle_path};
 use cresset_protocol::membership::proposals::{EXCHANGE_ROUTE, MESSAGE_BYTES_MAX, ProposalMessage};
 use reqwest::header::CONTENT_TYPE;
 use reqwest::redirect::Policy;
@@ -89,6 +89,6 @@ fn build_verifier(ca: Option<&str>) -> Result<PinningVerifier, &'static str> {
         let certificates = parse(pem.as_bytes());
         return PinningVerifier::new(&certificates, &certificates).ok_or("the file of --ca has no certificate in PEM");
     }
-    let system = system_authorities().and_then(|path| std::fs::read(path).ok()).unwrap_or_default();
+    let system = system_ca_bundle_path().and_then(|path| std::fs::read(path).ok()).unwrap_or_default();
     PinningVerifier::new(&parse(&system), &[]).ok_or("this system trusts no certificate authority, so --ca is needed")
 }

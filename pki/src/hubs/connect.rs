@@ -35,12 +35,15 @@ pub(crate) struct ConnectArguments {
     forget: bool,
 }
 
-pub(crate) fn run(arguments: &ConnectArguments, consortium: &ConsortiumId) -> Result<CommandReport> {
+pub(crate) fn configure_hub_connection(
+    arguments: &ConnectArguments,
+    consortium: &ConsortiumId,
+) -> Result<CommandReport> {
     let url = Url::parse(&arguments.address).ok().filter(|url| url.scheme() == "https" && url.username().is_empty());
     let url = url.ok_or_else(|| PkiError::bad_value("address (https://HOST:PORT)", &arguments.address))?;
     let address = url.as_str().trim_end_matches('/');
 
-    let mut accounts = settings::read()?;
+    let mut accounts = settings::read_hub_accounts()?;
     let line = if arguments.forget {
         accounts.remove(address).ok_or_else(|| PkiError::bad_value("address of a connected hub", address))?;
         format!("{address} is no longer used.")
@@ -52,7 +55,7 @@ pub(crate) fn run(arguments: &ConnectArguments, consortium: &ConsortiumId) -> Re
         format!("Connected to {address}. `cresset-pki status` and `cresset-pki continue` use it from now on.")
     };
 
-    settings::write(&accounts)?;
+    settings::write_hub_accounts(&accounts)?;
     Ok(CommandReport::new(vec![line], json!({ "hubs": Vec::from_iter(accounts.keys()) })))
 }
 

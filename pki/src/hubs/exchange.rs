@@ -32,13 +32,13 @@ pub(crate) struct HubExchange {
 }
 
 /// Sends each saved hub what it lacks, and fetches what it has. A hub that fails is only a warning, because files still work.
-pub(crate) fn exchange(
+pub(crate) fn sync_with_saved_hubs(
     consortium: &ConsortiumId,
     chain: Option<&RosterChain>,
     own_parts: &Packet,
 ) -> Result<HubExchange> {
     let mut result = HubExchange::default();
-    for (address, account) in settings::read()? {
+    for (address, account) in settings::read_hub_accounts()? {
         match exchange_with_hub(&address, &account, consortium, chain.cloned(), own_parts) {
             Ok((packet, report)) => record_response(&mut result, address, packet, &report),
             Err(error) => result.warnings.push(sanitise_text(&error.to_string())),

@@ -8,5 +8,5 @@ mod exchange;
 mod selection;
 mod settings;
 
-pub(crate) use exchange::exchange;
+pub(crate) use exchange::sync_with_saved_hubs;
 pub(crate) use settings::are_configured;

@@ -33,9 +33,8 @@ pub(super) fn select_carried_parts(packet: &Packet, chain: &RosterChain) -> Pack
     let policies: BTreeSet<_> = proposed.chain(roster.body().policy).collect();
 
     let is_carried = |part: &&PacketPart| match part.kind {
-        PartKind::JOIN_REQUEST => {
-            Applicant::read(&part.bytes, &consortium).is_ok_and(|applicant| approved.contains(applicant.digest()))
-        }
+        PartKind::JOIN_REQUEST => Applicant::parse_and_check(&part.bytes, &consortium)
+            .is_ok_and(|applicant| approved.contains(applicant.digest())),
         PartKind::PROPOSAL => signed.contains(&part.bytes.as_slice()),
         PartKind::POLICY => {
             PolicyBundle::from_bytes(&part.bytes).is_ok_and(|bundle| policies.contains(&bundle.digest()))

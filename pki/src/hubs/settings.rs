@@ -26,11 +26,11 @@ pub(crate) fn are_configured() -> bool {
 }
 
 /// The accounts by the address of their hub.
-pub(super) fn read() -> Result<BTreeMap<String, HubAccount>> {
+pub(super) fn read_hub_accounts() -> Result<BTreeMap<String, HubAccount>> {
     let Some(bytes) = files::read_if_present(Path::new(FILE), FILE_BYTES_MAX)? else { return Ok(BTreeMap::new()) };
     serde_json::from_slice(&bytes).map_err(|error| PkiError::Read { path: FILE.into(), source: error.into() })
 }
 
-pub(super) fn write(accounts: &BTreeMap<String, HubAccount>) -> Result<()> {
+pub(super) fn write_hub_accounts(accounts: &BTreeMap<String, HubAccount>) -> Result<()> {
     files::write_secret(Path::new(FILE), format!("{:#}\n", serde_json::json!(accounts)).as_bytes())
 }

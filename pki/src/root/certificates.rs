@@ -19,7 +19,7 @@ pub(crate) fn load_current(chain: &RosterChain, folder: &Path) -> Result<CaCerti
 }
 
 /// Brings the files in `folder` up to date after a replacement of the root.
-pub(crate) fn install(chain: &RosterChain, folder: &Path) -> Result<()> {
+pub(crate) fn update_after_root_replacement(chain: &RosterChain, folder: &Path) -> Result<()> {
     // The issuing service calls this for concurrent requests.
     static WRITING: Mutex<()> = Mutex::new(());
     let _writing = WRITING.lock().unwrap_or_else(PoisonError::into_inner);

@@ -46,9 +46,9 @@ pub(crate) struct RootArguments {
 }
 
 /// Runs one step of replacing the root key: the new root's offer, or the old root's handover to that offer.
-pub(crate) fn run(command: &RootCommand) -> Result<CommandReport> {
+pub(crate) fn run_root_replacement_step(command: &RootCommand) -> Result<CommandReport> {
     let (RootCommand::Offer(arguments) | RootCommand::HandOver { arguments, .. }) = command;
-    let chain = membership::load(&arguments.chain)?;
+    let chain = membership::load_verified_chain(&arguments.chain)?;
     let old = certificates::load_current(&chain, &arguments.ceremony)?;
     let holder = Keyholder::open(&arguments.root)?;
 

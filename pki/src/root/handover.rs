@@ -21,7 +21,7 @@ pub(crate) const QUESTION: &str =
 
 /// The root key on the holder's token, if it has one.
 pub(crate) fn find_root_key(holder: &Keyholder) -> Result<Option<P384PublicKey>> {
-    match holder.store()?.p384(&KeyName::new(ROOT_KEY)?) {
+    match holder.get_or_open_key_store()?.p384(&KeyName::new(ROOT_KEY)?) {
         Ok(key) => Ok(Some(key)),
         Err(KeyStoreError::NotFound { .. }) => Ok(None),
         Err(error) => Err(error.into()),
@@ -30,7 +30,7 @@ pub(crate) fn find_root_key(holder: &Keyholder) -> Result<Option<P384PublicKey>>
 
 /// Creates a root key unless the token has one, and certifies it and the current key of the issuing CA.
 pub(crate) fn create_offer(holder: &Keyholder, chain: &RosterChain, old: &CaCertificates) -> Result<CaCertificates> {
-    let key = AuthorityKey::open_or_create(holder.store()?, ROOT_KEY)?;
+    let key = AuthorityKey::open_or_create(holder.get_or_open_key_store()?, ROOT_KEY)?;
     let name = &chain.founding().body().name;
     let now = clock::now();
     let root = sign_root_certificate(&key, name, now)?;
@@ -54,6 +54,6 @@ pub(crate) fn sign(
     let expires = UnixSeconds(clock::now().0.saturating_add(HANDOVER_DAYS * SECONDS_PER_DAY));
     let terms = HandoverTerms { old, new, expires };
     let message = terms.signing_bytes(&chain.effective().consortium());
-    let signature = holder.store()?.sign_p384(&KeyName::new(ROOT_KEY)?, &message)?;
+    let signature = holder.get_or_open_key_store()?.sign_p384(&KeyName::new(ROOT_KEY)?, &message)?;
     Ok(RootHandover { terms, signature })
 }

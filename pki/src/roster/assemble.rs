@@ -18,11 +18,11 @@ use crate::report::CommandReport;
 use crate::{clock, files, membership, packet};
 
 /// Joins a proposed roster with its signatures, verifies it as a hub would, and writes the extended chain.
-pub(super) fn run(arguments: &AssembleArguments) -> Result<CommandReport> {
-    let mut chain = membership::load(&arguments.chain)?;
+pub(super) fn assemble_signed_roster(arguments: &AssembleArguments) -> Result<CommandReport> {
+    let mut chain = membership::load_verified_chain(&arguments.chain)?;
     let body = packet::read_body(&arguments.body)?;
     let signatures = packet::read_signatures(&arguments.signature, &body, &chain.effective())?;
-    let rescue = read_rescue(&chain.effective(), &roster_digest(&body), &arguments.rescue)?;
+    let rescue = read_rescue_proof(&chain.effective(), &roster_digest(&body), &arguments.rescue)?;
     let signed = SignedRoster { rescue, ..SignedRoster::new(body, signatures) };
 
     let newest = match chain.accept(&signed, clock::now(), &Verifier)? {
@@ -57,7 +57,7 @@ fn report_assembled(newest: &VerifiedRoster, signed: &SignedRoster, arguments: &
 }
 
 /// Reads the root's endorsement and the hubs' consents, which authorise a roster when too few officers are left.
-fn read_rescue(
+fn read_rescue_proof(
     previous: &VerifiedRoster,
     successor: &RosterDigest,
     files: &RescueFiles,

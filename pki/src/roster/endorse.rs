@@ -27,8 +27,8 @@ const PEM_BYTES_MAX: usize = 64 << 10;
 
 /// Shows a proposed roster to the root's holder, and signs it with the root key in place of a lost quorum of
 /// officers.
-pub(super) fn run(arguments: &EndorseArguments) -> Result<CommandReport> {
-    let chain = membership::load(&arguments.chain)?;
+pub(super) fn review_and_endorse_roster(arguments: &EndorseArguments) -> Result<CommandReport> {
+    let chain = membership::load_verified_chain(&arguments.chain)?;
     let previous = chain.effective();
     let bytes = packet::read_body(&arguments.body)?;
     let body = chain.check_unsigned(&bytes, clock::now())?;
@@ -47,7 +47,7 @@ pub(super) fn run(arguments: &EndorseArguments) -> Result<CommandReport> {
     }
 
     // Sign, and verify the result as the hubs will, so that an unusable file is never written.
-    let signature = sign_once(&holder, &previous.consortium(), body.version, digest)?;
+    let signature = sign_unless_journal_conflicts(&holder, &previous.consortium(), body.version, digest)?;
     let endorsement = RootEndorsement { root_certificate, signature };
     endorsement.verify(&previous, body.version, &digest, &Verifier)?;
     files::write(&arguments.out, &codec::encode(&endorsement))?;
@@ -72,18 +72,18 @@ fn load_root_certificate(chain: &RosterChain, arguments: &EndorseArguments) -> R
 }
 
 /// Signs a roster with the root key, unless the journal shows another roster of this version.
-fn sign_once(
+fn sign_unless_journal_conflicts(
     holder: &Keyholder,
     consortium: &ConsortiumId,
     version: RosterVersion,
     digest: RosterDigest,
 ) -> Result<P384Signature> {
     // Log in before writing the journal, so that a mistyped PIN commits to nothing.
-    let store = holder.store()?;
+    let store = holder.get_or_open_key_store()?;
 
     // The journal stays locked until the roster is signed.
     let mut journal = SigningJournal::open(&holder.directory)?;
-    journal.commit(version, digest)?;
+    journal.record_before_signing(version, digest)?;
     let message = rescue_signing_bytes(consortium, version, &digest);
     Ok(store.sign_p384(&KeyName::new(ROOT_KEY)?, &message)?)
 }

@@ -23,7 +23,7 @@ type GroupDocuments = BTreeMap<GroupId, GroupDocument>;
 
 /// Decrypts the sharing groups of the roster in force with an officer's key, and lists them as text and as JSON.
 pub(super) fn show_groups(arguments: &GroupsArguments) -> Result<CommandReport> {
-    let chain = membership::load(&arguments.chain)?;
+    let chain = membership::load_verified_chain(&arguments.chain)?;
     let roster = chain.effective();
     let holder = Keyholder::open(&arguments.officer)?;
     rollback::check_no_rollback(&holder, &chain)?;
@@ -97,7 +97,7 @@ fn grant_history(
 
     // A date without `NAME=` is for new hubs, not for a group.
     for text in changes.history_from.iter().filter(|text| text.contains('=')) {
-        granted.insert(set_history(documents, text)?);
+        granted.insert(set_history_start(documents, text)?);
     }
     Ok(granted)
 }
@@ -138,7 +138,7 @@ fn change_names_and_members(
     // Each new group takes the id requested for it. One that is left over names no new group.
     let mut requested_ids = parse_requested_ids(chain, &changes.group_uuid)?;
     for text in &changes.group {
-        set_members(body, documents, text, &mut requested_ids)?;
+        create_group_or_replace_members(body, documents, text, &mut requested_ids)?;
     }
     if let Some(name) = requested_ids.into_keys().next() {
         return Err(PkiError::GroupNotNew(name.to_owned()));
@@ -148,7 +148,7 @@ fn change_names_and_members(
 
 fn decrypt_groups(roster: &VerifiedRoster, holder: &Keyholder) -> Result<GroupDocuments> {
     officer::check_is_officer(holder, roster)?;
-    let pair = encryption_key::open(holder)?;
+    let pair = encryption_key::load_key_pair(holder)?;
     let role = holder.role()?.to_owned();
     let recipient = StanzaRecipient::Officer(role.clone());
     let mut documents = GroupDocuments::new();
@@ -198,14 +198,15 @@ fn random_id() -> Result<GroupId> {
 }
 
 /// Applies `NAME=HUB,HUB`: creates the group or replaces its members.
-fn set_members(
+fn create_group_or_replace_members(
     body: &RosterBody,
     documents: &mut GroupDocuments,
     text: &str,
     adopted: &mut BTreeMap<&str, GroupId>,
 ) -> Result<()> {
     let (name, hubs) = split_pair(text, "group (NAME=HUB,HUB)")?;
-    let members = hubs.split(',').map(|hub| super::hubs::find(body, hub)).collect::<Result<BTreeSet<_>, _>>()?;
+    let members =
+        hubs.split(',').map(|hub| super::hubs::find_member_id(body, hub)).collect::<Result<BTreeSet<_>, _>>()?;
     if let Ok(document) = find_group(documents, name) {
         document.members = members;
         return Ok(());
@@ -217,7 +218,7 @@ fn set_members(
     Ok(())
 }
 
-fn set_history(documents: &mut GroupDocuments, text: &str) -> Result<GroupId> {
+fn set_history_start(documents: &mut GroupDocuments, text: &str) -> Result<GroupId> {
     let (name, date) = split_pair(text, "beginning of a group's history (NAME=DATE)")?;
     let from = clock::parse_date(date).map_err(|_| PkiError::bad_value("date", date))?;
     let document = find_group(documents, name)?;

@@ -83,7 +83,7 @@ fn describe_version(chain: &RosterChain, roster: &VerifiedRoster) -> (Vec<String
 
     let json = json!({
         "version": roster.version().0, "digest": roster.digest().to_string(), "issued": roster.body().issued.0,
-        "expires": roster.body().expires.0, "signed_by": show::signers(roster), "twin": has_conflict,
+        "expires": roster.body().expires.0, "signed_by": show::signer_roles(roster), "twin": has_conflict,
         "without_quorum": agreed_by, "changes": changes,
     });
     (lines, json)

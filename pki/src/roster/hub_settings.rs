@@ -4,7 +4,7 @@ use cresset_protocol::ids::Country;
 use cresset_protocol::membership::roster::{Endpoint, HubEntry, RosterBody};
 
 use super::arguments::NextArguments;
-use super::hubs::find;
+use super::hubs::find_member_id;
 use crate::error::{PkiError, Result};
 use crate::request::split_pair;
 
@@ -44,7 +44,7 @@ fn parse_hub_option<'b, 't>(
     what: &'static str,
 ) -> Result<(&'b mut HubEntry, &'t str)> {
     let (hub, value) = split_pair(text, what)?;
-    let id = find(body, hub)?;
+    let id = find_member_id(body, hub)?;
     let entry = body.hubs.iter_mut().find(|entry| entry.id == id).ok_or_else(|| PkiError::bad_value(what, text))?;
     Ok((entry, value))
 }

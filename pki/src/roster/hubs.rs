@@ -7,7 +7,7 @@ use cresset_protocol::membership::snapshot::FindHubError;
 use crate::error::Result;
 
 /// Finds a current member in a draft roster by country, domain or hub id.
-pub(super) fn find(body: &RosterBody, text: &str) -> Result<HubId> {
+pub(super) fn find_member_id(body: &RosterBody, text: &str) -> Result<HubId> {
     let country = Country::parse(&text.to_ascii_uppercase()).ok();
     let fits = |hub: &&HubEntry| {
         hub.status.in_standing()

@@ -35,22 +35,22 @@ use crate::error::Result;
 use crate::report::CommandReport;
 
 /// `exchange` is the exchange folder of the working directory, if there is one.
-pub(crate) fn run(command: &RosterCommand, exchange: Option<&Path>) -> Result<CommandReport> {
+pub(crate) fn run_roster_command(command: &RosterCommand, exchange: Option<&Path>) -> Result<CommandReport> {
     match command {
         RosterCommand::Next(arguments) => {
-            let report = next::run(arguments)?;
+            let report = next::propose_next_roster(arguments)?;
             if let (Some(bundle), Some(exchange)) = (&arguments.policy, exchange) {
                 crate::policy::copy_to_exchange(bundle, exchange)?;
             }
             Ok(report)
         }
-        RosterCommand::Sign(arguments) => sign::run(arguments),
-        RosterCommand::Assemble(arguments) => assemble::run(arguments),
+        RosterCommand::Sign(arguments) => sign::review_and_sign_proposal(arguments),
+        RosterCommand::Assemble(arguments) => assemble::assemble_signed_roster(arguments),
         RosterCommand::Show(arguments) => show::show(arguments, exchange),
         RosterCommand::Verify(arguments) => show::verify(arguments),
         RosterCommand::Diff(arguments) => history::diff(arguments),
         RosterCommand::History(arguments) => history::show_history(arguments),
         RosterCommand::Groups(arguments) => groups::show_groups(arguments),
-        RosterCommand::Endorse(arguments) => endorse::run(arguments),
+        RosterCommand::Endorse(arguments) => endorse::review_and_endorse_roster(arguments),
     }
 }

@@ -23,7 +23,7 @@ use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use serde_json::json;
 
 use super::arguments::{GroupChanges, NextArguments};
-use super::hubs::find;
+use super::hubs::find_member_id;
 use super::inspect::describe_destruction;
 use super::{changes, extensions, groups, hub_settings, officers};
 use crate::applicant::Applicant;
@@ -49,8 +49,8 @@ pub(crate) fn encrypt_groups(chain: &RosterChain, body: &mut RosterBody, officer
 }
 
 /// Drafts the next roster version as the options ask, checks it, and writes it for the officers to sign.
-pub(super) fn run(arguments: &NextArguments) -> Result<CommandReport> {
-    let chain = membership::load(&arguments.chain)?;
+pub(super) fn propose_next_roster(arguments: &NextArguments) -> Result<CommandReport> {
+    let chain = membership::load_verified_chain(&arguments.chain)?;
     let previous = chain.effective();
     let mut body = draft_next_version(&chain, arguments.days);
     let now = body.issued;
@@ -84,9 +84,9 @@ fn apply_options(chain: &RosterChain, body: &mut RosterBody, arguments: &NextArg
 
     // What applicants and hubs have requested.
     admit_applicants(&previous, body, arguments)?;
-    let mut notes = continue_logs(&previous, body, arguments)?;
+    let mut notes = add_log_generations(&previous, body, arguments)?;
     notes.extend(record_departures(&previous, body, arguments)?);
-    renew_keys(chain, body, arguments)?;
+    apply_key_renewals(chain, body, arguments)?;
 
     // What the officers decide about members.
     set_status(body, &arguments.suspend, HubStatus::Suspended)?;
@@ -150,7 +150,7 @@ fn admit_applicants(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &Ne
         let mut approvals = select_decisions(&decisions.from_files, &applicant, prev, now)?;
         used_files += approvals.len();
         approvals.extend(select_decisions(&decisions.from_packets, &applicant, prev, now)?);
-        applicant.admit(&approvals, prev, body, now)?;
+        applicant.admit_if_quorum_approved(&approvals, prev, body, now)?;
     }
 
     // A packet may hold decisions about other requests, but an unused file means that a request was forgotten.
@@ -205,7 +205,7 @@ fn select_decisions(
 
 /// Adds the requested log generations; signing the roster is their only approval. Returns notes on where the previous logs end,
 /// which the roster does not record.
-fn continue_logs(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextArguments) -> Result<Vec<String>> {
+fn add_log_generations(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextArguments) -> Result<Vec<String>> {
     let mut notes = Vec::new();
     for path in &arguments.generation {
         let bytes = files::read_expected_kind(path, STATEMENT_BYTES_MAX, &[FileKind::GenerationRequest])?;
@@ -267,7 +267,7 @@ fn key_period_end(issued: UnixSeconds, last_signed: UnixSeconds) -> Result<UnixS
 }
 
 /// Applies hubs' key renewals. Signing the roster is their only approval.
-fn renew_keys(chain: &RosterChain, body: &mut RosterBody, arguments: &NextArguments) -> Result<()> {
+fn apply_key_renewals(chain: &RosterChain, body: &mut RosterBody, arguments: &NextArguments) -> Result<()> {
     let prev = chain.effective();
     let ahead = u64::try_from(arguments.changeover.as_secs()).ok().filter(|ahead| *ahead > 0);
     let bad = || PkiError::bad_value("changeover delay (must be positive)", arguments.changeover);
@@ -291,7 +291,7 @@ fn renew_keys(chain: &RosterChain, body: &mut RosterBody, arguments: &NextArgume
 
 fn set_status(body: &mut RosterBody, hubs: &[String], status: HubStatus) -> Result<()> {
     for text in hubs {
-        let id = find(body, text)?;
+        let id = find_member_id(body, text)?;
         body.hubs.iter_mut().filter(|hub| hub.id == id).for_each(|hub| hub.status = status);
     }
     Ok(())

@@ -12,7 +12,7 @@ use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 
 use super::arguments::PartnerChanges;
-use super::hubs::find;
+use super::hubs::find_member_id;
 use crate::clock;
 use crate::error::{PkiError, Result};
 use crate::request::split_pair;
@@ -134,7 +134,7 @@ fn parse_partner_option<T>(name: &str, option: &[String], parse: impl FnOnce(&st
 
 /// Finds our hub, and derives the link type from its roles.
 fn resolve_hub_and_link(body: &RosterBody, text: &str) -> Result<(HubId, PartnerLinkKind)> {
-    let id = find(body, text)?;
+    let id = find_member_id(body, text)?;
     Ok((id, body.hubs.iter().find(|hub| hub.id == id).map_or(PartnerLinkKind::AirGap, PartnerLinkKind::for_hub)))
 }
 

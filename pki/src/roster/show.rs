@@ -18,7 +18,7 @@ use crate::{clock, files, membership};
 pub(super) fn show(arguments: &MembersArguments, exchange: Option<&Path>) -> Result<CommandReport> {
     let chain = load_chain(&arguments.chain)?;
     let folders: Vec<_> = [files::parent(&arguments.chain.roster)].into_iter().chain(exchange).collect();
-    let suspended = SuspendedHubs::find(&chain, &arguments.suspension, &folders)?;
+    let suspended = SuspendedHubs::load_suspensions(&chain, &arguments.suspension, &folders)?;
     let mut lines = display::describe(&chain, &suspended, clock::now());
     if arguments.chain.consortium.is_none() {
         lines.push("  note: internally consistent; pass --consortium to verify that it is yours".to_owned());
@@ -29,21 +29,21 @@ pub(super) fn show(arguments: &MembersArguments, exchange: Option<&Path>) -> Res
 /// Verifies a chain, against the consortium id if one was given.
 pub(super) fn load_chain(arguments: &ShowArguments) -> Result<RosterChain> {
     match &arguments.consortium {
-        Some(id) => membership::verify(&arguments.roster, &membership::parse_id(id)?),
+        Some(id) => membership::read_and_verify_chain(&arguments.roster, &membership::parse_id(id)?),
         None => membership::verify_self_consistency(&arguments.roster),
     }
 }
 
-pub(super) fn signers(roster: &VerifiedRoster) -> Vec<&str> {
+pub(super) fn signer_roles(roster: &VerifiedRoster) -> Vec<&str> {
     roster.signed().signatures.iter().map(|signature| signature.role.as_str()).collect()
 }
 
 pub(super) fn format_signers(roster: &VerifiedRoster) -> String {
-    format!("signed by {}", signers(roster).join(", "))
+    format!("signed by {}", signer_roles(roster).join(", "))
 }
 
 pub(super) fn verify(arguments: &VerifyArguments) -> Result<CommandReport> {
-    let chain = membership::verify(&arguments.roster, &membership::parse_id(&arguments.consortium)?)?;
+    let chain = membership::read_and_verify_chain(&arguments.roster, &membership::parse_id(&arguments.consortium)?)?;
     let mut lines = Vec::new();
     for roster in chain.iter() {
         lines.push(format!("ok  version {:>4}  {}  {}", roster.version(), roster.digest(), format_signers(roster)));

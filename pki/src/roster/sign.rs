@@ -65,22 +65,23 @@ fn warn_of_passed_changeover(previous: &RosterBody, proposed: &RosterBody) {
 }
 
 /// Shows an officer what a proposal changes, and after confirmation signs it and writes the signature to a file.
-pub(super) fn run(arguments: &SignArguments) -> Result<CommandReport> {
-    let chain = membership::load(&arguments.chain)?;
+pub(super) fn review_and_sign_proposal(arguments: &SignArguments) -> Result<CommandReport> {
+    let chain = membership::load_verified_chain(&arguments.chain)?;
     let holder = Keyholder::open(&arguments.officer)?;
     let bytes = packet::read_body(&arguments.body)?;
     let ReviewedProposal { body, digest, changes, groups } =
         review_proposal(&chain, &holder, &bytes, arguments.rescue)?;
     consent::require_confirmation("Sign this version?", arguments.yes)?;
 
-    let signature = match officer::sign_roster(&holder, &chain.effective().consortium(), body.version, digest) {
-        Ok(signature) => signature,
-        // The usual advice, to make the next version instead, does not work for a rescue.
-        Err(PkiError::SecondDigest { version, signed }) if arguments.rescue => {
-            return Err(PkiError::SignedBeforeRescue { version, signed });
-        }
-        Err(error) => return Err(error),
-    };
+    let signature =
+        match officer::record_and_sign_roster(&holder, &chain.effective().consortium(), body.version, digest) {
+            Ok(signature) => signature,
+            // The usual advice, to make the next version instead, does not work for a rescue.
+            Err(PkiError::SecondDigest { version, signed }) if arguments.rescue => {
+                return Err(PkiError::SignedBeforeRescue { version, signed });
+            }
+            Err(error) => return Err(error),
+        };
 
     let out = match &arguments.out {
         Some(path) => path.clone(),
@@ -109,5 +110,5 @@ fn review_groups(holder: &Keyholder, prev: &VerifiedRoster, body: &RosterBody) -
     if body.groups == prev.body().groups {
         return Ok(Vec::new());
     }
-    group_review::decrypt_changed_groups(prev, body, holder.role()?, &encryption_key::open(holder)?)
+    group_review::decrypt_changed_groups(prev, body, holder.role()?, &encryption_key::load_key_pair(holder)?)
 }

@@ -23,7 +23,7 @@ pub(crate) struct SuspendedHubs {
 
 impl SuspendedHubs {
     /// Reads the named files, which must verify, and every valid suspension in the folders.
-    pub(crate) fn find(chain: &RosterChain, named: &[PathBuf], folders: &[&Path]) -> Result<Self> {
+    pub(crate) fn load_suspensions(chain: &RosterChain, named: &[PathBuf], folders: &[&Path]) -> Result<Self> {
         let now = clock::now();
         let read = |path: &PathBuf| -> Result<_> {
             let bytes = files::read_expected_kind(path, STATEMENT_BYTES_MAX, &[FileKind::Suspension])?;
@@ -32,7 +32,7 @@ impl SuspendedHubs {
 
         let mut verified = named.iter().map(read).collect::<Result<Vec<_>, _>>()?;
         for folder in folders {
-            match files::list(folder, STATEMENT_BYTES_MAX) {
+            match files::list_regular_files(folder, STATEMENT_BYTES_MAX) {
                 Ok(paths) => verified.extend(paths.iter().filter_map(|path| read(path).ok())),
                 Err(error) => {
                     eprintln!("warning: cannot look for suspensions in {}: {error}", files::quote_path(folder))

@@ -19,14 +19,14 @@ use crate::keyholder::Keyholder;
 use crate::{clock, consent, crl, files, issue, issuing_renewal};
 
 /// Checks that a new consortium has certified this holder's key. The officers compare only their own keys.
-pub(super) fn confirm_founding(holder: &Keyholder, state: &ConsortiumState) -> Result<Option<String>> {
+pub(super) fn check_holder_key_certified(holder: &Keyholder, state: &ConsortiumState) -> Result<Option<String>> {
     let roster = state.roster();
     if roster.version().0 != 0 {
         return Ok(None);
     }
     let Some(certificate) = &state.certificates.issuing else { return Ok(None) };
 
-    if *AuthorityKey::open(holder.store()?, ISSUING_KEY)?.public_key() != public_key(certificate)? {
+    if *AuthorityKey::open(holder.get_or_open_key_store()?, ISSUING_KEY)?.public_key() != public_key(certificate)? {
         return Err(PkiError::WrongAuthority("issuing CA"));
     }
     Ok(Some(format!("`{}` is founded, and its root has certified your key.", roster.body().name)))
@@ -66,11 +66,11 @@ fn request_own_certificate_if_due(
     state: &mut ConsortiumState,
     outcome: &mut StepOutcome,
 ) -> Result<()> {
-    if !state.certificates.is_issuing_due() || state.certificates.issuing_request.is_some() {
+    if !state.certificates.is_issuing_renewal_due() || state.certificates.issuing_request.is_some() {
         return Ok(());
     }
 
-    let request = certificate_request(holder.store()?, &KeyName::new(ISSUING_KEY)?, "issuing CA")?;
+    let request = certificate_request(holder.get_or_open_key_store()?, &KeyName::new(ISSUING_KEY)?, "issuing CA")?;
     state.certificates.issuing_request = Some(request);
     state.save(workdir)?;
     outcome.done.push("Requested the issuing CA's next certificate from the root.".to_owned());
@@ -97,9 +97,9 @@ fn issue_hub_certificate(
     }
 
     let roster = state.roster();
-    let certificates = authority.certify(&state.chain, &hub.id, key)?;
+    let certificates = authority.issue_hub_certificate_chain(&state.chain, &hub.id, key)?;
     let [leaf, ..] = &certificates;
-    state.certificates.add_hub(parse(leaf)?, &roster);
+    state.certificates.keep_newest_hub_certificate(parse(leaf)?, &roster);
     write_welcome_file(state, hub, certificates)?;
 
     outcome.done.push(format!("Issued a certificate for {domain}."));
@@ -119,7 +119,11 @@ fn write_welcome_file(state: &ConsortiumState, hub: &HubEntry, certificates: [Ve
 }
 
 /// Certifies the issuing CA's current key again, if it has asked and the root's holder agrees.
-pub(super) fn renew_issuing(holder: &Keyholder, state: &mut ConsortiumState, outcome: &mut StepOutcome) -> Result<()> {
+pub(super) fn renew_issuing_certificate(
+    holder: &Keyholder,
+    state: &mut ConsortiumState,
+    outcome: &mut StepOutcome,
+) -> Result<()> {
     let certificates = &mut state.certificates;
     let (Some(request), Some(root)) = (&certificates.issuing_request, &certificates.root) else { return Ok(()) };
     if !consent::ask_yes_no("Has the holder of the issuing CA asked you to certify its present key again?") {
@@ -127,7 +131,7 @@ pub(super) fn renew_issuing(holder: &Keyholder, state: &mut ConsortiumState, out
     }
     let renewed = parse(&issuing_renewal::certify_key(holder, &state.chain, root, &requested_key(request)?)?)?;
     outcome.done.push(format!("Certified the issuing CA until {}.", clock::format_date(not_after(&renewed))));
-    outcome.add_holder(ISSUING);
+    outcome.add_holder_as_reader(ISSUING);
     certificates.issuing = Some(renewed);
     certificates.issuing_request = None;
     Ok(())

@@ -44,7 +44,7 @@ pub(super) struct KnownCertificates {
 impl KnownCertificates {
     /// Picks from the untrusted input the root that the roster names, its newest issuing CA, and the hub
     /// certificates of that CA.
-    pub(super) fn verify(workdir: &Workdir, inbox: &Inbox, chain: &RosterChain) -> Result<Self> {
+    pub(super) fn collect_verified(workdir: &Workdir, inbox: &Inbox, chain: &RosterChain) -> Result<Self> {
         let roster: &VerifiedRoster = &chain.effective();
         let offered = collect_offered(workdir, inbox, chain);
 
@@ -52,9 +52,9 @@ impl KnownCertificates {
         let issuing = root.and_then(|root| find_newest_issuing(&offered, root));
         let mut known = Self { root: root.cloned(), issuing: issuing.cloned(), ..Self::default() };
 
-        known.add_hubs(&offered, issuing, roster)?;
+        known.add_hub_certificates(&offered, issuing, roster)?;
         if let Some(issuing) = issuing
-            && known.is_issuing_due()
+            && known.is_issuing_renewal_due()
         {
             known.issuing_request = find_issuing_request(inbox, issuing)?;
         }
@@ -62,29 +62,29 @@ impl KnownCertificates {
     }
 
     /// Adds the offered certificates that `issuing` signed, and those in this directory's register.
-    fn add_hubs(
+    fn add_hub_certificates(
         &mut self,
         offered: &[Certificate],
         issuing: Option<&Certificate>,
         roster: &VerifiedRoster,
     ) -> Result<()> {
         if let Some(issuing) = issuing {
-            for certificate in offered.iter().filter(|certificate| was_issued(certificate, issuing)) {
-                self.add_hub(certificate.clone(), roster);
+            for certificate in offered.iter().filter(|certificate| was_issued_by(certificate, issuing)) {
+                self.keep_newest_hub_certificate(certificate.clone(), roster);
             }
         }
 
         // Only the issuing CA's directory has a register.
         for hub in roster.active_hubs() {
             for certificate in issuing::read_register(Path::new("."), &hub.id)? {
-                self.add_hub(certificate, roster);
+                self.keep_newest_hub_certificate(certificate, roster);
             }
         }
         Ok(())
     }
 
     /// Keeps a trusted certificate if the roster lists its key, and no later one is known for that key.
-    pub(super) fn add_hub(&mut self, certificate: Certificate, roster: &VerifiedRoster) {
+    pub(super) fn keep_newest_hub_certificate(&mut self, certificate: Certificate, roster: &VerifiedRoster) {
         let Ok(key) = public_key(&certificate).map(|key| p384_spki_digest(&key)) else { return };
         let is_newest = self.hubs.get(&key).is_none_or(|known| not_after(known) < not_after(&certificate));
         if is_newest && roster.hub_by_spki(&key).is_some_and(|hub| roster.is_active(&hub.id)) {
@@ -106,7 +106,7 @@ impl KnownCertificates {
         Ok(CaCertificates { root: der(root)?, issuing: der(issuing)? })
     }
 
-    pub(super) fn is_issuing_due(&self) -> bool {
+    pub(super) fn is_issuing_renewal_due(&self) -> bool {
         self.issuing.as_ref().is_some_and(|issuing| expires_within_days(not_after(issuing), ISSUING_RENEWAL_DAYS))
     }
 
@@ -149,7 +149,7 @@ fn is_roster_root(certificate: &Certificate, roster: &VerifiedRoster) -> bool {
 fn find_newest_issuing<'a>(offered: &'a [Certificate], root: &Certificate) -> Option<&'a Certificate> {
     let issued_by_root = offered.iter().filter(|certificate| {
         let tbs = certificate.tbs_certificate();
-        tbs.subject() != tbs.issuer() && was_issued(certificate, root)
+        tbs.subject() != tbs.issuer() && was_issued_by(certificate, root)
     });
     issued_by_root.max_by_key(|certificate| not_after(certificate))
 }
@@ -164,7 +164,7 @@ pub(super) fn encode_pem(certificate: &Certificate) -> Result<Vec<u8>> {
 }
 
 /// Checks the signature at a time when both were valid, so that an expired certificate is still known.
-fn was_issued(certificate: &Certificate, issuer: &Certificate) -> bool {
+fn was_issued_by(certificate: &Certificate, issuer: &Certificate) -> bool {
     let last_valid = clock::now().min(not_after(certificate)).min(not_after(issuer));
     check_issued(certificate, issuer, last_valid).is_ok()
 }

@@ -45,7 +45,7 @@ pub(super) enum Origin {
 impl Inbox {
     pub(super) fn read(workdir: &Workdir, arguments: &[PathBuf]) -> Result<Self> {
         let mut inbox = Self::default();
-        for path in files::list(&workdir.exchange, PACKET_BYTES_MAX)? {
+        for path in files::list_regular_files(&workdir.exchange, PACKET_BYTES_MAX)? {
             let is_packet = path.extension().is_some_and(|extension| extension == "packet");
             let bytes = files::read(&path, if is_packet { PACKET_BYTES_MAX } else { ROSTER_BYTES_MAX });
             match bytes.and_then(|bytes| Source::parse(&path, bytes, Origin::Folder)) {
@@ -125,7 +125,9 @@ fn detect_part_kind(path: &Path, bytes: &[u8]) -> Result<PartKind> {
         _ if FoundingParts::is_step(bytes) => PartKind::FOUNDING_STEP,
         _ if PolicyBundle::from_bytes(bytes).is_ok() => PartKind::POLICY,
         _ if requested_key(bytes).is_ok() => PartKind::ISSUING_REQUEST,
-        other => return Err(PacketError::WrongKind(other.map_or("another kind of file", FileKind::name)).into()),
+        other => {
+            return Err(PacketError::WrongKind(other.map_or("another kind of file", FileKind::name_with_article)).into());
+        }
     })
 }
 

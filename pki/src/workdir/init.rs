@@ -60,11 +60,11 @@ pub(crate) struct InitArguments {
 }
 
 /// Makes the current directory a key holder's working directory, and runs the first steps of that role.
-pub(crate) fn run(arguments: &InitArguments) -> Result<CommandReport> {
+pub(crate) fn initialise_workdir(arguments: &InitArguments) -> Result<CommandReport> {
     check_role(&arguments.role)?;
     let workdir = Workdir { role: arguments.role.clone(), exchange: arguments.exchange.clone() };
     let config = build_holder_config(arguments, &workdir)?;
-    create_exchange(&workdir.exchange)?;
+    create_exchange_folder(&workdir.exchange)?;
 
     // A wrong plan or packet is reported before the token is touched.
     let mut input = verify_input(arguments, &workdir)?;
@@ -104,7 +104,7 @@ fn check_role(role: &str) -> Result<()> {
 /// Reads and verifies the holder's input, and rejects a named founding plan that lacks the holder's role.
 fn verify_input(arguments: &InitArguments, workdir: &Workdir) -> Result<MergedInput> {
     let inbox = Inbox::read(workdir, &arguments.files)?;
-    let input = MergedInput::verify(workdir, inbox, arguments.consortium.as_deref())?;
+    let input = MergedInput::verify_and_merge_inbox(workdir, inbox, arguments.consortium.as_deref())?;
 
     let joins_founding = !arguments.files.is_empty() && input.state.is_none();
     if joins_founding && input.founding.excludes_role(&workdir.role) {
@@ -116,7 +116,7 @@ fn verify_input(arguments: &InitArguments, workdir: &Workdir) -> Result<MergedIn
 /// Writes into the founding plan where hubs renew their certificates: from `--desk`, or else by asking.
 fn choose_renewal(arguments: &InitArguments, founding: &mut FoundingParts) -> Result<()> {
     if let Some(renewal) = &arguments.desk {
-        return founding.choose_renewal(renewal);
+        return founding.set_plan_renewal(renewal);
     }
     if !founding.can_choose_renewal() || !can_prompt(arguments) {
         return Ok(());
@@ -126,7 +126,7 @@ fn choose_renewal(arguments: &InitArguments, founding: &mut FoundingParts) -> Re
     let Ok(renewal) = answer.parse::<CertificateRenewal>() else {
         return Err(PkiError::bad_value("desk (HOST:PORT or `manual`)", &answer));
     };
-    founding.choose_renewal(&renewal)
+    founding.set_plan_renewal(&renewal)
 }
 
 /// Prepares the token, and writes the directory's settings. `new_config` is the text of `holder.toml`, unless that exists.
@@ -239,7 +239,7 @@ fn prepare_token(arguments: &InitArguments, done: &mut Vec<String>) -> Result<Op
 }
 
 /// Others write into the exchange folder, so it must not contain the working directory.
-fn create_exchange(exchange: &Path) -> Result<()> {
+fn create_exchange_folder(exchange: &Path) -> Result<()> {
     files::create_directory(exchange)?;
     let real = |path: &Path| path.canonicalize().map_err(|source| PkiError::Read { path: path.to_owned(), source });
     if real(Path::new("."))?.starts_with(real(exchange)?) {

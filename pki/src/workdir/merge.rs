@@ -27,14 +27,18 @@ pub(super) struct MergedInput {
 impl MergedInput {
     /// What the working directory and its exchange folder hold.
     pub(super) fn load(workdir: &Workdir) -> Result<Self> {
-        Self::verify(workdir, Inbox::read(workdir, &[])?, None)
+        Self::verify_and_merge_inbox(workdir, Inbox::read(workdir, &[])?, None)
     }
 
     /// Checks the inbox against the consortium id that the holder has confirmed, or gives with `--consortium` as
     /// `id_argument`.
     ///
     /// A bad file is an error if the user named it, and otherwise only a warning.
-    pub(super) fn verify(workdir: &Workdir, mut inbox: Inbox, id_argument: Option<&str>) -> Result<Self> {
+    pub(super) fn verify_and_merge_inbox(
+        workdir: &Workdir,
+        mut inbox: Inbox,
+        id_argument: Option<&str>,
+    ) -> Result<Self> {
         let consortium = resolve_trusted_id(workdir, id_argument)?;
         let mut warnings = std::mem::take(&mut inbox.warnings);
         let chain = match &consortium {
@@ -53,7 +57,7 @@ impl MergedInput {
         warnings.extend(check_named_files(workdir, &inbox, consortium.as_ref(), chain.as_ref())?);
 
         let Some(chain) = chain else { return Ok(Self { consortium, founding, state: None, warnings }) };
-        let state = ConsortiumState::verify(workdir, &inbox, chain)?;
+        let state = ConsortiumState::build_from_inbox(workdir, &inbox, chain)?;
         warnings.extend_from_slice(&state.pending.warnings);
         Ok(Self { consortium, founding, state: Some(state), warnings })
     }

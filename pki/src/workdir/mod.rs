@@ -86,7 +86,7 @@ impl Workdir {
         };
         // Reject a mistyped id before it is saved.
         if self.shared_roster_path().exists() {
-            membership::verify(&self.shared_roster_path(), &id)?;
+            membership::read_and_verify_chain(&self.shared_roster_path(), &id)?;
         }
         Ok(id)
     }
@@ -104,7 +104,7 @@ impl Workdir {
     /// The saved chain, or the one in the exchange directory if that extends it.
     fn load_stored_chain(&self, id: &ConsortiumId) -> Result<Option<RosterChain>> {
         let load = |path: &Path| {
-            let chain = path.exists().then(|| membership::verify(path, id)).transpose();
+            let chain = path.exists().then(|| membership::read_and_verify_chain(path, id)).transpose();
             chain.map_err(|source| PkiError::UnusableRoster { path: path.to_owned(), source: Box::new(source) })
         };
         let known = load(Path::new(ROSTER_FILE))?;

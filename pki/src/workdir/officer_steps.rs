@@ -30,13 +30,13 @@ pub(super) struct OfficerSteps<'a> {
 
 impl OfficerSteps<'_> {
     /// Does nothing unless the holder is an officer. Saves the packet after each signature, so that a later failure cannot lose it.
-    pub(super) fn run(mut self, evidence: &[EvidenceDocument], history_days: u16) -> Result<()> {
+    pub(super) fn run_if_officer(mut self, evidence: &[EvidenceDocument], history_days: u16) -> Result<()> {
         if !self.is_in_office()? {
             return Ok(());
         }
-        self.extract_requests()?;
+        self.write_open_request_files()?;
         self.approve_requests(evidence)?;
-        self.sign_proposal(history_days)
+        self.draft_or_sign_proposal(history_days)
     }
 
     fn is_in_office(&self) -> Result<bool> {
@@ -51,7 +51,7 @@ impl OfficerSteps<'_> {
     }
 
     /// Puts each open request into the exchange folder as a single file, for `reject` and `roster next`.
-    fn extract_requests(&self) -> Result<()> {
+    fn write_open_request_files(&self) -> Result<()> {
         let write = |digest: &[u8], extension: &str, bytes: &[u8]| {
             files::write(&self.workdir.exchange.join(short_hex(digest)).with_extension(extension), bytes)
         };
@@ -115,7 +115,7 @@ impl OfficerSteps<'_> {
     }
 
     /// Shows all open proposals, and then asks which to sign. If there is none, drafts one from what waits.
-    fn sign_proposal(&mut self, history_days: u16) -> Result<()> {
+    fn draft_or_sign_proposal(&mut self, history_days: u16) -> Result<()> {
         let role = self.holder.role()?;
         let roster = self.state.roster();
         let proposals = &self.state.pending.proposals;
@@ -157,7 +157,7 @@ impl OfficerSteps<'_> {
             let version = proposal.body.version;
             let digest = proposal.digest;
             if consent::ask_yes_no(&format!("Sign version {version} ({:.16})?", digest.to_string())) {
-                let signature = officer::sign_roster(self.holder, &roster.consortium(), version, digest)?;
+                let signature = officer::record_and_sign_roster(self.holder, &roster.consortium(), version, digest)?;
                 proposal.add_signature(&signature, roster);
                 self.done.push(format!("Signed version {version} ({digest})."));
                 return self.state.save(self.workdir);
@@ -199,7 +199,7 @@ impl OfficerSteps<'_> {
         let roster = self.state.roster();
         let is_rescue = false;
         roster::review_proposal(&self.state.chain, self.holder, &proposal.bytes, is_rescue)?;
-        self.compare_with_requests(&proposal.body, &roster);
+        self.warn_of_unrequested_changes(&proposal.body, &roster);
 
         if proposal.body.officers.iter().any(|officer| !roster.body().officers.contains(officer)) {
             eprintln!("  note: each new officer must have read you the digests of their keys");
@@ -218,7 +218,7 @@ impl OfficerSteps<'_> {
     }
 
     /// Warns of new members and keys that match no request: the proposal's author could have added any.
-    fn compare_with_requests(&self, body: &RosterBody, roster: &VerifiedRoster) {
+    fn warn_of_unrequested_changes(&self, body: &RosterBody, roster: &VerifiedRoster) {
         let pending = &self.state.pending;
         for name in find_unapproved_members(body, roster, &pending.requests) {
             eprintln!("  warning: {name} is added, but you have no request with a quorum of approvals for it");

@@ -15,24 +15,24 @@ use crate::{files, hubs};
 /// `cresset-pki connect`.
 pub(crate) fn connect(arguments: &ConnectArguments) -> Result<CommandReport> {
     Workdir::require()?;
-    hubs::connect::run(arguments, &super::load_consortium_id()?.ok_or(PacketError::NoConsortium)?)
+    hubs::connect::configure_hub_connection(arguments, &super::load_consortium_id()?.ok_or(PacketError::NoConsortium)?)
 }
 
-/// Like [`MergedInput::verify`], with what the hubs carry added to the inbox.
+/// Like [`MergedInput::verify_and_merge_inbox`], with what the hubs carry added to the inbox.
 pub(super) fn fetch_and_verify(workdir: &Workdir, mut inbox: Inbox, id_argument: Option<&str>) -> Result<MergedInput> {
     let id = match super::load_consortium_id()? {
         Some(id) if hubs::are_configured() => id,
-        _ => return MergedInput::verify(workdir, inbox, id_argument),
+        _ => return MergedInput::verify_and_merge_inbox(workdir, inbox, id_argument),
     };
 
-    let fetched = hubs::exchange(&id, workdir.load_stored_chain(&id)?.as_ref(), &Packet::default())?;
+    let fetched = hubs::sync_with_saved_hubs(&id, workdir.load_stored_chain(&id)?.as_ref(), &Packet::default())?;
     for (address, packet) in fetched.packets {
         let path = address.into();
         inbox.sources.push(Source { path, origin: Origin::Hub, packet, is_single_file: false, is_outdated: false });
     }
     inbox.warnings.extend_from_slice(&fetched.warnings);
 
-    let mut input = MergedInput::verify(workdir, inbox, id_argument)?;
+    let mut input = MergedInput::verify_and_merge_inbox(workdir, inbox, id_argument)?;
     if let Some(state) = &mut input.state {
         // These are also shown before signing: a hub that has failed may hold a rival proposal.
         state.pending.warnings.extend(fetched.warnings);
@@ -65,7 +65,7 @@ pub(super) fn post_packet(workdir: &Workdir, outcome: &mut StepOutcome) -> Resul
     };
     let packet: Packet = load_saved_packet(workdir).parts().filter(is_for_hubs).cloned().collect();
 
-    let mut posted = hubs::exchange(&roster.consortium(), Some(&state.chain), &packet)?;
+    let mut posted = hubs::sync_with_saved_hubs(&roster.consortium(), Some(&state.chain), &packet)?;
     posted.warnings.retain(|warning| !outcome.warnings.contains(warning));
     outcome.warnings.append(&mut posted.warnings);
     if !posted.accepted_by.is_empty() {

@@ -74,7 +74,7 @@ impl PendingJoinRequest {
     /// Adds the applicant to a body, after the same checks as `roster next` makes.
     pub(super) fn admit(&self, roster: &VerifiedRoster, body: &mut RosterBody) -> Result<()> {
         let decisions: Vec<_> = self.decisions.iter().map(|(_, decision)| decision.clone()).collect();
-        self.applicant.clone().admit(&decisions, roster, body, clock::now())?;
+        self.applicant.clone().admit_if_quorum_approved(&decisions, roster, body, clock::now())?;
         body.hubs.sort_by_key(|hub| hub.id);
         Ok(())
     }

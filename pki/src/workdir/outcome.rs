@@ -41,7 +41,7 @@ impl StepOutcome {
     }
 
     /// Adds a key holder who continues with the packet.
-    pub(super) fn add_holder(&mut self, role: &str) {
+    pub(super) fn add_holder_as_reader(&mut self, role: &str) {
         self.add_reader(role, "cresset-pki continue PACKET");
     }
 

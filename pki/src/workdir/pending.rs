@@ -58,7 +58,7 @@ pub(super) struct PendingParts {
 impl PendingParts {
     /// Verifies the requests, decisions, proposals and signatures in the inbox, and keeps those that are still
     /// open.
-    pub(super) fn verify(inbox: &Inbox, chain: &RosterChain) -> Result<Self> {
+    pub(super) fn collect_verified_open_parts(inbox: &Inbox, chain: &RosterChain) -> Result<Self> {
         // Each kind comes after those that it refers to.
         let readers: [(PartKind, PartReader); 7] = [
             (PartKind::JOIN_REQUEST, Self::add_request),
@@ -131,7 +131,7 @@ impl PendingParts {
         } else {
             let body: EnrolmentBody = codec::decode(&EnrolmentRequest::from_bytes(bytes)?.body, ENROLMENT_BYTES_MAX)?;
             if let Some(hub) = roster.hub(&body.hub) {
-                self.add_admitted(source, bytes, body, hub, &roster);
+                self.keep_admitted_hub_request(source, bytes, body, hub, &roster);
                 return Ok(());
             }
         }
@@ -140,8 +140,8 @@ impl PendingParts {
 
     /// Verifies the request of an applicant that is no member yet, and keeps one copy of it.
     fn add_open_request(&mut self, source: &Source, bytes: &[u8], roster: &VerifiedRoster) -> Result<()> {
-        let applicant = Applicant::read(bytes, &roster.consortium())?;
-        applicant.check_against(roster)?;
+        let applicant = Applicant::parse_and_check(bytes, &roster.consortium())?;
+        applicant.check_can_join_roster(roster)?;
 
         if !self.requests.iter().any(|other| other.applicant.digest() == applicant.digest()) {
             check_capacity(&self.requests, REQUESTS_MAX, "requests to join")?;
@@ -156,7 +156,7 @@ impl PendingParts {
     }
 
     /// Keeps the request with which an active hub joined, because the issuing CA takes the key to certify from it.
-    fn add_admitted(
+    fn keep_admitted_hub_request(
         &mut self,
         source: &Source,
         bytes: &[u8],

@@ -42,7 +42,7 @@ pub(super) fn draft_proposal(
     if root.is_some() {
         builder.accept_if_valid("new root", builder.body.clone())?;
     }
-    if state.is_roster_due() {
+    if state.is_roster_renewal_due() {
         eprintln!(
             "The roster is valid until {}; the next version renews it.",
             clock::format_date(current.body().expires)

@@ -33,7 +33,7 @@ impl RootReplacement {
     /// Collects the valid offers of a new root, and the valid handovers to one, from the inbox.
     ///
     /// An unusable part never blocks the rest of a packet. It adds a warning if the user named its file.
-    pub(super) fn verify(
+    pub(super) fn collect_valid_offers_and_handovers(
         inbox: &Inbox,
         chain: &RosterChain,
         known: &KnownCertificates,

@@ -28,7 +28,7 @@ pub(super) fn offer_new_root(holder: &Keyholder, state: &mut ConsortiumState, ou
 
     // An offer that has become a handover no longer needs the old root.
     if state.new_root.offers.contains(&new) {
-        outcome.add_holder(OLD_ROOT);
+        outcome.add_holder_as_reader(OLD_ROOT);
     }
     Ok(())
 }

@@ -38,10 +38,11 @@ pub(super) struct ConsortiumState {
 }
 
 impl ConsortiumState {
-    pub(super) fn verify(workdir: &Workdir, inbox: &Inbox, chain: RosterChain) -> Result<Self> {
-        let mut pending = PendingParts::verify(inbox, &chain)?;
-        let certificates = KnownCertificates::verify(workdir, inbox, &chain)?;
-        let new_root = RootReplacement::verify(inbox, &chain, &certificates, &mut pending.warnings);
+    pub(super) fn build_from_inbox(workdir: &Workdir, inbox: &Inbox, chain: RosterChain) -> Result<Self> {
+        let mut pending = PendingParts::collect_verified_open_parts(inbox, &chain)?;
+        let certificates = KnownCertificates::collect_verified(workdir, inbox, &chain)?;
+        let new_root =
+            RootReplacement::collect_valid_offers_and_handovers(inbox, &chain, &certificates, &mut pending.warnings);
         Ok(Self { chain, pending, certificates, new_root })
     }
 
@@ -50,7 +51,7 @@ impl ConsortiumState {
     }
 
     /// Whether the roster should be renewed. A version that was made short-lived on purpose is not due from its first day.
-    pub(super) fn is_roster_due(&self) -> bool {
+    pub(super) fn is_roster_renewal_due(&self) -> bool {
         let roster = self.roster();
         let lifetime_days = roster.body().expires.0.saturating_sub(roster.body().issued.0) / SECONDS_PER_DAY;
         expires_within_days(roster.body().expires, ROSTER_RENEWAL_DAYS.min(lifetime_days / 2))

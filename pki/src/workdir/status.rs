@@ -18,7 +18,7 @@ use crate::{clock, roster};
 const DATES_SHOWN: usize = 8;
 
 /// Reports the members, the expiry dates and the pending tasks, and saves the newest roster found on the way.
-pub(crate) fn run() -> Result<CommandReport> {
+pub(crate) fn report_status_and_save_roster() -> Result<CommandReport> {
     let workdir = Workdir::require()?;
     let inbox = Inbox::read(&workdir, &[])?;
     let input = online::fetch_and_verify(&workdir, inbox, None)?;
@@ -34,7 +34,7 @@ pub(crate) fn run() -> Result<CommandReport> {
     if let Some(state) = &input.state {
         let chain = &state.chain;
         super::save_chain(chain)?;
-        let suspended = SuspendedHubs::find(chain, &[], &[&workdir.exchange, Path::new(".")])?;
+        let suspended = SuspendedHubs::load_suspensions(chain, &[], &[&workdir.exchange, Path::new(".")])?;
         lines.extend(roster::describe(chain, &suspended, now));
         members = Some(roster::to_json(chain, &suspended, now));
 

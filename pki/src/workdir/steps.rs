@@ -39,7 +39,7 @@ pub(crate) struct ContinueArguments {
 }
 
 /// Verifies the key holder's input, runs every step that waits for this role, and reports who must act next.
-pub(crate) fn run(arguments: &ContinueArguments) -> Result<CommandReport> {
+pub(crate) fn run_pending_steps(arguments: &ContinueArguments) -> Result<CommandReport> {
     let workdir = Workdir::require()?;
     let evidence = EvidenceDocument::read_all(&arguments.evidence)?;
     let holder = Keyholder::open(Path::new(HOLDER_FILE))?;
@@ -47,7 +47,7 @@ pub(crate) fn run(arguments: &ContinueArguments) -> Result<CommandReport> {
     let input = online::fetch_and_verify(&workdir, inbox, arguments.consortium.as_deref())?;
     let mut outcome = StepOutcome::default();
 
-    confirm_named_consortium(arguments, &workdir, &holder, &input, &mut outcome)?;
+    check_consortium_certified_key(arguments, &workdir, &holder, &input, &mut outcome)?;
 
     // Officers and CAs have work only once the consortium is founded.
     if let Some(mut state) = store_input_and_run_founding(&workdir, &holder, input, &mut outcome)? {
@@ -58,7 +58,7 @@ pub(crate) fn run(arguments: &ContinueArguments) -> Result<CommandReport> {
             done: &mut outcome.done,
             warnings: &outcome.warnings,
         };
-        officer.run(&evidence, arguments.history_days)?;
+        officer.run_if_officer(&evidence, arguments.history_days)?;
 
         // Anybody can assemble a roster that has its quorum. The CAs then work under that roster.
         let mut state = assemble_roster(&workdir, state, &mut outcome)?;
@@ -72,7 +72,7 @@ pub(crate) fn run(arguments: &ContinueArguments) -> Result<CommandReport> {
 }
 
 /// Before the issuing CA saves a consortium id, checks that this consortium has certified its key.
-fn confirm_named_consortium(
+fn check_consortium_certified_key(
     arguments: &ContinueArguments,
     workdir: &Workdir,
     holder: &Keyholder,
@@ -83,7 +83,7 @@ fn confirm_named_consortium(
         && arguments.consortium.is_some()
         && let Some(state) = &input.state
     {
-        outcome.done.extend(authority_steps::confirm_founding(holder, state)?);
+        outcome.done.extend(authority_steps::check_holder_key_certified(holder, state)?);
     }
     Ok(())
 }
@@ -101,7 +101,7 @@ fn run_authority_steps(
             root_steps::sign_handover(&holder, state, outcome)?;
             // A handover renews the issuing CA's certificate too.
             if state.new_root.handovers.is_empty() {
-                authority_steps::renew_issuing(&holder, state, outcome)?;
+                authority_steps::renew_issuing_certificate(&holder, state, outcome)?;
             }
         }
         _ => {}
@@ -183,7 +183,7 @@ pub(super) fn add_remaining_tasks(workdir: &Workdir, outcome: &mut StepOutcome) 
         Some(role) if overview.needs_init => {
             outcome.add_reader(role, &format!("cresset-pki init PACKET --role {role} --module FILE"));
         }
-        Some(role) => outcome.add_holder(role),
+        Some(role) => outcome.add_holder_as_reader(role),
         None => {}
     }
     outcome.overview = overview;
@@ -229,12 +229,12 @@ fn add_roster_readers(
 
     // Readers are listed once, in order. The issuing CA comes before the hubs only if one waits for a certificate.
     if issuing_needs_packet && roster.active_hubs().any(|hub| state.requested_key(hub).is_some()) {
-        outcome.add_holder(ISSUING);
+        outcome.add_holder_as_reader(ISSUING);
     }
     if has_hubs {
         outcome.add_reader(ANY_HUB, "cresset roster import PACKET");
     }
     if issuing_needs_packet {
-        outcome.add_holder(ISSUING);
+        outcome.add_holder_as_reader(ISSUING);
     }
 }

@@ -136,7 +136,7 @@ impl TaskOverview {
         self.add_signing_tasks(state, &roster);
 
         for request in &pending.requests {
-            self.add_request(request, &roster, can_propose);
+            self.add_join_request_task(request, &roster, can_propose);
         }
         let successors: BTreeSet<_> = pending.offers.iter().map(|offer| offer.officer.role.as_str()).collect();
         self.add_key_change_tasks(state, &successors, propose_command);
@@ -144,7 +144,7 @@ impl TaskOverview {
         self.reader = self.choose_next_officer(&workdir.role, &successors);
 
         // This comes after the choice, because an officer needs nobody's packet to renew the roster.
-        if state.is_roster_due() && can_propose {
+        if state.is_roster_renewal_due() && can_propose {
             let what = format!("version {} of the roster is due for renewal", roster.version());
             self.add_task(what, officers, propose_command);
         }
@@ -240,7 +240,7 @@ impl TaskOverview {
             if workdir.role == ISSUING {
                 self.reader = Some(ROOT.to_owned());
             }
-        } else if state.certificates.is_issuing_due() {
+        } else if state.certificates.is_issuing_renewal_due() {
             let what = "the issuing CA's certificate is due for renewal".to_owned();
             self.add_task(what, vec![ISSUING.to_owned()], Some(CONTINUE));
         }
@@ -282,7 +282,7 @@ impl TaskOverview {
         self.warnings.extend(expiry::collect_warnings(workdir, state));
     }
 
-    fn add_request(&mut self, request: &PendingJoinRequest, roster: &VerifiedRoster, can_propose: bool) {
+    fn add_join_request_task(&mut self, request: &PendingJoinRequest, roster: &VerifiedRoster, can_propose: bool) {
         let name = request.applicant.name();
         let file = format_file_suffix(request.path.as_deref());
         let approved = request.approver_roles();

@@ -88,7 +88,7 @@ impl Drop for IssuingServiceProcess {
 
 impl IssuingServiceProcess {
     fn open(consortium: &Consortium) -> Self {
-        let address = SocketAddr::from(([127, 0, 0, 1], cresset_test_support::ports::take().unwrap()));
+        let address = SocketAddr::from(([127, 0, 0, 1], cresset_test_support::ports::reserve_free_port().unwrap()));
         let arguments = format!(
             "desk {AUTHORITY} --roster public/roster.cbor --consortium public/consortium.id --listen {address}"
         );

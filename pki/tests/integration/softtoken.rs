@@ -19,7 +19,7 @@ fn module() -> Option<PathBuf> {
     if path.is_file() {
         return Some(path);
     }
-    cresset_test_support::skip("softtoken", "the software token (testnet/softtoken/build.sh)");
+    cresset_test_support::report_skip_or_panic("softtoken", "the software token (testnet/softtoken/build.sh)");
     None
 }
 

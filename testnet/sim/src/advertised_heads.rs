@@ -13,7 +13,7 @@ pub(super) struct AdvertisedHeads {
 }
 
 impl AdvertisedHeads {
-    pub(super) fn advance(&mut self, head: LogHead) {
+    pub(super) fn queue_head(&mut self, head: LogHead) {
         self.pending.push(head);
     }
 
@@ -22,7 +22,7 @@ impl AdvertisedHeads {
         *self.cached_digest.get_or_insert_with(|| HeadRangeDigest::whole(&self.table))
     }
 
-    pub(super) fn compare(&mut self, request: &HeadRangeDigest) -> HeadsComparison {
+    pub(super) fn answer_comparison_request(&mut self, request: &HeadRangeDigest) -> HeadsComparison {
         let whole = self.digest();
         if (whole.after, whole.through) != (request.after, request.through) {
             HeadsComparison::answer(&self.table, request)

@@ -48,7 +48,7 @@ impl Archive {
     ///
     /// A branch is one history of the log. The entries extend the branch `continued`, unless one contradicts it and
     /// so begins a new branch. Returns the branch that they end on.
-    pub(super) fn release(
+    pub(super) fn add_released_leaves(
         &mut self,
         continued: BranchNo,
         first: LeafIndex,
@@ -216,9 +216,9 @@ mod tests {
         let other: Vec<_> = [0, 1, 2, 13, 14].into_iter().map(entry).collect();
         let mut archive = Archive::default();
         let main = BranchNo::default();
-        assert!(!archive.release(main, LeafIndex(0), &one, head(&one)).forks);
-        assert!(!archive.release(main, LeafIndex(3), &one[3..], head(&one)).forks);
-        let fork = archive.release(main, LeafIndex(3), &other[3..], head(&other));
+        assert!(!archive.add_released_leaves(main, LeafIndex(0), &one, head(&one)).forks);
+        assert!(!archive.add_released_leaves(main, LeafIndex(3), &one[3..], head(&one)).forks);
+        let fork = archive.add_released_leaves(main, LeafIndex(3), &other[3..], head(&other));
         assert!(fork.forks && fork.branch != main);
         assert_eq!(archive.frontier(fork.branch, 5).root(), head(&other).signed.checkpoint.root);
         assert_eq!(archive.frontier(fork.branch, 3), archive.frontier(main, 3));

@@ -24,7 +24,7 @@ pub(crate) struct FailedSeed {
 
 impl StopCondition {
     #[cfg(test)]
-    pub(crate) fn seeds(seeds: u64) -> Self {
+    pub(crate) fn after_seed_count(seeds: u64) -> Self {
         Self { seeds, time: Instant::now() }
     }
 }
@@ -33,7 +33,7 @@ impl StopCondition {
 ///
 /// # Errors
 /// The smallest seed that failed; after a failure no further seed is begun.
-pub(crate) fn run(
+pub(crate) fn simulate_consecutive_seeds(
     first: u64,
     until: StopCondition,
     plan: impl Fn(u64) -> SimulationPlan + Sync,
@@ -47,7 +47,7 @@ pub(crate) fn run(
             let plan = plan(first.wrapping_add(offset));
             match World::new(plan).run(|_| ()) {
                 Ok(outcome) => on_success(&plan, &outcome),
-                Err(failure) => progress.record_failure(FailedSeed { plan, failure }),
+                Err(failure) => progress.keep_smallest_failed_seed(FailedSeed { plan, failure }),
             }
         }
     };
@@ -91,7 +91,7 @@ impl CampaignProgress {
     }
 
     /// Keeps `failed` unless a smaller seed has failed too.
-    fn record_failure(&self, failed: FailedSeed) {
+    fn keep_smallest_failed_seed(&self, failed: FailedSeed) {
         let mut smallest = self.smallest_failure.lock().unwrap_or_else(PoisonError::into_inner);
         if smallest.as_ref().is_none_or(|other| failed.plan.seed < other.plan.seed) {
             *smallest = Some(Box::new(failed));

@@ -121,7 +121,7 @@ fn simulate_with_progress(plan: SimulationPlan, trace_lines: usize, began: Insta
     };
 
     // Start inside the thread pool, so that sequential steps need not wake another thread.
-    let outcome = rayon::scope(|_| World::new(plan).in_parallel().with_lines(trace_lines).run(progress));
+    let outcome = rayon::scope(|_| World::new(plan).in_parallel().with_trace_line_limit(trace_lines).run(progress));
     if show_progress {
         eprintln!();
     }

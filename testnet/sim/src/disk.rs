@@ -33,7 +33,7 @@ impl<T: Clone> JournaledValue<T> {
     }
 
     /// One atomic step.
-    pub(super) fn write(&mut self, change: impl FnOnce(&mut T)) {
+    pub(super) fn apply_unsynced_change(&mut self, change: impl FnOnce(&mut T)) {
         let mut value = self.read().clone();
         change(&mut value);
         self.unsynced.push(value);
@@ -94,7 +94,7 @@ pub(super) struct FlushedBatch {
 
 impl FlushedBatch {
     /// Index of the first leaf.
-    pub(super) fn first(&self) -> LeafIndex {
+    pub(super) fn first_leaf_index(&self) -> LeafIndex {
         LeafIndex(self.before.size().0)
     }
 }
@@ -120,11 +120,11 @@ pub(super) struct Mirror {
 
 impl Mirror {
     pub(super) fn newest_head(&self, log: HubNo) -> Option<LogHead> {
-        self.root.map(|root| LogHead { log: log.log(), size: TreeSize(self.head), root })
+        self.root.map(|root| LogHead { log: log.log_id(), size: TreeSize(self.head), root })
     }
 
     /// Whether the mirror ends exactly at a signed head.
-    pub(super) const fn is_complete(&self) -> bool {
+    pub(super) const fn ends_at_signed_head(&self) -> bool {
         self.head == self.size
     }
 }
@@ -138,10 +138,10 @@ mod tests {
         let mut kept = [0; 4];
         for seed in 0..100 {
             let mut value = JournaledValue::new(0);
-            value.write(|value| *value = 1);
+            value.apply_unsynced_change(|value| *value = 1);
             value.sync();
-            value.write(|value| *value = 2);
-            value.write(|value| *value = 3);
+            value.apply_unsynced_change(|value| *value = 2);
+            value.apply_unsynced_change(|value| *value = 3);
             assert_eq!(*value.read(), 3);
             value.crash(&mut SeededRandom::new(seed));
             kept[*value.read()] += 1;

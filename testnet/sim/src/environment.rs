@@ -49,9 +49,15 @@ impl SimEnvironment {
 
     /// Archives released leaves, and returns whether they fork the log. This is deterministic across threads, because only the
     /// owner writes, and nobody reads a head before it is sent.
-    pub(super) fn release(&self, log: HubNo, first: LeafIndex, entries: &[Arc<Entry>], head: ReleasedHead) -> bool {
+    pub(super) fn archive_and_detect_fork(
+        &self,
+        log: HubNo,
+        first: LeafIndex,
+        entries: &[Arc<Entry>],
+        head: ReleasedHead,
+    ) -> bool {
         let mut archive = self.archives[log.index()].write().unwrap_or_else(PoisonError::into_inner);
-        let forks = archive.release(BranchNo::default(), first, entries, head).forks;
+        let forks = archive.add_released_leaves(BranchNo::default(), first, entries, head).forks;
         // Avoid a deadlock: readers lock `forked` before an archive.
         drop(archive);
         if forks {

@@ -55,7 +55,7 @@ impl World {
             // Drop postponed faults once the fault phase has ended.
             fault if self.is_calm && fault.is_fault() => {}
 
-            SimIntervention::Start(hub) => self.start(hub),
+            SimIntervention::Start(hub) => self.start_hub_if_stopped(hub),
             SimIntervention::Leave(hub) => self.take_offline(hub),
 
             // A restored hub needs its peers, so a partition waits until it has recovered.
@@ -68,7 +68,7 @@ impl World {
             SimIntervention::Restore { hub, with_fence } => self.restore(hub, with_fence),
             SimIntervention::AddTwin(hub) => self.add_twin(hub),
             SimIntervention::EndTwin(hub) => self.end_twin(hub),
-            SimIntervention::OpenGate(hub) => self.open_gate(hub),
+            SimIntervention::OpenGate(hub) => self.override_startup_check_if_safe(hub),
             SimIntervention::Lie(hub, behaviour) => self.make_malicious(hub, behaviour),
             SimIntervention::Redial(a, b) => {
                 self.hung_up.remove(&(a, b));
@@ -91,7 +91,7 @@ impl World {
     fn make_malicious(&mut self, hub: HubNo, behaviour: MaliciousBehaviour) {
         let size = self.hubs[hub.index()].disk.own.read().signed.map_or(0, |head| head.size.0);
         self.hubs[hub.index()].liar = Some(MaliciousHub::new(behaviour, size));
-        self.record_observation(hub, HubObservation::Lies(behaviour.name()));
+        self.record_observation(hub, HubObservation::Lies(behaviour.description()));
     }
 
     /// Saves a copy of the hub's disk, for a later restore.
@@ -112,7 +112,7 @@ impl World {
         self.heal_partition();
         for hub in founding::hubs(self.plan.hubs) {
             self.hubs[hub.index()].schedule(self.now, Event::Arm(None));
-            self.start(hub);
+            self.start_hub_if_stopped(hub);
         }
 
         self.schedule_intervention(self.now + RETRY_MS, SimIntervention::Look);
@@ -237,8 +237,10 @@ impl World {
     fn restore(&mut self, hub: HubNo, with_fence: bool) {
         let needed = if with_fence { 1 } else { answers_needed(self.plan.hubs) };
         let alone = self.hubs[hub.index()].twin.is_none() && self.side.is_empty();
-        let ready =
-            alone && self.hubs[hub.index()].is_at_rest() && self.are_all_running() && !self.is_any_hub_recovering();
+        let ready = alone
+            && self.hubs[hub.index()].is_idle_and_can_sign()
+            && self.are_all_running()
+            && !self.is_any_hub_recovering();
         if !ready || !self.can_recover_from_peers(hub, needed) {
             return self.postpone(SimIntervention::Restore { hub, with_fence });
         }
@@ -280,9 +282,9 @@ impl World {
     }
 
     /// Overrides the start-up check, but only if the missing head was never released.
-    fn open_gate(&mut self, hub: HubNo) {
+    fn override_startup_check_if_safe(&mut self, hub: HubNo) {
         let this = &self.hubs[hub.index()];
-        if this.node.is_none() || this.is_at_rest() {
+        if this.node.is_none() || this.is_idle_and_can_sign() {
             return;
         }
         let signed = this.disk.own.read().signed.map_or(0, |head| head.size.0);
@@ -311,7 +313,7 @@ impl World {
 
     /// Whether a restored hub is still recovering.
     fn is_any_hub_recovering(&mut self) -> bool {
-        self.recovering_hub = self.recovering_hub.filter(|hub| !self.hubs[hub.index()].is_at_rest());
+        self.recovering_hub = self.recovering_hub.filter(|hub| !self.hubs[hub.index()].is_idle_and_can_sign());
         self.recovering_hub.is_some()
     }
 

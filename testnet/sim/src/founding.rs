@@ -33,7 +33,7 @@ impl HubNo {
     }
 
     /// The id of its log; ascends with the number.
-    pub(super) fn log(self) -> LogId {
+    pub(super) fn log_id(self) -> LogId {
         let mut id = [0; LogId::LEN];
         id[LogId::LEN - 4..].copy_from_slice(&self.0.to_be_bytes());
         LogId(id)
@@ -110,7 +110,7 @@ fn hub_entry(hub: HubNo) -> HubEntry {
         tls_keys: vec![SpkiDigest([0; 32])],
         authentication_key: MlDsa65PublicKey::from([0; 1952]),
         logs: vec![LogEntry {
-            id: hub.log(),
+            id: hub.log_id(),
             origin: hub.origin().as_str().to_owned(),
             keys: vec![LogKeyPeriod::from_the_start(hub.keys())],
         }],

@@ -58,7 +58,7 @@ impl SimHeartbeat {
         self.heartbeat.noteworthy_change(now);
     }
 
-    pub(super) fn tick(&mut self, now: UnixSeconds) {
+    pub(super) fn queue_due_leaves(&mut self, now: UnixSeconds) {
         for due in self.heartbeat.tick(now) {
             if !self.overdue.contains(&due) {
                 self.overdue.push_back(due);
@@ -82,7 +82,7 @@ impl SimHeartbeat {
 
         Some(match due {
             DueLeaf::Heads => self.build_heads_leaf(hub, now, heads, random),
-            DueLeaf::Slot { start } => (private_entry(now, random), HeartbeatLeaf::Slot(*start)),
+            DueLeaf::Slot { start } => (random_private_entry(now, random), HeartbeatLeaf::Slot(*start)),
         })
     }
 
@@ -126,7 +126,7 @@ pub(super) fn apply_heads_leaf(table: &mut HeadsTable, hub: HubNo, entry: &Entry
     }
     let Some(opening) = &entry.opening else { return };
 
-    if let Ok(PublicShare::Heads(share)) = PublicShare::decode(&entry.leaf, &hub.log(), &opening.share) {
+    if let Ok(PublicShare::Heads(share)) = PublicShare::decode(&entry.leaf, &hub.log_id(), &opening.share) {
         for head in share.heads {
             table.advance(head);
         }
@@ -134,7 +134,7 @@ pub(super) fn apply_heads_leaf(table: &mut HeadsTable, hub: HubNo, entry: &Entry
 }
 
 /// A random private leaf, which is how peers see publishes and slots.
-pub(super) fn private_entry(time: UnixSeconds, random: &mut SeededRandom) -> Entry {
+pub(super) fn random_private_entry(time: UnixSeconds, random: &mut SeededRandom) -> Entry {
     let commitment = cresset_protocol::ids::Commitment(random.bytes32());
     let binding = Binding(random.bytes32());
     Entry::bare(Leaf { kind: LeafKind::Private, flags: LeafFlags::default(), time, commitment, binding })
@@ -150,6 +150,6 @@ pub(super) fn public_entry(
     let opening = Opening { r: Blinding::new(random.bytes32()), share: share.to_bytes(), inner_mac: random.bytes32() };
     let kind = share.leaf_kind();
     let flags = LeafFlags::default();
-    let commitment = opening.commitment(&CONSORTIUM, &hub.log(), kind, flags);
+    let commitment = opening.commitment(&CONSORTIUM, &hub.log_id(), kind, flags);
     Entry { leaf: Leaf { kind, flags, time, commitment, binding }, header: None, opening: Some(opening) }
 }

@@ -21,7 +21,7 @@ use super::disk::{Disk, JournaledValue, OwnLog};
 use super::environment::SimEnvironment;
 use super::event::{BootNumber, Event, Gossip, Millis, ScheduledEvent, SimEventQueue, SimMessage};
 use super::founding::HubNo;
-use super::heartbeat::{SimHeartbeat, private_entry};
+use super::heartbeat::{SimHeartbeat, random_private_entry};
 use super::liar::MaliciousHub;
 use super::log_writer::LogWriter;
 use super::network_card::NetworkCard;
@@ -121,7 +121,7 @@ impl Hub {
     }
 
     /// Processes all events before `end`.
-    pub(super) fn run(&mut self, end: Millis, environment: &SimEnvironment) {
+    pub(super) fn process_events_before(&mut self, end: Millis, environment: &SimEnvironment) {
         while let Some(scheduled) = self.agenda.pop_before(end) {
             self.now = scheduled.at;
             self.events += 1;
@@ -148,7 +148,7 @@ impl Hub {
 
         let pulse = self.resume_heartbeat(environment);
         self.node = Some(Node { boot, engine, heartbeat: pulse, writer: None, recovery: None, asks_everybody: false });
-        self.report(HubObservation::Started);
+        self.record_observation(HubObservation::Started);
 
         let first_tick = at + 1 + self.random.next_below(TICK_MS);
         self.schedule(first_tick, Event::Tick(boot));
@@ -176,7 +176,7 @@ impl Hub {
         self.card.close_all();
         self.disk.own.crash(&mut self.random);
         self.disk.fence.crash(&mut self.random);
-        self.report(HubObservation::Stopped);
+        self.record_observation(HubObservation::Stopped);
     }
 
     pub(super) fn schedule(&mut self, at: Millis, event: Event) {
@@ -185,7 +185,7 @@ impl Hub {
         self.agenda.push(ScheduledEvent { at, from, count, event });
     }
 
-    pub(super) fn report(&mut self, fact: HubObservation) {
+    pub(super) fn record_observation(&mut self, fact: HubObservation) {
         self.facts.push((self.now, fact));
     }
 
@@ -194,9 +194,9 @@ impl Hub {
         match &self.node {
             None => "switched off",
             Some(Node { recovery: Some(_), .. }) => "pulling its log back",
-            Some(Node { writer: Some(writer), .. }) if !writer.gate_is_open() => "not allowed to sign",
+            Some(Node { writer: Some(writer), .. }) if !writer.is_signing_allowed() => "not allowed to sign",
             Some(_) if self.twin.is_some() => "one of two processes",
-            Some(_) if !self.is_at_rest() => "busy",
+            Some(_) if !self.is_idle_and_can_sign() => "busy",
             Some(_) => "idle",
         }
     }
@@ -206,30 +206,30 @@ impl Hub {
         match event {
             // Timers and device completions carry the number of the boot that scheduled them.
             Event::Tick(boot) if self.node.as_ref().is_some_and(|node| node.boot == boot) => self.tick(environment),
-            Event::Wake(boot) => self.wake(environment, boot),
+            Event::Wake(boot) => self.tick_writer(environment, boot),
             Event::DiskDone(boot) => self.handle_disk_done(environment, boot),
             Event::TokenDone(boot) => self.handle_token_done(environment, boot),
 
             // The simulation's own inputs: load, an operator's action, a planned crash or a clock jump.
-            Event::Publish { leaves, urgent } => self.publish(environment, leaves, urgent),
-            Event::OpenGate => self.open_gate(environment),
+            Event::Publish { leaves, urgent } => self.publish_random_leaves(environment, leaves, urgent),
+            Event::OpenGate => self.override_startup_check(environment),
             Event::Arm(point) => self.armed = point,
             Event::SetClock { by_seconds } => {
                 self.clock_offset_s += by_seconds;
-                self.report(HubObservation::ClockSet(by_seconds));
+                self.record_observation(HubObservation::ClockSet(by_seconds));
             }
 
             // Events of the network.
             Event::PeerUp { peer, session } if self.node.is_some() => {
-                self.card.open(peer, session);
+                self.card.open_session(peer, session);
                 self.step_sync_engine(environment, SyncEngineInput::PeerUp(peer.id()), None);
             }
             Event::PeerDown(peer) => {
-                self.card.close(peer);
+                self.card.close_session(peer);
                 self.step_sync_engine(environment, SyncEngineInput::PeerDown(peer.id()), None);
             }
             Event::Message { session, body } if self.card.is_open(from, session) => {
-                self.receive(environment, from, body)
+                self.handle_peer_message(environment, from, body)
             }
 
             // These belong to a process or a session that has ended since.
@@ -240,7 +240,7 @@ impl Hub {
     fn tick(&mut self, environment: &SimEnvironment) {
         let wall = self.wall_clock();
         if let Some(node) = &mut self.node {
-            node.heartbeat.tick(wall);
+            node.heartbeat.queue_due_leaves(wall);
             let boot = node.boot;
             self.schedule(self.now + TICK_MS, Event::Tick(boot));
         }
@@ -251,13 +251,13 @@ impl Hub {
         self.append_due_heartbeat(environment);
         if let Some(old) = self.liar.as_ref().and_then(|liar| liar.pick_replay(&mut self.random)) {
             let message = self.card.create_gossip(old);
-            self.gossip(environment, None, &message);
+            self.send_gossip_to_peers(environment, None, &message);
         }
     }
 
-    fn publish(&mut self, environment: &SimEnvironment, leaves: u32, urgent: bool) {
+    fn publish_random_leaves(&mut self, environment: &SimEnvironment, leaves: u32, urgent: bool) {
         let wall = self.wall_clock();
-        let entries = (0..leaves).map(|_| private_entry(wall, &mut self.random)).collect();
+        let entries = (0..leaves).map(|_| random_private_entry(wall, &mut self.random)).collect();
         let instance =
             if self.twin.is_some() && self.random.chance(500) { WriterInstance::Twin } else { WriterInstance::Node };
         self.with_writer(environment, instance, |writer, context, actions| {
@@ -265,7 +265,7 @@ impl Hub {
         });
     }
 
-    fn gossip(&mut self, environment: &SimEnvironment, except: Option<HubNo>, message: &Arc<Gossip>) {
+    fn send_gossip_to_peers(&mut self, environment: &SimEnvironment, except: Option<HubNo>, message: &Arc<Gossip>) {
         if self.liar.as_ref().is_some_and(MaliciousHub::is_withholding) {
             return;
         }

@@ -46,7 +46,7 @@ impl InvariantChecker {
             return Err(InvariantViolation::Fact { hub: hub.0, what: observation.to_string() });
         }
 
-        stats.count(observation);
+        stats.count_observation(observation);
         self.record_for_final_check(hub, observation);
         Ok(())
     }

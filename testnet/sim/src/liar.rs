@@ -8,7 +8,7 @@ use cresset_protocol::log::merkle::Frontier;
 use super::archive::ReleasedHead;
 use super::event::{Gossip, SimMessage};
 use super::founding::HubNo;
-use super::heartbeat::private_entry;
+use super::heartbeat::random_private_entry;
 use super::log_writer::SignedFlush;
 use super::network_card::NetworkCard;
 use super::random::SeededRandom;
@@ -44,7 +44,7 @@ pub(super) struct MaliciousHub {
 impl MaliciousBehaviour {
     pub(super) const ALL: [Self; 5] = [Self::Fork, Self::Freeze, Self::Replay, Self::Mutate, Self::Withhold];
 
-    pub(super) const fn name(self) -> &'static str {
+    pub(super) const fn description(self) -> &'static str {
         match self {
             Self::Fork => "two histories of its log",
             Self::Freeze => "nothing new of its log",
@@ -134,7 +134,7 @@ impl MaliciousHub {
 
         let time = flush.head.signed.timestamp;
         let mut entries = flush.entries.to_vec();
-        *entries.last_mut()? = Arc::new(private_entry(time, random));
+        *entries.last_mut()? = Arc::new(random_private_entry(time, random));
         let mut after: Frontier = flush.before.clone();
         entries.iter().for_each(|entry| after.append(entry.leaf.hash()));
 

@@ -32,11 +32,11 @@ mod regression_seeds;
 mod signature;
 mod world;
 
-pub(crate) use campaign::{FailedSeed, StopCondition, run as run_seeds};
+pub(crate) use campaign::{FailedSeed, StopCondition, simulate_consecutive_seeds as run_seeds};
 pub(crate) use outcome::{SHOWN_DEFAULT, SimulationStats};
 pub(crate) use plan::{InjectedBug, SimulationPlan};
 pub use random::SeededRandom;
-pub(crate) use regression_seeds::plans as kept_plans;
+pub(crate) use regression_seeds::parse_regression_plans as kept_plans;
 pub(crate) use world::World;
 
 #[cfg(test)]

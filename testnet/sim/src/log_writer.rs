@@ -148,13 +148,13 @@ impl LogWriter {
     }
 
     /// Whether signing is allowed.
-    pub(super) fn gate_is_open(&self) -> bool {
+    pub(super) fn is_signing_allowed(&self) -> bool {
         self.writer.gate_is_open()
     }
 
     /// Whether the start-up check is still waiting after the time in which a valid fence would have passed it.
-    pub(super) fn is_gate_overdue(&self, now: Millis) -> bool {
-        !self.gate_is_open() && now > self.started + WriterTiming::default().gate_wait_ms
+    pub(super) fn is_startup_check_overdue(&self, now: Millis) -> bool {
+        !self.is_signing_allowed() && now > self.started + WriterTiming::default().gate_wait_ms
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -196,7 +196,7 @@ impl LogWriter {
         let input = if context.random.chance(context.environment.failure_rates.disk_errors_per_mille) {
             LogWriterInput::Failed(to_writer_step(&output))
         } else {
-            let input = self.write(context, output);
+            let input = self.perform_unsynced_write(context, output);
             if self.sync_or_crash(context, command, actions).is_break() {
                 return;
             }
@@ -304,12 +304,12 @@ impl LogWriter {
             | LogWriterOutput::Fence { .. }
             | LogWriterOutput::PersistNote(_) => {
                 self.writing = Some(output);
-                let done_at = now + context.environment.failure_rates.disk_ms(context.random);
+                let done_at = now + context.environment.failure_rates.sample_disk_write_ms(context.random);
                 actions.push(SimWriterAction::At(done_at, Event::DiskDone(self.boot)));
             }
             LogWriterOutput::Sign { checkpoint, timestamp } => {
                 self.signing = Some((checkpoint, timestamp));
-                let done_at = now + context.environment.failure_rates.token_ms(context.random);
+                let done_at = now + context.environment.failure_rates.sample_signing_ms(context.random);
                 actions.push(SimWriterAction::At(done_at, Event::TokenDone(self.boot)));
             }
 
@@ -320,18 +320,22 @@ impl LogWriter {
     }
 
     /// Performs one atomic, unsynced write and returns the writer's completion event.
-    fn write(&mut self, context: &mut SimWriterContext<'_>, output: LogWriterOutput) -> LogWriterInput {
+    fn perform_unsynced_write(
+        &mut self,
+        context: &mut SimWriterContext<'_>,
+        output: LogWriterOutput,
+    ) -> LogWriterInput {
         match output {
             LogWriterOutput::Queue(ticket) => {
-                self.queue(context, ticket);
+                self.store_queued_append(context, ticket);
                 LogWriterInput::Queued(ticket)
             }
             LogWriterOutput::Persist(flush) => {
                 let head = flush.head;
-                self.persist(context, flush);
+                self.persist_flush(context, flush);
                 LogWriterInput::Persisted(head)
             }
-            LogWriterOutput::Fence { old, new } => swap_fence(context, old, new),
+            LogWriterOutput::Fence { old, new } => compare_and_swap_fence(context, old, new),
             LogWriterOutput::PersistNote(signed) => persist_note(context, signed),
 
             // No other command is given to the disk.
@@ -339,21 +343,21 @@ impl LogWriter {
         }
     }
 
-    fn queue(&mut self, context: &mut SimWriterContext<'_>, ticket: AppendTicket) {
+    fn store_queued_append(&mut self, context: &mut SimWriterContext<'_>, ticket: AppendTicket) {
         let Some(append) = self.appends.get_mut(&ticket) else { return };
         let row = context.own.read().queue.last_key_value().map_or(0, |(row, _)| row + 1);
         append.row = Some(row);
         let queued = QueuedLeaves { entries: append.entries.clone(), urgent: append.urgent };
-        context.own.write(|own| {
+        context.own.apply_unsynced_change(|own| {
             own.queue.insert(row, queued);
         });
     }
 
-    fn persist(&mut self, context: &mut SimWriterContext<'_>, flush: Flush) {
+    fn persist_flush(&mut self, context: &mut SimWriterContext<'_>, flush: Flush) {
         let appends = || flush.tickets.iter().filter_map(|ticket| self.appends.get(ticket));
         let rows: Vec<u64> = appends().filter_map(|append| append.row).collect();
         let entries = appends().flat_map(|append| append.entries.iter().cloned()).collect();
-        context.own.write(|own| {
+        context.own.apply_unsynced_change(|own| {
             own.frontier = flush.after;
             own.pending = Some(FlushedBatch { head: flush.head, before: flush.before, entries });
             rows.iter().for_each(|row| drop(own.queue.remove(row)));
@@ -408,7 +412,7 @@ impl LogWriter {
 fn drop_queued_heads_leaves(own: &mut JournaledValue<OwnLog>) {
     let is_heads = |queued: &QueuedLeaves| queued.entries.iter().all(|entry| entry.leaf.kind == LeafKind::Heads);
     if own.read().queue.values().any(is_heads) {
-        own.write(|own| own.queue.retain(|_, queued| !is_heads(queued)));
+        own.apply_unsynced_change(|own| own.queue.retain(|_, queued| !is_heads(queued)));
         own.sync();
     }
 }
@@ -478,14 +482,18 @@ fn to_hub_action(context: &SimWriterContext<'_>, output: LogWriterOutput) -> Opt
 }
 
 /// Compares and swaps the fence. Any value but `old` or `new` was written by a second process.
-fn swap_fence(context: &mut SimWriterContext<'_>, old: Option<FenceValue>, new: FenceValue) -> LogWriterInput {
+fn compare_and_swap_fence(
+    context: &mut SimWriterContext<'_>,
+    old: Option<FenceValue>,
+    new: FenceValue,
+) -> LogWriterInput {
     let stored = *context.fence.read();
     let is_expected = stored == old || stored == Some(new);
     if !is_expected && context.environment.injected_bug != Some(InjectedBug::Fence) {
         return LogWriterInput::Failed(WriterStep::FenceConflict);
     }
 
-    context.fence.write(|fence| *fence = Some(new));
+    context.fence.apply_unsynced_change(|fence| *fence = Some(new));
     LogWriterInput::Fenced(new.head)
 }
 
@@ -493,7 +501,7 @@ fn swap_fence(context: &mut SimWriterContext<'_>, old: Option<FenceValue>, new: 
 fn persist_note(context: &mut SimWriterContext<'_>, signed: SignedCheckpoint) -> LogWriterInput {
     let head = Head { size: signed.checkpoint.size, root: signed.checkpoint.root };
     let note = signed.to_note(context.environment.keys(context.hub));
-    context.own.write(|own| {
+    context.own.apply_unsynced_change(|own| {
         own.last = own.pending.take().map(|flushed| (flushed, Arc::new(ReleasedHead { signed, note })));
         own.signed = Some(head);
     });
@@ -535,7 +543,12 @@ fn release_flush(
     head: &Arc<ReleasedHead>,
     actions: &mut Vec<SimWriterAction>,
 ) {
-    let forks = context.environment.release(context.hub, flushed.first(), &flushed.entries, head.as_ref().clone());
+    let forks = context.environment.archive_and_detect_fork(
+        context.hub,
+        flushed.first_leaf_index(),
+        &flushed.entries,
+        head.as_ref().clone(),
+    );
     let size = flushed.head.size.0;
     let leaves = flushed.entries.len();
     actions.push(SimWriterAction::Report(HubObservation::Released { size, leaves, forks }));

@@ -48,11 +48,11 @@ impl NetworkCard {
         Self { no, sessions: BTreeMap::new(), outbox: Vec::new(), lost: 0, count: 0, gossip_count: 0, seen, random }
     }
 
-    pub(super) fn open(&mut self, peer: HubNo, number: u32) {
+    pub(super) fn open_session(&mut self, peer: HubNo, number: u32) {
         self.sessions.insert(peer, Session { number, last_arrival: 0, last_gossip: None });
     }
 
-    pub(super) fn close(&mut self, peer: HubNo) {
+    pub(super) fn close_session(&mut self, peer: HubNo) {
         self.sessions.remove(&peer);
     }
 
@@ -96,7 +96,7 @@ impl NetworkCard {
     pub(super) fn send(&mut self, environment: &SimEnvironment, now: Millis, to: HubNo, body: SimMessage) {
         let weather = &environment.failure_rates;
         let lost = self.random.chance(weather.loss_per_mille);
-        let mut at = now + environment.links.latency_ms(self.no, to) + weather.jitter_ms(&mut self.random);
+        let mut at = now + environment.links.latency_ms(self.no, to) + weather.sample_jitter_ms(&mut self.random);
 
         let Some(session) = self.sessions.get_mut(&to) else { return };
         let number = session.number;

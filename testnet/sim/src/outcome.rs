@@ -80,7 +80,7 @@ pub(crate) struct SimulationStats {
 }
 
 impl SimulationStats {
-    pub(super) fn count(&mut self, fact: &HubObservation) {
+    pub(super) fn count_observation(&mut self, fact: &HubObservation) {
         match fact {
             HubObservation::Promised { leaves, .. } => self.promised += leaves.len() as u64,
             HubObservation::Crashed(point) => *self.crashes.entry(point.to_string()).or_default() += 1,

@@ -53,8 +53,8 @@ impl Recovery {
     /// Applies a package, or ignores it if it does not verify.
     pub(super) fn apply_package(&mut self, log: HubNo, bytes: &[u8], now: Millis) {
         let package = Package::decode(bytes);
-        let verified =
-            package.and_then(|package| package.verify(&CONSORTIUM, &log.log(), &self.frontier, &self.head.checkpoint));
+        let verified = package
+            .and_then(|package| package.verify(&CONSORTIUM, &log.log_id(), &self.frontier, &self.head.checkpoint));
         if let Ok(verified) = verified {
             self.last_activity = now;
             self.frontier = verified.frontier;

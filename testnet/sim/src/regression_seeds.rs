@@ -5,7 +5,7 @@ use super::plan::SimulationPlan;
 /// One a line: hubs, seed, and why it is kept.
 const KEPT: &str = include_str!("../kept-seeds.txt");
 
-pub(crate) fn plans() -> impl Iterator<Item = (SimulationPlan, &'static str)> {
+pub(crate) fn parse_regression_plans() -> impl Iterator<Item = (SimulationPlan, &'static str)> {
     let lines = KEPT.lines().filter(|line| !line.starts_with('#') && !line.is_empty());
     lines.map(|line| {
         let mut words = line.splitn(3, ' ');

@@ -18,7 +18,7 @@ fn small_consortia_survive_many_seeds_and_every_crash_point() {
         |_: &SimulationPlan, outcome: &SimulationStats| crashes.lock().unwrap().extend(outcome.crashes.keys().cloned());
     run_seeds(
         0,
-        StopCondition::seeds(200),
+        StopCondition::after_seed_count(200),
         |seed| SimulationPlan::with_random_faults(seed, 3 + (seed % 5) as usize),
         heard,
     )
@@ -50,7 +50,7 @@ fn the_same_seed_gives_the_same_run_on_any_number_of_threads() {
 fn every_sabotage_is_noticed() {
     for sabotage in [InjectedBug::Gate, InjectedBug::Fence, InjectedBug::WriteOrder, InjectedBug::Heads] {
         let plan = |seed| SimulationPlan::with_random_faults(seed, 5).with_injected_bug(Some(sabotage));
-        let noticed = run_seeds(0, StopCondition::seeds(100), plan, |_, _| ());
+        let noticed = run_seeds(0, StopCondition::after_seed_count(100), plan, |_, _| ());
         assert!(noticed.is_err(), "{sabotage:?} went unnoticed");
     }
 }

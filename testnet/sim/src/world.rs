@@ -141,7 +141,7 @@ impl World {
         self
     }
 
-    pub(crate) fn with_lines(mut self, lines: usize) -> Self {
+    pub(crate) fn with_trace_line_limit(mut self, lines: usize) -> Self {
         self.trace = Trace::new(lines);
         self
     }
@@ -180,7 +180,7 @@ impl World {
         self.schedule_intervention(at, control);
     }
 
-    pub(super) fn start(&mut self, hub: HubNo) {
+    pub(super) fn start_hub_if_stopped(&mut self, hub: HubNo) {
         if self.hubs[hub.index()].node.is_none() {
             self.hubs[hub.index()].start(self.now, &self.environment);
             self.update_sessions();
@@ -204,7 +204,7 @@ impl World {
             }
         }
 
-        pairs.retain(|pair| self.can_talk(*pair));
+        pairs.retain(|pair| self.can_hubs_connect(*pair));
         let over: Vec<_> = self.sessions.keys().filter(|pair| !pairs.contains(pair)).copied().collect();
         over.into_iter().for_each(|(a, b)| self.close_session(a, b));
         pairs.retain(|pair| !self.sessions.contains_key(pair));
@@ -213,7 +213,7 @@ impl World {
 
     /// Records something that the simulator did to a hub.
     pub(super) fn record_observation(&mut self, hub: HubNo, fact: HubObservation) {
-        self.outcome.count(&fact);
+        self.outcome.count_observation(&fact);
         self.record_trace_line(Some(hub), fact.to_string());
     }
 
@@ -286,9 +286,11 @@ impl World {
         let busy = self.hubs.iter_mut().filter(|hub| hub.agenda.next_at().is_some_and(|at| at < until));
         if self.is_parallel {
             let busy: Vec<&mut Hub> = busy.collect();
-            busy.into_par_iter().with_min_len(BUSY_PER_TASK_MIN).for_each(|hub| hub.run(until, environment));
+            busy.into_par_iter()
+                .with_min_len(BUSY_PER_TASK_MIN)
+                .for_each(|hub| hub.process_events_before(until, environment));
         } else {
-            busy.for_each(|hub| hub.run(until, environment));
+            busy.for_each(|hub| hub.process_events_before(until, environment));
         }
     }
 
@@ -339,7 +341,7 @@ impl World {
         }
     }
 
-    fn can_talk(&self, (a, b): (HubNo, HubNo)) -> bool {
+    fn can_hubs_connect(&self, (a, b): (HubNo, HubNo)) -> bool {
         let up = [a, b].iter().all(|hub| self.hubs[hub.index()].node.is_some());
         up && self.side.contains(&a) == self.side.contains(&b) && !self.hung_up.contains(&(a, b))
     }
@@ -371,7 +373,7 @@ impl World {
         for (no, released) in &truth {
             let hub = &self.hubs[no.index()];
             let signed = hub.disk.own.read().signed.map_or(0, |head| head.size.0);
-            if hub.twin.is_some() || !hub.is_at_rest() || signed != *released {
+            if hub.twin.is_some() || !hub.is_idle_and_can_sign() || signed != *released {
                 return Some(format!("{no} has signed {signed} of {released} leaves and is {}", hub.describe_state()));
             }
             for (log, size) in truth.iter().filter(|(log, _)| log != no) {
@@ -387,7 +389,7 @@ impl World {
     /// Describes a fork on whose existence or position honest hubs disagree.
     fn find_disputed_fork(&self) -> Option<String> {
         for log in &self.checker.liars {
-            let frozen = || self.honest_hubs().map(|hub| (hub, self.hubs[hub.index()].frozen_at(&log.log())));
+            let frozen = || self.honest_hubs().map(|hub| (hub, self.hubs[hub.index()].frozen_log_size(&log.log_id())));
             let Some(at) = frozen().filter_map(|(_, at)| at).min() else { continue };
             if let Some((hub, other)) = frozen().find(|(_, other)| *other != Some(at)) {
                 return Some(format!("{hub} counts the forked log of {log} up to {other:?}, others up to {at}"));

@@ -16,7 +16,7 @@ use self::traffic::{DELIVERY_DEADLINE, DeliveryStats, Role, Traffic};
 use self::wan::Wan;
 use crate::answers::Log;
 use crate::control::ControlConnection;
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::load::percentile;
 use crate::network::{Network, describe_failure};
 use crate::process::Programs;
@@ -93,7 +93,7 @@ fn create_wan(
         Wan::create(directory, options.hubs.into(), options.delay, options.loss)
     })?;
     for (n, site) in topology.hubs.iter_mut().enumerate() {
-        site.namespace = Some(wan.host(n));
+        site.namespace = Some(wan.host_namespace(n));
     }
     Ok(wan)
 }
@@ -137,7 +137,7 @@ impl FullSizeRun<'_> {
         let quarter = length.min(CYCLE_MAX) / 4;
         self.describe_load(story, quarter);
 
-        let publishers = self.spawn_publishers(began, began + length)?;
+        let publishers = self.spawn_publishers_and_observers(began, began + length)?;
         let samples = self.run_partition_cycles(began, length, quarter)?;
 
         // Heal the network, so that the last publishes can finish.
@@ -161,18 +161,18 @@ impl FullSizeRun<'_> {
     }
 
     /// Starts a publisher and an observer at each hub, and returns the publishers. The last hub floods.
-    fn spawn_publishers(&self, began: Instant, end: Instant) -> Result<Vec<JoinHandle<()>>> {
+    fn spawn_publishers_and_observers(&self, began: Instant, end: Instant) -> Result<Vec<JoinHandle<()>>> {
         let FullSizeOptions { every, flood, .. } = *self.options;
         let period = Duration::from_secs(every);
 
         let (flooder, honest) = self.sites.split_last().context("there are no hubs")?;
         let mut publishers = vec![self.runtime.spawn(self.traffic.clone().flood(flooder.clone(), flood.into(), end))];
-        self.runtime.spawn(self.traffic.clone().observe(flooder.clone(), Role::Flooder));
+        self.runtime.spawn(self.traffic.clone().record_arrivals_until_dropped(flooder.clone(), Role::Flooder));
         for (site, n) in honest.iter().zip(0..) {
             // Spread the hubs' publishes evenly over the period.
             let first = began + period * n / honest.len() as u32;
-            self.runtime.spawn(self.traffic.clone().observe(site.clone(), Role::Honest));
-            let publisher = self.traffic.clone().publish_honestly(site.clone(), first, period, end);
+            self.runtime.spawn(self.traffic.clone().record_arrivals_until_dropped(site.clone(), Role::Honest));
+            let publisher = self.traffic.clone().publish_periodically(site.clone(), first, period, end);
             publishers.push(self.runtime.spawn(publisher));
         }
         Ok(publishers)
@@ -242,7 +242,7 @@ impl FullSizeRun<'_> {
     /// Waits until the copy of `owner`'s log at `site` has the size and root of the original.
     fn wait_for_mirror(&self, site: &HubSite, owner: &HubSite) -> Result<()> {
         let target = format!("/v1/log?origin={}&limit=1", owner.country);
-        eventually(&format!("{} to hold the log of {}", site.name, owner.name), CONVERGENCE_DEADLINE, || {
+        poll_until_some(&format!("{} to hold the log of {}", site.name, owner.name), CONVERGENCE_DEADLINE, || {
             let original: Log = self.get(owner, &target)?;
             let mirror: Log = self.get(site, &target)?;
             ensure!(
@@ -268,7 +268,7 @@ impl FullSizeRun<'_> {
 
     fn wait_for_objects(&self, objects: u64) -> Result<()> {
         self.sites.iter().try_for_each(|site| {
-            eventually(&format!("{} to hold {objects} objects", site.name), CONVERGENCE_DEADLINE, || {
+            poll_until_some(&format!("{} to hold {objects} objects", site.name), CONVERGENCE_DEADLINE, || {
                 let held = self.object_count(site);
                 ensure!(held >= objects, "it holds {held}");
                 Ok(Some(()))

@@ -73,7 +73,7 @@ impl Traffic {
     }
 
     /// Publishes one event in each period, from `first` until `end`.
-    pub(super) async fn publish_honestly(self, site: HubSite, first: Instant, period: Duration, end: Instant) {
+    pub(super) async fn publish_periodically(self, site: HubSite, first: Instant, period: Duration, end: Instant) {
         let mut ticks = tokio::time::interval_at(first.into(), period);
         for number in 0_u64.. {
             // Use the scheduled time, so that a slow hub cannot reduce the expected load.
@@ -104,7 +104,7 @@ impl Traffic {
     }
 
     /// Records what a hub stores, until it is dropped.
-    pub(super) async fn observe(self, site: HubSite, role: Role) {
+    pub(super) async fn record_arrivals_until_dropped(self, site: HubSite, role: Role) {
         let mut cursor = "start".to_owned();
         while self.record_arrivals(&site, role, &mut cursor).await.is_err() {
             // What is missed meanwhile counts as late.

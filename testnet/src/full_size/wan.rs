@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::eventually::eventually;
-use crate::process::{Daemon, command_in_namespace, command_killed_with_parent, run};
+use crate::eventually::poll_until_some;
+use crate::process::{Daemon, command_in_namespace, command_killed_with_parent, run_expecting_exit_codes};
 use crate::topology::Namespace;
 
 const DELAY_LINE: &str = include_str!("delay_line.py");
@@ -70,7 +70,7 @@ impl Wan {
         Ok(())
     }
 
-    pub(super) fn host(&self, n: usize) -> Namespace {
+    pub(super) fn host_namespace(&self, n: usize) -> Namespace {
         Namespace { holder: self.hosts[n].pid(), address: address(n, 2) }
     }
 
@@ -97,7 +97,7 @@ impl Wan {
     pub(super) fn round_trip_ms(&self) -> Option<f64> {
         let mut ping = command_in_namespace(self.hosts.first()?.pid(), &command_killed_with_parent(Path::new("ping")));
         ping.args(["-nq", "-c", "3", "-i", "0.1", "-W", "1"]).arg(address(self.hosts.len() - 1, 2).to_string());
-        let summary = String::from_utf8(run(&mut ping, &[0]).ok()?.stdout).ok()?;
+        let summary = String::from_utf8(run_expecting_exit_codes(&mut ping, &[0]).ok()?.stdout).ok()?;
         summary.rsplit_once(" = ")?.1.split('/').nth(1)?.parse().ok()
     }
 
@@ -124,7 +124,7 @@ impl Wan {
     fn start_delay_line(&self, delays: &[String], log: &Path) -> Result<Daemon> {
         let mut python = command_in_namespace(self.router.pid(), &command_killed_with_parent(Path::new("python3")));
         let line = Daemon::start(python.args(["-c", DELAY_LINE]).args(delays), log)?;
-        eventually("the delay line", START_DEADLINE, || {
+        poll_until_some("the delay line", START_DEADLINE, || {
             self.run_at_router("ip", &["link", "show", "delay"]).map(Some)
         })?;
         let routes = "link set delay txqueuelen 10000 up\nroute add default dev delay table 100\n\
@@ -136,7 +136,7 @@ impl Wan {
     fn run_batch(&self, holder: &Daemon, program: &str, commands: &str) -> Result<()> {
         let file = self.directory.join("network.batch");
         std::fs::write(&file, commands)?;
-        run(
+        run_expecting_exit_codes(
             command_in_namespace(holder.pid(), &command_killed_with_parent(Path::new(program))).arg("-batch").arg(file),
             &[0],
         )
@@ -144,7 +144,7 @@ impl Wan {
     }
 
     fn run_at_router(&self, program: &str, arguments: &[&str]) -> Result<String> {
-        let output = run(
+        let output = run_expecting_exit_codes(
             command_in_namespace(self.router.pid(), &command_killed_with_parent(Path::new(program))).args(arguments),
             &[0],
         )?;
@@ -158,7 +158,7 @@ fn create_namespace(log: &Path) -> Result<Daemon> {
         Daemon::start(command_killed_with_parent(Path::new("unshare")).args(["--net", "sleep", "infinity"]), log)?;
     // Wait for `unshare` to take effect, or later commands would change the host's own network.
     let own = std::fs::read_link("/proc/self/ns/net")?;
-    eventually("a network namespace", START_DEADLINE, || {
+    poll_until_some("a network namespace", START_DEADLINE, || {
         Ok((std::fs::read_link(format!("/proc/{}/ns/net", holder.pid()))? != own).then_some(()))
     })?;
     Ok(holder)

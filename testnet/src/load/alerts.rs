@@ -16,7 +16,7 @@ use tokio::runtime::Runtime;
 
 use super::{events, percentile};
 use crate::control::ControlConnection;
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::hub::Hub;
 use crate::network::Network;
 use crate::topology::{HubSite, Topology};
@@ -55,13 +55,13 @@ pub(super) fn configure(runtime: &Runtime, topology: &Topology, directory: &Path
     let configure = |site: &HubSite| {
         let webhook = runtime.block_on(Webhook::start(directory))?;
         site.add_console()?;
-        site.add_channel("chat", &webhook.settings()).map(|()| webhook)
+        site.add_notification_channel("chat", &webhook.notify_settings()).map(|()| webhook)
     };
     topology.hubs.iter().skip(1).map(configure).collect()
 }
 
 /// The first hub sends `count` alerts, and up to as many again for as long as an import of `imported` events lasts.
-pub(super) fn measure(
+pub(super) fn measure_alert_latencies(
     runtime: &Runtime,
     network: &Network<'_>,
     webhooks: Vec<Webhook>,
@@ -70,14 +70,14 @@ pub(super) fn measure(
 ) -> Result<AlertBenchResults> {
     let sender = network.hub(0);
     let others: Vec<_> = network.hubs().skip(1).collect();
-    let consoles = others.iter().map(|hub| Console::sign_in(runtime, *hub)).collect::<Result<_>>()?;
+    let consoles = others.iter().map(|hub| Console::add_staff_and_sign_in(runtime, *hub)).collect::<Result<_>>()?;
     let mut bench = AlertBench { runtime, sender, others: others.clone(), webhooks, consoles, sent: 0 };
 
     bench.measure_while(|n| n < WARM_UP)?;
     let idle = bench.measure_while(|n| n < count)?;
 
     let bulk = std::thread::scope(|scope| {
-        let import = scope.spawn(|| import_events(runtime, sender, &others, imported));
+        let import = scope.spawn(|| publish_and_await_events(runtime, sender, &others, imported));
 
         // Take at least one sample, even if the import is over at once.
         let bulk = bench.measure_while(|n| n == 0 || (n < count && !import.is_finished()));
@@ -87,7 +87,7 @@ pub(super) fn measure(
 }
 
 /// Publishes `count` events at `sender`, and waits until all `receivers` have them.
-fn import_events(runtime: &Runtime, sender: Hub<'_>, receivers: &[Hub<'_>], count: usize) -> Result<()> {
+fn publish_and_await_events(runtime: &Runtime, sender: Hub<'_>, receivers: &[Hub<'_>], count: usize) -> Result<()> {
     let received = |hub: &Hub<'_>| Ok(figures::objects_received(hub.site)?.unwrap_or(0));
     let counts_before = receivers.iter().map(received).collect::<Result<Vec<u64>>>()?;
 
@@ -96,7 +96,7 @@ fn import_events(runtime: &Runtime, sender: Hub<'_>, receivers: &[Hub<'_>], coun
     }))?;
 
     for (hub, before) in receivers.iter().zip(counts_before) {
-        eventually("the import to arrive", IMPORT_DEADLINE, || {
+        poll_until_some("the import to arrive", IMPORT_DEADLINE, || {
             Ok((received(hub)? >= before + count as u64).then_some(()))
         })?;
     }
@@ -137,7 +137,7 @@ impl AlertBench<'_> {
 
     /// Sends an alert, and returns the times until the last webhook and the last console received it.
     fn time_alert(&mut self) -> Result<(Duration, Duration)> {
-        let pages = self.runtime.block_on(try_join_all(self.consoles.iter().map(Console::open)))?;
+        let pages = self.runtime.block_on(try_join_all(self.consoles.iter().map(Console::open_event_stream)))?;
         let pages: Vec<_> = pages.into_iter().map(|page| self.runtime.spawn(page.wait_for_new_alert())).collect();
 
         let title = format!("Benchmark {}", self.sent);
@@ -184,7 +184,7 @@ struct ConsoleEventStream {
 
 impl Console {
     /// Adds the staff accounts, and exchanges a sign-in link of the duty officer for a session cookie.
-    fn sign_in(runtime: &Runtime, hub: Hub<'_>) -> Result<Self> {
+    fn add_staff_and_sign_in(runtime: &Runtime, hub: Hub<'_>) -> Result<Self> {
         accounts::add_staff(hub)?;
         let link: Value =
             serde_json::from_slice(&hub.run(&["--json", "console", "link", accounts::DUTY_OFFICER], &[0])?.stdout)?;
@@ -210,7 +210,7 @@ impl Console {
     }
 
     /// Opens a new event stream. Each alert needs one, because a page's counter is capped.
-    async fn open(&self) -> Result<ConsoleEventStream> {
+    async fn open_event_stream(&self) -> Result<ConsoleEventStream> {
         let events = self.http.get(format!("{}/events", self.url)).header(COOKIE, &self.cookie).send().await?;
         ensure!(events.status().is_success(), "the console responds with {}", events.status());
         let mut page = ConsoleEventStream { events, unread: Vec::new(), new: 0 };

@@ -15,7 +15,7 @@ use crate::attachment::{MIB, SparseTestFile, wait_for_manifest};
 use crate::figures;
 use crate::hub::Hub;
 use crate::network::Network;
-use crate::process::run;
+use crate::process::run_expecting_exit_codes;
 use crate::webhook::Webhook;
 
 pub(super) const HUBS: usize = 2;
@@ -54,7 +54,7 @@ pub(super) fn measure(
     let receiver = network.hub(RECEIVER);
 
     // Time alerts between idle hubs first, for comparison.
-    let mut send = |count| send_alerts(runtime, origin, &mut webhook, count);
+    let mut send = |count| send_and_time_alerts(runtime, origin, &mut webhook, count);
     send(WARM_UP)?;
     let idle_ms = send(alerts)?;
 
@@ -74,7 +74,8 @@ pub(super) fn measure(
 
     // Last, because checking the copy fills the page cache, and a virtual machine stalls while it returns that memory to its host.
     let save_per_s = measure_save_rate(receiver, &id, &recording, &directory.join("saved.h5"))?;
-    let extra_mib = [read_extra_mib(pids[ORIGIN], before[ORIGIN])?, read_extra_mib(pids[RECEIVER], before[RECEIVER])?];
+    let extra_mib =
+        [read_peak_growth_mib(pids[ORIGIN], before[ORIGIN])?, read_peak_growth_mib(pids[RECEIVER], before[RECEIVER])?];
 
     // Free the disk space for later benchmarks.
     for hub in [origin, receiver] {
@@ -102,7 +103,8 @@ fn find_hub_pids(network: &Network<'_>) -> Result<[u32; HUBS]> {
 
 /// Measures how fast `openssl` hashes the file, after a first run has warmed the page cache.
 fn measure_openssl_rate(recording: &SparseTestFile) -> Result<f64> {
-    let digest = || run(Command::new("openssl").args(["dgst", "-sha256"]).arg(&recording.path), &[0]);
+    let digest =
+        || run_expecting_exit_codes(Command::new("openssl").args(["dgst", "-sha256"]).arg(&recording.path), &[0]);
     digest()?;
     let (rate, _) = measure_rate(recording, digest)?;
     Ok(rate)
@@ -110,13 +112,15 @@ fn measure_openssl_rate(recording: &SparseTestFile) -> Result<f64> {
 
 /// Measures how fast a hub saves an attachment to the file `out`, and checks the copy.
 fn measure_save_rate(hub: Hub<'_>, id: &str, recording: &SparseTestFile, out: &Path) -> Result<f64> {
-    let (rate, _) = measure_rate(recording, || run(hub.command(&["attachment", "get", id, "--out"]).arg(out), &[0]))?;
-    recording.check_copy(out)?;
+    let (rate, _) = measure_rate(recording, || {
+        run_expecting_exit_codes(hub.command(&["attachment", "get", id, "--out"]).arg(out), &[0])
+    })?;
+    recording.verify_and_delete_copy(out)?;
     Ok(rate)
 }
 
 /// Reads by how much the peak memory of a process exceeds `before`.
-fn read_extra_mib(pid: u32, before: Option<u64>) -> Result<u64> {
+fn read_peak_growth_mib(pid: u32, before: Option<u64>) -> Result<u64> {
     let (peak, before) = figures::peak_mib(pid).zip(before).context("cannot read the hub's memory usage")?;
     Ok(peak.saturating_sub(before))
 }
@@ -145,7 +149,7 @@ fn measure_rate<T>(recording: &SparseTestFile, work: impl FnOnce() -> Result<T>)
     Ok((recording.bytes as f64 / MIB as f64 / began.elapsed().as_secs_f64(), done))
 }
 
-fn send_alerts(runtime: &Runtime, sender: Hub<'_>, webhook: &mut Webhook, count: usize) -> Result<[f64; 2]> {
+fn send_and_time_alerts(runtime: &Runtime, sender: Hub<'_>, webhook: &mut Webhook, count: usize) -> Result<[f64; 2]> {
     let mut samples = Vec::new();
     for number in 0..count {
         std::thread::sleep(PAUSE);

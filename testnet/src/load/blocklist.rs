@@ -90,7 +90,7 @@ pub(super) fn measure(
     story.run_step("Restart the hub and download its lists", || {
         restart_alone(runtime, network, hub, peer, event_count)?;
         let pid = network.pid(hub).context("the hub is not running")?;
-        measure_started_hub(runtime, &network.hub(hub), pid, &client, event_count)
+        measure_downloads_memory_and_baselines(runtime, &network.hub(hub), pid, &client, event_count)
     })
 }
 
@@ -103,10 +103,10 @@ fn restart_alone(
     next_event: usize,
 ) -> Result<()> {
     network.stop(hub)?;
-    network.restart(hub)?;
+    network.start_stopped_hub(hub)?;
 
     // A restarted hub cannot sign until a peer has confirmed its log.
-    network.restart(peer)?;
+    network.start_stopped_hub(peer)?;
     network.wait_until_connected()?;
     publish(runtime, &network.hub(hub), next_event..next_event + 1, 1)?;
     network.stop(peer)
@@ -122,7 +122,7 @@ fn publish_large_events(runtime: &Runtime, hub: &Hub<'_>, count: usize) -> Resul
 }
 
 /// Measures the downloads, the memory that they take, and the baselines to compare them with.
-fn measure_started_hub(
+fn measure_downloads_memory_and_baselines(
     runtime: &Runtime,
     hub: &Hub<'_>,
     pid: u32,
@@ -180,7 +180,7 @@ impl DownloadBench<'_> {
     }
 
     /// Publishes one more value, so that the hub must update its list, and downloads it.
-    fn download_after_change(&mut self, target: &str) -> Result<Download> {
+    fn publish_value_and_download(&mut self, target: &str) -> Result<Download> {
         publish(self.runtime, &self.hub, self.next_event..self.next_event + 1, 1)?;
         self.next_event += 1;
         self.entries += 1;
@@ -189,11 +189,11 @@ impl DownloadBench<'_> {
 
     /// Times each format of the list after a change.
     fn time_changed_lists(&mut self, figures: &mut BlockListBenchResults) -> Result<()> {
-        figures.changed_ms = measure_median(|| Ok(self.download_after_change(TEXT)?.ms))?;
-        figures.scored_ms = measure_median(|| Ok(self.download_after_change(SCORED)?.ms))?;
-        figures.zone_ms = self.download_after_change(ZONE)?.ms;
+        figures.changed_ms = measure_median(|| Ok(self.publish_value_and_download(TEXT)?.ms))?;
+        figures.scored_ms = measure_median(|| Ok(self.publish_value_and_download(SCORED)?.ms))?;
+        figures.zone_ms = self.publish_value_and_download(ZONE)?.ms;
 
-        let rules = self.download_after_change(RULES)?;
+        let rules = self.publish_value_and_download(RULES)?;
         figures.rules_ms = rules.ms;
         figures.rules_mib = rules.bytes >> 20;
         Ok(())

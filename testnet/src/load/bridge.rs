@@ -54,11 +54,12 @@ pub(super) fn measure(
 
     // Publish first and transfer afterwards, because all hubs share the CPUs.
     let published = story.run_step(&format!("Publish {objects} objects in bulk"), || {
-        let published = throughput::publish(runtime, &west.network, MEMBER, objects)?;
+        let published = throughput::time_bulk_publish(runtime, &west.network, MEMBER, objects)?;
         wait_for_objects(&mut west, BRIDGE, objects)?;
         Ok(published)
     })?;
-    let crossed = story.run_step("Send them over the bridge", || time_crossing(&mut west, &mut north, objects))?;
+    let crossed = story
+        .run_step("Send them over the bridge", || link_bridges_and_time_transfer(&mut west, &mut north, objects))?;
     let peak_mib = [read_bridge_peak_mib(&west)?, read_bridge_peak_mib(&north)?];
 
     // With the backlog gone, single objects show the latency.
@@ -87,13 +88,17 @@ fn start_consortia<'a>(
 }
 
 /// Links the bridges, and times the transfer of the objects that wait in the west.
-fn time_crossing(west: &mut Consortium<'_>, north: &mut Consortium<'_>, objects: usize) -> Result<Duration> {
+fn link_bridges_and_time_transfer(
+    west: &mut Consortium<'_>,
+    north: &mut Consortium<'_>,
+    objects: usize,
+) -> Result<Duration> {
     consortium::link_bridges(west, north)?;
-    north.reconfigure(BRIDGE)?;
+    north.restart_hub(BRIDGE)?;
     west.network.stop(BRIDGE)?;
 
     let began = Instant::now();
-    west.network.restart(BRIDGE)?;
+    west.network.start_stopped_hub(BRIDGE)?;
     // The sender's roster chain arrives as one extra object.
     wait_for_objects(north, MEMBER, objects + 1)?;
     Ok(began.elapsed())

@@ -24,7 +24,7 @@ const FIRST_TECHNIQUE: usize = 1_300;
 const NOT_FOUND: i32 = 5;
 
 /// Imports the files, or else the invented catalogue. Returns the growth of the hub's resident memory in MiB.
-pub(super) fn import(hub: Hub<'_>, pid: Option<u32>, files: &[PathBuf]) -> Result<Option<u64>> {
+pub(super) fn import_and_measure_memory(hub: Hub<'_>, pid: Option<u32>, files: &[PathBuf]) -> Result<Option<u64>> {
     let invented = [hub.site.directory.join("attack.json")];
     if files.is_empty() {
         std::fs::write(&invented[0], build_bundle().to_string())?;

@@ -9,7 +9,7 @@ use tokio::runtime::Runtime;
 
 use super::options::Options;
 use super::{catalogue, events, percentile};
-use crate::browser::{Browser, Request, get};
+use crate::browser::{Browser, Request, build_get_request};
 use crate::hub::Hub;
 use crate::misp::client::Client;
 use crate::network::Network;
@@ -70,37 +70,45 @@ pub(crate) struct Timing {
 type PageBenchCase = (&'static str, fn(usize, usize) -> Request, &'static str);
 
 const PAGES: &[PageBenchCase] = &[
-    ("situation", |_, _| get("/"), COUNTED),
-    ("last 24 hours", |_, _| get("/situation/new?hours=24"), "Phishing campaign"),
-    ("report", |_, _| get("/report"), "Prepare"),
+    ("situation", |_, _| build_get_request("/"), COUNTED),
+    ("last 24 hours", |_, _| build_get_request("/situation/new?hours=24"), "Phishing campaign"),
+    ("report", |_, _| build_get_request("/report"), "Prepare"),
     (
         "search, a word",
         |round, held| text_search_request(events::actor_name(pick_event(round, held))),
         "Everything about this actor",
     ),
     ("search, a word in every description", |_, _| text_search_request("landing".to_owned()), "Phishing campaign"),
-    ("inbox", |_, _| get("/inbox"), "<h1>"),
-    ("alerts", |_, _| get("/alerts"), "<h1>"),
-    ("recent objects", |_, _| get("/search"), "Phishing campaign"),
+    ("inbox", |_, _| build_get_request("/inbox"), "<h1>"),
+    ("alerts", |_, _| build_get_request("/alerts"), "<h1>"),
+    ("recent objects", |_, _| build_get_request("/search"), "Phishing campaign"),
     ("search, one value", |round, held| value_search_request(round, held, 1), "1 of 1 value"),
     ("search, 100 values", |round, held| value_search_request(round, held, VALUES), "100 of 100 values"),
-    ("object", |round, held| get(&format!("/objects/{}", events::uuid(pick_event(round, held)))), "Related objects"),
-    ("release", |_, _| get("/release"), "Release a file"),
+    (
+        "object",
+        |round, held| build_get_request(&format!("/objects/{}", events::uuid(pick_event(round, held)))),
+        "Related objects",
+    ),
+    ("release", |_, _| build_get_request("/release"), "Release a file"),
     ("dry run and its plan", dry_run_request, "Rules applied"),
-    ("withdrawals", |_, _| get("/withdrawals"), "benchmark"),
-    ("receipts", |round, _| get(&format!("/withdrawals/{}", events::uuid(round % WITHDRAWN))), "Receipts"),
-    ("consortium", |_, _| get("/consortium"), "Duty contacts"),
-    ("participation", |_, _| get("/participation"), "<h1>"),
-    ("health", |_, _| get("/health"), "Signing"),
-    ("connections", |_, _| get("/connections"), "Systems"),
-    ("accounts", |_, _| get("/accounts"), "Kind and rights"),
-    ("policy", |_, _| get("/policy"), "Rules in force"),
-    ("log, one leaf", |round, held| get(&format!("/log?leaf={}", pick_event(round, held))), "Proof file"),
+    ("withdrawals", |_, _| build_get_request("/withdrawals"), "benchmark"),
+    (
+        "receipts",
+        |round, _| build_get_request(&format!("/withdrawals/{}", events::uuid(round % WITHDRAWN))),
+        "Receipts",
+    ),
+    ("consortium", |_, _| build_get_request("/consortium"), "Duty contacts"),
+    ("participation", |_, _| build_get_request("/participation"), "<h1>"),
+    ("health", |_, _| build_get_request("/health"), "Signing"),
+    ("connections", |_, _| build_get_request("/connections"), "Systems"),
+    ("accounts", |_, _| build_get_request("/accounts"), "Kind and rights"),
+    ("policy", |_, _| build_get_request("/policy"), "Rules in force"),
+    ("log, one leaf", |round, held| build_get_request(&format!("/log?leaf={}", pick_event(round, held))), "Proof file"),
 ];
 
 /// Pages that are reached by the link with a text on another page.
 const LINKED: [(PageBenchCase, &str); 5] = [
-    (("objects behind a figure", |_, _| get("/"), "Phishing campaign"), COUNTED),
+    (("objects behind a figure", |_, _| build_get_request("/"), "Phishing campaign"), COUNTED),
     (
         ("value", |round, held| text_search_request(events::sample_hash(pick_event(round, held))), "Who reported it"),
         "Who saw it",
@@ -151,13 +159,14 @@ pub(super) fn measure(
 
     let mut network = start_hub_alone(story, programs, topology)?;
     let hub = network.hub(HUB);
-    let catalogue_mib =
-        story.run_step("Import the catalogues", || catalogue::import(hub, network.pid(HUB), &options.catalogue))?;
+    let catalogue_mib = story.run_step("Import the catalogues", || {
+        catalogue::import_and_measure_memory(hub, network.pid(HUB), &options.catalogue)
+    })?;
     story.run_step(&format!("Publish {event_count} events"), || {
         runtime.block_on(events::publish(hub.site, 0..event_count, |n| events::build_related_event(n, attributes)))
     })?;
 
-    let results = measure_filled(story, runtime, &network, event_count, attributes)?;
+    let results = time_pages_of_filled_hub(story, runtime, &network, event_count, attributes)?;
     network.stop_all()?;
     Ok(ConsoleBenchResults { catalogue_mib, ..results })
 }
@@ -172,7 +181,7 @@ fn start_hub_alone<'a>(story: &StepReporter, programs: &'a Programs, topology: &
 }
 
 /// Asks for each page at the first hub, which has the catalogues and has published the events `0..held`.
-pub(super) fn measure_filled(
+pub(super) fn time_pages_of_filled_hub(
     story: &StepReporter,
     runtime: &Runtime,
     network: &Network<'_>,
@@ -182,7 +191,8 @@ pub(super) fn measure_filled(
     let hub = network.hub(HUB);
     let began = Instant::now();
     accounts::add_staff(hub)?;
-    let browser = story.run_step("Sign in and wait for the statistics", || runtime.block_on(sign_in(hub)))?;
+    let browser =
+        story.run_step("Sign in and wait for the statistics", || runtime.block_on(sign_in_and_withdraw_events(hub)))?;
     let first_count_s = began.elapsed().as_secs_f64();
     let client = Client::create_account(&hub, "analyst", "--kind person")?;
     let analysis =
@@ -195,14 +205,14 @@ pub(super) fn measure_filled(
     Ok(ConsoleBenchResults { events: held, pages, analysis, first_count_s, resident_mib, catalogue_mib: None })
 }
 
-async fn sign_in(hub: Hub<'_>) -> Result<Browser> {
+async fn sign_in_and_withdraw_events(hub: Hub<'_>) -> Result<Browser> {
     let browser = Browser::sign_in(hub).await?;
     let began = Instant::now();
     for number in 0..WITHDRAWN {
         let form = vec![("object", events::uuid(number)), ("class", "error".into()), ("reason", "benchmark".into())];
-        browser.open(("/withdrawals".to_owned(), form)).await?;
+        browser.fetch_page(("/withdrawals".to_owned(), form)).await?;
     }
-    while !browser.open(get("/")).await?.contains(COUNTED) {
+    while !browser.fetch_page(build_get_request("/")).await?.contains(COUNTED) {
         ensure!(began.elapsed() < COUNT_DEADLINE, "timed out waiting for the situation page's statistics");
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
@@ -255,7 +265,7 @@ async fn time_pages(browser: &Browser, held: usize) -> Result<Vec<Timing>> {
             requests.push(if let Some(link) = link { browser.find_link(request, link).await? } else { request });
         }
         let open = async |round: usize| {
-            let html = browser.open(requests[round].clone()).await?;
+            let html = browser.fetch_page(requests[round].clone()).await?;
             ensure!(html.contains(expected), "{name}: the page lacks `{expected}`");
             Ok(())
         };
@@ -267,13 +277,16 @@ async fn time_pages(browser: &Browser, held: usize) -> Result<Vec<Timing>> {
 /// Times the inbox of a person whose watched actors all have new reports.
 async fn time_watched_inbox(hub: Hub<'_>, browser: &Browser, held: usize, attributes: usize) -> Result<Timing> {
     for actor in (0..WATCHED).map(|number| events::actor_name(number * events::CLUSTER)) {
-        browser.open(("/search/saved".to_owned(), vec![("topics", format!("actor:{actor}"))])).await?;
+        browser.fetch_page(("/search/saved".to_owned(), vec![("topics", format!("actor:{actor}"))])).await?;
     }
     // The dry runs have used the numbers in between.
     let first = held + ROUNDS;
     events::publish(hub.site, first..first + LATER, |n| events::build_related_event(n, attributes)).await?;
     let open = async |_| {
-        ensure!(browser.open(get("/inbox")).await?.contains("Phishing campaign"), "the inbox has no new hits");
+        ensure!(
+            browser.fetch_page(build_get_request("/inbox")).await?.contains("Phishing campaign"),
+            "the inbox has no new hits"
+        );
         Ok(())
     };
     time_request("inbox, 20 watched actors", PAGE_MS_MAX, open).await

@@ -39,13 +39,13 @@ pub(super) fn measure(
     let hub = network.hub(at);
 
     let began = Instant::now();
-    import(hub, accounts)?;
+    register_constituents(hub, accounts)?;
     let import_s = began.elapsed().as_secs_f64();
     let batches = publish_batches(hub, &network.hub(other).site.country, accounts)?;
 
     // Restart to clear the caches.
     network.stop(at)?;
-    network.restart(at)?;
+    network.start_stopped_hub(at)?;
 
     let (match_s, _) = time_batch_matches(hub, &batches)?;
     let (again_s, last) = time_batch_matches(hub, &batches)?;
@@ -102,7 +102,7 @@ fn time_account_matches(hub: Hub<'_>, account: &str) -> Result<f64> {
 }
 
 /// Registers constituents with their assets, and returns their API keys.
-pub(super) fn import(hub: Hub<'_>, accounts: usize) -> Result<Vec<String>> {
+pub(super) fn register_constituents(hub: Hub<'_>, accounts: usize) -> Result<Vec<String>> {
     let table = hub.site.directory.join("constituents.csv");
     let keys = hub.site.directory.join("keys.csv");
     let header = "organisation,sector,need_to_know,email,networks,domains,products\n".to_owned();

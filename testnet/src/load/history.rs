@@ -8,7 +8,7 @@ use serde::Serialize;
 use tokio::runtime::Runtime;
 
 use super::events;
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::figures;
 use crate::founding::{self, TestPkiAdmin};
 use crate::network::Network;
@@ -33,7 +33,7 @@ pub(crate) struct HistoryBenchResults {
 }
 
 /// Compares how fast `count` events reach a member as they are published, and a hub that is admitted afterwards.
-pub(super) fn measure(
+pub(super) fn compare_live_and_history_delivery(
     runtime: &Runtime,
     programs: &Programs,
     directory: &Path,
@@ -55,7 +55,7 @@ pub(super) fn measure(
     network.stop_all()?;
     let began = Instant::now();
     let mut network = Network::start(programs, &topology, DaemonLifetime::Story)?;
-    let history_per_s = rate_of_arrival(&topology.hubs[NEWCOMER], count, began)?;
+    let history_per_s = measure_arrival_rate(&topology.hubs[NEWCOMER], count, began)?;
 
     let peak_mib = read_peak_mib(&network)?;
     network.stop_all()?;
@@ -73,7 +73,7 @@ fn measure_live_delivery(runtime: &Runtime, topology: &Topology, count: usize) -
     let began = Instant::now();
     let event = |number| events::build_event(number, events::KILOBYTE_ATTRIBUTES, None);
     runtime.block_on(events::publish(&topology.hubs[ORIGIN], 0..count, event))?;
-    rate_of_arrival(&topology.hubs[MEMBER], count, began)
+    measure_arrival_rate(&topology.hubs[MEMBER], count, began)
 }
 
 /// Reads the peak memory of origin, member and newcomer.
@@ -83,8 +83,8 @@ fn read_peak_mib(network: &Network<'_>) -> Result<[u64; 3]> {
 }
 
 /// Waits until a hub has received `count` objects, and returns the objects per second.
-fn rate_of_arrival(site: &HubSite, count: usize, began: Instant) -> Result<f64> {
-    eventually("all events", DEADLINE, || {
+fn measure_arrival_rate(site: &HubSite, count: usize, began: Instant) -> Result<f64> {
+    poll_until_some("all events", DEADLINE, || {
         let received = figures::objects_received(site)?.unwrap_or(0);
         ensure!(received >= count as u64, "{received} of {count} events came");
         Ok(Some(count as f64 / began.elapsed().as_secs_f64()))

@@ -4,7 +4,7 @@
 const BYTES: usize = 8 << 20;
 
 /// The defect in each document is either at its end or repeated throughout.
-pub(super) fn documents() -> [String; 5] {
+pub(super) fn build_malformed_documents() -> [String; 5] {
     let event = |field: String| {
         format!(r#"{{"Event":{{"info":"x","published":true,"Tag":[{{"name":"tlp:green"}}],{field}}}}}"#)
     };

@@ -13,7 +13,11 @@ pub(super) const PUBLISHER: usize = 0;
 pub(super) const AWAY: usize = 1;
 pub(super) const READER: usize = 2;
 
-pub(super) fn start<'a>(story: &StepReporter, programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
+pub(super) fn found_and_start_network<'a>(
+    story: &StepReporter,
+    programs: &'a Programs,
+    topology: &'a Topology,
+) -> Result<Network<'a>> {
     founding::found_consortium(story, programs, topology, None)?;
     Network::start_connected(programs, topology)
 }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::hub::Hub;
 use crate::misp::client::Client;
-use crate::process::run;
+use crate::process::run_expecting_exit_codes;
 
 const EVENTS: &str = "intelmq/events";
 const EVENTS_PER_REQUEST: usize = 1_000;
@@ -136,7 +136,8 @@ async fn measure_single_submissions(client: &Client) -> Result<f64> {
 /// Events per second of a minimal IntelMQ bot, or `None` if IntelMQ is not installed.
 fn measure_intelmq_baseline() -> Result<Option<f64>> {
     let Some(python) = std::env::var_os(PYTHON).filter(|python| !python.is_empty()) else { return Ok(None) };
-    let output = run(Command::new(python).args(["-c", ONE_BOT, &build_event(0).to_string()]), &[0])?;
+    let output =
+        run_expecting_exit_codes(Command::new(python).args(["-c", ONE_BOT, &build_event(0).to_string()]), &[0])?;
     Ok(Some(String::from_utf8(output.stdout)?.trim().parse()?))
 }
 

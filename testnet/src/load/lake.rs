@@ -66,17 +66,17 @@ pub(super) fn measure(
         let tables = directory.join(format!("tables-{size}"));
         let mut figures = story.run_step("Restart it and export", || {
             network.stop(hub)?;
-            network.restart(hub)?;
+            network.start_stopped_hub(hub)?;
             measure_export(runtime, network, hub, &client, &tables, size * ATTRIBUTES)
         })?;
 
         // A restarted hub cannot sign until a peer has confirmed its log.
-        network.restart(peer)?;
+        network.start_stopped_hub(peer)?;
         network.wait_until_connected()?;
 
         // A second export must drop the rows of a withdrawn event.
         withdraw_event(network, hub, end - 1)?;
-        figures.withdrawal_s = timed_export(network, hub, &tables, (size - 1) * ATTRIBUTES)?;
+        figures.withdrawal_s = time_export(network, hub, &tables, (size - 1) * ATTRIBUTES)?;
         measured.push(figures);
     }
     Ok(measured)
@@ -110,7 +110,7 @@ fn measure_export(
     tables: &Path,
     observables: usize,
 ) -> Result<LakeBenchResults> {
-    let exported_per_s = observables as f64 / timed_export(network, hub, tables, observables)?;
+    let exported_per_s = observables as f64 / time_export(network, hub, tables, observables)?;
     let peak_mib = network.pid(hub).and_then(peak_mib).context("the hub's memory is unknown")?;
     let sizes = read_file_sizes(&tables.join("observables"))?;
 
@@ -143,7 +143,7 @@ fn measure_search_rate(runtime: &Runtime, client: &Client, limit: usize) -> Resu
     Ok(searched_per_s)
 }
 
-fn timed_export(network: &Network<'_>, hub: usize, tables: &Path, observables: usize) -> Result<f64> {
+fn time_export(network: &Network<'_>, hub: usize, tables: &Path, observables: usize) -> Result<f64> {
     let tables = tables.to_string_lossy();
     let began = Instant::now();
     let output = network.hub(hub).run(&["--json", "lake", "export", &tables, "--account", ACCOUNT], &[0])?;

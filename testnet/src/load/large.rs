@@ -22,7 +22,10 @@ pub(crate) struct LargeEventBenchResults {
     pub(crate) json_ms: f64,
 }
 
-pub(super) async fn measure(client: &Client, attributes: usize) -> Result<LargeEventBenchResults> {
+pub(super) async fn measure_large_event_publishing(
+    client: &Client,
+    attributes: usize,
+) -> Result<LargeEventBenchResults> {
     let mut published = Vec::<Duration>::new();
     let mut json = Vec::new();
     for round in 0..ROUNDS {

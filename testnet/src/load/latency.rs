@@ -47,7 +47,9 @@ pub(crate) fn measure(runtime: &Runtime, network: &Network<'_>, publisher: usize
             if n >= WARM_UP {
                 samples.acknowledged.push(acknowledged);
                 samples.stored.extend(stored);
-                samples.signed.extend(figures::sign_ms(site)?.map(|ms| Duration::from_secs_f64(ms / 1_000.0)));
+                samples
+                    .signed
+                    .extend(figures::read_last_signing_ms(site)?.map(|ms| Duration::from_secs_f64(ms / 1_000.0)));
             }
         }
         samples.into_percentiles()

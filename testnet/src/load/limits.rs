@@ -21,7 +21,7 @@ pub(crate) struct SignatureRates {
     pub(crate) verifications_per_s: f64,
 }
 
-pub(crate) fn measure(directory: &Path) -> Result<SignatureRates> {
+pub(crate) fn measure_signature_rates(directory: &Path) -> Result<SignatureRates> {
     let keys = FileKeyStore::open(directory.join("limit-keys"))?;
     let p384 = KeyName::new("p384")?;
     let ml_dsa = KeyName::new("ml-dsa")?;

@@ -55,7 +55,7 @@ pub(super) fn measure(
     let mut hubs =
         story.run_step(&format!("Start {HOLDERS} holders and an asker, and publish {offered} values"), || {
             let mut hubs = Consortium::start("matching", programs, &topology)?;
-            matching::give_roles(&mut hubs, countries.len())?;
+            matching::assign_matching_role(&mut hubs, countries.len())?;
             publish_values(&hubs, &file, offered)?;
             Ok(hubs)
         })?;
@@ -85,7 +85,7 @@ fn publish_values(hubs: &Consortium<'_>, file: &Path, offered: usize) -> Result<
 
 /// Returns the processor seconds and the MiB that an offer adds to a start of the large holder.
 fn measure_offer_cost(hubs: &mut Consortium<'_>, offered: usize) -> Result<(f64, u64)> {
-    hubs.reconfigure(LARGE)?;
+    hubs.restart_hub(LARGE)?;
     let (cpu_before, mib_before) = read_resource_usage(hubs)?;
 
     enable_offer(hubs, LARGE)?;
@@ -108,7 +108,7 @@ fn enable_remaining_offers(hubs: &mut Consortium<'_>) -> Result<()> {
 /// Restarts a holder with a quota that suffices for all queries.
 fn enable_offer(hubs: &mut Consortium<'_>, holder: usize) -> Result<()> {
     hubs.hub(holder).site.append_config(&format!("[matching]\nper_day = {}", ASKED * ROUNDS))?;
-    hubs.reconfigure(holder)
+    hubs.restart_hub(holder)
 }
 
 /// Asks all holders for values of which each has [`MATCHES`]. Returns the median and maximum milliseconds.

@@ -37,7 +37,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use tokio::runtime::Runtime;
 
-use self::hubs::{AWAY, OFFICERS, PUBLISHER, READER, start};
+use self::hubs::{AWAY, OFFICERS, PUBLISHER, READER, found_and_start_network};
 pub(crate) use self::latency::percentile;
 use self::options::BenchmarkKind;
 pub(crate) use self::options::Options;
@@ -59,7 +59,7 @@ const WRITES: [&[BenchmarkKind]; 3] = [
 /// Parts that each create their own hubs, in the order in which they run.
 const STANDALONE: &[(BenchmarkKind, MeasurePart)] = &[
     (BenchmarkKind::Reads, measure_reads),
-    (BenchmarkKind::Words, measure_words),
+    (BenchmarkKind::Words, measure_word_index),
     (BenchmarkKind::Lake, measure_lake),
     (BenchmarkKind::Blocklist, measure_blocklist),
     (BenchmarkKind::Constituents, measure_constituents),
@@ -91,7 +91,7 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<BenchmarkResult
     let topology = Topology::create(directory, 3, OFFICERS)?;
     let story = StepReporter::new();
     let runtime = Runtime::new().context("cannot start the async runtime")?;
-    let limits = story.run_step("Measure this machine's limits", || limits::measure(directory))?;
+    let limits = story.run_step("Measure this machine's limits", || limits::measure_signature_rates(directory))?;
     let mut figures = empty_results(limits);
 
     let context = BenchContext { story: &story, runtime: &runtime, programs: &programs, directory, options };
@@ -145,7 +145,7 @@ fn measure_write_group(
     let mut programs = context.programs.clone();
     programs.reports_allocations = true;
 
-    let mut network = start(context.story, &programs, topology)?;
+    let mut network = found_and_start_network(context.story, &programs, topology)?;
     measure_writes(context.story, context.runtime, &mut network, context.directory, &options, figures)?;
     network.stop_all()
 }
@@ -181,16 +181,16 @@ fn measure_reads(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> 
     let BenchContext { story, runtime, programs, directory, options } = *context;
     // A network of its own, so that the hub holds exactly these events.
     let topology = Topology::create(&directory.join("reads"), 2, OFFICERS)?;
-    let mut network = start(story, programs, &topology)?;
+    let mut network = found_and_start_network(story, programs, &topology)?;
     let load = ([options.baseline, options.events], usize::from(options.attributes));
-    figures.reads = reads::measure(story, runtime, &mut network, (PUBLISHER, AWAY), load)?;
+    figures.reads = reads::time_searches_at_each_size(story, runtime, &mut network, (PUBLISHER, AWAY), load)?;
     network.stop_all()
 }
 
-fn measure_words(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
+fn measure_word_index(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
     let BenchContext { story, runtime, programs, directory, options } = *context;
     let topology = Topology::create(&directory.join("words"), 2, OFFICERS)?;
-    let mut network = start(story, programs, &topology)?;
+    let mut network = found_and_start_network(story, programs, &topology)?;
     network.stop(AWAY)?;
     let measure = || runtime.block_on(words::measure(network.hub(PUBLISHER).site, options.bulk));
     figures.words = Some(story.run_step("Publish events with and without words", measure)?);
@@ -201,7 +201,7 @@ fn measure_lake(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> R
     let BenchContext { story, runtime, programs, directory, options } = *context;
     let directory = directory.join("lake");
     let topology = Topology::create(&directory, 2, OFFICERS)?;
-    let mut network = start(story, programs, &topology)?;
+    let mut network = found_and_start_network(story, programs, &topology)?;
     let hubs = (PUBLISHER, AWAY);
     figures.lake = lake::measure(story, runtime, &mut network, hubs, &directory, options.observables)?;
     network.stop_all()
@@ -210,7 +210,7 @@ fn measure_lake(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> R
 fn measure_blocklist(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
     let BenchContext { story, runtime, programs, directory, options } = *context;
     let topology = Topology::create(&directory.join("blocklist"), 2, OFFICERS)?;
-    let mut network = start(story, programs, &topology)?;
+    let mut network = found_and_start_network(story, programs, &topology)?;
     let hubs = (PUBLISHER, AWAY);
     figures.blocklist = Some(blocklist::measure(story, runtime, &mut network, hubs, options.listed)?);
     network.stop_all()
@@ -219,7 +219,7 @@ fn measure_blocklist(context: &BenchContext<'_>, figures: &mut BenchmarkResults)
 fn measure_constituents(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
     let BenchContext { story, programs, directory, options, .. } = *context;
     let topology = Topology::create(&directory.join("constituents"), 2, OFFICERS)?;
-    let mut network = start(story, programs, &topology)?;
+    let mut network = found_and_start_network(story, programs, &topology)?;
     let measure = || constituents::measure(&mut network, (PUBLISHER, AWAY), options.constituents.into());
     figures.constituents = Some(story.run_step("Import constituents, and match events against them", measure)?);
     network.stop_all()
@@ -228,7 +228,7 @@ fn measure_constituents(context: &BenchContext<'_>, figures: &mut BenchmarkResul
 fn measure_withdrawal(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
     let BenchContext { story, runtime, programs, directory, options } = *context;
     let topology = Topology::create(&directory.join("withdrawal"), withdrawal::HUBS, OFFICERS)?;
-    let mut network = start(story, programs, &topology)?;
+    let mut network = found_and_start_network(story, programs, &topology)?;
     let measure = || runtime.block_on(withdrawal::measure(&network, options.urgent));
     figures.withdrawal = Some(story.run_step("Publish and withdraw objects one by one", measure)?);
     network.stop_all()
@@ -240,7 +240,7 @@ fn measure_alerts(context: &BenchContext<'_>, figures: &mut BenchmarkResults) ->
     founding::found_consortium(story, programs, &topology, None)?;
     let webhooks = alerts::configure(runtime, &topology, directory)?;
     let mut network = Network::start_connected(programs, &topology)?;
-    let measure = || alerts::measure(runtime, &network, webhooks, options.urgent, options.bulk);
+    let measure = || alerts::measure_alert_latencies(runtime, &network, webhooks, options.urgent, options.bulk);
     figures.alerts = Some(story.run_step("Send alerts one by one, then during an import", measure)?);
     network.stop_all()
 }
@@ -266,7 +266,7 @@ fn measure_bridge(context: &BenchContext<'_>, figures: &mut BenchmarkResults) ->
 
 fn measure_history(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
     let BenchContext { story, runtime, programs, directory, options } = *context;
-    let measure = || history::measure(runtime, programs, directory, options.history);
+    let measure = || history::compare_live_and_history_delivery(runtime, programs, directory, options.history);
     figures.history = Some(story.run_step("Publish events, then admit a hub with history", measure)?);
     Ok(())
 }
@@ -283,7 +283,7 @@ fn measure_postgres(context: &BenchContext<'_>, figures: &mut BenchmarkResults) 
         return Ok(());
     }
 
-    figures.postgres = Some(postgres::measure(story, runtime, programs, directory, options)?);
+    figures.postgres = Some(postgres::compare_storage_backends(story, runtime, programs, directory, options)?);
     Ok(())
 }
 
@@ -296,7 +296,7 @@ fn measure_console(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -
 
 fn measure_year(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
     let BenchContext { story, runtime, programs, directory, options } = *context;
-    year::measure(story, runtime, programs, &directory.join("year"), options, &mut figures.year)
+    year::run_selected_stages(story, runtime, programs, &directory.join("year"), options, &mut figures.year)
 }
 
 /// Runs those of the selected benchmarks that publish into a shared network of three hubs, and adds their results
@@ -311,7 +311,8 @@ fn measure_writes(
 ) -> Result<()> {
     if options.is_selected(BenchmarkKind::Transfer) {
         let title = format!("Pass {} events of 1 kB through mosquitto, then to two hubs", options.bulk);
-        let measure = || transfer::measure(runtime, network, directory, (PUBLISHER, READER), options.bulk);
+        let measure =
+            || transfer::measure_delivery_rate_and_cost(runtime, network, directory, (PUBLISHER, READER), options.bulk);
         figures.transfer = Some(story.run_step(&title, measure)?);
     }
 
@@ -322,13 +323,13 @@ fn measure_writes(
     }
 
     if options.is_selected(BenchmarkKind::Misp) {
-        let measure = || national::measure(runtime, network, (PUBLISHER, READER), options);
+        let measure = || national::measure_misp_clients(runtime, network, (PUBLISHER, READER), options);
         figures.national = Some(story.run_step("MISP clients add, pull and search events", measure)?);
     }
 
     if options.is_selected(BenchmarkKind::Bulk) {
         let title = format!("Publish {} objects in bulk while one hub is away, then bring it back", options.bulk);
-        let measure = || throughput::measure(runtime, network, PUBLISHER, AWAY, options.bulk);
+        let measure = || throughput::measure_publish_and_catch_up(runtime, network, PUBLISHER, AWAY, options.bulk);
         figures.throughput = Some(story.run_step(&title, measure)?);
     }
 
@@ -353,7 +354,7 @@ fn measure_large_events(
     network.stop(READER)?;
     let client = Client::create_account(&network.hub(PUBLISHER), "large.example", "--kind organisation --publishes")?;
     let title = format!("Submit events of {attributes} attributes");
-    story.run_step(&title, || runtime.block_on(large::measure(&client, attributes)))
+    story.run_step(&title, || runtime.block_on(large::measure_large_event_publishing(&client, attributes)))
 }
 
 /// Times IntelMQ events with only the publisher running.

@@ -12,8 +12,8 @@ use anyhow::{Context, Result};
 use cresset_test_support::ports;
 use rcgen::generate_simple_self_signed;
 
-use crate::eventually::eventually;
-use crate::process::{Daemon, command_killed_with_parent, run};
+use crate::eventually::poll_until_some;
+use crate::process::{Daemon, command_killed_with_parent, run_expecting_exit_codes};
 
 const SUBSCRIBERS: usize = 2;
 const DEADLINE: Duration = Duration::from_secs(120);
@@ -28,7 +28,7 @@ pub(super) fn measure(directory: &Path, messages: &[String]) -> Result<Option<f6
     };
 
     // Start the broker, which runs until this function returns.
-    let port = ports::take()?;
+    let port = ports::reserve_free_port()?;
     let [certificate, input, log] =
         ["pem", "txt", "log"].map(|extension| directory.join(format!("mosquitto.{extension}")));
     let config = write_broker_config(port, &certificate)?;
@@ -37,11 +37,13 @@ pub(super) fn measure(directory: &Path, messages: &[String]) -> Result<Option<f6
     let client = |program: &Path| build_client_command(program, port, &certificate);
 
     // A subscriber gets the retained message as soon as it is subscribed.
-    eventually("mosquitto", DEADLINE, || run(client(&publisher).args(["-r", "-m", "ready"]), &[0]).map(Some))?;
+    poll_until_some("mosquitto", DEADLINE, || {
+        run_expecting_exit_codes(client(&publisher).args(["-r", "-m", "ready"]), &[0]).map(Some)
+    })?;
     let (progress, reports) = channel();
     let mut subscribers = Vec::new();
     for _ in 0..SUBSCRIBERS {
-        subscribers.push(subscribe(client(&subscriber), messages.len(), progress.clone())?);
+        subscribers.push(spawn_subscriber(client(&subscriber), messages.len(), progress.clone())?);
     }
 
     // Each subscriber reports twice: once it is subscribed, and once it has all messages.
@@ -86,7 +88,7 @@ fn build_client_command(program: &Path, port: u16, certificate: &Path) -> Comman
 }
 
 /// Reports when it is subscribed, and again after `count` further messages.
-fn subscribe(mut command: Command, count: usize, progress: Sender<()>) -> Result<Daemon> {
+fn spawn_subscriber(mut command: Command, count: usize, progress: Sender<()>) -> Result<Daemon> {
     let mut child = command.stdout(Stdio::piped()).spawn()?;
     let output = child.stdout.take().context("mosquitto_sub has no output")?;
     std::thread::spawn(move || {

@@ -12,7 +12,7 @@ use tokio::runtime::Runtime;
 use super::{Options, hostile};
 use crate::answers::PublishOutput;
 use crate::control::ControlConnection;
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::fixture;
 use crate::misp::client::Client;
 use crate::network::Network;
@@ -56,7 +56,7 @@ pub(crate) struct MispBenchResults {
 }
 
 /// Times MISP clients that submit events at the hub `writer`, and pull and search them at the hub `reader`.
-pub(super) fn measure(
+pub(super) fn measure_misp_clients(
     runtime: &Runtime,
     network: &mut Network<'_>,
     (writer, reader): (usize, usize),
@@ -68,7 +68,7 @@ pub(super) fn measure(
 
     runtime.block_on(async {
         let (large_ms_per_mib, added_per_s) =
-            measure_writer_alone(network, writer, &writer_client, options.large).await?;
+            measure_large_event_and_submissions(network, writer, &writer_client, options.large).await?;
         publish_feed(network, writer, options.pulled).await?;
 
         // The two others are the warm-up and the large event.
@@ -85,14 +85,14 @@ pub(super) fn measure(
             searched_per_s: search.searched_per_s,
             json_per_s: search.json_per_s,
             json_ms_per_mib: search.json_ms_per_mib,
-            refused_ms_per_mib: slowest_refusal(&writer_client).await?,
+            refused_ms_per_mib: measure_slowest_refusal(&writer_client).await?,
             large_ms_per_mib,
         })
     })
 }
 
 /// Returns the milliseconds per MiB of a large event, and the rate of each pattern of submissions.
-async fn measure_writer_alone(
+async fn measure_large_event_and_submissions(
     network: &mut Network<'_>,
     writer: usize,
     client: &Client,
@@ -110,7 +110,7 @@ async fn measure_writer_alone(
         added_per_s.push((pattern, measure_submissions(client, pattern).await?));
     }
 
-    others.iter().try_for_each(|hub| network.restart(*hub))?;
+    others.iter().try_for_each(|hub| network.start_stopped_hub(*hub))?;
     network.wait_until_connected()?;
     Ok((large_ms_per_mib, added_per_s))
 }
@@ -119,7 +119,7 @@ async fn measure_writer_alone(
 fn wait_for_objects(network: &Network<'_>, hub: usize, count: usize) -> Result<()> {
     let has_all = || Ok((network.hub(hub).status()?.objects >= count as u64).then_some(()));
     #[allow(clippy::disallowed_methods, reason = "the only call in this program")]
-    tokio::task::block_in_place(|| eventually("every event", ARRIVAL_DEADLINE, has_all))
+    tokio::task::block_in_place(|| poll_until_some("every event", ARRIVAL_DEADLINE, has_all))
 }
 
 /// Pulls all events, which must be `event_count` or more. Returns their number and the seconds.
@@ -196,15 +196,15 @@ async fn pull_all(client: &Client) -> Result<usize> {
     let filter = json!({ "minimal": 1, "published": 1 }).to_string();
     let lines: Vec<Value> = serde_json::from_slice(&client.post("events/index", filter).await?)?;
     for line in &lines {
-        client.pull(line["uuid"].as_str().context("an event without a UUID")?).await?;
+        client.fetch_event_when_available(line["uuid"].as_str().context("an event without a UUID")?).await?;
     }
     Ok(lines.len())
 }
 
 /// The longest time taken to reject a hostile document, in milliseconds per MiB.
-async fn slowest_refusal(client: &Client) -> Result<f64> {
+async fn measure_slowest_refusal(client: &Client) -> Result<f64> {
     let mut slowest = 0.0_f64;
-    for document in hostile::documents() {
+    for document in hostile::build_malformed_documents() {
         let length = document.len();
         let began = Instant::now();
         let answer = client.request(Method::POST, "events/add").body(document).send().await?;

@@ -7,7 +7,7 @@ use serde::Serialize;
 use tokio::runtime::Runtime;
 
 use super::reads::{self, SearchBenchResults};
-use super::{AWAY, OFFICERS, Options, PUBLISHER, start, throughput};
+use super::{AWAY, OFFICERS, Options, PUBLISHER, found_and_start_network, throughput};
 use crate::network::Network;
 use crate::process::Programs;
 use crate::story::StepReporter;
@@ -28,7 +28,7 @@ pub(crate) struct BackendBenchResults {
 }
 
 /// Runs the same searches and bulk publish on the embedded store and on PostgreSQL.
-pub(super) fn measure(
+pub(super) fn compare_storage_backends(
     story: &StepReporter,
     runtime: &Runtime,
     programs: &Programs,
@@ -38,8 +38,8 @@ pub(super) fn measure(
     let measure_backend = |name: &str, hosts: &[String]| -> Result<BackendBenchResults> {
         let mut topology = Topology::create(&directory.join(name), 2, OFFICERS)?;
         topology.hubs[PUBLISHER].postgres = hosts.to_vec();
-        let mut network = start(story, programs, &topology)?;
-        measure_started_backend(story, runtime, &mut network, name, options)
+        let mut network = found_and_start_network(story, programs, &topology)?;
+        measure_backend_then_stop(story, runtime, &mut network, name, options)
     };
 
     Ok(BackendComparison {
@@ -49,7 +49,7 @@ pub(super) fn measure(
 }
 
 /// Times searches and a bulk publish on the backend `name`, and stops its hubs.
-fn measure_started_backend(
+fn measure_backend_then_stop(
     story: &StepReporter,
     runtime: &Runtime,
     network: &mut Network<'_>,
@@ -57,15 +57,15 @@ fn measure_started_backend(
     options: &Options,
 ) -> Result<BackendBenchResults> {
     let load = ([options.baseline, options.events], usize::from(options.attributes));
-    let reads = reads::measure(story, runtime, network, (PUBLISHER, AWAY), load)?.pop();
+    let reads = reads::time_searches_at_each_size(story, runtime, network, (PUBLISHER, AWAY), load)?.pop();
 
     // A restarted hub cannot sign until a peer has confirmed its log.
-    network.restart(AWAY)?;
+    network.start_stopped_hub(AWAY)?;
     network.wait_until_connected()?;
     network.stop(AWAY)?;
 
     let title = format!("Publish {} objects in bulk ({name})", options.bulk);
-    let spent = story.run_step(&title, || throughput::publish(runtime, network, PUBLISHER, options.bulk))?;
+    let spent = story.run_step(&title, || throughput::time_bulk_publish(runtime, network, PUBLISHER, options.bulk))?;
     network.stop_all()?;
     Ok(BackendBenchResults { reads, published_per_s: options.bulk as f64 / spent.as_secs_f64() })
 }

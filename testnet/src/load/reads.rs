@@ -106,7 +106,7 @@ const SEARCHES: [SearchBenchCase; 8] = [
 ];
 
 /// Fills a hub up to each size in turn, while its only peer is stopped, and times searches after a restart.
-pub(super) fn measure(
+pub(super) fn time_searches_at_each_size(
     story: &StepReporter,
     runtime: &Runtime,
     network: &mut Network<'_>,
@@ -121,7 +121,7 @@ pub(super) fn measure(
     for size in sizes {
         if event_count > 0 {
             // A restarted hub cannot sign until a peer has confirmed its log.
-            network.restart(peer)?;
+            network.start_stopped_hub(peer)?;
             network.wait_until_connected()?;
         }
         network.stop(peer)?;
@@ -131,8 +131,9 @@ pub(super) fn measure(
         })?;
         event_count = size;
 
-        let results = story
-            .run_step("Restart it and search", || restart_and_search(runtime, network, hub, &client, event_count))?;
+        let results = story.run_step("Restart it and search", || {
+            time_restart_and_searches(runtime, network, hub, &client, event_count)
+        })?;
         measured.push(results);
     }
     Ok(measured)
@@ -144,7 +145,7 @@ async fn publish_events(network: &Network<'_>, hub: usize, numbers: Range<usize>
     events::publish(network.hub(hub).site, numbers, event).await
 }
 
-fn restart_and_search(
+fn time_restart_and_searches(
     runtime: &Runtime,
     network: &mut Network<'_>,
     hub: usize,
@@ -156,7 +157,7 @@ fn restart_and_search(
     let stop_s = signalled.elapsed().as_secs_f64();
 
     let began = Instant::now();
-    network.restart(hub)?;
+    network.start_stopped_hub(hub)?;
     runtime.block_on(client.post(EVENTS, build_empty_poll(0, held).to_string()))?;
     let start_s = began.elapsed().as_secs_f64();
 

@@ -9,7 +9,7 @@ use tokio::runtime::Runtime;
 
 use crate::answers::PublishOutput;
 use crate::control::ControlConnection;
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::figures;
 use crate::fixture;
 use crate::network::Network;
@@ -33,7 +33,7 @@ pub(crate) struct Throughput {
 }
 
 /// Stops a hub, publishes, starts it again and watches it catch up.
-pub(crate) fn measure(
+pub(crate) fn measure_publish_and_catch_up(
     runtime: &Runtime,
     network: &mut Network<'_>,
     publisher: usize,
@@ -41,8 +41,8 @@ pub(crate) fn measure(
     count: usize,
 ) -> Result<Throughput> {
     network.stop(away)?;
-    let publish_time = publish(runtime, network, publisher, count)?;
-    network.restart(away)?;
+    let publish_time = time_bulk_publish(runtime, network, publisher, count)?;
+    network.start_stopped_hub(away)?;
 
     Ok(Throughput {
         objects: count,
@@ -56,12 +56,12 @@ pub(crate) fn measure(
 fn measure_catch_up(site: &HubSite, count: usize) -> Result<f64> {
     // Start timing at the first object, to exclude start-up and connection time.
     let received = || figures::objects_received(site);
-    let (first_count, began) = eventually("the first objects", DEADLINE, || match received()? {
+    let (first_count, began) = poll_until_some("the first objects", DEADLINE, || match received()? {
         Some(objects) if objects > 0 => Ok(Some((objects, Instant::now()))),
         _ => Ok(None),
     })?;
 
-    let final_count = eventually("all objects", DEADLINE, || match received()? {
+    let final_count = poll_until_some("all objects", DEADLINE, || match received()? {
         Some(received) if received >= count as u64 => Ok(Some(received)),
         Some(received) => bail!("{received} of {count} objects came"),
         None => Ok(None),
@@ -70,7 +70,12 @@ fn measure_catch_up(site: &HubSite, count: usize) -> Result<f64> {
 }
 
 /// Publishes `count` objects, and returns the time that the hub took.
-pub(super) fn publish(runtime: &Runtime, network: &Network<'_>, publisher: usize, count: usize) -> Result<Duration> {
+pub(super) fn time_bulk_publish(
+    runtime: &Runtime,
+    network: &Network<'_>,
+    publisher: usize,
+    count: usize,
+) -> Result<Duration> {
     runtime.block_on(async {
         let mut client = ControlConnection::connect(network.hub(publisher).site).await?;
         let mut spent = Duration::ZERO;

@@ -9,7 +9,7 @@ use tokio::runtime::Runtime;
 
 use super::events::{self, KILOBYTE_ATTRIBUTES};
 use super::mosquitto;
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::network::Network;
 use crate::{disk, figures};
 
@@ -52,7 +52,7 @@ pub(crate) struct DeliveryBenchResults {
 
 /// Delivers `count` events to all hubs, and measures the rate and each event's cost at `publisher` and `recipient`.
 /// The hubs must not have received anything since their start.
-pub(super) fn measure(
+pub(super) fn measure_delivery_rate_and_cost(
     runtime: &Runtime,
     network: &mut Network<'_>,
     directory: &Path,
@@ -65,7 +65,7 @@ pub(super) fn measure(
 
     // Each cost is the difference between a reading before the delivery and one after it.
     let pair = [publisher, recipient];
-    let (disk_before, envelopes_before) = measure_disk_usage(network, pair)?;
+    let (disk_before, envelopes_before) = restart_and_measure_disk_usage(network, pair)?;
     let counters_before = read_counters(network, pair)?;
     let cpu_before = cpu_seconds(network, pair)?;
 
@@ -78,7 +78,7 @@ pub(super) fn measure(
         std::array::from_fn(|n| per_event(counters_before[n], counters_after[n]));
 
     // Last, because it restarts the hubs, which resets their counters.
-    let (disk, envelopes) = measure_disk_usage(network, pair)?;
+    let (disk, envelopes) = restart_and_measure_disk_usage(network, pair)?;
 
     Ok(DeliveryBenchResults {
         events: count,
@@ -92,7 +92,8 @@ pub(super) fn measure(
         bytes_written,
         reads,
         parsed_bytes,
-        allocations: pair.map(|n| Some(most_allocations(&network.hub(n).site.log_file())? as f64 / count as f64)),
+        allocations: pair
+            .map(|n| Some(read_max_allocation_count(&network.hub(n).site.log_file())? as f64 / count as f64)),
     })
 }
 
@@ -115,7 +116,7 @@ fn measure_delivery_rate(
 }
 
 /// The allocations of the busiest run in a hub's log: the column `nrequests` of jemalloc's totals.
-fn most_allocations(log: &Path) -> Option<u64> {
+fn read_max_allocation_count(log: &Path) -> Option<u64> {
     let log = std::fs::read_to_string(log).ok()?;
     let totals = log.lines().filter_map(|line| line.strip_prefix("total:"));
     totals.filter_map(|columns| columns.split_whitespace().nth(5)?.parse().ok()).max()
@@ -137,17 +138,18 @@ fn cpu_seconds(network: &Network<'_>, hubs: [usize; 2]) -> Result<[f64; 2]> {
 
 /// Sizes of data directories, and of the envelopes in them, after a restart, which moves the write-ahead log into tables. That log
 /// has a fixed maximum, so it is no part of the cost of an event.
-fn measure_disk_usage(network: &mut Network<'_>, hubs: [usize; 2]) -> Result<([f64; 2], [f64; 2])> {
+fn restart_and_measure_disk_usage(network: &mut Network<'_>, hubs: [usize; 2]) -> Result<([f64; 2], [f64; 2])> {
     let mut sizes = [0.0; 2];
     let mut envelopes = [0.0; 2];
     for (side, n) in hubs.into_iter().enumerate() {
         network.stop(n)?;
-        network.restart(n)?;
+        network.start_stopped_hub(n)?;
         let site = network.hub(n).site;
-        envelopes[side] = eventually("the metrics", DEADLINE, || figures::read_metric(site, ENVELOPE_BYTES).map(Some))?;
+        envelopes[side] =
+            poll_until_some("the metrics", DEADLINE, || figures::read_metric(site, ENVELOPE_BYTES).map(Some))?;
         network.stop(n)?;
         sizes[side] = disk::size(&site.data_directory())? as f64;
-        network.restart(n)?;
+        network.start_stopped_hub(n)?;
     }
     network.wait_until_connected()?;
     Ok((sizes, envelopes))

@@ -45,7 +45,7 @@ impl Client {
         arguments.extend(options.split_whitespace());
         let added: NewAccountOutput = serde_json::from_slice(&hub.run(&arguments, &[0])?.stdout)?;
         let mut roots = RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_file(hub.site.certificate())?)?;
+        roots.add(CertificateDer::from_pem_file(hub.site.api_certificate_path())?)?;
         let provider = rustls::crypto::aws_lc_rs::default_provider();
         let tls = ClientConfig::builder_with_provider(provider.into()).with_safe_default_protocol_versions()?;
         let tls = tls.with_root_certificates(roots).with_no_client_auth();
@@ -82,7 +82,7 @@ impl Client {
     }
 
     /// Fetches an event, as soon as it is there.
-    pub(crate) async fn pull(&self, uuid: &str) -> Result<Vec<u8>> {
+    pub(crate) async fn fetch_event_when_available(&self, uuid: &str) -> Result<Vec<u8>> {
         let target = format!("events/view/{uuid}/{PULLED}");
         let began = Instant::now();
         loop {

@@ -61,7 +61,7 @@ impl MockMispServers {
 
     /// Lets a server pull from a hub, once.
     pub(crate) fn pull(&self, into: &MockMispServer, from: &client::Client) -> Result<()> {
-        self.runtime.block_on(neighbour::pull(
+        self.runtime.block_on(neighbour::pull_events_and_sightings(
             into,
             &neighbour::MispSyncPeer::from_hub_client(from),
             &mut String::new(),

@@ -56,14 +56,18 @@ pub(super) async fn run_sync_loop(own: Arc<MockMispServer>, remote: MispSyncPeer
     loop {
         rounds.tick().await;
         // A server that is not there yet is asked again in the next round.
-        if pull(&own, &remote, &mut etag).await.is_ok() {
+        if pull_events_and_sightings(&own, &remote, &mut etag).await.is_ok() {
             let _ = push(&own, &remote).await;
         }
     }
 }
 
 /// Pulls newer events and all sightings, unless the remote index still has the tag `etag`.
-pub(super) async fn pull(own: &MockMispServer, remote: &MispSyncPeer, etag: &mut String) -> Result<()> {
+pub(super) async fn pull_events_and_sightings(
+    own: &MockMispServer,
+    remote: &MispSyncPeer,
+    etag: &mut String,
+) -> Result<()> {
     let answer = remote.call(Method::POST, "events/index", etag, Some(json!({ "minimal": 1, "published": 1 }))).await?;
     if answer.status() == StatusCode::NOT_MODIFIED {
         return Ok(());

@@ -39,7 +39,7 @@ impl MockMispStore {
         event["Orgc"] = self.organisation.clone();
         event["published"] = json!(true);
         event["locked"] = json!(false);
-        self.put(event)
+        self.store_under_own_organisation(event)
     }
 
     /// Saves an event received from another server.
@@ -57,7 +57,7 @@ impl MockMispStore {
             }
             None => misp::add_event(event, Role::Sync)?,
         };
-        self.put(event).ok_or("It has no UUID.")
+        self.store_under_own_organisation(event).ok_or("It has no UUID.")
     }
 
     /// Deletes an event that came from a server.
@@ -96,7 +96,7 @@ impl MockMispStore {
         self.events.get(uuid).is_none_or(|known| may_replace(known, version))
     }
 
-    fn put(&mut self, mut event: Value) -> Option<()> {
+    fn store_under_own_organisation(&mut self, mut event: Value) -> Option<()> {
         let uuid = event["uuid"].as_str()?.to_owned();
         event["Org"] = self.organisation.clone();
         self.events.insert(uuid, event);

@@ -82,7 +82,7 @@ fn tick_while_idle(
         let Some(processes) = detector.list_descendants_if_idle() else { continue };
 
         // The signal interrupts each process's sleep, so that it sees the new time.
-        clock.skip(TICK)?;
+        clock.advance_wall_and_monotonic(TICK)?;
         for process in processes.into_iter().filter_map(|id| Pid::from_raw(id.cast_signed())) {
             // It may have ended meanwhile.
             let _ = kill_process(process, Signal::URG);

@@ -35,7 +35,7 @@ pub(super) struct Fault {
 }
 
 /// Reads `outputs` as each account at the active hubs, and returns every difference from the model.
-pub(super) fn check_outputs(
+pub(super) fn find_output_differences(
     hubs: &Hubs<'_>,
     model: &Model,
     uuids: &BTreeMap<u32, Uuids>,
@@ -68,7 +68,7 @@ fn compare_view(hubs: &Hubs<'_>, model: &Model, uuids: &BTreeMap<u32, Uuids>, vi
             let expected = view.reader().map(|reader| state.expected_visibility(marker, reader, &model.situation));
             let (kind, verb) = match (expected, shown.contains(&marker)) {
                 (None | Some(Visibility::MustNot), true) => (FaultKind::Leak, "shows"),
-                (Some(Visibility::Must), false) if view.output.is_complete_for(content) => (FaultKind::Loss, "lacks"),
+                (Some(Visibility::Must), false) if view.output.must_show_all(content) => (FaultKind::Loss, "lacks"),
                 _ => continue,
             };
             faults.push(Fault { object: marker.object, kind, detail: format!("{place} {verb} {content:?} {marker}") });

@@ -12,7 +12,7 @@ use super::reference::DAYS_S;
 use super::step::{Disturbance, Member};
 use crate::founding::{self, TestPkiAdmin};
 use crate::hub::PENDING;
-use crate::process::run;
+use crate::process::run_expecting_exit_codes;
 
 const ONLY_GREEN: &str = r#"@id("only-green") @words("only TLP:GREEN is taken")
 forbid (principal, action == Action::"admit", resource) when { resource.tlp != "GREEN" && resource.tlp != "CLEAR" };"#;
@@ -25,7 +25,7 @@ const SLOT_END: Duration = Duration::from_secs(30);
 /// A restore begins with its backup, and loses the disk only in [`end`].
 pub(super) fn begin(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
     use Disturbance::*;
-    let member = disturbance.member();
+    let member = disturbance.affected_member();
     let hub = hubs.hub(member);
 
     match disturbance {
@@ -34,7 +34,7 @@ pub(super) fn begin(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()>
         CrashOrigin | CrashRecipient => hubs.network.kill(member as usize),
         RestoreOrigin | RestoreRecipient | RestoreOriginEarly => {
             // From the start of a slot, so that chance does not decide which openings are backed up.
-            end_slot(hubs)?;
+            advance_clock_to_slot_end(hubs)?;
             hub.backup(&hub.site.directory.join("backup"))
         }
 
@@ -60,19 +60,19 @@ pub(super) fn begin(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()>
 /// Ends a disturbance as an operator would, and waits until the hubs are connected again.
 pub(super) fn end(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
     use Disturbance::*;
-    let member = disturbance.member();
+    let member = disturbance.affected_member();
 
     match disturbance {
-        StopOrigin | StopRecipient | CrashOrigin | CrashRecipient => hubs.network.restart(member as usize)?,
+        StopOrigin | StopRecipient | CrashOrigin | CrashRecipient => hubs.network.start_stopped_hub(member as usize)?,
         RestoreOrigin | RestoreRecipient => {
             // At the end of a time slot, the hub backs up its private openings at its peers.
-            end_slot(hubs)?;
-            restore(hubs, member)?;
+            advance_clock_to_slot_end(hubs)?;
+            destroy_and_restore_hub(hubs, member)?;
         }
-        RestoreOriginEarly => restore(hubs, member)?,
+        RestoreOriginEarly => destroy_and_restore_hub(hubs, member)?,
         EmergencyStop => drop(hubs.run_command(member, "release start --reason exercise")?),
-        Review | Refusal => lift_policy(hubs, member, "release")?,
-        Rejection => lift_policy(hubs, member, "drop")?,
+        Review | Refusal => revert_policy_and_decide_cases(hubs, member, "release")?,
+        Rejection => revert_policy_and_decide_cases(hubs, member, "drop")?,
         BlockOrigin => drop(hubs.run_command(Member::Lu, "peer unblock AT --reason exercise")?),
         BlockRecipient => drop(hubs.run_command(Member::At, "peer unblock LU --reason exercise")?),
         SuspendOrigin | SuspendRecipient => reinstate(hubs, member)?,
@@ -84,7 +84,7 @@ pub(super) fn end(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
     hubs.network.wait_until_connected()
 }
 
-fn end_slot(hubs: &Hubs<'_>) -> Result<()> {
+fn advance_clock_to_slot_end(hubs: &Hubs<'_>) -> Result<()> {
     let slot = SLOT_S.cast_signed();
     hubs.clock.advance_wall_clock(slot - hubs.clock.shifted.now()? % slot)?;
     hubs.clock.wait_until_idle(SLOT_END)
@@ -96,7 +96,7 @@ fn adopt_policy(hubs: &Hubs<'_>, rules: &str) -> Result<()> {
 }
 
 /// Rolls back the national policy, and applies `decision` to every case in the review queue.
-fn lift_policy(hubs: &Hubs<'_>, member: Member, decision: &str) -> Result<()> {
+fn revert_policy_and_decide_cases(hubs: &Hubs<'_>, member: Member, decision: &str) -> Result<()> {
     hubs.run_command(member, "policy rollback --reason exercise")?;
     for case in array_items(&hubs.control_get(member, "/v1/review")?["cases"]) {
         let request = json!({ "order": decision, "id": case["id"], "reason": "exercise" });
@@ -131,7 +131,7 @@ fn rotate_keys(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
     let hub = hubs.hub(member);
 
     let request = hub.site.directory.join(format!("renewal-{}", officers.version));
-    hub.renew("log,encryption", &request)?;
+    hub.request_key_renewal("log,encryption", &request)?;
     std::fs::rename(hub.site.directory.join("recovery.supplement"), supplement_file(hubs, member, officers.version))?;
 
     let roster = founding::add_renewed_keys(
@@ -153,11 +153,11 @@ fn admit_with_history(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
     let options = ["--history-from=2020-01-01"];
     let roster = founding::admit_hub(&office, hubs.hub(member).site, officers.consortium, officers.version, &options)?;
     import_everywhere(hubs, &roster)?;
-    hubs.start(member)
+    hubs.start_hub_with_accounts(member)
 }
 
 /// Destroys a hub's data, and brings it back by the steps of "The disk is lost" in the recovery guide.
-fn restore(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
+fn destroy_and_restore_hub(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
     let hub = hubs.hub(member);
     hubs.network.kill(member as usize)?;
     std::fs::remove_dir_all(hub.site.data_directory())?;
@@ -166,9 +166,9 @@ fn restore(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
     std::fs::write(hub.site.config_file(), config.replace("schema = \"", "schema = \"r"))?;
 
     let mut restore = hub.command(&["restore", "--consortium", hubs.officers.consortium]);
-    run(restore.arg(hub.site.directory.join("backup")), &[0])?;
+    run_expecting_exit_codes(restore.arg(hub.site.directory.join("backup")), &[0])?;
     recover_from_peers(hubs, member)?;
-    hubs.network.restart(member as usize)
+    hubs.network.start_stopped_hub(member as usize)
 }
 
 /// Runs `cresset recover` at a restored hub, and keeps its output in a log file.
@@ -184,7 +184,7 @@ fn recover_from_peers(hubs: &Hubs<'_>, member: Member) -> Result<()> {
             recover.arg("--supplement").arg(supplement);
         }
     }
-    let output = run(&mut recover, &[0, PENDING])?;
+    let output = run_expecting_exit_codes(&mut recover, &[0, PENDING])?;
     std::fs::write(hub.site.directory.join("recover.log"), [output.stderr, output.stdout].concat())?;
     Ok(())
 }

@@ -85,7 +85,7 @@ impl Generator {
         actions: [Action; 2],
     ) -> Result<Option<Vec<PlacedAction>>> {
         for _ in 0..DRAWS_MAX {
-            let object = self.draw(any_object(number))?;
+            let object = self.draw(object_strategy(number))?;
             let mut placed = vec![(phases[0], object, actions[0]), (phases[1], object, actions[1])];
             if actions[0] != Action::Publish {
                 placed.insert(0, (Phase::Before, object, Action::Publish));
@@ -127,7 +127,7 @@ impl Generator {
         let count = wanted_steps.div_ceil(steps_per_object).clamp(*RANDOM_OBJECTS.start(), *RANDOM_OBJECTS.end());
         let can_be_published = |object: &Object| Model::default().apply(*object, Action::Publish).is_some();
         (0..count as u32)
-            .map(|number| self.draw(any_object(number).prop_filter("impossible", can_be_published)))
+            .map(|number| self.draw(object_strategy(number).prop_filter("impossible", can_be_published)))
             .collect()
     }
 
@@ -151,7 +151,7 @@ impl Generator {
 
     /// Random actions that are possible in the model's state. Some objects wait, so that they are new during a disturbance.
     fn draw_phase(&mut self, objects: &[Object], model: &mut Model) -> Result<Vec<Step>> {
-        let weighted = Action::value_variants().iter().map(|action| (weight(*action), Just(*action)));
+        let weighted = Action::value_variants().iter().map(|action| (sampling_weight(*action), Just(*action)));
         let any_action = Union::new_weighted(weighted.collect());
 
         let mut steps = Vec::new();
@@ -195,7 +195,7 @@ fn list_placements(disturbance: Disturbance) -> [[Phase; 2]; 3] {
 }
 
 /// Actions after which little is left to see, and costly ones, are rarer.
-fn weight(action: Action) -> u32 {
+fn sampling_weight(action: Action) -> u32 {
     use Action::*;
     match action {
         Erase | EraseAtRecipient | EraseFromCase | Embargo | RaiseToRed | EditWithRed | WithdrawError
@@ -206,7 +206,7 @@ fn weight(action: Action) -> u32 {
     }
 }
 
-fn any_object(number: u32) -> impl Strategy<Value = Object> {
+fn object_strategy(number: u32) -> impl Strategy<Value = Object> {
     let size = prop_oneof![11 => Just(Size::Small), 1 => Just(Size::Patched)];
     let first_label = prop_oneof![1 => Just(FirstLabel::Green), 2 => select(FirstLabel::value_variants())];
     let partner = select(&[Member::Lu, Member::Ee][..]);

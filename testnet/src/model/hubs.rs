@@ -15,7 +15,7 @@ use super::clock::TestClock;
 use super::step::{Member, to_word};
 use crate::accounts::DUTY_OFFICER;
 use crate::control::ControlConnection;
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::hub::Hub;
 use crate::misp::client::Client;
 use crate::network::Network;
@@ -60,14 +60,14 @@ impl<'a> Hubs<'a> {
     }
 
     /// Configures and starts an enrolled hub, and adds its accounts.
-    pub(super) fn start(&mut self, member: Member) -> Result<()> {
+    pub(super) fn start_hub_with_accounts(&mut self, member: Member) -> Result<()> {
         let hub = self.hub(member);
         let config = std::fs::read_to_string(hub.site.config_file())?;
         // As the recovery guide advises, the fence is on another disk.
         let log_section = format!("[log]\nfence_dir = {:?}\n", hub.site.directory.join("fence"));
         std::fs::write(hub.site.config_file(), config.replace("[log]\n", &log_section))?;
         hub.site.add_console()?;
-        self.network.restart(member as usize)?;
+        self.network.start_stopped_hub(member as usize)?;
         self.add_accounts(member)
     }
 
@@ -96,7 +96,7 @@ impl<'a> Hubs<'a> {
     }
 
     /// Has no connection yet: the hub closes idle ones just when the clock skips, which is when the next request starts.
-    pub(super) fn client(&self, member: Member, account: Account) -> Result<Client> {
+    pub(super) fn create_fresh_client(&self, member: Member, account: Account) -> Result<Client> {
         self.clients[&(member, account)].reconnect()
     }
 
@@ -113,9 +113,11 @@ impl<'a> Hubs<'a> {
 
     /// Requests the situation report. Like `cresset report`, it waits while the hub is still counting.
     pub(super) fn read_report(&self, member: Member, request: &Value) -> Result<Value> {
-        eventually("the report's count", COUNT_DEADLINE, || match self.control_post(member, "/v1/report", request) {
-            Err(error) if error.to_string().starts_with("busy:") => Err(error),
-            response => Ok(Some(response)),
+        poll_until_some("the report's count", COUNT_DEADLINE, || {
+            match self.control_post(member, "/v1/report", request) {
+                Err(error) if error.to_string().starts_with("busy:") => Err(error),
+                response => Ok(Some(response)),
+            }
         })?
     }
 

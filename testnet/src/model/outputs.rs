@@ -42,7 +42,7 @@ impl Output {
     pub(super) const QUICK: &[Self] = &[Self::Search, Self::BlockList];
 
     /// What it must show completely. Nothing that is forbidden may show in any output.
-    pub(super) fn is_complete_for(self, content: Content) -> bool {
+    pub(super) fn must_show_all(self, content: Content) -> bool {
         match self {
             Self::Search | Self::BlockList | Self::Lookup | Self::Rpz | Self::MispEvents | Self::Taxii => {
                 content == Content::Value
@@ -104,12 +104,14 @@ impl View {
         model: &Model,
         uuids: &BTreeMap<u32, Uuids>,
     ) -> Result<BTreeSet<Marker>> {
-        let client = &hubs.client(self.member, self.account)?;
+        let client = &hubs.create_fresh_client(self.member, self.account)?;
         let get = |target: &str| self.request(hubs, client, target, None);
         let post = |target: &str, body: Value| self.request(hubs, client, target, Some(body));
 
         let text = match self.output {
-            Output::Search | Output::Lookup => self.search_values(hubs, client, list_markers(model, Content::Value))?,
+            Output::Search | Output::Lookup => {
+                self.find_known_values(hubs, client, list_markers(model, Content::Value))?
+            }
             Output::BlockList => get("feeds/blocklist/text?type=domain")?,
             Output::Rpz => get("feeds/blocklist/rpz")?,
             Output::Notes => self.read_notes(hubs, client, model, uuids)?,
@@ -166,7 +168,12 @@ impl View {
     }
 
     /// The values that the hub calls known.
-    fn search_values(self, hubs: &Hubs<'_>, client: &Client, markers: impl Iterator<Item = Marker>) -> Result<String> {
+    fn find_known_values(
+        self,
+        hubs: &Hubs<'_>,
+        client: &Client,
+        markers: impl Iterator<Item = Marker>,
+    ) -> Result<String> {
         let mut known = String::new();
         for values in Vec::from_iter(markers.map(Marker::to_domain)).chunks(VALUES_PER_SEARCH) {
             let request = json!({ "values": values });

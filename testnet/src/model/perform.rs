@@ -34,7 +34,7 @@ impl Performer<'_> {
             // The hub may refuse a stale file. The later comparison shows whether it changed anything.
             Operation::PublishStale(version) => drop(self.publish(version)),
             Operation::Correct(version) => self.correct_in_console(version)?,
-            Operation::Share(values) => self.share_values(values)?,
+            Operation::Share(values) => self.publish_values_at_other_hub(values)?,
             Operation::Note(text) => self.add_note(text)?,
             Operation::Comment(text) => self.add_report_comment(text)?,
             Operation::CaseEntry { text, new_case } => self.add_case_entry(text, new_case.as_ref())?,
@@ -48,10 +48,10 @@ impl Performer<'_> {
     }
 
     /// Has another hub publish `values` in a list of its own.
-    fn share_values(&self, values: &BTreeSet<Marker>) -> Result<()> {
+    fn publish_values_at_other_hub(&self, values: &BTreeSet<Marker>) -> Result<()> {
         let options = format!("feed=shared-{}&label=green&pap=green", self.object.number);
         let list = String::from_iter(values.iter().map(|marker| marker.to_domain() + "\n"));
-        self.hubs.publish(self.object.bystander(), &options, list).map(drop)
+        self.hubs.publish(self.object.other_recipient(), &options, list).map(drop)
     }
 
     /// Writes a note about the object at the partner.
@@ -81,7 +81,7 @@ impl Performer<'_> {
     }
 
     fn api_post(&self, member: Member, target: &str, body: impl ToString) -> Result<Value> {
-        let client = self.hubs.client(member, Account::System)?;
+        let client = self.hubs.create_fresh_client(member, Account::System)?;
         let request = client.post(target, body.to_string());
         Ok(serde_json::from_slice(&self.hubs.runtime.block_on(request)?)?)
     }

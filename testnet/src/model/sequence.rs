@@ -51,8 +51,8 @@ pub(super) fn run(directory: &Path, platform: &Platform, steps: &[Step]) -> Resu
     std::fs::write(directory.join("steps"), String::from_iter(steps.iter().map(|step| format!("{step}\n"))))?;
 
     let clock = TestClock::start(directory)?;
-    let programs = attach_clock(&platform.programs, &clock);
-    let recipient = attach_clock(&platform.recipient, &clock);
+    let programs = programs_with_clock(&platform.programs, &clock);
+    let recipient = programs_with_clock(&platform.recipient, &clock);
 
     // Portugal is no founder: a step may admit it later.
     let founders = Topology { hubs: topology.hubs[..Member::Pt as usize].to_vec(), ..topology.clone() };
@@ -65,7 +65,7 @@ pub(super) fn run(directory: &Path, platform: &Platform, steps: &[Step]) -> Resu
     start_founders(&mut hubs)?;
 
     let mut run = Run { hubs, model: Model::default(), uuids: BTreeMap::new(), findings: BTreeMap::new(), begun: 0 };
-    run.take_steps(steps)?;
+    run.execute_steps(steps)?;
     run.finish(steps)?;
     Ok(run.findings.into_values().collect())
 }
@@ -80,7 +80,7 @@ fn create_topology(directory: &Path, platform: &Platform) -> Result<Topology> {
 }
 
 /// Returns the same programs, running on `clock`.
-fn attach_clock(programs: &Programs, clock: &TestClock) -> Programs {
+fn programs_with_clock(programs: &Programs, clock: &TestClock) -> Programs {
     let mut programs = programs.clone();
     programs.clock = Some(clock.shifted.clone());
     programs
@@ -89,7 +89,7 @@ fn attach_clock(programs: &Programs, clock: &TestClock) -> Programs {
 /// Starts the three founding hubs, and waits until they are connected.
 fn start_founders(hubs: &mut Hubs<'_>) -> Result<()> {
     for member in [Member::At, Member::Lu, Member::Ee] {
-        hubs.start(member)?;
+        hubs.start_hub_with_accounts(member)?;
     }
     hubs.network.wait_until_connected()
 }
@@ -114,19 +114,19 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    fn take_steps(&mut self, steps: &[Step]) -> Result<()> {
+    fn execute_steps(&mut self, steps: &[Step]) -> Result<()> {
         for group in steps.chunk_by(|one, next| matches!((one, next), (Step::Act(..), Step::Act(..)))) {
             match group[0] {
-                Step::Act(..) => self.act(group)?,
-                Step::Begin(disturbance) => self.begin(disturbance)?,
-                Step::End => self.end()?,
+                Step::Act(..) => self.perform_actions_in_rounds(group)?,
+                Step::Begin(disturbance) => self.begin_disturbance(disturbance)?,
+                Step::End => self.end_disturbance()?,
             }
         }
         Ok(())
     }
 
     /// Performs actions in rounds, each with at most one action for an object.
-    fn act(&mut self, steps: &[Step]) -> Result<()> {
+    fn perform_actions_in_rounds(&mut self, steps: &[Step]) -> Result<()> {
         self.begun += steps.len();
         let by_object = group_actions_by_object(steps);
 
@@ -135,15 +135,15 @@ impl Run<'_> {
         let browser = uses_console.then(sign_in).transpose()?;
 
         for round in 0..by_object.values().map(Vec::len).max().unwrap_or_default() {
-            self.settle(ACTION_TIME)?;
-            let jobs = self.plan_round(&by_object, round)?;
-            self.perform(&jobs, browser.as_ref());
+            self.await_idle_and_advance_model(ACTION_TIME)?;
+            let jobs = self.apply_round_to_model(&by_object, round)?;
+            self.perform_jobs_concurrently(&jobs, browser.as_ref());
         }
         Ok(())
     }
 
     /// Applies one round to the model, and returns what to do at the hubs. Objects with a fault take no further part.
-    fn plan_round(
+    fn apply_round_to_model(
         &mut self,
         by_object: &BTreeMap<Object, Vec<Action>>,
         round: usize,
@@ -157,7 +157,7 @@ impl Run<'_> {
         Ok(jobs)
     }
 
-    fn perform(&mut self, jobs: &[(Object, Action, Operation)], browser: Option<&Browser>) {
+    fn perform_jobs_concurrently(&mut self, jobs: &[(Object, Action, Operation)], browser: Option<&Browser>) {
         let outcomes = map_concurrently(PERFORMERS, jobs, |(object, _, operation)| {
             let uuids = self.uuids.get(&object.number).cloned().unwrap_or_default();
             let mut performer = Performer { hubs: &self.hubs, browser, object: *object, uuids };
@@ -169,16 +169,20 @@ impl Run<'_> {
                 Ok(uuids) => drop(self.uuids.insert(object.number, uuids)),
                 Err(error) => {
                     let detail = format!("{} fails: {error:#}", to_word(action));
-                    self.record(vec![Fault { object: object.number, kind: FaultKind::Refusal, detail }]);
+                    self.record_faults_and_untrack_objects(vec![Fault {
+                        object: object.number,
+                        kind: FaultKind::Refusal,
+                        detail,
+                    }]);
                 }
             }
         }
     }
 
-    fn begin(&mut self, disturbance: Disturbance) -> Result<()> {
+    fn begin_disturbance(&mut self, disturbance: Disturbance) -> Result<()> {
         // A crash interrupts the work on the last actions.
         if !matches!(disturbance, Disturbance::CrashOrigin | Disturbance::CrashRecipient) {
-            self.settle(ACTION_TIME)?;
+            self.await_idle_and_advance_model(ACTION_TIME)?;
         }
 
         self.begun += 1;
@@ -187,17 +191,21 @@ impl Run<'_> {
         disturb::begin(&mut self.hubs, disturbance).with_context(|| format!("cannot begin {}", to_word(&disturbance)))
     }
 
-    fn end(&mut self) -> Result<()> {
-        self.settle(ACTION_TIME)?;
+    fn end_disturbance(&mut self) -> Result<()> {
+        self.await_idle_and_advance_model(ACTION_TIME)?;
         if self.model.situation.disturbance.is_some_and(Disturbance::is_lasting) {
-            self.compare(Output::QUICK)?;
+            self.check_outputs_and_record_faults(Output::QUICK)?;
         }
 
         self.begun += 1;
         let disturbance = self.model.end_disturbance().context("no disturbance has begun")?;
         disturb::end(&mut self.hubs, disturbance).with_context(|| format!("cannot end {}", to_word(&disturbance)))?;
-        self.settle(if disturbance == Disturbance::DaysPass { ACTION_TIME } else { RECOVERY_TIME })?;
-        self.compare(Output::QUICK)
+        self.await_idle_and_advance_model(if disturbance == Disturbance::DaysPass {
+            ACTION_TIME
+        } else {
+            RECOVERY_TIME
+        })?;
+        self.check_outputs_and_record_faults(Output::QUICK)
     }
 
     fn finish(&mut self, steps: &[Step]) -> Result<()> {
@@ -208,31 +216,36 @@ impl Run<'_> {
             }
         }
 
-        self.settle(ACTION_TIME)?;
-        self.compare(Output::value_variants())?;
-        self.record(compare::check_receipts(&self.hubs, &self.model, &self.uuids)?);
+        self.await_idle_and_advance_model(ACTION_TIME)?;
+        self.check_outputs_and_record_faults(Output::value_variants())?;
+        self.record_faults_and_untrack_objects(compare::check_receipts(&self.hubs, &self.model, &self.uuids)?);
 
         // A lost disk takes the records of its last minutes with it (`docs/guides/auditor.md`).
         let loses_records = steps.contains(&Step::Begin(Disturbance::RestoreOriginEarly));
         compare::check_audit(&self.hubs, if loses_records { AUDIT_INCOMPLETE } else { AUDIT_UNCONFIRMED })?;
 
         // An expiry shows only then, and nothing else may change.
-        self.take_steps(&[Step::Begin(Disturbance::DaysPass), Step::End])
+        self.execute_steps(&[Step::Begin(Disturbance::DaysPass), Step::End])
     }
 
-    fn settle(&mut self, idle_time: Duration) -> Result<()> {
+    fn await_idle_and_advance_model(&mut self, idle_time: Duration) -> Result<()> {
         self.hubs.clock.wait_until_idle(idle_time)?;
         self.model.advance_to(self.hubs.clock.shifted.now()?);
         Ok(())
     }
 
-    fn compare(&mut self, outputs: &[Output]) -> Result<()> {
-        self.record(compare::check_outputs(&self.hubs, &self.model, &self.uuids, outputs)?);
+    fn check_outputs_and_record_faults(&mut self, outputs: &[Output]) -> Result<()> {
+        self.record_faults_and_untrack_objects(compare::find_output_differences(
+            &self.hubs,
+            &self.model,
+            &self.uuids,
+            outputs,
+        )?);
         Ok(())
     }
 
     /// Keeps the worst fault of each object, and stops following it: the model no longer knows its state.
-    fn record(&mut self, mut faults: Vec<Fault>) {
+    fn record_faults_and_untrack_objects(&mut self, mut faults: Vec<Fault>) {
         faults.sort_by_key(|fault| fault.kind);
         for fault in faults {
             self.model.objects.remove(&fault.object);

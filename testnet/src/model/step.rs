@@ -71,7 +71,7 @@ impl Object {
     }
 
     /// The other recipient. It lists the same values, and erases from its copy.
-    pub(super) fn bystander(&self) -> Member {
+    pub(super) fn other_recipient(&self) -> Member {
         if self.partner == Member::Lu { Member::Ee } else { Member::Lu }
     }
 }
@@ -173,7 +173,7 @@ impl Disturbance {
     }
 
     /// The hub that it happens to.
-    pub(super) fn member(self) -> Member {
+    pub(super) fn affected_member(self) -> Member {
         use Disturbance::*;
         match self {
             StopOrigin | CrashOrigin | RestoreOrigin | RestoreOriginEarly | BlockOrigin | SuspendOrigin

@@ -26,7 +26,7 @@ struct DemoAlert {
     position: Option<[f64; 2]>,
 }
 
-const fn alert(
+const fn build_demo_alert(
     day: u64,
     hub: usize,
     title: &'static str,
@@ -38,23 +38,23 @@ const fn alert(
 
 #[rustfmt::skip]
 static PLAN: [DemoAlert; 9] = [
-    alert(5, 2, "Loader spreads through ferry booking mails", "Port agents in two countries opened the attachment.",
+    build_demo_alert(5, 2, "Loader spreads through ferry booking mails", "Port agents in two countries opened the attachment.",
         "--severity medium --label green --kind threat --sector transport --country EE,FI --aware-at 3h"),
-    alert(11, 1, "Phishing wave against online banking", "Text messages lead to a copy of the login page.",
+    build_demo_alert(11, 1, "Phishing wave against online banking", "Text messages lead to a copy of the login page.",
         "--severity medium --label clear --kind threat --sector banking --country LU,BE --aware-at 95m"),
-    alert(17, 0, "Ransomware in two hospital networks", "Both were entered through the same remote access tool.",
+    build_demo_alert(17, 0, "Ransomware in two hospital networks", "Both were entered through the same remote access tool.",
         "--severity high --label green --kind incident --sector health --country AT --aware-at 40m"),
-    alert(22, 1, "Outage of a payment network", "Communication check. Acknowledge and do nothing else.",
+    build_demo_alert(22, 1, "Outage of a payment network", "Communication check. Acknowledge and do nothing else.",
         "--severity high --label green --kind incident --sector banking --country LU --exercise"),
-    alert(27, 0, "Exposed pump controllers are being scanned", "The scans try default passwords. Take the web interface offline.",
+    build_demo_alert(27, 0, "Exposed pump controllers are being scanned", "The scans try default passwords. Take the web interface offline.",
         "--severity medium --label green --kind vulnerability --sector drinking-water --country AT,SI,CZ --aware-at 2h"),
-    DemoAlert { position: Some([5.2, 55.4]), ..alert(28, 1, "Vessel loiters near a North Sea cable", "It has crossed the route four times at low speed.",
+    DemoAlert { position: Some([5.2, 55.4]), ..build_demo_alert(28, 1, "Vessel loiters near a North Sea cable", "It has crossed the route four times at low speed.",
         "--severity low --label green --kind sensor --sector undersea --sensor ais --asset cable-segment-12 --aware-at 25m") },
-    alert(29, 1, "Botnet uses home routers as proxies", "Logins from these relays bypass country filters.",
+    build_demo_alert(29, 1, "Botnet uses home routers as proxies", "Logins from these relays bypass country filters.",
         "--severity low --label clear --kind threat --sector digital-infrastructure --country LU,FR --aware-at 5h"),
-    DemoAlert { position: Some([24.3, 59.75]), ..alert(30, 2, "Anchor noise at a cable in the Gulf of Finland", "Acoustic sensing shows a dragged anchor two kilometres from the cable.",
+    DemoAlert { position: Some([24.3, 59.75]), ..build_demo_alert(30, 2, "Anchor noise at a cable in the Gulf of Finland", "Acoustic sensing shows a dragged anchor two kilometres from the cable.",
         "--severity high --label green --kind sensor --sector undersea --country EE,FI --sensor das --asset cable-segment-4 --aware-at 12m") },
-    alert(30, 2, "Grid operators' VPN gateways are compromised", "The same web shell is on the gateways of three operators. Check yours against the related indicators.",
+    build_demo_alert(30, 2, "Grid operators' VPN gateways are compromised", "The same web shell is on the gateways of three operators. Check yours against the related indicators.",
         "--severity critical --label green --kind large-scale --sector energy --country EE,LV,LT --aware-at 35m"),
 ];
 
@@ -64,7 +64,12 @@ pub(super) struct SentDemoAlerts(Vec<(&'static DemoAlert, String)>);
 
 impl SentDemoAlerts {
     /// Sends, acknowledges and clears what belongs to a day. The last alert of the month refers to `related`.
-    pub(super) fn play_day(&mut self, day: u64, network: &mut Network<'_>, related: &[String]) -> Result<()> {
+    pub(super) fn simulate_alerts_for_day(
+        &mut self,
+        day: u64,
+        network: &mut Network<'_>,
+        related: &[String],
+    ) -> Result<()> {
         self.clear_old_alerts(day, network)?;
 
         for (number, planned) in PLAN.iter().enumerate().filter(|(_, planned)| planned.day == day) {
@@ -131,8 +136,11 @@ fn attach_recording(hub: &Hub<'_>, to: &str, alert: &str) -> Result<()> {
     let recording = SparseTestFile::write(hub.site.directory.join("segment-4.h5"), 24)?;
     let mut command = hub.command(&["attachment", "add", "--kind", "sensor", "--label", "amber", "--to", to]);
     command.args(["--title", "Acoustic recording of the dragged anchor", "--about", alert]).arg(&recording.path);
-    crate::process::run(command.arg("--geometry").arg(hub.site.directory.join("position.json")), &[0, PENDING])
-        .map(drop)
+    crate::process::run_expecting_exit_codes(
+        command.arg("--geometry").arg(hub.site.directory.join("position.json")),
+        &[0, PENDING],
+    )
+    .map(drop)
 }
 
 fn send(hub: &Hub<'_>, planned: &DemoAlert, related: &[String]) -> Result<String> {
@@ -145,6 +153,6 @@ fn send(hub: &Hub<'_>, planned: &DemoAlert, related: &[String]) -> Result<String
         std::fs::write(&file, json!({ "type": "Point", "coordinates": position }).to_string())?;
         command.arg("--geometry").arg(file);
     }
-    let sent: Value = serde_json::from_slice(&crate::process::run(&mut command, &[0])?.stdout)?;
+    let sent: Value = serde_json::from_slice(&crate::process::run_expecting_exit_codes(&mut command, &[0])?.stdout)?;
     sent["id"].as_str().map(str::to_owned).context("`alert send` printed no id")
 }

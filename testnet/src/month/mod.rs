@@ -53,7 +53,7 @@ pub(crate) fn generate_traffic(network: &mut Network<'_>, clock: &ShiftedClock, 
         let mut author = DemoDataGenerator { random: &mut random, country: "", day, now };
         let related = if day == DAYS { incident::publish(&hubs, &mut author)? } else { Vec::new() };
         network.wait_until_equal()?;
-        sent_alerts.play_day(day, network, &related)?;
+        sent_alerts.simulate_alerts_for_day(day, network, &related)?;
     }
 
     fill_queues(&runtime, &hubs, &mut random, clock)?;

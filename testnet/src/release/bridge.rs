@@ -17,7 +17,11 @@ const PARTNER_KEY: &str = "inputs/north.key";
 const UNDELIVERED: &str = "undelivered";
 
 /// Makes the first hub of each consortium a bridge to the other. The hub in `west` must then reload its connectors.
-pub(super) fn connect(west: &mut Consortium<'_>, north: &mut Consortium<'_>, root: &Path) -> Result<()> {
+pub(super) fn configure_mutual_bridges(
+    west: &mut Consortium<'_>,
+    north: &mut Consortium<'_>,
+    root: &Path,
+) -> Result<()> {
     let mut options = west.partner_options((north.name, &north.id), MEMBER, "green")?;
     options.extend(["--roles=AT=bridge,matching", "--roles=LU=matching"].map(str::to_owned));
     west.change_roster(&options)?;
@@ -33,15 +37,15 @@ pub(super) fn connect(west: &mut Consortium<'_>, north: &mut Consortium<'_>, roo
     )?;
     let key = partner.site.directory.join("west.key");
     west.hub(MEMBER).run(&["transfer", "key", "--out", &key.to_string_lossy()], &[0])?;
-    consortium::add_account(partner, BRIDGE_ACCOUNT, "--kind organisation")?;
+    consortium::add_read_only_account(partner, BRIDGE_ACCOUNT, "--kind organisation")?;
     consortium::configure_outgoing_transfer(partner, west.name, BRIDGE_ACCOUNT, &key, &root.join(INCOMING))?;
     // This continues the section that was just written.
     partner.site.append_config("wire_version = 3")?;
-    north.reconfigure(MEMBER)
+    north.restart_hub(MEMBER)
 }
 
 /// Lets the partner send one more event after the frozen hub has stopped, and sets its files aside. Returns the event's UUID.
-pub(super) fn leave_undelivered(north: &mut Consortium<'_>, root: &Path) -> Result<String> {
+pub(super) fn create_undelivered_transfer(north: &mut Consortium<'_>, root: &Path) -> Result<String> {
     let sent = consortium::outgoing_status(north.hub(MEMBER), "west")?["sent"].take();
     let (uuid, event) = fixture::write_small(&root.join("inputs"), UNDELIVERED)?;
     north.hub(MEMBER).publish(&event, &[])?;

@@ -12,7 +12,7 @@ use super::http::{Session, connect, send_https_request, send_request};
 use super::transcript::Facts;
 use super::workspace::Workspace;
 use super::{facts, files, lake};
-use crate::process::{capture_output, run as run_program};
+use crate::process::{capture_output, run_expecting_exit_codes as run_program};
 
 /// Prefix for calls whose response depends on background work.
 pub(super) const EVENTUALLY: &str = "eventually ";
@@ -25,7 +25,7 @@ const CONFIRMATIONS: usize = 8;
 ///
 /// The line has the form `CALL => PINNED...`. Pinned fields are recorded with their values, others with their
 /// types.
-pub(super) fn run(workspace: &mut Workspace, line: &str) -> Result<Facts> {
+pub(super) fn run_transcript_line(workspace: &mut Workspace, line: &str) -> Result<Facts> {
     let line = expand_variables(workspace, line.trim_start_matches(EVENTUALLY));
     let (call, pinned) = line.split_once(" => ").unwrap_or((&line, ""));
     let words: Vec<&str> = call.split_whitespace().collect();
@@ -66,10 +66,10 @@ fn run_call(workspace: &mut Workspace, call: &str, words: &[&str], pinned: &[&st
 
         // Running programs and changing files.
         [program @ ("cresset" | "cresset-pki" | "cresset-audit"), arguments @ ..] => {
-            facts_of_command(&mut build_json_command(workspace, program, arguments), call, pinned)
+            run_command_for_facts(&mut build_json_command(workspace, program, arguments), call, pinned)
         }
         ["in", directory, "cresset-pki", arguments @ ..] => {
-            facts_of_command(&mut build_confirmed_command(workspace, directory, arguments)?, call, pinned)
+            run_command_for_facts(&mut build_confirmed_command(workspace, directory, arguments)?, call, pinned)
         }
         other => files::run_file_call(&workspace.root, other).map(no_facts),
     }
@@ -81,7 +81,7 @@ fn call_console(workspace: &Workspace, request: &str, form: &[&str], pinned: &[&
 }
 
 fn call_control_socket(workspace: &Workspace, request: &str, pinned: &[&str]) -> Result<Facts> {
-    let stream = UnixStream::connect(workspace.site.socket())?;
+    let stream = UnixStream::connect(workspace.site.control_socket_path())?;
     Ok(send_request(stream, request, "", "")?.to_facts(pinned))
 }
 
@@ -116,7 +116,8 @@ fn sign_in(workspace: &mut Workspace, account: &str) -> Result<()> {
 
 fn list_allowed_methods(workspace: &Workspace, path: &str) -> Result<Facts> {
     // No route accepts TRACE, so it has no effect and the response lists the allowed methods.
-    let response = send_request(UnixStream::connect(workspace.site.socket())?, &format!("TRACE {path}"), "", "")?;
+    let response =
+        send_request(UnixStream::connect(workspace.site.control_socket_path())?, &format!("TRACE {path}"), "", "")?;
     let allowed = response.header("allow").unwrap_or_default();
     Ok(allowed.split_terminator(',').map(|method| format!("allows {method}")).collect())
 }
@@ -156,7 +157,7 @@ fn build_confirmed_command(workspace: &Workspace, directory: &str, arguments: &[
 }
 
 /// Runs a command, and returns its exit code and the fields of its JSON answer.
-fn facts_of_command(command: &mut Command, call: &str, pinned: &[&str]) -> Result<Facts> {
+fn run_command_for_facts(command: &mut Command, call: &str, pinned: &[&str]) -> Result<Facts> {
     let ended = capture_output(command)?;
     if !ended.status.success() {
         // Some calls are expected to fail. Print the error in case this one is not.

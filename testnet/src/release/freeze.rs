@@ -19,7 +19,7 @@ use crate::founding::{self, GroupPlan};
 use crate::hub::Hub;
 use crate::network::Network;
 use crate::preload::ShiftedClock;
-use crate::process::{Programs, run};
+use crate::process::{Programs, run_expecting_exit_codes};
 use crate::story::StepReporter;
 use crate::topology::Topology;
 use crate::{audit, fixture};
@@ -78,14 +78,14 @@ pub(super) fn create_archive(programs: &Programs, recipe: &Path, release: &Path,
     let mut west = Consortium::start_founded("west", founded.consortium.clone(), &programs, &topology)?;
     let partner_topology = consortium::create_topology(scratch, "north", &["FI", "SE"])?;
     let mut north = Consortium::start("north", &programs, &partner_topology)?;
-    story.run_step("Connect a partner", || bridge::connect(&mut west, &mut north, root))?;
+    story.run_step("Connect a partner", || bridge::configure_mutual_bridges(&mut west, &mut north, root))?;
     topology.hubs[LUXEMBOURG].append_config("[matching]")?;
-    west.reconfigure(LUXEMBOURG)?;
+    west.restart_hub(LUXEMBOURG)?;
 
     let mut network = west.network;
     let variables = story.run_step("Publish and add accounts", || {
-        publish(&mut network, &inputs, &group)?;
-        add_accounts(&network.hub(AUSTRIA))
+        populate_objects_and_queues(&mut network, &inputs, &group)?;
+        add_accounts_and_submit_data(&network.hub(AUSTRIA))
     })?;
 
     // Austria's hub, which the transcripts call, gets its connectors with a restart.
@@ -96,26 +96,34 @@ pub(super) fn create_archive(programs: &Programs, recipe: &Path, release: &Path,
     let frozen = FrozenReleaseManifest { time: jiff::Timestamp::now().as_second(), variables };
     let mut workspace = Workspace::new(programs.clone(), root, site.clone(), frozen, Some(partners));
     let sites = [topology.hubs.as_slice(), &partner_topology.hubs].concat();
-    story.run_step("Run the history", || history::run(&mut workspace, &sites, &recipe.join("history.calls")))?;
+    story.run_step("Run the history", || {
+        history::run_and_check_calls(&mut workspace, &sites, &recipe.join("history.calls"))
+    })?;
 
     // Export what an auditor would keep.
-    increments::export_next(&mut network, AUSTRIA, root, "watched")?;
+    increments::export_next_scheduled_bundle(&mut network, AUSTRIA, root, "watched")?;
     let until = story.run_step("Export the bundles", || {
         export_bundles(&programs, &mut network, &clock, root, &founded.consortium)
     })?;
-    increments::export_next(&mut network, AUSTRIA, root, "unwatched")?;
+    increments::export_next_scheduled_bundle(&mut network, AUSTRIA, root, "unwatched")?;
 
     back_up_and_publish(network.hub(AUSTRIA), root, &inputs)?;
 
     // What Estonia misses now, it must read with a later release.
     network.stop(ESTONIA)?;
     story.run_step("Go on after the backup", || {
-        history::run(&mut workspace, &sites, &recipe.join("after-backup.calls"))
+        history::run_and_check_calls(&mut workspace, &sites, &recipe.join("after-backup.calls"))
     })?;
     network.stop_all()?;
 
-    workspace.frozen.variables.insert("undelivered".to_owned(), bridge::leave_undelivered(&mut north, root)?);
-    founding::revoke(&programs, &topology, &founded.consortium, founding::newest_roster(&topology)?, "EE")?;
+    workspace.frozen.variables.insert("undelivered".to_owned(), bridge::create_undelivered_transfer(&mut north, root)?);
+    founding::revoke_hub_certificates(
+        &programs,
+        &topology,
+        &founded.consortium,
+        founding::newest_roster_version(&topology)?,
+        "EE",
+    )?;
 
     write_manifest(&mut workspace.frozen, root, founded.consortium, until, &clock)?;
     pack_with_dump(&story, &programs, release, root, scratch)
@@ -124,7 +132,7 @@ pub(super) fn create_archive(programs: &Programs, recipe: &Path, release: &Path,
 /// Creates a time-stamp authority in `scratch`, and puts its root certificate among the archived files.
 fn create_time_stamp_authority(scratch: &Path, root: &Path) -> Result<OpensslAuthority> {
     let authority = OpensslAuthority::create(&scratch.join("authority"), P384).context("openssl is missing")?;
-    std::fs::copy(authority.root_certificate(), root.join("time-stamp-authority.pem"))?;
+    std::fs::copy(authority.root_certificate_path(), root.join("time-stamp-authority.pem"))?;
     Ok(authority)
 }
 
@@ -145,9 +153,9 @@ fn write_manifest(
 
 /// Copies the recipe's input files and the samples into `root`, adds the large events, and returns their folder.
 fn prepare_inputs(recipe: &Path, root: &Path) -> Result<PathBuf> {
-    run(Command::new("cp").arg("-R").arg(recipe.join("inputs")).arg(root), &[0])?;
+    run_expecting_exit_codes(Command::new("cp").arg("-R").arg(recipe.join("inputs")).arg(root), &[0])?;
     let inputs = root.join("inputs");
-    copy_samples(&recipe.join("../../samples"), &inputs)?;
+    write_sample_variants(&recipe.join("../../samples"), &inputs)?;
     large::write_events(&inputs)?;
     Ok(inputs)
 }
@@ -159,8 +167,8 @@ fn restart_with_connectors(
     authority: OpensslAuthority,
 ) -> Result<MockConnectorServers> {
     network.stop(AUSTRIA)?;
-    let partners = MockConnectorServers::connect(root, network.hub(AUSTRIA).site, Some(authority))?;
-    network.restart(AUSTRIA)?;
+    let partners = MockConnectorServers::start_and_configure_hub(root, network.hub(AUSTRIA).site, Some(authority))?;
+    network.start_stopped_hub(AUSTRIA)?;
     network.wait_until_connected()?;
     Ok(partners)
 }
@@ -169,7 +177,7 @@ fn restart_with_connectors(
 fn back_up_and_publish(hub: Hub<'_>, root: &Path, inputs: &Path) -> Result<()> {
     ensure!(!Path::new(BACKUP).exists(), "`{BACKUP}` exists: remove it");
     hub.backup(Path::new(BACKUP))?;
-    run(Command::new("mv").arg(BACKUP).arg(root.join("backup")), &[0])?;
+    run_expecting_exit_codes(Command::new("mv").arg(BACKUP).arg(root.join("backup")), &[0])?;
     hub.publish(&fixture::write_small(inputs, "after-backup")?.1, &[])?;
     Ok(())
 }
@@ -213,7 +221,7 @@ fn export_bundles(
 }
 
 /// Writes the samples of every format into `at/` and, changed, into `lu/`.
-fn copy_samples(samples: &Path, inputs: &Path) -> Result<()> {
+fn write_sample_variants(samples: &Path, inputs: &Path) -> Result<()> {
     for sample in audit::files_below(samples)? {
         let text = std::fs::read_to_string(&sample)?;
         let changed = SAMPLE_CHANGES.iter().fold(text.clone(), |text, (from, to)| text.replace(from, to));
@@ -230,15 +238,21 @@ fn write_postgres_dump(programs: &Programs, release: &Path, directory: &Path, fi
     let mut copy = Workspace::unpack(programs, release, directory)?;
     let event = fixture::write_small(directory, "on-postgres")?.1;
     copy.move_to_postgres(None)?;
-    run(copy.command("cresset").args(["migrate", "--to", "postgres", "--config"]).arg(copy.site.config_file()), &[0])?;
+    run_expecting_exit_codes(
+        copy.command("cresset").args(["migrate", "--to", "postgres", "--config"]).arg(copy.site.config_file()),
+        &[0],
+    )?;
     copy.start(true)?;
-    run(copy.command("cresset").arg("publish").arg(event).arg("--config").arg(copy.site.config_file()), &[0])?;
+    run_expecting_exit_codes(
+        copy.command("cresset").arg("publish").arg(event).arg("--config").arg(copy.site.config_file()),
+        &[0],
+    )?;
     copy.stop()?;
     copy.postgres()?.dump(file)
 }
 
 /// Leaves Austria with own and received objects up to TLP:RED, and with something in each of its queues.
-fn publish(network: &mut Network<'_>, inputs: &Path, group: &str) -> Result<()> {
+fn populate_objects_and_queues(network: &mut Network<'_>, inputs: &Path, group: &str) -> Result<()> {
     let austria = network.hub(AUSTRIA);
     let luxembourg = network.hub(LUXEMBOURG);
     let input = |name: &str| inputs.join(name).to_string_lossy().into_owned();
@@ -284,7 +298,7 @@ fn publish_received_objects(network: &Network<'_>, inputs: &Path, group: &str) -
 }
 
 /// Creates the accounts and submits data through them. Returns their keys and ids by name.
-fn add_accounts(hub: &Hub<'_>) -> Result<BTreeMap<String, String>> {
+fn add_accounts_and_submit_data(hub: &Hub<'_>) -> Result<BTreeMap<String, String>> {
     let mut variables = BTreeMap::new();
     for (name, options) in ACCOUNTS {
         let line = format!("--json account add {name}.example --organisation {name}-org {options}");
@@ -337,5 +351,5 @@ fn pack_archive(root: &Path, archive: &Path) -> Result<()> {
     let mut tar = Command::new("tar");
     tar.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "-cJf"]).arg(archive).arg(".");
     // The largest dictionary spans the whole archive, so each leaf and roster is stored once.
-    run(tar.env("XZ_OPT", "-9").current_dir(root), &[0]).map(drop)
+    run_expecting_exit_codes(tar.env("XZ_OPT", "-9").current_dir(root), &[0]).map(drop)
 }

@@ -13,7 +13,7 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 use super::facts;
 use super::transcript::Facts;
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::topology::HubSite;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(120);
@@ -65,7 +65,7 @@ pub(super) fn send_https_request(site: &HubSite, time: i64, key: &str, request: 
         if request.contains(" /taxii2/") { "application/taxii+json;version=2.1" } else { "application/json" };
     let headers = format!("Authorization: {key}\r\nAccept: {media_type}\r\nContent-Type: {media_type}\r\n");
 
-    eventually("the rate limit", READ_TIMEOUT, || {
+    poll_until_some("the rate limit", READ_TIMEOUT, || {
         let connection = ClientConnection::new(tls.clone(), "127.0.0.1".try_into()?)?;
         let outcome = connect(site.national_port)
             .and_then(|stream| send_request(StreamOwned::new(connection, stream), request, &headers, body));
@@ -81,7 +81,7 @@ pub(super) fn send_https_request(site: &HubSite, time: i64, key: &str, request: 
 /// Configures a TLS client that trusts only the hub's certificate, and judges it at the given POSIX time.
 fn build_tls_config(site: &HubSite, time: i64) -> Result<ClientConfig> {
     let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_file(site.certificate())?)?;
+    roots.add(CertificateDer::from_pem_file(site.api_certificate_path())?)?;
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let tls = ClientConfig::builder_with_details(provider, Arc::new(FixedTime(time.unsigned_abs())));
     Ok(tls.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth())

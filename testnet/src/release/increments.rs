@@ -19,7 +19,7 @@ pub(super) const POSITION: &str = "data/audit-export.json";
 
 /// Runs hub `n` with a scheduled export until it has written its next bundle, and moves that to the new directory `to`.
 /// A schedule that ran all the time would fill the archive with bundles.
-pub(super) fn export_next(network: &mut Network<'_>, n: usize, root: &Path, to: &str) -> Result<()> {
+pub(super) fn export_next_scheduled_bundle(network: &mut Network<'_>, n: usize, root: &Path, to: &str) -> Result<()> {
     let site = network.hub(n).site;
     let config = std::fs::read(site.config_file())?;
     let section = std::fs::read_to_string(root.join(SECTION))?;
@@ -28,12 +28,12 @@ pub(super) fn export_next(network: &mut Network<'_>, n: usize, root: &Path, to: 
 
     network.stop(n)?;
     site.append_config(&section.replace(ROOT_PLACEHOLDER, &root.to_string_lossy()))?;
-    network.restart(n)?;
+    network.start_stopped_hub(n)?;
     network.wait_for(n, "a scheduled bundle", EXPORT_DEADLINE, |_| Ok((position() != before).then_some(())))?;
     network.stop(n)?;
     std::fs::rename(root.join(DIRECTORY), root.join(to))?;
 
     std::fs::write(site.config_file(), config)?;
-    network.restart(n)?;
+    network.start_stopped_hub(n)?;
     network.wait_until_connected()
 }

@@ -28,7 +28,7 @@ pub(crate) use self::bridge::PARTNER_ROSTER;
 use self::transcript::{Facts, Transcript, is_fact_satisfied};
 pub(crate) use self::workspace::UnpackedRelease;
 use self::workspace::Workspace;
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::process::Programs;
 
 /// Facts that later versions drop on purpose, in a release's directory.
@@ -98,7 +98,7 @@ fn freeze(programs: &Programs, release: &Path, scratch: &Path) -> Result<()> {
         let file = release.join(&name).with_extension(TRANSCRIPT);
         if !file.exists() {
             let recorded = replay(&calls, programs, release, &scratch.join(&name), false)?;
-            recorded.check_pins().with_context(|| name.clone())?;
+            recorded.check_pinned_paths_exist().with_context(|| name.clone())?;
             std::fs::write(&file, recorded.to_string())?;
             println!("{name}: recorded {} facts of {} calls", recorded.fact_count(), recorded.steps.len());
         }
@@ -117,8 +117,8 @@ fn check_release(release: &Path, only: Option<&str>, killed: bool, scratch: &Pat
 
     for (name, recorded) in select_transcripts(release, only, &corrections)? {
         let needs_postgres = recorded.steps.iter().any(|(call, _)| call.starts_with("postgres "));
-        if needs_postgres && crate::postgres::find_programs().is_none() {
-            crate::skip::report_skipped(&format!("the transcript `{name}`"), "PostgreSQL", "postgres")?;
+        if needs_postgres && crate::postgres::find_newest_program_directory().is_none() {
+            crate::skip::report_skip_or_fail(&format!("the transcript `{name}`"), "PostgreSQL", "postgres")?;
             continue;
         }
 
@@ -184,15 +184,16 @@ fn run_call_until_settled(workspace: &mut Workspace, line: &str, recorded: &Fact
         if recorded.is_empty() {
             std::thread::sleep(SETTLE);
         }
-        let settled = eventually("the recorded answer", call::DEADLINE, || {
-            Ok(Some(call::run(workspace, line)?).filter(|now| recorded.iter().all(|fact| is_fact_satisfied(fact, now))))
+        let settled = poll_until_some("the recorded answer", call::DEADLINE, || {
+            Ok(Some(call::run_transcript_line(workspace, line)?)
+                .filter(|now| recorded.iter().all(|fact| is_fact_satisfied(fact, now))))
         });
         // On timeout, fall through and call once more to report the missing facts.
         if settled.is_ok() {
             return settled;
         }
     }
-    call::run(workspace, line)
+    call::run_transcript_line(workspace, line)
 }
 
 /// The transcripts of a directory, by name.

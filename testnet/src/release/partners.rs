@@ -46,7 +46,11 @@ struct Server {
 
 impl MockConnectorServers {
     /// Starts the servers, and adds them and a console to the configuration of a hub whose archive is in `root`.
-    pub(super) fn connect(root: &Path, site: &HubSite, authority: Option<OpensslAuthority>) -> Result<Self> {
+    pub(super) fn start_and_configure_hub(
+        root: &Path,
+        site: &HubSite,
+        authority: Option<OpensslAuthority>,
+    ) -> Result<Self> {
         let directory = root.with_extension("partners");
         std::fs::create_dir(&directory)?;
 
@@ -138,7 +142,7 @@ impl Server {
         if path.ends_with("/_bulk") {
             return (200, self.handle_bulk_request(path, body));
         }
-        self.record(target, body);
+        self.record_request(target, body);
         match (path, &self.authority) {
             ("/tsa", Some(authority)) => (200, authority.respond(body)),
             (AWAY, Some(_)) => (503, Vec::new()),
@@ -153,13 +157,13 @@ impl Server {
     fn handle_bulk_request(&self, path: &str, body: &[u8]) -> Vec<u8> {
         let mut items = Vec::new();
         for document in body.split(|byte| *byte == b'\n').skip(1).step_by(2) {
-            self.record(path, document);
+            self.record_request(path, document);
             items.push(json!({ "index": { "status": 201 } }));
         }
         json!({ "items": items }).to_string().into_bytes()
     }
 
-    fn record(&self, target: &str, body: &[u8]) {
+    fn record_request(&self, target: &str, body: &[u8]) {
         let request = (target.to_owned(), serde_json::from_slice(body).unwrap_or_default());
         self.requests.lock().unwrap_or_else(PoisonError::into_inner).push(request);
     }

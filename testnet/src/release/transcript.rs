@@ -53,7 +53,7 @@ impl Transcript {
     }
 
     /// Fails if a pinned path is absent from the response, because the pin would then check nothing.
-    pub(super) fn check_pins(&self) -> Result<()> {
+    pub(super) fn check_pinned_paths_exist(&self) -> Result<()> {
         for (call, facts) in &self.steps {
             let pins = call.split_once(" => ").map_or("", |(_, pins)| pins).split_whitespace();
             for pin in pins.filter(|pin| pin.starts_with('.')) {
@@ -120,7 +120,7 @@ mod tests {
 
     #[test]
     fn a_pin_that_matches_nothing_is_refused() {
-        assert!(Transcript::parse("$ show => .native\n.native.id = 1\n").unwrap().check_pins().is_ok());
-        assert!(Transcript::parse("$ show => .native\nexit 5\n").unwrap().check_pins().is_err());
+        assert!(Transcript::parse("$ show => .native\n.native.id = 1\n").unwrap().check_pinned_paths_exist().is_ok());
+        assert!(Transcript::parse("$ show => .native\nexit 5\n").unwrap().check_pinned_paths_exist().is_err());
     }
 }

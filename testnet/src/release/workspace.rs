@@ -12,12 +12,12 @@ use serde::{Deserialize, Serialize};
 use super::http::Session;
 use super::increments;
 use super::partners::{self, MockConnectorServers, ROOT_PLACEHOLDER};
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::hub::Hub;
 use crate::network::describe_failure;
 use crate::postgres::Server;
 use crate::preload::ShiftedClock;
-use crate::process::{Daemon, DaemonLifetime, Programs, run};
+use crate::process::{Daemon, DaemonLifetime, Programs, run_expecting_exit_codes};
 use crate::topology::{COUNTRIES, HubSite, Topology};
 
 /// The files of a release. An archive keeps the modes of key files and empty directories, which Git does not.
@@ -57,7 +57,10 @@ impl UnpackedRelease {
     pub(crate) fn create(programs: &Programs, release: &Path, root: &Path) -> Result<Self> {
         std::fs::create_dir_all(root)?;
         let archive = find_archive(release).with_context(|| format!("`{}` has no {ARCHIVE}", release.display()))?;
-        run(Command::new("tar").arg("-xf").arg(archive).arg("--no-same-owner").current_dir(root), &[0])?;
+        run_expecting_exit_codes(
+            Command::new("tar").arg("-xf").arg(archive).arg("--no-same-owner").current_dir(root),
+            &[0],
+        )?;
         replace_in_settings(root, ROOT_PLACEHOLDER, &root.to_string_lossy())?;
 
         // At the time of freezing, no roster, certificate or key has expired.
@@ -139,7 +142,8 @@ impl Workspace {
         let UnpackedRelease { topology, programs, frozen } = UnpackedRelease::create(programs, release, root)?;
         let site = topology.hubs.into_iter().next().context("the archive holds no data directory")?;
         let has_connectors = root.join(partners::CONNECTORS).exists();
-        let partners = if has_connectors { Some(MockConnectorServers::connect(root, &site, None)?) } else { None };
+        let partners =
+            if has_connectors { Some(MockConnectorServers::start_and_configure_hub(root, &site, None)?) } else { None };
         Ok(Self::new(programs, root, site, frozen, partners))
     }
 
@@ -153,7 +157,7 @@ impl Workspace {
         if let Some(dump) = dump {
             server.restore(&self.root.join(dump))?;
         }
-        self.site.append_config(&server.settings())?;
+        self.site.append_config(&server.storage_config_section())?;
         self.postgres = Some(server);
         Ok(())
     }
@@ -175,7 +179,7 @@ impl Workspace {
         let mut command =
             hub.configure_command(self.programs.daemon_command("cresset", DaemonLifetime::Story), &["run"]);
         let mut daemon = Daemon::start(&mut command, &self.site.log_file())?;
-        let started = eventually("the hub to start", START_DEADLINE, || match daemon.exit_status()? {
+        let started = poll_until_some("the hub to start", START_DEADLINE, || match daemon.exit_status()? {
             Some(_) => Ok(Some(false)),
             None => Ok((hub.status()?.gate == "open" || !signing).then_some(true)),
         });
@@ -202,7 +206,7 @@ impl Workspace {
                 bail!("{}", describe_failure(&self.site, "does not start after a kill"));
             }
 
-            while_serving += usize::from(UnixStream::connect(self.site.socket()).is_ok());
+            while_serving += usize::from(UnixStream::connect(self.site.control_socket_path()).is_ok());
             daemon.kill()?;
             lifetime = lifetime.mul_f64(1.25);
             kills += 1;

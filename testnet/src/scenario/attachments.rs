@@ -10,15 +10,15 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 use crate::attachment::{BUSY, CANARY, MIB, SparseTestFile, find_list_entry, wait_for_manifest};
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::hub::NOT_FOUND;
 use crate::misp::client::Client;
 use crate::network::Network;
-use crate::process::{Programs, run as run_program};
-use crate::skip::report_skipped;
+use crate::process::{Programs, run_expecting_exit_codes as run_program};
+use crate::skip::report_skip_or_fail;
 use crate::story::StepReporter;
 use crate::topology::Topology;
-use crate::withdrawal::{confirm, withdraw};
+use crate::withdrawal::{destroy_copy_once_withdrawn, withdraw};
 use crate::{audit, disk, figures, founding};
 
 const ORIGIN: usize = 0;
@@ -38,7 +38,7 @@ const TUS_CLIENT: &str = include_str!("../../clients/tus_uploads.py");
 
 /// Sends an attachment of `mib` MiB between two hubs through crashes, then withdraws it. Needs three times `mib` of
 /// disk space.
-pub(crate) fn run(directory: &Path, mib: u64) -> Result<()> {
+pub(crate) fn run_attachment_scenario(directory: &Path, mib: u64) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
@@ -109,12 +109,14 @@ impl AttachmentScenario<'_> {
         let bytes_transferred = || anyhow::Ok((figures::read_metric(site, metric)? - bytes_before) as u64);
 
         self.network.hub(RECEIVER).run(&["attachment", "get", &self.id, "--wait", "0"], &[BUSY])?;
-        eventually("half of the content to pass", DEADLINE, || Ok((bytes_transferred()? >= size / 2).then_some(())))?;
+        poll_until_some("half of the content to pass", DEADLINE, || {
+            Ok((bytes_transferred()? >= size / 2).then_some(()))
+        })?;
         self.network.kill(victim)?;
         let bytes_at_kill = bytes_transferred()?;
         ensure!(bytes_at_kill < size, "the transfer had ended before the kill");
 
-        self.network.restart(victim)?;
+        self.network.start_stopped_hub(victim)?;
         self.wait_for_content()?;
 
         let repeated = bytes_transferred()?.checked_sub(size).context("less than the content has passed")?;
@@ -157,14 +159,14 @@ impl AttachmentScenario<'_> {
         // The file exists now.
         run_program(&mut get, &[1])?;
 
-        self.recording.check_copy(&out)?;
+        self.recording.verify_and_delete_copy(&out)?;
         hub.run(&["attachment", "drop", &self.id], &[0])?;
         check_no_file(&hub.site.data_directory(), &self.id)
     }
 
     fn check_curl_resumes_download(&self) -> Result<()> {
         if Command::new("curl").arg("--version").output().is_err() {
-            return report_skipped("resuming a download", "curl", "curl");
+            return report_skip_or_fail("resuming a download", "curl", "curl");
         }
 
         let hub = self.network.hub(RECEIVER);
@@ -173,7 +175,10 @@ impl AttachmentScenario<'_> {
         let curl = |options: &[&str]| {
             let mut command = Command::new("curl");
             command.args(["-fsS", "--noproxy", "*", "-w", "%{http_code} %{size_download}", "--cacert"]);
-            command.arg(hub.site.certificate()).args(["-H", &format!("Authorization: {}", client.key)]).args(options);
+            command
+                .arg(hub.site.api_certificate_path())
+                .args(["-H", &format!("Authorization: {}", client.key)])
+                .args(options);
             command.arg("-o").arg(&out).arg(format!("{}/attachments/{}/content", client.url, self.id));
             anyhow::Ok(String::from_utf8_lossy(&run_program(&mut command, &[0])?.stdout).into_owned())
         };
@@ -182,7 +187,7 @@ impl AttachmentScenario<'_> {
         curl(&["--range", &format!("0-{}", first - 1)])?;
         let rest = curl(&["-C", "-"])?;
         ensure!(rest == format!("206 {}", self.recording.bytes - first), "curl got status and bytes {rest}");
-        self.recording.check_copy(&out)
+        self.recording.verify_and_delete_copy(&out)
     }
 
     fn check_secrecy(&mut self) -> Result<()> {
@@ -221,11 +226,11 @@ impl AttachmentScenario<'_> {
         withdraw(self.network.hub(ORIGIN), &self.id, "personal-data", "the crew can be heard")?;
 
         for n in [ORIGIN, RECEIVER] {
-            confirm(&mut self.network, n, &self.id)?;
+            destroy_copy_once_withdrawn(&mut self.network, n, &self.id)?;
             let hub = self.network.hub(n);
             hub.run(&["attachment", "get", &self.id], &[NOT_FOUND])?;
             for directory in [hub.site.data_directory(), self.backup_path(n)] {
-                eventually("the file to be deleted", DEADLINE, || check_no_file(&directory, &self.id).map(Some))?;
+                poll_until_some("the file to be deleted", DEADLINE, || check_no_file(&directory, &self.id).map(Some))?;
             }
         }
         Ok(())
@@ -235,7 +240,7 @@ impl AttachmentScenario<'_> {
     /// upload then resumes and arrives intact.
     fn check_tus_resumes_upload(&mut self) -> Result<()> {
         let Some(python) = std::env::var_os(TUSPY).map(PathBuf::from).filter(|python| python.is_file()) else {
-            return report_skipped("resuming an upload", &format!("tuspy; set {TUSPY}=$(.ci/tuspy)"), "tuspy");
+            return report_skip_or_fail("resuming an upload", &format!("tuspy; set {TUSPY}=$(.ci/tuspy)"), "tuspy");
         };
 
         let origin = self.network.hub(ORIGIN);
@@ -253,7 +258,7 @@ impl AttachmentScenario<'_> {
 
         // Crash the hub, and send the second half.
         self.network.kill(ORIGIN)?;
-        self.network.restart(ORIGIN)?;
+        self.network.start_stopped_hub(ORIGIN)?;
         self.network.wait_until_connected()?;
         self.run_tus_client(&python, &client, &recording.path, &[url, offset])?;
         self.story.print_text(&format!("It went on at byte {offset}."));
@@ -267,7 +272,7 @@ impl AttachmentScenario<'_> {
         let mut command = Command::new(python);
         command.args(["-c", TUS_CLIENT, &format!("{}/attachments/uploads", client.url)]).arg(file);
         command.arg(&self.network.hub(RECEIVER).site.country).args(resume_arguments).env("CRESSET_KEY", &client.key);
-        command.env("REQUESTS_CA_BUNDLE", self.network.hub(ORIGIN).site.certificate()).env("no_proxy", "*");
+        command.env("REQUESTS_CA_BUNDLE", self.network.hub(ORIGIN).site.api_certificate_path()).env("no_proxy", "*");
         Ok(String::from_utf8_lossy(&run_program(&mut command, &[0])?.stdout).into_owned())
     }
 
@@ -276,7 +281,7 @@ impl AttachmentScenario<'_> {
         let receiver = self.network.hub(RECEIVER);
         wait_for_manifest(&mut self.network, RECEIVER, id)?;
         run_program(receiver.command(&["attachment", "get", id, "--out"]).arg(self.download_path()), &[0])?;
-        recording.check_copy(&self.download_path())
+        recording.verify_and_delete_copy(&self.download_path())
     }
 
     /// Restores the origin with all peers stopped, so that it cannot learn of the withdrawal from them.
@@ -285,7 +290,7 @@ impl AttachmentScenario<'_> {
         self.network.stop_all()?;
         disk::remove(&hub.site.data_directory())?;
         run_program(hub.command(&["restore", "--consortium", &self.consortium]).arg(self.backup_path(ORIGIN)), &[0])?;
-        self.network.restart(ORIGIN)?;
+        self.network.start_stopped_hub(ORIGIN)?;
 
         let get = crate::process::capture_output(
             hub.command(&["attachment", "get", &self.id, "--out"]).arg(self.download_path()),

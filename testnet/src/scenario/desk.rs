@@ -14,7 +14,7 @@ use crate::fixture;
 use crate::founding;
 use crate::hub::{Hub, PENDING};
 use crate::network::Network;
-use crate::process::{Programs, capture_output, run as run_program};
+use crate::process::{Programs, capture_output, run_expecting_exit_codes as run_program};
 use crate::story::StepReporter;
 use crate::topology::Topology;
 
@@ -28,7 +28,7 @@ const DEADLINE: Duration = Duration::from_secs(60);
 const SECOND_USER: u32 = 65_534;
 
 /// Takes two hubs through an operator's daily tasks.
-pub(crate) fn run(directory: &Path) -> Result<()> {
+pub(crate) fn run_operator_tasks_scenario(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
@@ -77,7 +77,7 @@ fn check_departure(network: &Network<'_>, directory: &Path) -> Result<()> {
     let hub = network.hub(LUXEMBOURG);
     let departure = directory.join("departure");
     hub.run(&["leave", "--confirm", &hub.site.domain, "--reason", "a test", "-o", path_to_str(&departure)?], &[0])?;
-    ensure!(hub.show(&fixture::small("released").0)?.is_none(), "it still serves another hub's event");
+    ensure!(hub.fetch_object(&fixture::small("released").0)?.is_none(), "it still serves another hub's event");
     ["released", "unlabelled"].into_iter().try_for_each(|name| check_no_plaintext(hub, name))
 }
 
@@ -87,12 +87,12 @@ fn check_cancelled_publish(network: &mut Network<'_>, directory: &Path) -> Resul
     let id = published["hold"]["id"].to_string();
 
     network.stop(AUSTRIA)?;
-    network.restart(AUSTRIA)?;
+    network.start_stopped_hub(AUSTRIA)?;
     let waiting = run_json(network.hub(AUSTRIA), &["publish", "waiting"], 0)?;
     ensure!(waiting["holds"][0]["objects"][0]["uuid"] == uuid.as_str(), "the restart lost it: {waiting}");
 
     run_json(network.hub(AUSTRIA), &["publish", "undo", &id, "--reason", "wrong file"], 0)?;
-    ensure!(network.hub(AUSTRIA).show(&uuid)?.is_none(), "the cancelled event was published");
+    ensure!(network.hub(AUSTRIA).fetch_object(&uuid)?.is_none(), "the cancelled event was published");
     network.wait_until_connected()
 }
 
@@ -110,10 +110,10 @@ fn check_review_decision(network: &mut Network<'_>, directory: &Path, name: &str
 
     let case = run_json(network.hub(LUXEMBOURG), &["review", "show", &id], 0)?;
     ensure!(case["summary"]["reason"] == "size" && case["native"]["Event"].is_object(), "unexpected output: {case}");
-    ensure!(network.hub(LUXEMBOURG).show(&uuid)?.is_none(), "it is served before anybody has looked");
+    ensure!(network.hub(LUXEMBOURG).fetch_object(&uuid)?.is_none(), "it is served before anybody has looked");
 
     run_json(network.hub(LUXEMBOURG), &["review", decision, &id, "--reason", "read it"], 0)?;
-    let is_served = network.hub(LUXEMBOURG).show(&uuid)?.is_some();
+    let is_served = network.hub(LUXEMBOURG).fetch_object(&uuid)?.is_some();
     ensure!(is_served == (decision == "release"), "after `{decision}` it is served: {is_served}");
     check_no_plaintext(network.hub(LUXEMBOURG), name)
 }
@@ -141,12 +141,12 @@ fn check_approved_plan(hub: Hub<'_>, directory: &Path) -> Result<()> {
         let details = run_json(hub, &["plan", "show", plan], 0)?;
         ensure!(details["approved_by"][0]["uid"] == SECOND_USER, "nobody approved it: {details}");
     } else {
-        crate::skip::report_skipped("scenario desk", "root, to approve as a second user", "root")?;
+        crate::skip::report_skip_or_fail("scenario desk", "root, to approve as a second user", "root")?;
     }
 
     check_plan_refuses_file(hub, plan, &other_file)?;
     run_json(hub, &["publish", "--plan", plan, path_to_str(&file)?], 0)?;
-    ensure!(hub.show(&uuid)?.is_some(), "the planned event did not go out");
+    ensure!(hub.fetch_object(&uuid)?.is_some(), "the planned event did not go out");
     Ok(())
 }
 

@@ -21,7 +21,7 @@ const DEADLINE: Duration = Duration::from_secs(90);
 const QUEUED: &str = "queued for LU, which is not connected";
 
 /// Causes one fault after another at three hubs, and checks that `doctor`, `peers` and `status` explain each.
-pub(crate) fn run(directory: &Path) -> Result<()> {
+pub(crate) fn run_fault_diagnosis_scenario(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
 
@@ -58,7 +58,7 @@ fn check_wrong_clock<'a>(
     network.stop(ESTONIA)?;
     clock.set_to(clock.now()? + 20 * 60)?;
     network.set_programs(ESTONIA, shifted_programs);
-    network.restart(ESTONIA)?;
+    network.start_stopped_hub(ESTONIA)?;
 
     wait_for_text(network, ESTONIA, "doctor", 1, "this hub's clock is 20 min ahead")?;
     wait_for_text(network, AUSTRIA, "doctor", 0, "the clock of EE is 20 min ahead; this hub agrees")?;
@@ -87,7 +87,7 @@ fn check_roster_expiry(network: &mut Network<'_>, clock: &ShiftedClock, roster: 
     network.stop(ESTONIA)?;
     clock.set_ahead(25)?;
     wait_for_text(network, ESTONIA, "doctor", 1, "the roster expired on")?;
-    network.restart(ESTONIA)?;
+    network.start_stopped_hub(ESTONIA)?;
     wait_for_text(network, ESTONIA, "status", 0, "the roster expired on")?;
     wait_for_log(network, "the roster expired on")
 }
@@ -113,7 +113,7 @@ fn check_queued_releases(network: &mut Network<'_>, directory: &Path) -> Result<
     }
 
     wait_for_text(network, AUSTRIA, "doctor", 0, &format!("1 object {QUEUED}"))?;
-    network.restart(LUXEMBOURG)?;
+    network.start_stopped_hub(LUXEMBOURG)?;
     wait_for_text(network, AUSTRIA, "--json status", 0, "\"queued\": []")
 }
 

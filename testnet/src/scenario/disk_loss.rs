@@ -28,20 +28,20 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let story = StepReporter::new();
     let programs = Programs::locate()?;
     println!("Disk loss, with ML-DSA keys on the token.");
-    run_on_token(&story, programs.clone(), &directory.join("native"))?;
+    run_recovery_drills(&story, programs.clone(), &directory.join("native"))?;
 
     let softhsm = std::env::var_os("CRESSET_SOFTHSM").map_or_else(|| PathBuf::from(SOFTHSM), PathBuf::from);
     if !softhsm.is_file() {
-        return crate::skip::report_skipped("scenario disk-loss", "SoftHSM 2", "softhsm");
+        return crate::skip::report_skip_or_fail("scenario disk-loss", "SoftHSM 2", "softhsm");
     }
     println!("Disk loss, with ML-DSA keys in files that SoftHSM wraps.");
     let mut programs = programs;
     programs.softtoken = Some(softhsm);
-    run_on_token(&story, programs, &directory.join("wrapped"))
+    run_recovery_drills(&story, programs, &directory.join("wrapped"))
 }
 
 /// Runs every recovery drill on the token that `programs` is configured with.
-fn run_on_token(story: &StepReporter, mut programs: Programs, directory: &Path) -> Result<()> {
+fn run_recovery_drills(story: &StepReporter, mut programs: Programs, directory: &Path) -> Result<()> {
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let clock = ShiftedClock::create(directory)?;
     programs.clock = Some(clock.clone());
@@ -52,7 +52,7 @@ fn run_on_token(story: &StepReporter, mut programs: Programs, directory: &Path) 
 
     // The drills compare Austria with this snapshot of its state.
     let holdings = story.run_step("Austria gets objects, an account, a draft, a policy and contacts", || {
-        HubStateSnapshot::create(&mut network, directory)
+        HubStateSnapshot::populate_hub_and_capture(&mut network, directory)
     })?;
     let mut scenario = DiskLossScenario { programs: &programs, topology: &topology, network, consortium, holdings };
     scenario.austria().backup(&scenario.backup_path())?;
@@ -101,9 +101,9 @@ impl<'a> DiskLossScenario<'a> {
     fn check_restore_from_backup(&mut self) -> Result<()> {
         let later = self.publish(AUSTRIA, "after the backup")?;
         self.wait_for_event(LUXEMBOURG, &later)?;
-        self.lose_disk()?;
+        self.kill_hub_and_delete_data()?;
         self.restore()?;
-        self.start()?;
+        self.start_austria_and_await_peers()?;
         self.holdings.check_unchanged(self.austria())?;
         self.wait_for_event(AUSTRIA, &later)?;
         self.exchange_events("restored")
@@ -116,7 +116,7 @@ impl<'a> DiskLossScenario<'a> {
         let programs = self.programs;
         let topology = self.topology;
         let request = site.directory.join("renewal.cbor");
-        self.austria().renew("log,encryption,authentication", &request)?;
+        self.austria().request_key_renewal("log,encryption,authentication", &request)?;
         let chain = founding::add_renewed_keys(programs, topology, &self.consortium, 2, &request, "5s")?;
         self.austria().import_roster(&chain)?;
         self.wait_until_old_keys_are_destroyed()?;
@@ -125,11 +125,11 @@ impl<'a> DiskLossScenario<'a> {
         self.network.wait_until_equal()?;
 
         // The backup is older than the new keys, so `recover` must follow the restore.
-        self.lose_disk()?;
+        self.kill_hub_and_delete_data()?;
         self.restore()?;
         founding::reissue_welcome_bundle(programs, topology, &self.consortium, 2, site, &request)?;
         self.recover()?;
-        self.start()?;
+        self.start_austria_and_await_peers()?;
 
         self.holdings.check_unchanged(self.austria())?;
         self.wait_for_event(AUSTRIA, &received)?;
@@ -150,9 +150,9 @@ impl<'a> DiskLossScenario<'a> {
 
     fn check_recovery_without_backup(&mut self) -> Result<()> {
         self.network.wait_until_equal()?;
-        self.lose_disk()?;
+        self.kill_hub_and_delete_data()?;
         self.recover()?;
-        self.start()?;
+        self.start_austria_and_await_peers()?;
         // The log has only the digest of the national policy.
         holdings::adopt_policy(self.austria(), &self.topology.root)?;
         self.wait_for_event(AUSTRIA, &fixture::uuid_of("renewed at LU"))?;
@@ -171,13 +171,13 @@ impl<'a> DiskLossScenario<'a> {
         clock.set_ahead(DAYS_UNTIL_EXPIRY)?;
         // A new head tells Austria that Luxembourg has stopped using the old keys; it comes with one new key.
         self.publish(LUXEMBOURG, "nine days later")?;
-        self.start()?;
+        self.start_austria_and_await_peers()?;
         self.wait_for_event(AUSTRIA, &missed)?;
         self.network.wait_until_equal()?;
 
         // Key expiry is checked at start-up and then once a minute, so restart to avoid waiting.
         self.network.stop(AUSTRIA)?;
-        self.start()?;
+        self.start_austria_and_await_peers()?;
         self.network.wait_for(AUSTRIA, "old keys to be destroyed", DEADLINE, |hub| {
             Ok((keys_of_others(hub)? == Some(1)).then_some(()))
         })
@@ -192,7 +192,7 @@ impl<'a> DiskLossScenario<'a> {
 
         self.network.stop(AUSTRIA)?;
         disk::remove(&hub.site.data_directory().join("erase"))?;
-        self.start()?;
+        self.start_austria_and_await_peers()?;
 
         let lost = self.check_key_loss_is_reported(value)?;
         self.repair_unreadable_objects(lost)?;
@@ -225,7 +225,7 @@ impl<'a> DiskLossScenario<'a> {
         self.network.stop(AUSTRIA)?;
         let repair = run_json(hub, &["log", "fsck", "--repair"], INTEGRITY)?;
         ensure!(repair["unreadable_objects"].as_u64() == lost, "the repair says {repair}");
-        self.start()?;
+        self.start_austria_and_await_peers()?;
 
         // Its audience key has expired, so the grant is opened again.
         self.network.wait_for(AUSTRIA, "every object to be readable again", DEADLINE, |hub| {
@@ -243,7 +243,7 @@ impl<'a> DiskLossScenario<'a> {
         self.topology.root.join("backups")
     }
 
-    fn lose_disk(&mut self) -> Result<()> {
+    fn kill_hub_and_delete_data(&mut self) -> Result<()> {
         self.network.kill(AUSTRIA)?;
         disk::remove(&self.austria().site.data_directory())
     }
@@ -271,8 +271,8 @@ impl<'a> DiskLossScenario<'a> {
         self.austria().run(&[&["recover"], files.as_slice()].concat(), &[0, PENDING]).map(drop)
     }
 
-    fn start(&mut self) -> Result<()> {
-        self.network.restart(AUSTRIA)?;
+    fn start_austria_and_await_peers(&mut self) -> Result<()> {
+        self.network.start_stopped_hub(AUSTRIA)?;
         self.network.wait_until_connected()
     }
 
@@ -283,7 +283,7 @@ impl<'a> DiskLossScenario<'a> {
     }
 
     fn wait_for_event(&mut self, hub: usize, uuid: &str) -> Result<()> {
-        self.network.wait_for(hub, &format!("the event {uuid}"), DEADLINE, |hub| Ok(hub.show(uuid)?.map(drop)))
+        self.network.wait_for(hub, &format!("the event {uuid}"), DEADLINE, |hub| Ok(hub.fetch_object(uuid)?.map(drop)))
     }
 
     /// Austria signs and decrypts: an event goes each way.

@@ -8,7 +8,7 @@ use cresset_test_support::smtp::{self, SmtpServer};
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::hub::Hub;
 use crate::network::Network;
 use crate::process::Programs;
@@ -37,7 +37,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let Some(mail) = SmtpServer::start(&directory.join("mail"), "starttls") else {
-        return skip::report_skipped("the scenario early-warning", smtp::NEEDS, "smtp");
+        return skip::report_skip_or_fail("the scenario early-warning", smtp::NEEDS, "smtp");
     };
 
     let story = StepReporter::new();
@@ -67,14 +67,17 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
 
 /// Gives Austria channels that announce alerts, and Estonia one that announces overdue acknowledgements.
 fn add_channels(topology: &Topology, mail: &SmtpServer, chat: &Webhook, sender_chat: &Webhook) -> Result<()> {
-    let server = mail.settings();
+    let server = mail.notify_settings();
     let austria = &topology.hubs[AUSTRIA];
-    austria.add_channel("duty", &format!("{server}to = [{DUTY:?}]\nceiling = \"amber\""))?;
-    austria.add_channel("chat", &chat.settings())?;
-    austria.add_channel("csirts-network", &format!("{server}to = [{CSIRTS:?}]\nsubscribe = [\"early-warning\"]"))?;
+    austria.add_notification_channel("duty", &format!("{server}to = [{DUTY:?}]\nceiling = \"amber\""))?;
+    austria.add_notification_channel("chat", &chat.notify_settings())?;
+    austria.add_notification_channel(
+        "csirts-network",
+        &format!("{server}to = [{CSIRTS:?}]\nsubscribe = [\"early-warning\"]"),
+    )?;
 
-    let overdue = format!("{}subscribe = [\"overdue\"]\nceiling = \"amber\"", sender_chat.settings());
-    topology.hubs[ESTONIA].add_channel("chat", &overdue)
+    let overdue = format!("{}subscribe = [\"overdue\"]\nceiling = \"amber\"", sender_chat.notify_settings());
+    topology.hubs[ESTONIA].add_notification_channel("chat", &overdue)
 }
 
 /// Follows the alert from its sending to the audit.
@@ -118,7 +121,7 @@ impl EarlyWarningScenario<'_> {
         let contact = "role = \"duty-officer\"\nname = \"Duty desk\"\nhours = \"24/7\"";
         std::fs::write(&file, format!("[[contact]]\n{contact}\nphones = [{PHONE:?}]\n"))?;
         self.network.hub(LUXEMBOURG).run(&["contacts", "state", &file.to_string_lossy()], &[0])?;
-        eventually("Estonia to have the contact", DEADLINE, || {
+        poll_until_some("Estonia to have the contact", DEADLINE, || {
             Ok(run_json(self.network.hub(ESTONIA), &["contacts"])?.to_string().contains(PHONE).then_some(()))
         })
     }
@@ -140,7 +143,7 @@ impl EarlyWarningScenario<'_> {
 
     fn check_acknowledgement(&self) -> Result<()> {
         self.network.hub(AUSTRIA).run(&["alert", "ack", &self.alert], &[0])?;
-        eventually("Estonia to see the acknowledgement", DEADLINE, || {
+        poll_until_some("Estonia to see the acknowledgement", DEADLINE, || {
             let shown = run_json(self.network.hub(ESTONIA), &["alert", "show", &self.alert])?;
             let mut receipts = shown["receipts"].as_array().into_iter().flatten();
             Ok(receipts
@@ -162,7 +165,7 @@ impl EarlyWarningScenario<'_> {
         let austria = self.network.hub(AUSTRIA);
         austria.run(&["alert", "early-warning", &self.alert, "--send"], &[0])?;
 
-        let warning = eventually("the outage to show in the status", DEADLINE, || {
+        let warning = poll_until_some("the outage to show in the status", DEADLINE, || {
             let status = run_json(austria, &["status"])?;
             let mut warnings = status["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
             Ok(warnings.find(|warning| warning.contains("`csirts-network` fails, 1 waiting")).map(str::to_owned))
@@ -180,11 +183,11 @@ impl EarlyWarningScenario<'_> {
     fn check_warning_survives_crash(&mut self) -> Result<()> {
         self.network.kill(AUSTRIA)?;
         self.mail.resume();
-        self.network.restart(AUSTRIA)?;
+        self.network.start_stopped_hub(AUSTRIA)?;
         let body = self.wait_for_mail(CSIRTS, "Early warning from AT")?;
         ensure!(body.contains("Wiper in substations"), "the early warning has no content");
 
-        eventually("the backlog to clear", DEADLINE, || {
+        poll_until_some("the backlog to clear", DEADLINE, || {
             let status = run_json(self.network.hub(AUSTRIA), &["status"])?;
             let mut targets = status["targets"].as_array().context("the status has no targets")?.iter();
             Ok(targets.all(|target| target["backlog"] == 0 && target["error"].is_null()).then_some(()))
@@ -200,7 +203,7 @@ impl EarlyWarningScenario<'_> {
         let mut round = 0;
 
         // The hubs log the steps in the background.
-        let steps = eventually("the steps to be signed", DEADLINE, || {
+        let steps = poll_until_some("the steps to be signed", DEADLINE, || {
             round += 1;
             let bundles = self.export_bundles(round)?;
             let replay = audit::replay(programs, &bundles, consortium, None)?;
@@ -249,7 +252,7 @@ impl EarlyWarningScenario<'_> {
     /// Waits for a mail, shows it, and returns its body.
     fn wait_for_mail(&self, address: &str, subject: &str) -> Result<String> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let mail = eventually(&format!("mail to {address}"), DEADLINE, || {
+        let mail = poll_until_some(&format!("mail to {address}"), DEADLINE, || {
             let is_expected =
                 |mail: &Value| mail["to"][0] == address && text(&mail["headers"]["subject"]).contains(subject);
             Ok(self.mail.messages().into_iter().find(is_expected))

@@ -23,7 +23,7 @@ const NOTHING_RELEASED: i32 = 4;
 
 /// Publishes ordinary files from the command line at two hubs, and checks that the audit shows the operator's
 /// overrides.
-pub(crate) fn run(directory: &Path) -> Result<()> {
+pub(crate) fn run_file_publishing_scenario(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, 2, 3)?;
     let story = StepReporter::new();
@@ -58,7 +58,7 @@ fn check_audit_shows_overrides(
     let replay = audit::replay(programs, &[bundle], consortium, None)?;
     ensure!(!["INVALID", "INCOMPLETE"].contains(&replay.verdict.as_str()), "{}", replay.format_findings());
     let recorded = "labelled it TLP:GREEN and raised its MISP distribution from 0 to 2";
-    ensure!(replay.mentions(recorded), "the report does not show the overrides");
+    ensure!(replay.report_contains(recorded), "the report does not show the overrides");
     Ok(())
 }
 
@@ -76,13 +76,13 @@ fn check_feed_folder(network: &mut Network<'_>, directory: &Path) -> Result<()> 
     let classified = json!({ "info": "x", "Tag": [{ "name": "osint" }], "comment": "RESTREINT UE/EU RESTRICTED" });
     for (text, cause) in [("{\n\"info\": }".to_owned(), "line 2, column 9"), (classified.to_string(), "classif")] {
         fs::write(folder.join("c.json"), text)?;
-        let output = publish(network.hub(PUBLISHER), &folder, "", FAILURE)?;
+        let output = publish_expecting_exit_code(network.hub(PUBLISHER), &folder, "", FAILURE)?;
         ensure!(output.contains("c.json") && output.contains(cause), "unexpected output: {output}");
-        ensure!(network.hub(PUBLISHER).show(&first)?.is_none(), "a part of the folder was published");
+        ensure!(network.hub(PUBLISHER).fetch_object(&first)?.is_none(), "a part of the folder was published");
     }
 
     fs::remove_file(folder.join("c.json"))?;
-    publish(network.hub(PUBLISHER), &folder, "", 0)?;
+    publish_expecting_exit_code(network.hub(PUBLISHER), &folder, "", 0)?;
     [first, second].iter().try_for_each(|uuid| wait_for_event(network, uuid))
 }
 
@@ -93,10 +93,10 @@ fn check_suggested_label(network: &mut Network<'_>, directory: &Path) -> Result<
     let file = directory.join("unlabelled.json");
     fs::write(&file, event.to_string())?;
 
-    let output = publish(network.hub(PUBLISHER), &file, "", NOTHING_RELEASED)?;
+    let output = publish_expecting_exit_code(network.hub(PUBLISHER), &file, "", NOTHING_RELEASED)?;
     let options = "--label green --distribution connected";
     ensure!(output.contains(&format!("cresset publish {options} {}", file.display())), "unexpected output: {output}");
-    publish(network.hub(PUBLISHER), &file, options, 0)?;
+    publish_expecting_exit_code(network.hub(PUBLISHER), &file, options, 0)?;
     wait_for_event(network, &uuid)
 }
 
@@ -111,7 +111,7 @@ fn check_event_turns_red(network: &mut Network<'_>, directory: &Path) -> Result<
     let file = directory.join("red.json");
     fs::write(&file, event.to_string())?;
 
-    let output = publish(network.hub(PUBLISHER), &file, "", NOTHING_RELEASED)?;
+    let output = publish_expecting_exit_code(network.hub(PUBLISHER), &file, "", NOTHING_RELEASED)?;
     ensure!(
         output.contains("stored at this hub only") && output.contains("(TLP:GREEN) is at LU: told"),
         "unexpected output: {output}"
@@ -119,7 +119,7 @@ fn check_event_turns_red(network: &mut Network<'_>, directory: &Path) -> Result<
     wait_for_search_hits(network, "the notice", &value, 0)?;
 
     // The restriction notice must not block a later delivery of the TLP:RED version.
-    publish(network.hub(PUBLISHER), &file, "--to LU", 0)?;
+    publish_expecting_exit_code(network.hub(PUBLISHER), &file, "--to LU", 0)?;
     wait_for_search_hits(network, "the TLP:RED version", &value, 1)?;
     wait_for_event(network, &uuid)
 }
@@ -130,11 +130,11 @@ fn wait_for_search_hits(network: &mut Network<'_>, what: &str, value: &str, hits
 }
 
 fn wait_for_event(network: &mut Network<'_>, uuid: &str) -> Result<()> {
-    network.wait_for(RECIPIENT, "the event", DEADLINE, |hub| Ok(hub.show(uuid)?.map(drop)))
+    network.wait_for(RECIPIENT, "the event", DEADLINE, |hub| Ok(hub.fetch_object(uuid)?.map(drop)))
 }
 
 /// All that `cresset publish` prints; it must exit with this code.
-fn publish(hub: Hub<'_>, path: &Path, options: &str, code: i32) -> Result<String> {
+fn publish_expecting_exit_code(hub: Hub<'_>, path: &Path, options: &str, code: i32) -> Result<String> {
     let path = path.to_str().context("the path is not UTF-8")?;
     let arguments: Vec<&str> = ["publish", path].into_iter().chain(options.split_whitespace()).collect();
     let output = hub.run(&arguments, &[code])?;

@@ -10,11 +10,13 @@ use serde_json::{Value, json};
 
 use super::diagnosis::wait_for_text;
 use crate::attachment::{SparseTestFile, wait_for_manifest};
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::hub::NOT_FOUND;
 use crate::network::Network;
-use crate::process::{Daemon, DaemonLifetime, Programs, command_killed_with_parent, run as run_program};
-use crate::skip::report_skipped;
+use crate::process::{
+    Daemon, DaemonLifetime, Programs, command_killed_with_parent, run_expecting_exit_codes as run_program,
+};
+use crate::skip::report_skip_or_fail;
 use crate::story::StepReporter;
 use crate::topology::{HubSite, Topology};
 use crate::{fixture, founding};
@@ -31,7 +33,7 @@ const SQUID: &str = "/usr/sbin/squid";
 /// carrier: a third hub that relays for them.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     if !Path::new(SQUID).is_file() {
-        return report_skipped("scenario firewalls", "Squid", "squid");
+        return report_skip_or_fail("scenario firewalls", "Squid", "squid");
     }
 
     let programs = Programs::with_keys_in_files()?;
@@ -41,8 +43,8 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
 
     // Squid tunnels only to the carrier and to the service that issues certificates.
     let carrier = &topology.hubs[CARRIER];
-    let proxy_port = ports::take()?;
-    let desk_port = ports::take()?;
+    let proxy_port = ports::reserve_free_port()?;
+    let desk_port = ports::reserve_free_port()?;
     let squid = start_squid(directory, proxy_port, carrier.port, desk_port)?;
     let desk = founding::start_issuing_service(&programs, &topology, &consortium, desk_port, DaemonLifetime::Story)?;
     let credentials = configure_firewalled_hubs(&topology, proxy_port, desk_port)?;
@@ -57,7 +59,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         let roster = founding::give_role(&programs, &topology, &consortium, 2, (carrier, "carrier"))?;
         check_carrier_delivers(&mut network, &roster, &alert)
     })?;
-    run_carried_steps(&story, &mut network, directory)?;
+    send_data_through_carrier(&story, &mut network, directory)?;
 
     network.stop_all()?;
     desk.stop()?;
@@ -86,13 +88,13 @@ fn check_carrier_delivers(network: &mut Network<'_>, roster: &Path, alert: &str)
 }
 
 /// Sends an event, an attachment and an alert through the carrier.
-fn run_carried_steps(story: &StepReporter, network: &mut Network<'_>, directory: &Path) -> Result<()> {
+fn send_data_through_carrier(story: &StepReporter, network: &mut Network<'_>, directory: &Path) -> Result<()> {
     story.run_step("A TLP:RED event reaches Luxembourg alone", || check_carried_event(network, directory))?;
     story.run_step("Luxembourg fetches an attachment from Austria", || check_carried_attachment(network, directory))?;
     story.run_step("An alert that is sent while the carrier is down arrives after its restart", || {
         network.kill(CARRIER)?;
         let alert = send_alert(network)?;
-        network.restart(CARRIER)?;
+        network.start_stopped_hub(CARRIER)?;
         check_alert_arrives(network, &alert)
     })
 }
@@ -129,8 +131,8 @@ fn check_carried_event(network: &mut Network<'_>, directory: &Path) -> Result<()
     std::fs::write(&file, event.to_string())?;
 
     network.hub(AUSTRIA).publish(&file, &["--to", "LU"])?;
-    network.wait_for(LUXEMBOURG, "the event", DEADLINE, |hub| hub.show(&uuid))?;
-    ensure!(network.hub(CARRIER).show(&uuid)?.is_none(), "the carrier has the event");
+    network.wait_for(LUXEMBOURG, "the event", DEADLINE, |hub| hub.fetch_object(&uuid))?;
+    ensure!(network.hub(CARRIER).fetch_object(&uuid)?.is_none(), "the carrier has the event");
     Ok(())
 }
 
@@ -141,7 +143,7 @@ fn check_carried_attachment(network: &mut Network<'_>, directory: &Path) -> Resu
 
     let copy = directory.join("copy.bin");
     run_program(network.hub(LUXEMBOURG).command(&["attachment", "get", &id, "--out"]).arg(&copy), &[0])?;
-    capture.check_copy(&copy)
+    capture.verify_and_delete_copy(&copy)
 }
 
 /// Removes a hub's listener, and adds `settings` to its `[network]`.
@@ -164,7 +166,7 @@ fn start_squid(directory: &Path, port: u16, hub_port: u16, desk_port: u16) -> Re
     command.args(["-N", "-d", "1", "-n", &format!("cresset{port}"), "-f"]).arg(&config);
     let squid = Daemon::start(&mut command, &directory.join("squid.log"))?;
 
-    eventually("Squid to listen", DEADLINE, || Ok(TcpStream::connect(("127.0.0.1", port)).ok()))?;
+    poll_until_some("Squid to listen", DEADLINE, || Ok(TcpStream::connect(("127.0.0.1", port)).ok()))?;
     Ok(squid)
 }
 
@@ -193,7 +195,7 @@ http_access deny all
 
 /// Waits until a hub's service log has `text`, and returns how often.
 fn wait_for_log(site: &HubSite, text: &str) -> Result<usize> {
-    eventually(&format!("`{text}` in the log of {}", site.name), DEADLINE, || {
+    poll_until_some(&format!("`{text}` in the log of {}", site.name), DEADLINE, || {
         let count = std::fs::read_to_string(site.log_file())?.matches(text).count();
         Ok((count > 0).then_some(count))
     })

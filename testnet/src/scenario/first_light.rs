@@ -99,7 +99,7 @@ fn check_classical_tls_is_refused(story: &StepReporter, network: &Network<'_>) -
         Some(answer) => {
             story.print_text(&format!("Hubs require a hybrid key exchange with ML-KEM-1024 and P-384. {answer}."))
         }
-        None => crate::skip::report_skipped("scenario first-light", "the program `openssl`", "openssl")?,
+        None => crate::skip::report_skip_or_fail("scenario first-light", "the program `openssl`", "openssl")?,
     }
     Ok(())
 }
@@ -120,13 +120,13 @@ impl FirstLightDemo<'_, '_> {
         let mut summary = DemoSummary::default();
         let event = fixture::write_beacon(self.directory, self.group()?)?;
         self.run_step("Austria previews what each hub would receive (dry run)", |demo| demo.dry_run(&event))?;
-        self.run_step("Austria publishes the event", |demo| demo.publish(&event, &mut summary))?;
+        self.run_step("Austria publishes the event", |demo| demo.publish_and_check_delivery(&event, &mut summary))?;
 
         self.run_step("Austria shares a STIX bundle and a CSAF advisory", |demo| {
-            formats::demonstrate(demo.story, demo.network, demo.directory)
+            formats::share_demo_bundle_and_advisory(demo.story, demo.network, demo.directory)
         })?;
         self.run_step("Austria withdraws an event that it published by mistake", |demo| {
-            withdrawal::demonstrate(demo.story, demo.network, demo.directory)
+            withdrawal::demonstrate_withdrawal_and_legal_hold(demo.story, demo.network, demo.directory)
         })?;
 
         // Neither an outage nor a crash may lose anything.
@@ -140,7 +140,7 @@ impl FirstLightDemo<'_, '_> {
         // The hubs are stopped before the audit, to show that it needs only their exports.
         let bundles =
             self.run_step("Each hub exports its log for its auditor", |demo| demo.export_bundles(&mut summary))?;
-        summary.sign_ms = figures::sign_ms(self.network.hub(ESTONIA).site)?;
+        summary.sign_ms = figures::read_last_signing_ms(self.network.hub(ESTONIA).site)?;
         self.network.stop_all()?;
         self.run_step("An auditor verifies all three logs offline", |demo| {
             demo.audit_bundles(programs, &bundles, &mut summary)
@@ -175,7 +175,7 @@ impl FirstLightDemo<'_, '_> {
 
     /// Publishes the event at Austria, times its delivery, and checks that each hub got exactly what was released
     /// to it.
-    fn publish(&mut self, event: &Path, summary: &mut DemoSummary) -> Result<()> {
+    fn publish_and_check_delivery(&mut self, event: &Path, summary: &mut DemoSummary) -> Result<()> {
         let began = Instant::now();
         let object = self.publish_one(event, &ADDRESSING)?;
         summary.publish_time = began.elapsed();
@@ -209,7 +209,7 @@ impl FirstLightDemo<'_, '_> {
     fn check_units(&self, object: &PublishedObject) -> Result<()> {
         for release in &object.hubs {
             let hub = self.find_hub(&release.country)?;
-            let shown = self.network.hub(hub).show(&object.uuid)?.context("the object is gone")?;
+            let shown = self.network.hub(hub).fetch_object(&object.uuid)?.context("the object is gone")?;
             if shown.units.len() != release.released.len() || !shown.included {
                 let has = shown.units.len();
                 let promised = release.released.len();
@@ -285,7 +285,7 @@ impl FirstLightDemo<'_, '_> {
     /// Restarts Luxembourg, and times how long it takes to get the update that it missed.
     fn check_return_from_outage(&mut self, object: &PublishedObject, summary: &mut DemoSummary) -> Result<()> {
         let began = Instant::now();
-        self.network.restart(LUXEMBOURG)?;
+        self.network.start_stopped_hub(LUXEMBOURG)?;
         self.wait_for_version(&[LUXEMBOURG], object)?;
         self.network.wait_until_equal()?;
         // More leaves may follow within this second, so use the previous one.
@@ -325,12 +325,12 @@ impl FirstLightDemo<'_, '_> {
         summary: &mut DemoSummary,
     ) -> Result<()> {
         let began = Instant::now();
-        self.network.restart(AUSTRIA)?;
+        self.network.start_stopped_hub(AUSTRIA)?;
         self.network.wait_until_connected()?;
         summary.restart_time = began.elapsed();
 
         self.network.wait_until_equal()?;
-        crash::check_promises(self.network, AUSTRIA, promises)?;
+        crash::check_acknowledged_data_present(self.network, AUSTRIA, promises)?;
         self.story.print_text(&format!(
             "After restarting, Austria checks its log against its peers' copies, and can sign again after {:.1} s. Every \
              acknowledged event is in its log and at all three hubs, and all copies of the log agree.",
@@ -368,7 +368,7 @@ impl FirstLightDemo<'_, '_> {
         );
         let others = HUBS - 1;
         let confirmed = self.network.wait_for(AUSTRIA, "the others to confirm the event", CONFIRM_DEADLINE, |hub| {
-            let countries = hub.show(BEACON_UUID)?.context("the event is gone")?.anchoring.confirmed_by;
+            let countries = hub.fetch_object(BEACON_UUID)?.context("the event is gone")?.anchoring.confirmed_by;
             if countries.len() < others {
                 bail!("it is confirmed by {} of {others}", countries.len());
             }
@@ -453,7 +453,7 @@ impl FirstLightDemo<'_, '_> {
         for &n in hubs {
             let what = format!("version {} of the event", object.version);
             self.network.wait_for(n, &what, ARRIVAL_DEADLINE, |hub| {
-                Ok(hub.show(&object.uuid)?.filter(|shown| shown.summary.version == object.version).map(drop))
+                Ok(hub.fetch_object(&object.uuid)?.filter(|shown| shown.summary.version == object.version).map(drop))
             })?;
         }
         Ok(())

@@ -14,7 +14,7 @@ use crate::founding::{self, FoundedConsortiumIds, roster_file};
 use crate::hub::Hub;
 use crate::logged::find_log_time;
 use crate::network::Network;
-use crate::process::{DaemonLifetime, Programs, run as run_program};
+use crate::process::{DaemonLifetime, Programs, run_expecting_exit_codes as run_program};
 use crate::scenario::fork_recovery;
 use crate::story::StepReporter;
 use crate::token;
@@ -52,7 +52,7 @@ pub(crate) fn run(directory: &Path, hubs: usize) -> Result<()> {
     })?;
     let mut network =
         story.run_step("Each half runs, with an Austria of its own", || start_halves(&programs, &topology))?;
-    story.run_step("Both Austrias publish", || publish_twice(&story, &mut network, directory))?;
+    story.run_step("Both Austrias publish", || publish_at_hub_and_twin(&story, &mut network, directory))?;
 
     // Detect it, and recover from it.
     let evidence = story
@@ -74,7 +74,7 @@ fn divide_network(topology: &mut Topology) -> Result<()> {
     for (n, site) in topology.hubs.iter_mut().enumerate() {
         site.network = HALVES[usize::from(n > LUXEMBOURG && n % 2 == 1)].to_owned();
     }
-    let port = ports::take()?;
+    let port = ports::reserve_free_port()?;
     topology.hubs[AUSTRIA].elsewhere = Some((port, HALVES[1].to_owned()));
     topology.save()
 }
@@ -116,7 +116,7 @@ fn start_halves<'a>(programs: &'a Programs, topology: &'a Topology) -> Result<Ne
     Ok(network)
 }
 
-fn publish_twice(story: &StepReporter, network: &mut Network<'_>, directory: &Path) -> Result<()> {
+fn publish_at_hub_and_twin(story: &StepReporter, network: &mut Network<'_>, directory: &Path) -> Result<()> {
     let twin = network.hubs().count() - 1;
     for n in [AUSTRIA, twin] {
         let (uuid, file) = fixture::write_small(directory, &format!("event-of-{n}"))?;
@@ -125,11 +125,11 @@ fn publish_twice(story: &StepReporter, network: &mut Network<'_>, directory: &Pa
         let half: Vec<usize> =
             honest_hubs(network).filter(|m| network.hub(*m).site.network == austria.site.network).collect();
         for m in half {
-            network.wait_for(m, "the event of its half", SPREAD_DEADLINE, |hub| hub.show(&uuid))?;
+            network.wait_for(m, "the event of its half", SPREAD_DEADLINE, |hub| hub.fetch_object(&uuid))?;
         }
     }
 
-    let [north, south] = [LUXEMBOURG, LUXEMBOURG + 2].map(|n| network.hub(n).log_state("AT"));
+    let [north, south] = [LUXEMBOURG, LUXEMBOURG + 2].map(|n| network.hub(n).fetch_log_size_and_root("AT"));
     let north = north?;
     let south = south?;
     ensure!(north.1 != south.1, "both halves hold the same log");
@@ -150,7 +150,7 @@ fn connect_halves(
 ) -> Result<Vec<EvidenceItem>> {
     move_luxembourg_south(programs, topology, network)?;
     let restarted = Timestamp::now();
-    network.restart(LUXEMBOURG)?;
+    network.start_stopped_hub(LUXEMBOURG)?;
 
     let common = wait_for_same_evidence(network)?;
     let slowest = measure_slowest_proof(topology, network, restarted)?;
@@ -190,7 +190,7 @@ fn wait_for_same_evidence(network: &mut Network<'_>) -> Result<Option<Vec<Eviden
     let mut common: Option<Vec<EvidenceItem>> = None;
     for n in honest_hubs(network) {
         let evidence = network.wait_for(n, "the proof", MEET_DEADLINE, |hub| {
-            let mut evidence = hub.evidence()?;
+            let mut evidence = hub.fetch_fork_evidence()?;
             evidence.retain(|item| item.common.is_some());
             Ok((!evidence.is_empty()).then_some(evidence))
         })?;
@@ -234,13 +234,13 @@ fn check_only_forked_log_is_frozen(
     let (uuid, file) = fixture::write_small(directory, "event-after-the-fork")?;
     network.hub(LUXEMBOURG).publish(&file, &["--lane", "urgent"])?;
     for n in honest_hubs(network).collect::<Vec<_>>() {
-        network.wait_for(n, "Luxembourg's event", SPREAD_DEADLINE, |hub| hub.show(&uuid))?;
+        network.wait_for(n, "Luxembourg's event", SPREAD_DEADLINE, |hub| hub.fetch_object(&uuid))?;
     }
 
     network.kill(LUXEMBOURG)?;
-    network.restart(LUXEMBOURG)?;
+    network.start_stopped_hub(LUXEMBOURG)?;
     let luxembourg: Hub<'_> = network.hub(LUXEMBOURG);
-    ensure!(luxembourg.evidence()? == evidence, "a restart has changed the evidence");
+    ensure!(luxembourg.fetch_fork_evidence()? == evidence, "a restart has changed the evidence");
     let austria = luxembourg.peers()?.into_iter().find(|peer| peer.country == "AT").context("Austria is gone")?;
     ensure!(austria.log.starts_with("frozen at "), "after a restart Austria's log is {}", austria.log);
     Ok(())
@@ -261,7 +261,7 @@ fn rejoin_with_next_generation(
     let (uuid, file) = fixture::write_small(&topology.root, "event-of-the-next-generation")?;
     network.hub(AUSTRIA).publish(&file, &["--lane", "urgent"])?;
     for n in honest {
-        network.wait_for(n, "Austria's event", SPREAD_DEADLINE, |hub| hub.show(&uuid))?;
+        network.wait_for(n, "Austria's event", SPREAD_DEADLINE, |hub| hub.fetch_object(&uuid))?;
     }
 
     let seconds = recovery.duration.as_secs_f64();

@@ -28,7 +28,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let mut network = Network::start_connected(&programs, &topology)?;
 
     let uuids = story.run_step("One command publishes a sample of each format", || {
-        share_samples(&story, &mut network, directory, &SAMPLES)
+        publish_samples_and_check_redaction(&story, &mut network, directory, &SAMPLES)
     })?;
     story.run_step("Their TLP:RED parts never reach the other hub", || {
         canary::check_no_leak(&story, &network, &uuids)
@@ -44,16 +44,20 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
 }
 
 /// For the demo: the first hub shares a STIX bundle and an advisory.
-pub(super) fn demonstrate(story: &StepReporter, network: &mut Network<'_>, directory: &Path) -> Result<()> {
+pub(super) fn share_demo_bundle_and_advisory(
+    story: &StepReporter,
+    network: &mut Network<'_>,
+    directory: &Path,
+) -> Result<()> {
     story.print_text(
         "One command publishes both files and detects their formats. Each is TLP:GREEN with one TLP:RED part.",
     );
-    share_samples(story, network, directory, &[STIX, CSAF]).map(drop)
+    publish_samples_and_check_redaction(story, network, directory, &[STIX, CSAF]).map(drop)
 }
 
 /// Publishes samples with one command, checks that each arrives without its TLP:RED part, and returns their
 /// objects' UUIDs.
-fn share_samples(
+fn publish_samples_and_check_redaction(
     story: &StepReporter,
     network: &mut Network<'_>,
     directory: &Path,
@@ -82,7 +86,7 @@ fn find_sample_object<'r>(report: &'r Report, sample: &Sample, path: &Path) -> R
 
 /// Checks that the recipient gets the released units of a sample and no TLP:RED one. Returns its row of the table.
 fn check_sample_arrives(network: &mut Network<'_>, sample: &Sample, object: &Object) -> Result<Vec<String>> {
-    let received = network.wait_for(RECIPIENT, sample.name, ARRIVAL_DEADLINE, |hub| hub.show(&object.uuid))?;
+    let received = network.wait_for(RECIPIENT, sample.name, ARRIVAL_DEADLINE, |hub| hub.fetch_object(&object.uuid))?;
     ensure!(
         received.units.len() == object.released_unit_count() && received.units.len() > 1,
         "{} is not as released",

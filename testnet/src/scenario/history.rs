@@ -27,7 +27,7 @@ const GROUP_EVENTS: u64 = 20;
 const DEADLINE: Duration = Duration::from_secs(90);
 
 /// Admits Portugal and Finland after Austria has published, and checks which of the earlier events each receives.
-pub(crate) fn run(directory: &Path) -> Result<()> {
+pub(crate) fn run_late_admission_scenario(directory: &Path) -> Result<()> {
     let programs = Programs::locate()?;
     let topology = Topology::create_for_countries(directory, &["AT", "LU", "PT", "FI"], 1)?;
     let founders = Topology { hubs: topology.hubs[..PT].to_vec(), ..topology.clone() };
@@ -46,7 +46,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
 
     story.run_step("The officers admit both hubs, with history", || {
         let office = TestPkiAdmin { programs: &programs, topology: &topology };
-        admit_late_members(&office, &mut network, &id)
+        admit_newcomers_and_stop_founders(&office, &mut network, &id)
     })?;
 
     // Portugal watches the events' domains, to show that history triggers no notification.
@@ -68,11 +68,15 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
 /// Has Portugal notify `webhook` of events with a domain below `example.org`.
 fn add_watch_channel(topology: &Topology, webhook: &Webhook) -> Result<()> {
     let channel = "[[notify]]\nname = 'watch'\nsubscribe = ['watch']\nwatch = ['*.example.org']";
-    topology.hubs[PT].append_config(&format!("{channel}\n{}", webhook.settings()))
+    topology.hubs[PT].append_config(&format!("{channel}\n{}", webhook.notify_settings()))
 }
 
 /// Admits Portugal with the group's history and Finland with the consortium's, then stops the founders.
-fn admit_late_members(office: &TestPkiAdmin<'_>, founders: &mut Network<'_>, consortium: &str) -> Result<()> {
+fn admit_newcomers_and_stop_founders(
+    office: &TestPkiAdmin<'_>,
+    founders: &mut Network<'_>,
+    consortium: &str,
+) -> Result<()> {
     let sites = &office.topology.hubs;
     let into_group = ["--group=demo=AT,LU,PT", "--history-from=demo=2020-01-01"];
     founding::admit_hub(office, &sites[PT], consortium, 2, &into_group)?;
@@ -129,7 +133,7 @@ fn check_first_notification(origin: Hub<'_>, runtime: &Runtime, webhook: &mut We
 
 fn check_audit_lists_history(programs: &Programs, consortium: &mut Consortium<'_>) -> Result<()> {
     let bundles = consortium.export("bundles")?;
-    consortium.check_bundles(&bundles, &[])?;
+    consortium.replay_bundles(&bundles, &[])?;
 
     let releases = audit::run_query(programs, &bundles, &consortium.id, &["--json", "releases", "--history"])?;
     let rows = audit::extract_rows(&releases, &["to", "tlp"])?;
@@ -168,7 +172,7 @@ fn restore_origin(consortium: &mut Consortium<'_>, backup: &Path) -> Result<()> 
     consortium.network.stop(AT)?;
     std::fs::remove_dir_all(origin.site.directory.join("data/db"))?;
     origin.restore(backup)?;
-    consortium.network.restart(AT)?;
+    consortium.network.start_stopped_hub(AT)?;
     consortium.network.wait_for(AT, "the end of its history", DEADLINE, |hub| {
         let progress: Value = hub.run_json(&["history"])?;
         Ok((progress["running"].as_bool() == Some(false)).then_some(()))
@@ -207,7 +211,7 @@ fn check_received_history(consortium: &mut Consortium<'_>, hub: usize, count: u6
         Ok(Some(()))
     })?;
     for (name, ..) in SPECIAL_EVENTS {
-        let is_served = consortium.hub(hub).show(&fixture::uuid_of(name))?.is_some();
+        let is_served = consortium.hub(hub).fetch_object(&fixture::uuid_of(name))?.is_some();
         ensure!(is_served == special.contains(&name), "event `{name}` is served: {is_served}");
     }
     Ok(())

@@ -63,8 +63,8 @@ fn check_all_events(
     record_code_size(network, &mut code_mib);
 
     for (count, event) in (1..).zip([LargeEventCase::Fetched, LargeEventCase::Whole, LargeEventCase::Redacted]) {
-        story.run_step(&format!("{attributes} attributes, {}", event.name()), || {
-            ends.check_passage(story, network, event, attributes)?;
+        story.run_step(&format!("{attributes} attributes, {}", event.description()), || {
+            ends.check_end_to_end_delivery(story, network, event, attributes)?;
 
             // Memory is judged once the hubs in between have stored the event too.
             (1..HUBS).try_for_each(|n| wait_for_events(network, n, count))?;
@@ -84,7 +84,7 @@ struct LineEnds<'a> {
 
 impl LineEnds<'_> {
     /// Sends an event in at one end, and checks what comes out at the other.
-    fn check_passage(
+    fn check_end_to_end_delivery(
         &self,
         story: &StepReporter,
         network: &mut Network<'_>,
@@ -162,7 +162,7 @@ async fn push_and_pull(
 
     let began = Instant::now();
     let pushed = async { first.push(document).await.map(|_| began.elapsed()) };
-    let (answered, pulled) = tokio::try_join!(pushed, last.pull(&uuid))?;
+    let (answered, pulled) = tokio::try_join!(pushed, last.fetch_event_when_available(&uuid))?;
     let answered = answered.as_secs_f64();
     let out = began.elapsed().as_secs_f64();
     story.print_text(&format!(

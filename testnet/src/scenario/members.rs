@@ -12,7 +12,7 @@ use crate::founding::{self, TestPkiAdmin, keyholder_file};
 use crate::hub::Hub;
 use crate::network::Network;
 use crate::preload::ShiftedClock;
-use crate::process::{Programs, run as run_program};
+use crate::process::{Programs, run_expecting_exit_codes as run_program};
 use crate::story::StepReporter;
 use crate::topology::{HubSite, Topology};
 
@@ -155,7 +155,7 @@ impl MembersScenario<'_, '_> {
         self.publish_contacts(0, 2)?;
         self.publish_contacts(0, 3)?;
         self.wait_for_contacts(&[0, 1, 2], &[(0, 3), (1, 1), (2, 1), (3, 1)])?;
-        self.network.restart(3)?;
+        self.network.start_stopped_hub(3)?;
         self.wait_for_contacts(&[3], &[(0, 3), (1, 1), (2, 1), (3, 1)])?;
         self.network.hub(1).run(&["contacts", "erase"], &[0])?;
         self.wait_for_contacts(&[0, 1, 2, 3], &[(0, 3), (2, 1), (3, 1)])?;
@@ -303,11 +303,11 @@ impl MembersScenario<'_, '_> {
         let (uuid, file) = fixture::write_small(&self.topology.root, "event-for-the-auditor")?;
         self.network.hub(0).publish(&file, &[])?;
         self.wait_for_backup_at_peers(clock)?;
-        let opened_bundle = self.open_peer_bundle()?;
+        let opened_bundle = self.decrypt_backup_from_peer_bundle()?;
 
         let replay = audit::replay(self.office.programs, &[opened_bundle], self.consortium, None)?;
         ensure!(replay.code < FAULT_MIN, "the audit verdict is {}:{}", replay.verdict, replay.format_findings());
-        ensure!(replay.mentions(&uuid), "the audit knows nothing of the event");
+        ensure!(replay.report_contains(&uuid), "the audit knows nothing of the event");
         story.print_text(&format!(
             "{}: out of another hub's bundle, with every decision about the event evaluated again.{}",
             replay.verdict,
@@ -330,7 +330,7 @@ impl MembersScenario<'_, '_> {
     }
 
     /// Has the auditor decrypt the first hub's backup from the second hub's bundle. Returns the resulting bundle.
-    fn open_peer_bundle(&self) -> Result<PathBuf> {
+    fn decrypt_backup_from_peer_bundle(&self) -> Result<PathBuf> {
         let peer_bundle = self.topology.root.join("kept");
         let opened_bundle = self.topology.root.join("opened");
         self.network.hub(1).export(&peer_bundle)?;

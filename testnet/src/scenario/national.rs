@@ -16,7 +16,7 @@ use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::fixture;
 use crate::founding;
 use crate::hub::Hub;
@@ -58,7 +58,7 @@ const READERS: [(&str, &str, &[&str]); 5] = [
 ];
 
 /// Publishes events at Austria, and tests Luxembourg's national API with each real client that is installed.
-pub(crate) fn run(directory: &Path) -> Result<()> {
+pub(crate) fn run_national_api_scenario(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
@@ -145,9 +145,9 @@ fn publish_events(network: &Network<'_>, directory: &Path, group: &str) -> Resul
     let last = fixture::small(&format!("national {}", SMALL_EVENTS - 1)).0;
     for uuid in [&events.layered, &events.secret, &last] {
         let what = format!("Luxembourg to have {uuid}");
-        eventually(&what, ARRIVAL_DEADLINE, || Ok(luxembourg.show(uuid)?.map(drop)))?;
+        poll_until_some(&what, ARRIVAL_DEADLINE, || Ok(luxembourg.fetch_object(uuid)?.map(drop)))?;
     }
-    eventually("Luxembourg to have every event", ARRIVAL_DEADLINE, || {
+    poll_until_some("Luxembourg to have every event", ARRIVAL_DEADLINE, || {
         Ok((luxembourg.status()?.objects >= SMALL_EVENTS as u64 + 2).then_some(()))
     })?;
     Ok(events)

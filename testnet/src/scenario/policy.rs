@@ -12,7 +12,7 @@ use crate::fixture;
 use crate::founding::{self, TestPkiAdmin, roster_file};
 use crate::hub::PublishOutcome;
 use crate::network::Network;
-use crate::process::{Programs, run as run_program};
+use crate::process::{Programs, run_expecting_exit_codes as run_program};
 use crate::story::StepReporter;
 use crate::topology::Topology;
 
@@ -146,7 +146,7 @@ impl PolicyScenario<'_, '_> {
         ensure!(self.publish_and_list_recipients()? == ["FR"], "a policy that was refused changed something");
 
         self.network.stop(AUSTRIA)?;
-        self.network.restart(AUSTRIA)?;
+        self.network.start_stopped_hub(AUSTRIA)?;
         self.wait_for_release_to(&["FR"])?;
 
         // A policy change is logged, so it must wait for the start-up check.
@@ -177,7 +177,8 @@ impl PolicyScenario<'_, '_> {
         self.run_policy_command("adopt", Some(&national), &[0])?;
         self.wait_for_release_to(&["FR"])?;
         if was_accepted {
-            self.network.wait_for(FRANCE, "what was taken early", DEADLINE, |hub| Ok(hub.show(&early)?.map(drop)))?;
+            self.network
+                .wait_for(FRANCE, "what was taken early", DEADLINE, |hub| Ok(hub.fetch_object(&early)?.map(drop)))?;
         }
         self.check_withheld_from_luxembourg(&[early, late])?;
 
@@ -211,7 +212,7 @@ impl PolicyScenario<'_, '_> {
     fn check_withheld_from_luxembourg(&mut self, uuids: &[String]) -> Result<()> {
         self.network.wait_until_equal()?;
         for uuid in uuids {
-            let copy = self.network.hub(LUXEMBOURG).show(uuid)?;
+            let copy = self.network.hub(LUXEMBOURG).fetch_object(uuid)?;
             ensure!(copy.is_none(), "Luxembourg has what the national policy holds");
         }
         Ok(())
@@ -228,7 +229,7 @@ impl PolicyScenario<'_, '_> {
         self.network.stop(AUSTRIA)?;
         disk::copy(&database, &old_database)?;
         disk::copy(&journal, &old_journal)?;
-        self.network.restart(AUSTRIA)?;
+        self.network.start_stopped_hub(AUSTRIA)?;
         self.network.wait_until_connected()?;
 
         // The peers must have the log entry of the adoption, because Austria will recover it from them.
@@ -240,7 +241,7 @@ impl PolicyScenario<'_, '_> {
         self.network.kill(AUSTRIA)?;
         disk::restore(&old_database, &database)?;
         disk::restore(&old_journal, &journal)?;
-        self.network.restart(AUSTRIA)?;
+        self.network.start_stopped_hub(AUSTRIA)?;
         Ok(national)
     }
 

@@ -12,13 +12,13 @@ use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
 use crate::answers::PublishOutput;
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::fixture;
 use crate::founding::{self, GroupPlan, TestPkiAdmin};
 use crate::hub::Hub;
 use crate::misp::client::Client;
 use crate::network::Network;
-use crate::process::{DaemonLifetime, Programs, capture_output, run as run_program};
+use crate::process::{DaemonLifetime, Programs, capture_output, run_expecting_exit_codes as run_program};
 use crate::story::StepReporter;
 use crate::topology::Topology;
 
@@ -165,7 +165,7 @@ impl PolicyExamplesScenario<'_> {
     fn receive(&self, tags: &[&str]) -> Result<Event> {
         let event = self.event(tags)?;
         self.peer.publish(&event.file, &["--to", "AT", "--lane", "urgent"])?;
-        eventually("the event to arrive", DEADLINE, || self.hub.show(&event.uuid))?;
+        poll_until_some("the event to arrive", DEADLINE, || self.hub.fetch_object(&event.uuid))?;
         Ok(event)
     }
 
@@ -254,9 +254,9 @@ fn notifications(at: &PolicyExamplesScenario<'_>) -> Result<()> {
 /// The value reaches the block list, and not before another Member State has confirmed its leaf.
 fn block_lists(at: &PolicyExamplesScenario<'_>) -> Result<()> {
     let event = at.receive(&[GREEN, "PAP:GREEN"])?;
-    let is_confirmed = eventually("the value to reach the block list", DEADLINE, || {
+    let is_confirmed = poll_until_some("the value to reach the block list", DEADLINE, || {
         let is_blocked = at.finds(&at.own, "text", &event)?;
-        let shown = at.hub.show(&event.uuid)?.context("the event is gone")?;
+        let shown = at.hub.fetch_object(&event.uuid)?.context("the event is gone")?;
         Ok(is_blocked.then_some(!shown.anchoring.confirmed_by.is_empty()))
     })?;
     ensure!(is_confirmed, "it is on the block list before any confirmation");

@@ -99,14 +99,14 @@ struct RenewalScenario<'a> {
 
 impl<'a> RenewalScenario<'a> {
     fn open(programs: &'a Programs, topology: &'a Topology, founded: &'a FoundedConsortiumIds) -> Result<Self> {
-        let port = ports::take()?;
+        let port = ports::reserve_free_port()?;
         let mut office = Self { programs, topology, consortium: &founded.consortium, version: 1, port, desk: None };
-        office.open_desk()?;
-        topology.hubs.iter().try_for_each(|site| configure_desk(site, port))?;
+        office.start_issuing_service()?;
+        topology.hubs.iter().try_for_each(|site| configure_issuing_service_address(site, port))?;
         Ok(office)
     }
 
-    fn open_desk(&mut self) -> Result<()> {
+    fn start_issuing_service(&mut self) -> Result<()> {
         self.desk = Some(founding::start_issuing_service(
             self.programs,
             self.topology,
@@ -137,13 +137,13 @@ impl<'a> RenewalScenario<'a> {
 
         self.drop_old_tls_key(network, 2)?;
         wait_for_more_objects(&clients)?;
-        check_uninterrupted(story, clients.stop(runtime.handle())?)
+        check_uninterrupted(story, clients.stop_and_collect_observations(runtime.handle())?)
     }
 
     fn rotate_keys(&mut self, network: &mut Network<'_>, keys: &str, end_message: &str) -> Result<()> {
         let request = self.topology.hubs[AUSTRIA].directory.join(format!("{keys}.renewal.cbor"));
         let before = count_in_log(&network.hub(AUSTRIA), end_message)?;
-        network.hub(AUSTRIA).renew(keys, &request)?;
+        network.hub(AUSTRIA).request_key_renewal(keys, &request)?;
         self.add_renewal_to_roster(network, &request)?;
         wait_for_log_count(network, AUSTRIA, end_message, before + 1)
     }
@@ -153,7 +153,7 @@ impl<'a> RenewalScenario<'a> {
         let before = count_in_log(&network.hub(AUSTRIA), TLS_KEY_DESTROYED)?;
         let request = self.topology.hubs[AUSTRIA].directory.join("tls-only.renewal.cbor");
         wait_for_log_count(network, AUSTRIA, IN_USE, in_use)?;
-        network.hub(AUSTRIA).renew_certificate(&request)?;
+        network.hub(AUSTRIA).request_certificate_renewal(&request)?;
         self.add_renewal_to_roster(network, &request)?;
         wait_for_log_count(network, AUSTRIA, TLS_KEY_DESTROYED, before + 1)
     }
@@ -163,7 +163,7 @@ impl<'a> RenewalScenario<'a> {
         let programs = self.programs;
         let topology = self.topology;
         let luxembourg = &topology.hubs[LUXEMBOURG].domain;
-        let list = founding::revoke(programs, topology, self.consortium, self.version, luxembourg)?;
+        let list = founding::revoke_hub_certificates(programs, topology, self.consortium, self.version, luxembourg)?;
         network.hub(AUSTRIA).import_revocations(&list)?;
 
         let wait = |network: &mut Network<'_>, what: &str, peers: usize| {
@@ -172,7 +172,7 @@ impl<'a> RenewalScenario<'a> {
         wait(network, "Luxembourg to be refused", HUBS - 2)?;
 
         self.version += 1;
-        let chain = founding::extend_roster(programs, topology, self.consortium, self.version)?;
+        let chain = founding::renew_roster(programs, topology, self.consortium, self.version)?;
         network.hub(AUSTRIA).import_roster(&chain)?;
         wait(network, "Luxembourg to be back", HUBS - 1)
     }
@@ -205,7 +205,7 @@ impl<'a> RenewalScenario<'a> {
             );
         }
 
-        self.open_desk()?;
+        self.start_issuing_service()?;
         (0..HUBS).try_for_each(|n| wait_for_log_count(network, n, NEW_CERTIFICATE, known[n] + 1))?;
         wait_for_more_objects(clients)
     }
@@ -220,11 +220,11 @@ impl<'a> RenewalScenario<'a> {
     ) -> Result<ClientObservations> {
         let clients = Clients::start(runtime.handle(), &self.topology.hubs[AUSTRIA], "away", Box::new(|| 0));
         self.check_ca_outage(network, clock, &clients)?;
-        check_uninterrupted(story, clients.stop(runtime.handle())?)
+        check_uninterrupted(story, clients.stop_and_collect_observations(runtime.handle())?)
     }
 }
 
-fn configure_desk(site: &HubSite, port: u16) -> Result<()> {
+fn configure_issuing_service_address(site: &HubSite, port: u16) -> Result<()> {
     let mut config = std::fs::File::options().append(true).open(site.config_file())?;
     Ok(write!(config, "\n[certificate]\ndesk = \"127.0.0.1:{port}\"\n")?)
 }

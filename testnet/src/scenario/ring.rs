@@ -9,7 +9,7 @@ use std::path::Path;
 use anyhow::{Result, bail, ensure};
 use serde_json::{Value, json};
 
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::fixture;
 use crate::founding;
 use crate::hub::Hub;
@@ -31,7 +31,7 @@ const UNCHANGED: &str = "/events/index 304";
 
 /// Connects five hubs to a MISP server each, links the servers in a ring, and checks that everything arrives
 /// exactly once.
-pub(crate) fn run(directory: &Path) -> Result<()> {
+pub(crate) fn run_misp_ring_scenario(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
@@ -93,7 +93,7 @@ fn run_linked_steps(
     story.run_step("Silence", || check_no_duplicates(story, network, servers))?;
     story.run_step("Austria's hub restarts without sending anything twice", || {
         network.stop(0)?;
-        network.restart(0)?;
+        network.start_stopped_hub(0)?;
         network.wait_until_connected()?;
         check_no_duplicates(story, network, servers)
     })?;
@@ -134,7 +134,7 @@ fn check_attributes_disappear(servers: &MockMispServers) -> Result<()> {
 fn wait_for_second_attribute(servers: &MockMispServers, uuid: &str) -> Result<()> {
     let has_attribute = |event: &Value| event.to_string().contains("second.example.org");
     for misp in &servers.all[1..] {
-        eventually("the second attribute", ARRIVAL_DEADLINE, || Ok(misp.event(uuid).filter(has_attribute)))?;
+        poll_until_some("the second attribute", ARRIVAL_DEADLINE, || Ok(misp.event(uuid).filter(has_attribute)))?;
     }
     Ok(())
 }
@@ -150,7 +150,7 @@ fn wait_for_deletion(servers: &MockMispServers, uuid: &str, attribute: &Value) -
     };
 
     for misp in &servers.all[1..] {
-        eventually(&format!("{value} gone from {}", misp.url), ARRIVAL_DEADLINE, || Ok(find_deletion(misp)))?;
+        poll_until_some(&format!("{value} gone from {}", misp.url), ARRIVAL_DEADLINE, || Ok(find_deletion(misp)))?;
     }
     Ok(())
 }
@@ -164,7 +164,7 @@ fn check_ring_delivery(countries: &[String], network: &Network<'_>, servers: &Mo
     // The neighbours' links are faster than the hubs.
     let total = (HUBS * EVENTS + 1) as u64;
     for hub in network.hubs() {
-        eventually(&format!("{total} events at the hub of {}", hub.site.name), ARRIVAL_DEADLINE, || {
+        poll_until_some(&format!("{total} events at the hub of {}", hub.site.name), ARRIVAL_DEADLINE, || {
             Ok((hub.status()?.objects >= total).then_some(()))
         })?;
     }
@@ -177,7 +177,7 @@ fn check_next_version(servers: &MockMispServers) -> Result<()> {
     servers.all[1].publish(event)?;
 
     for misp in &servers.all {
-        eventually("the next version", ARRIVAL_DEADLINE, || {
+        poll_until_some("the next version", ARRIVAL_DEADLINE, || {
             Ok(misp.event(&uuid).filter(|event| event["timestamp"] == "1790009999").map(drop))
         })?;
     }
@@ -217,7 +217,7 @@ fn check_sighting(network: &Network<'_>, servers: &MockMispServers) -> Result<()
     servers.all[1].add_sighting(&uuid, sighting)?;
 
     for misp in &servers.all {
-        eventually(&format!("the sighting at {}", misp.url), ARRIVAL_DEADLINE, || {
+        poll_until_some(&format!("the sighting at {}", misp.url), ARRIVAL_DEADLINE, || {
             Ok((!misp.sightings(&uuid).is_empty()).then_some(()))
         })?;
     }
@@ -261,7 +261,7 @@ fn wait_for_all_events(countries: &[String], servers: &MockMispServers) -> Resul
 }
 
 fn wait_for_event(misp: &MockMispServer, uuid: &str) -> Result<()> {
-    eventually(&format!("{uuid} at {}", misp.url), ARRIVAL_DEADLINE, || Ok(misp.event(uuid).map(drop)))
+    poll_until_some(&format!("{uuid} at {}", misp.url), ARRIVAL_DEADLINE, || Ok(misp.event(uuid).map(drop)))
 }
 
 /// A snapshot of server call counts and hub object counts, excluding routine polls.
@@ -299,10 +299,10 @@ fn wait_until_idle(network: &Network<'_>, servers: &MockMispServers) -> Result<(
         servers.all.iter().map(count_polls).collect::<Vec<_>>()
     };
 
-    eventually("a time without changes", ARRIVAL_DEADLINE, || {
+    poll_until_some("a time without changes", ARRIVAL_DEADLINE, || {
         let before = count_traffic(network, servers)?;
         let began = rounds();
-        eventually("more rounds", ARRIVAL_DEADLINE, || {
+        poll_until_some("more rounds", ARRIVAL_DEADLINE, || {
             Ok(rounds().iter().zip(&began).all(|(now, then)| *now >= then + QUIET_ROUNDS).then_some(()))
         })?;
         let after = count_traffic(network, servers)?;

@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 
 use super::renewal;
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::founding;
 use crate::network::Network;
-use crate::process::{Programs, run as run_program};
+use crate::process::{Programs, run_expecting_exit_codes as run_program};
 use crate::story::StepReporter;
 use crate::topology::{HubSite, Topology};
 use crate::torture::clients::{ClientObservations, Clients};
@@ -95,7 +95,7 @@ fn publish_through_faults(
 
     let rows = inject_all_faults(network, token, rounds)?;
     wait_for_later_objects(&clients)?;
-    let observations = clients.stop(runtime.handle())?;
+    let observations = clients.stop_and_collect_observations(runtime.handle())?;
 
     story.print_table(&rows);
     check_uninterrupted(story, &observations)?;
@@ -107,7 +107,9 @@ fn inject_all_faults(network: &mut Network<'_>, token: &FailingToken, rounds: us
     let mut rows = vec![["fault", "lasted", "signs again after"].map(str::to_owned).to_vec()];
     for _ in 0..rounds {
         for fault in &FAULTS {
-            let recovery = token.inject_fault(fault, network).with_context(|| format!("when {}", fault.title))?;
+            let recovery = token
+                .inject_fault_and_time_recovery(fault, network)
+                .with_context(|| format!("when {}", fault.title))?;
             rows.push(vec![
                 fault.title.to_owned(),
                 format!("{} s", fault.duration.as_secs()),
@@ -173,7 +175,11 @@ impl FailingToken {
     }
 
     /// Injects a failure, and returns the time from its end until the hub signs again.
-    fn inject_fault(&self, fault: &InjectedTokenFault, network: &mut Network<'_>) -> Result<Duration> {
+    fn inject_fault_and_time_recovery(
+        &self,
+        fault: &InjectedTokenFault,
+        network: &mut Network<'_>,
+    ) -> Result<Duration> {
         let peers = network.hub(AUSTRIA).status()?.peers;
         self.start_fault_and_wait(fault)?;
 
@@ -204,9 +210,9 @@ impl FailingToken {
 
         // The shim deletes the file of an instantaneous fault; any other lasts until the caller deletes it.
         if fault.duration.is_zero() {
-            eventually("the fault to happen", PATIENCE, || Ok((!self.fault_file.exists()).then_some(())))
+            poll_until_some("the fault to happen", PATIENCE, || Ok((!self.fault_file.exists()).then_some(())))
         } else {
-            eventually("the fault to pass", fault.duration + PATIENCE, || {
+            poll_until_some("the fault to pass", fault.duration + PATIENCE, || {
                 Ok((began.elapsed() >= fault.duration).then_some(()))
             })
         }

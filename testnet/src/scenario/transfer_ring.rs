@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
 use crate::consortium::{self, BRIDGE, Consortium, DEADLINE, MEMBER};
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::hub::Hub;
 use crate::process::Programs;
 use crate::story::StepReporter;
@@ -32,7 +32,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         let start = |((name, _), topology)| Consortium::start(name, &programs, topology);
         SIDES.into_iter().zip(&topologies).map(start).collect::<Result<Vec<_>>>()
     })?;
-    story.run_step("Each lists the others, and sends to both", || connect(&mut sides))?;
+    story.run_step("Each lists the others, and sends to both", || bridge_all_consortia(&mut sides))?;
     run_steps(&story, &mut sides, directory)?;
 
     sides.iter_mut().try_for_each(|side| side.network.stop_all())
@@ -71,14 +71,14 @@ fn publish_on_each_side(sides: &mut [Consortium<'_>], directory: &Path) -> Resul
     Ok(uuids)
 }
 
-fn connect(sides: &mut [Consortium<'_>]) -> Result<()> {
+fn bridge_all_consortia(sides: &mut [Consortium<'_>]) -> Result<()> {
     let ids = Vec::from_iter(sides.iter().map(|side| (side.name, side.id.clone())));
     for side in sides.iter_mut() {
         let others = ids.iter().filter(|(name, _)| *name != side.name);
         side.appoint_bridge(&Vec::from_iter(others.map(|(name, id)| (*name, id.as_str()))))?;
     }
     list_links(sides).try_for_each(|(from, to)| consortium::link_bridges(from, to))?;
-    sides.iter_mut().try_for_each(|side| side.reconfigure(BRIDGE))
+    sides.iter_mut().try_for_each(|side| side.restart_hub(BRIDGE))
 }
 
 fn list_links<'s, 'a>(sides: &'s [Consortium<'a>]) -> impl Iterator<Item = (&'s Consortium<'a>, &'s Consortium<'a>)> {
@@ -92,7 +92,8 @@ fn check_no_loop(
     uuids: &[String],
     withdrawing_side: Option<&str>,
 ) -> Result<()> {
-    let last_files = eventually("all links to be done", DEADLINE, || check_links(sides, withdrawing_side).map(Some))?;
+    let last_files =
+        poll_until_some("all links to be done", DEADLINE, || check_links(sides, withdrawing_side).map(Some))?;
     // An object that loops would make a bridge write another file in this time.
     std::thread::sleep(SILENCE);
     ensure!(check_links(sides, withdrawing_side)? == last_files, "the bridges go on writing files");
@@ -114,12 +115,12 @@ fn check_no_loop(
 fn check_one_copy_of_each(hub: Hub<'_>, uuids: &[String]) -> Result<()> {
     let mut expected = uuids.to_vec();
     expected.sort();
-    let mut listed = Vec::from_iter(hub.list()?.into_iter().map(|object| object.uuid));
+    let mut listed = Vec::from_iter(hub.list_newest_objects()?.into_iter().map(|object| object.uuid));
     listed.sort();
     ensure!(listed == expected, "{} lists {listed:?}, and not {expected:?}", hub.site.name);
 
     for uuid in uuids {
-        let value = hub.show(uuid)?.map(|shown| shown.native["Event"]["Attribute"][0]["value"].clone());
+        let value = hub.fetch_object(uuid)?.map(|shown| shown.native["Event"]["Attribute"][0]["value"].clone());
         let copies = hub.count_search_hits(value.as_ref().and_then(Value::as_str).unwrap_or(uuid))?;
         ensure!(copies == 1, "{} finds {copies} copies of {uuid}", hub.site.name);
     }

@@ -12,11 +12,11 @@ use serde_json::{Value, json};
 
 use crate::attachment::{SparseTestFile, wait_for_manifest};
 use crate::crash::{self, AcknowledgedPublishes};
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::founding::{self, TestPkiAdmin};
 use crate::hub::{Hub, PublishOutcome};
 use crate::network::Network;
-use crate::process::{DaemonLifetime, Programs, run as run_program};
+use crate::process::{DaemonLifetime, Programs, run_expecting_exit_codes as run_program};
 use crate::story::StepReporter;
 use crate::topology::Topology;
 use crate::{audit, fixture, release, skip};
@@ -92,7 +92,7 @@ fn start_old_hubs<'a>(
     let mut network = Network::start(oldest, topology, DaemonLifetime::Story)?;
     for (n, programs) in old.iter().cycle().take(HUBS).enumerate() {
         if programs.directory() != oldest.directory() {
-            replace_programs(&mut network, n, programs)?;
+            restart_with_programs(&mut network, n, programs)?;
         }
         let name = &topology.hubs[n].name;
         story.print_text(&format!("{name} runs the programs in {}.", programs.directory().display()));
@@ -151,7 +151,7 @@ fn check_attachment_is_fetched(
         release_if_held(network.hub(n), id)?;
         wait_for_manifest(network, n, id)?;
         run_program(network.hub(n).command(&["attachment", "get", id, "--out"]).arg(&copy), &[0])?;
-        original.check_copy(&copy)?;
+        original.verify_and_delete_copy(&copy)?;
     }
     Ok(())
 }
@@ -159,7 +159,7 @@ fn check_attachment_is_fetched(
 /// An operator who rehearses an upgrade with installed programs has no frozen releases.
 fn find_frozen_releases(named: Option<&Path>) -> Result<Vec<PathBuf>> {
     if named.is_none() && !Path::new(RELEASES).exists() {
-        skip::report_skipped(
+        skip::report_skip_or_fail(
             "going on with the data of earlier releases",
             &format!("--releases or `{RELEASES}`"),
             "releases",
@@ -179,10 +179,10 @@ fn release_if_held(hub: Hub<'_>, uuid: &str) -> Result<()> {
     Ok(())
 }
 
-fn replace_programs<'a>(network: &mut Network<'a>, n: usize, programs: &'a Programs) -> Result<()> {
+fn restart_with_programs<'a>(network: &mut Network<'a>, n: usize, programs: &'a Programs) -> Result<()> {
     network.stop(n)?;
     network.set_programs(n, programs);
-    network.restart(n)
+    network.start_stopped_hub(n)
 }
 
 /// Upgrades the hubs one by one, while a client thread publishes at each. Returns what each client published, and
@@ -232,7 +232,7 @@ fn upgrade_each_hub<'a>(
 
     let mut attachment = String::new();
     for n in 0..HUBS {
-        replace_programs(network, n, current)?;
+        restart_with_programs(network, n, current)?;
         network.wait_until_connected()?;
 
         if n == 0 {
@@ -256,7 +256,7 @@ fn publish_to_other_hubs(network: &Network<'_>, recording: &SparseTestFile) -> R
 
 fn wait_for_more_publishes(acknowledged: &[AtomicUsize; HUBS]) -> Result<()> {
     let before = acknowledged.each_ref().map(|count| count.load(Ordering::SeqCst));
-    eventually("every hub to acknowledge publishes", DEADLINE, || {
+    poll_until_some("every hub to acknowledge publishes", DEADLINE, || {
         let mut counts = acknowledged.iter().zip(before);
         Ok(counts.all(|(count, before)| count.load(Ordering::SeqCst) >= before + PUBLISHES_PER_STAGE).then_some(()))
     })
@@ -343,7 +343,7 @@ fn raise_wire_version(
 
     let objects = network.hub(0).publish(&fixture::write_small(&office.topology.root, "raised")?.1, &[])?.objects;
     network.wait_until_equal()?;
-    crash::check_promises(network, 0, &AcknowledgedPublishes { objects, unanswered: 0 })?;
+    crash::check_acknowledged_data_present(network, 0, &AcknowledgedPublishes { objects, unanswered: 0 })?;
     story.print_text(&format!(
         "From {} to {} at every hub; objects go on arriving.",
         before["in_force"], before["supported"]
@@ -353,7 +353,7 @@ fn raise_wire_version(
 
 fn check_nothing_lost(story: &StepReporter, network: &mut Network<'_>, loads: &[UpgradePublishes]) -> Result<()> {
     for (n, load) in loads.iter().enumerate() {
-        crash::check_promises(network, n, &load.promises)?;
+        crash::check_acknowledged_data_present(network, n, &load.promises)?;
         check_red_values(network, n, &load.red)?;
         story.print_text(&format!(
             "{}: {} events acknowledged and at every hub, their TLP:RED values at the named hub only; {} refused while it was down.",

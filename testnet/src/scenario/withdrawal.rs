@@ -17,7 +17,7 @@ use crate::preload::ShiftedClock;
 use crate::process::Programs;
 use crate::story::StepReporter;
 use crate::topology::Topology;
-use crate::withdrawal::{confirm, print_receipts, wait_for_receipts, withdraw};
+use crate::withdrawal::{destroy_copy_once_withdrawn, print_receipts, wait_for_receipts, withdraw};
 use crate::{audit, disk, fixture, founding};
 
 const OWNER: usize = 0;
@@ -98,7 +98,7 @@ impl WithdrawalScenario<'_> {
         self.publish_events()?;
         for n in 0..HUBS {
             // Otherwise the later searches would prove nothing.
-            ensure!(self.find_canary(n)?.len() >= 5, "hub {n} serves it on too few routes");
+            ensure!(self.find_outputs_containing_canary(n)?.len() >= 5, "hub {n} serves it on too few routes");
             self.network.hub(n).backup(&self.backup_path(n))?;
         }
 
@@ -140,15 +140,15 @@ impl WithdrawalScenario<'_> {
 
         for n in [OWNER, RESTORED] {
             self.check_canary_is_gone(n)?;
-            confirm(&mut self.network, n, &self.uuid)?;
+            destroy_copy_once_withdrawn(&mut self.network, n, &self.uuid)?;
         }
         wait_for_receipts(&mut self.network, OWNER, &self.uuid, &[(RESTORED, "destroyed")])
     }
 
     fn check_returning_hub_complies(&mut self) -> Result<()> {
-        self.network.restart(AWAY)?;
+        self.network.start_stopped_hub(AWAY)?;
         ensure!(
-            self.network.hub(AWAY).show(&self.uuid)?.is_none(),
+            self.network.hub(AWAY).fetch_object(&self.uuid)?.is_none(),
             "the hub served the withdrawn event after starting"
         );
         self.check_canary_is_gone(AWAY)?;
@@ -174,13 +174,13 @@ impl WithdrawalScenario<'_> {
         hub.run(&["restore", backup.to_str().context("invalid path")?, "--consortium", &self.consortium], &[0])?;
 
         // The event must stay hidden even before `recover` has run.
-        self.network.restart(n)?;
-        ensure!(hub.show(&self.uuid)?.is_none(), "the restored hub served the withdrawn event");
+        self.network.start_stopped_hub(n)?;
+        ensure!(hub.fetch_object(&self.uuid)?.is_none(), "the restored hub served the withdrawn event");
         self.check_canary_is_gone(n)?;
 
         self.network.stop(n)?;
         hub.recover()?;
-        self.network.restart(n)?;
+        self.network.start_stopped_hub(n)?;
         self.network.wait_until_connected()?;
         self.check_destroyed_again(n)
     }
@@ -192,7 +192,7 @@ impl WithdrawalScenario<'_> {
             // The owner has erased its copy again because of the ERASE leaves in its log.
             hub.run(&["legal-hold", "add", &self.uuid, "--ground", "too late"], &[NOT_FOUND])?;
         } else {
-            confirm(&mut self.network, n, &self.uuid)?;
+            destroy_copy_once_withdrawn(&mut self.network, n, &self.uuid)?;
         }
         wait_for_receipts(&mut self.network, OWNER, &self.uuid, &[(AWAY, "destroyed"), (RESTORED, "destroyed")])
     }
@@ -234,7 +234,7 @@ impl WithdrawalScenario<'_> {
     }
 
     fn check_canary_is_gone(&self, n: usize) -> Result<()> {
-        let answers = self.find_canary(n)?;
+        let answers = self.find_outputs_containing_canary(n)?;
         let mut files = 0;
         ensure!(answers.is_empty(), "hub {n} still has it in {answers:?}");
         check_no_file_contains(&self.network.hub(n).site.data_directory(), CANARY.as_bytes(), &mut files)?;
@@ -243,7 +243,7 @@ impl WithdrawalScenario<'_> {
     }
 
     /// The commands, and the reading routes of the HTTPS API, that answer with the canary.
-    fn find_canary(&self, n: usize) -> Result<Vec<String>> {
+    fn find_outputs_containing_canary(&self, n: usize) -> Result<Vec<String>> {
         let hub = self.network.hub(n);
         let mut found = Vec::new();
         for command in [&["list"][..], &["show", &self.uuid], &["review", "list"], &["withdrawals"], &["orders"]] {

@@ -14,7 +14,7 @@ use super::journal::Journal;
 use super::replica::{self, ObjectCheckResult, Replica};
 use super::subject::HubUnderTest;
 use super::{Plan, network_kill, random_for_round, rot};
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::network::Network;
 use crate::process::DaemonLifetime;
 use crate::story::StepReporter;
@@ -72,9 +72,9 @@ enum BackupOnlyLoss {
 }
 
 /// Corrupts and repairs one hub's database in each round, and checks at the end that no log has forked.
-pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
+pub(super) fn run_database_corruption_rounds(plan: &Plan<'_>) -> Result<()> {
     let story = StepReporter::new();
-    let subject = HubUnderTest::prepare(&story, plan.directory)?;
+    let subject = HubUnderTest::found_or_reuse_consortium(&story, plan.directory)?;
     let mut journal = Journal::<Round>::open(&plan.directory.join("bitflip.jsonl"), plan.seed)?;
     let home = plan.directory.join("bitflip");
     prepare_data(&subject, &home, journal.rounds())?;
@@ -130,7 +130,7 @@ impl BitflipTest<'_> {
             let round = self.run_round(journal.rounds(), number, &mut random_for_round(plan.seed, number));
             let round = round.with_context(|| format!("round {number}"))?;
             story.print_table(&[vec![format!("{number:>3}"), round.to_string()]]);
-            journal.add(round)?;
+            journal.record_round(round)?;
         }
         Ok(())
     }
@@ -166,7 +166,7 @@ impl BitflipTest<'_> {
             if read_fence()? == before {
                 return Ok(());
             }
-            self.network.restart(VICTIM)?;
+            self.network.start_stopped_hub(VICTIM)?;
             self.network.wait_until_connected()?;
         }
         bail!("the hub signed new leaves during each of {STOPS_MAX} stops")
@@ -230,12 +230,12 @@ impl BitflipTest<'_> {
 
     /// Starts the hub and waits until its peers have given back what they have.
     fn restart_and_catch_up(&mut self, promises: &[AcknowledgedObject]) -> Result<BackupOnlyLoss> {
-        self.network.restart(VICTIM)?;
+        self.network.start_stopped_hub(VICTIM)?;
         self.network.wait_until_connected()?;
         self.network.wait_until_equal()?;
         self.check_all_served(promises)?;
         let hub = self.subject.hub();
-        eventually("nothing to be left for peers", BACK_DEADLINE, || {
+        poll_until_some("nothing to be left for peers", BACK_DEADLINE, || {
             let findings = hub.fsck()?.findings;
             if let Some(finding) = findings.iter().find(|finding| !finding.backup_only) {
                 bail!("{finding}");
@@ -248,7 +248,7 @@ impl BitflipTest<'_> {
         let runtime = self.subject.runtime.handle();
         let clients = Clients::start(runtime, &self.subject.topology.hubs[hub], name, Box::new(|| 0));
         let reached = clients.wait_until("acknowledgements", PUBLISH_DEADLINE, |heard| heard.promises.len() >= objects);
-        let heard = clients.stop(runtime)?;
+        let heard = clients.stop_and_collect_observations(runtime)?;
         reached.map(|()| heard)
     }
 
@@ -256,7 +256,7 @@ impl BitflipTest<'_> {
     fn check_unrepaired_start(&mut self, promises: &[AcknowledgedObject]) -> Result<PreRepairBehaviour> {
         let log = self.subject.site().log_file();
         let log_before = usize::try_from(log.metadata()?.len())?;
-        if !self.network.try_restart(VICTIM)? {
+        if !self.network.try_start_hub(VICTIM)? {
             let log = std::fs::read(log)?;
             let new_lines = String::from_utf8_lossy(log.get(log_before..).unwrap_or_default());
             ensure!(new_lines.contains(ADVICE), "the hub did not start and does not say what to do:\n{new_lines}");
@@ -289,7 +289,7 @@ impl BitflipTest<'_> {
     /// Waits until every acknowledged object is served. Fails at once on wrong content.
     fn check_all_served(&self, promises: &[AcknowledgedObject]) -> Result<()> {
         let mut left: Vec<&AcknowledgedObject> = promises.iter().collect();
-        eventually("every acknowledged object", BACK_DEADLINE, || {
+        poll_until_some("every acknowledged object", BACK_DEADLINE, || {
             self.subject.with_connection(async |client| {
                 while let Some(promise) = left.last() {
                     match replica::check_object(client, promise).await? {

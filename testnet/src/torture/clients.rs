@@ -142,7 +142,7 @@ impl Clients {
     }
 
     /// Waits for the calls in flight, and returns the recorded responses.
-    pub(crate) fn stop(self, runtime: &Handle) -> Result<ClientObservations> {
+    pub(crate) fn stop_and_collect_observations(self, runtime: &Handle) -> Result<ClientObservations> {
         self.shared.is_stopping.store(true, Ordering::SeqCst);
         for task in self.tasks {
             runtime.block_on(task).context("a client failed")?;

@@ -9,8 +9,8 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use super::write_log;
-use crate::eventually::eventually;
-use crate::process::{Daemon, command_killed_with_parent, run};
+use crate::eventually::poll_until_some;
+use crate::process::{Daemon, command_killed_with_parent, run_expecting_exit_codes};
 
 /// How long a file system may stay busy after its last user is gone.
 const UNMOUNT_DEADLINE: Duration = Duration::from_secs(60);
@@ -25,7 +25,7 @@ pub(super) fn make_file_system(image: &Path, bytes: u64) -> Result<()> {
     File::create(image).and_then(|file| file.set_len(bytes)).with_context(|| format!("{}", image.display()))?;
     let mut command = Command::new("mkfs.ext4");
     command.args(["-q", "-F", "-b", "4096", "-m", "0", "-E", "lazy_itable_init=0,lazy_journal_init=0,nodiscard"]);
-    run(command.arg(image), &[0])?;
+    run_expecting_exit_codes(command.arg(image), &[0])?;
     Ok(())
 }
 
@@ -41,12 +41,15 @@ impl MountedImage {
         while is_mounted(directory) {
             unmount(directory)?;
         }
-        run(Command::new("mount").args(["-t", "ext4", "-o", "loop,noatime"]).arg(image).arg(directory), &[0])?;
+        run_expecting_exit_codes(
+            Command::new("mount").args(["-t", "ext4", "-o", "loop,noatime"]).arg(image).arg(directory),
+            &[0],
+        )?;
         Ok(Self { directory: directory.to_owned() })
     }
 
     pub(super) fn unmount(self) -> Result<()> {
-        eventually("the file system to be free", UNMOUNT_DEADLINE, || unmount(&self.directory).map(Some))?;
+        poll_until_some("the file system to be free", UNMOUNT_DEADLINE, || unmount(&self.directory).map(Some))?;
         std::mem::forget(self);
         Ok(())
     }
@@ -60,7 +63,7 @@ impl Drop for MountedImage {
 }
 
 fn unmount(directory: &Path) -> Result<()> {
-    run(Command::new("umount").arg(directory), &[0]).map(drop)
+    run_expecting_exit_codes(Command::new("umount").arg(directory), &[0]).map(drop)
 }
 
 fn is_mounted(directory: &Path) -> bool {
@@ -94,7 +97,7 @@ impl Recorder {
         let daemon = Daemon::start(&mut command, &disk.with_extension("recorder.log"))?;
 
         let bytes = disk.metadata()?.len();
-        eventually("the recorded disk to appear", EXPORT_DEADLINE, || {
+        poll_until_some("the recorded disk to appear", EXPORT_DEADLINE, || {
             Ok((export.metadata()?.len() == bytes).then_some(()))
         })?;
         let mounted = MountedImage::new(&export, directory)?;
@@ -102,7 +105,7 @@ impl Recorder {
     }
 
     /// Returns the number of writes and flushes recorded so far, at any time.
-    pub(super) fn clock(&self) -> Result<super::clients::Clock> {
+    pub(super) fn write_count_clock(&self) -> Result<super::clients::Clock> {
         let log = File::open(&self.log)?;
         Ok(Box::new(move || {
             let mut title = [0; write_log::TITLE_BYTES];

@@ -58,9 +58,9 @@ struct Round {
 ///
 /// A preloaded C library, the shim, injects the errors. A journal of finished rounds lets an interrupted run
 /// resume.
-pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
+pub(super) fn run_disk_failure_rounds(plan: &Plan<'_>) -> Result<()> {
     let story = StepReporter::new();
-    let mut subject = HubUnderTest::prepare(&story, plan.directory)?;
+    let mut subject = HubUnderTest::found_or_reuse_consortium(&story, plan.directory)?;
     let shim = preload::build_library(plan.directory, "failing_disk", SHIM)?;
     let mut journal = Journal::<Round>::open(&plan.directory.join("fsync.jsonl"), plan.seed)?;
 
@@ -77,7 +77,7 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
         for number in journal.rounds().len() + 1..=plan.rounds {
             let faults = DiskFaultPlan::pick_random(&mut random_for_round(plan.seed, number));
             let round = run_round(&mut subject, &mut replica, &shim, &home, number, &faults);
-            journal.add(round.with_context(|| format!("round {number}, {faults:?}"))?)?;
+            journal.record_round(round.with_context(|| format!("round {number}, {faults:?}"))?)?;
         }
         Ok(())
     })?;
@@ -145,7 +145,7 @@ fn run_round(
         check_cause_is_logged(subject, log_before, refusal.as_deref())?;
     }
 
-    subject.start().context("with a disk that works again")?;
+    subject.start_and_time_readiness().context("with a disk that works again")?;
     subject.check_nothing_lost(replica, &observations, u64::MAX)?;
     subject.kill()?;
     Ok(Round { faults: faults.clone(), outcome, said: refusal, promises: observations.promises.len() })
@@ -153,7 +153,7 @@ fn run_round(
 
 /// Launches the hub with `shim` preloaded, which injects `faults` into the files below `home`.
 fn launch_with_faults(subject: &mut HubUnderTest, shim: &Path, home: &Path, faults: &DiskFaultPlan) -> Result<()> {
-    subject.launch(&[
+    subject.spawn_without_waiting(&[
         ("LD_PRELOAD", shim.as_os_str()),
         ("FAILING_DISK_BELOW", home.as_os_str()),
         ("FAILING_DISK_CALL", OsStr::new(&faults.call)),
@@ -181,7 +181,7 @@ fn publish_through_failure(
     let noticed = clients.wait_until("the disk to fail", DEADLINE, |observations| {
         observations.refused > 0 || observations.promises.len() >= ENOUGH
     });
-    let mut observations = clients.stop(subject.runtime.handle())?;
+    let mut observations = clients.stop_and_collect_observations(subject.runtime.handle())?;
 
     // A hub that still runs and has refused nothing was not affected, provided that it answered.
     if observations.refused == 0 && subject.exit_status()?.is_none() {

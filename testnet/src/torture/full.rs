@@ -49,13 +49,13 @@ struct Round {
 ///
 /// The disk is a small mounted image, which a ballast file fills. A journal of finished rounds lets an interrupted
 /// run resume.
-pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
+pub(super) fn run_full_disk_rounds(plan: &Plan<'_>) -> Result<()> {
     if !prerequisites::check_prerequisites("full", &device::TOOLS)? {
         return Ok(());
     }
 
     let story = StepReporter::new();
-    let mut subject = HubUnderTest::prepare(&story, plan.directory)?;
+    let mut subject = HubUnderTest::found_or_reuse_consortium(&story, plan.directory)?;
     let mut journal = Journal::<Round>::open(&plan.directory.join("full.jsonl"), plan.seed)?;
     let home = plan.directory.join("full");
     let mounted = mount_small_disk(&subject, &plan.directory.join("full.img"), &home, journal.rounds())?;
@@ -67,7 +67,7 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
             let ballast = Ballast::new(&home)?;
             let round =
                 run_round(&mut subject, &mut replica, &ballast, number, &mut random_for_round(plan.seed, number));
-            journal.add(round.with_context(|| format!("round {number}"))?)?;
+            journal.record_round(round.with_context(|| format!("round {number}"))?)?;
         }
         Ok(())
     })?;
@@ -103,8 +103,8 @@ fn run_round(
     random: &mut SeededRandom,
 ) -> Result<Round> {
     let name = format!("full {number}");
-    subject.start()?;
-    ballast.grow_until_free(KEPT_FREE_BYTES + random.next_below(ROOM_BYTES_MAX))?;
+    subject.start_and_time_readiness()?;
+    ballast.grow_leaving_free_bytes(KEPT_FREE_BYTES + random.next_below(ROOM_BYTES_MAX))?;
     let clients = subject.start_clients(&name, Box::new(|| 0));
 
     // In some rounds, another process takes even the hub's reserve.
@@ -134,7 +134,7 @@ fn check_writes_are_durable(
 ) -> Result<()> {
     subject.check_nothing_lost(replica, observations, u64::MAX)?;
     subject.kill()?;
-    subject.start()?;
+    subject.start_and_time_readiness()?;
     subject.check_nothing_lost(replica, observations, u64::MAX)
 }
 
@@ -147,13 +147,13 @@ fn fill_disk_suddenly(clients: &Clients, ballast: &Ballast, random: &mut SeededR
 
     // This sleep varies where the fault lands: between writes or within one.
     std::thread::sleep(Duration::from_micros(random.next_below(THEN_US_MAX)));
-    ballast.grow_until_free(0)
+    ballast.grow_leaving_free_bytes(0)
 }
 
 /// Stops the clients once the hub refuses them, and checks that it names the cause and a remedy.
 fn wait_for_refusals(subject: &HubUnderTest, clients: Clients) -> Result<ClientObservations> {
     let refused = clients.wait_until("the hub to refuse", DEADLINE, |observations| observations.refused >= REFUSED);
-    let observations = clients.stop(subject.runtime.handle())?;
+    let observations = clients.stop_and_collect_observations(subject.runtime.handle())?;
     refused?;
 
     let refusal = observations.refusal.as_ref().context("no error response was recorded")?;
@@ -203,7 +203,7 @@ impl Ballast {
     }
 
     /// Grows the file until only `free` bytes are left.
-    fn grow_until_free(&self, free: u64) -> Result<()> {
+    fn grow_leaving_free_bytes(&self, free: u64) -> Result<()> {
         let mut file = File::options().create(true).append(true).open(&self.0)?;
         let disk = statvfs(&self.0)?;
         let more = (disk.f_bavail * disk.f_frsize).saturating_sub(free);

@@ -34,7 +34,7 @@ impl<R: Serialize + DeserializeOwned> Journal<R> {
         file.seek(SeekFrom::End(0))?;
         let mut journal = Self { file, rounds };
         if complete_length == 0 {
-            journal.write(&RoundJournalHeader { seed })?;
+            journal.write_json_line(&RoundJournalHeader { seed })?;
         }
         Ok(journal)
     }
@@ -57,13 +57,13 @@ impl<R: Serialize + DeserializeOwned> Journal<R> {
         &self.rounds
     }
 
-    pub(crate) fn add(&mut self, round: R) -> Result<()> {
-        self.write(&round)?;
+    pub(crate) fn record_round(&mut self, round: R) -> Result<()> {
+        self.write_json_line(&round)?;
         self.rounds.push(round);
         Ok(())
     }
 
-    fn write(&mut self, line: &impl Serialize) -> Result<()> {
+    fn write_json_line(&mut self, line: &impl Serialize) -> Result<()> {
         let mut line = serde_json::to_vec(line)?;
         line.push(b'\n');
         self.file.write_all(&line).context("cannot write the journal")
@@ -79,14 +79,14 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("kill.jsonl");
         let mut journal = Journal::<u32>::open(&path, 7).unwrap();
-        journal.add(10).unwrap();
-        journal.add(11).unwrap();
+        journal.record_round(10).unwrap();
+        journal.record_round(11).unwrap();
         drop(journal);
         let text = std::fs::read(&path).unwrap();
         std::fs::write(&path, &text[..text.len() - 1]).unwrap();
         let mut journal = Journal::<u32>::open(&path, 7).unwrap();
         assert_eq!(journal.rounds(), [10]);
-        journal.add(12).unwrap();
+        journal.record_round(12).unwrap();
         assert_eq!(Journal::<u32>::open(&path, 7).unwrap().rounds(), [10, 12]);
         assert!(Journal::<u32>::open(&path, 8).is_err());
     }

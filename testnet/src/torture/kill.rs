@@ -49,7 +49,7 @@ struct Round {
 /// rounds lets an interrupted run resume.
 pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     let story = StepReporter::new();
-    let mut subject = HubUnderTest::prepare(&story, plan.directory)?;
+    let mut subject = HubUnderTest::found_or_reuse_consortium(&story, plan.directory)?;
     let mut journal = Journal::<Round>::open(&plan.directory.join("kill.jsonl"), plan.seed)?;
 
     // A resumed run keeps the hub's data. A new one starts from a fresh copy.
@@ -58,7 +58,7 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
         std::fs::remove_dir_all(&home)?;
     }
     subject.prepare_data_directory(subject.site(), &home)?;
-    subject.start()?;
+    subject.start_and_time_readiness()?;
 
     // The replica is the test's own copy of the log, against which each restart is checked.
     let mut replica = Replica::new();
@@ -87,7 +87,7 @@ fn run_remaining_rounds(
 ) -> Result<()> {
     for number in journal.rounds().len() + 1..=plan.rounds {
         let round = run_round(subject, replica, number, random_for_round(plan.seed, number));
-        journal.add(round.with_context(|| format!("round {number}"))?)?;
+        journal.record_round(round.with_context(|| format!("round {number}"))?)?;
         if number % REPORTED == 0 {
             story.print_text(&format!("{number} kills, {} leaves, nothing lost", replica.size()));
         }
@@ -107,12 +107,12 @@ fn run_round(
 
     // Some rounds also interrupt the recovery.
     if let Some(again_ms) = moment.again_ms {
-        subject.launch(&[])?;
+        subject.spawn_without_waiting(&[])?;
         std::thread::sleep(Duration::from_millis(again_ms));
         subject.kill()?;
     }
 
-    let restart_time = subject.start()?;
+    let restart_time = subject.start_and_time_readiness()?;
     subject.check_nothing_lost(replica, &observations, u64::MAX)?;
     let restart_ms = u64::try_from(restart_time.as_millis())?;
     Ok(Round { heard: observations, restart_ms, killed_twice: moment.again_ms.is_some() })
@@ -128,7 +128,7 @@ fn kill_while_publishing(subject: &mut HubUnderTest, number: usize, moment: Kill
     // This sleep varies where the kill lands: between writes or within one.
     std::thread::sleep(Duration::from_micros(moment.then_us));
     subject.kill()?;
-    let observations = clients.stop(subject.runtime.handle())?;
+    let observations = clients.stop_and_collect_observations(subject.runtime.handle())?;
     reached?;
     Ok(observations)
 }

@@ -45,14 +45,14 @@ pub(crate) fn run_on_one_hub(torture: Torture, plan: &Plan<'_>) -> Result<()> {
     let run = match torture {
         Torture::Kill => kill::run,
         Torture::Powercut => powercut::run,
-        Torture::Fsync => failing_disk::run,
-        Torture::Bitflip => bitflip::run,
-        Torture::Full => full::run,
+        Torture::Fsync => failing_disk::run_disk_failure_rounds,
+        Torture::Bitflip => bitflip::run_database_corruption_rounds,
+        Torture::Full => full::run_full_disk_rounds,
     };
     run(plan).with_context(|| format!("seed {}", plan.seed))
 }
 
 /// Kills one of three connected hubs in each round.
-pub(crate) fn kill_among_three(plan: &Plan<'_>) -> Result<()> {
+pub(crate) fn run_three_hub_kill_test(plan: &Plan<'_>) -> Result<()> {
     network_kill::run(plan.directory, plan.rounds, plan.seed).with_context(|| format!("seed {}", plan.seed))
 }

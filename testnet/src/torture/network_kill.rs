@@ -116,12 +116,12 @@ fn run_round(
     let promises = crash::kill_while_publishing(network, victim, &files, moment)?;
 
     let began = Instant::now();
-    network.restart(victim)?;
+    network.start_stopped_hub(victim)?;
     network.wait_until_connected()?;
     let restart_time = began.elapsed();
 
     network.wait_until_equal()?;
-    crash::check_promises(network, victim, &promises)?;
+    crash::check_acknowledged_data_present(network, victim, &promises)?;
 
     total.add_round(&promises, restart_time);
     let summary = format_round(moment, &promises, restart_time);

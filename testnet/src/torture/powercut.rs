@@ -41,12 +41,12 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     }
 
     let story = StepReporter::new();
-    let mut subject = HubUnderTest::prepare(&story, plan.directory)?;
+    let mut subject = HubUnderTest::found_or_reuse_consortium(&story, plan.directory)?;
     let files = Files::new(&plan.directory.join("powercut"))?;
     subject.link_data_directory(subject.site(), &files.home)?;
 
     let recording = load_or_record(&story, &mut subject, &files)?;
-    run_cuts(&story, plan, &mut subject, &files, &recording)
+    run_remaining_rounds_and_summarise(&story, plan, &mut subject, &files, &recording)
 }
 
 /// Records a hub's disk writes, unless a resumed run has the recording already.
@@ -66,7 +66,7 @@ fn load_or_record(story: &StepReporter, subject: &mut HubUnderTest, files: &File
 }
 
 /// Runs the rounds that the journal lacks, and prints the summary of all.
-fn run_cuts(
+fn run_remaining_rounds_and_summarise(
     story: &StepReporter,
     plan: &Plan<'_>,
     subject: &mut HubUnderTest,
@@ -77,7 +77,7 @@ fn run_cuts(
     story.run_step(&format!("Cut the power at {} moments (seed {})", plan.rounds, plan.seed), || {
         for number in journal.rounds().len() + 1..=plan.rounds {
             let round = run_round(subject, files, recording, plan.seed, number);
-            journal.add(round.with_context(|| format!("round {number}"))?)?;
+            journal.record_round(round.with_context(|| format!("round {number}"))?)?;
             if number % REPORTED == 0 {
                 story.print_text(&format!("{number} cuts, nothing lost"));
             }
@@ -168,12 +168,12 @@ fn create_initial_disk(subject: &HubUnderTest, files: &Files) -> Result<Vec<u8>>
 fn publish_and_kill_repeatedly(subject: &mut HubUnderTest, recorder: &Recorder) -> Result<ClientObservations> {
     let mut observations = ClientObservations::default();
     for life in 1..=LIVES {
-        subject.start()?;
-        let clients = subject.start_clients(&format!("life {life}"), recorder.clock()?);
+        subject.start_and_time_readiness()?;
+        let clients = subject.start_clients(&format!("life {life}"), recorder.write_count_clock()?);
         let enough = |observations: &ClientObservations| observations.promises.len() >= OBJECTS_PER_LIFE;
         let reached = clients.wait_until("acknowledgements", ACKNOWLEDGED_DEADLINE, enough);
         subject.kill()?;
-        observations.merge(clients.stop(subject.runtime.handle())?);
+        observations.merge(clients.stop_and_collect_observations(subject.runtime.handle())?);
         reached?;
     }
     Ok(observations)
@@ -218,7 +218,7 @@ fn check_start_after_cut(
     cut: u64,
 ) -> Result<Round> {
     let mounted = MountedImage::new(image, &files.home)?;
-    let started = subject.start();
+    let started = subject.start_and_time_readiness();
     let checked = started.and_then(|started| {
         subject.check_nothing_lost(&mut Replica::new(), observations, cut)?;
         Ok(started)

@@ -4,13 +4,13 @@ use std::path::Path;
 
 use anyhow::Result;
 
-use crate::skip::report_skipped;
+use crate::skip::report_skip_or_fail;
 
 /// Whether this process may mount file systems and finds these programs. Says what is missing; an error where
 /// `CRESSET_REQUIRE` lists it.
 pub(super) fn check_prerequisites(torture: &str, programs: &[&str]) -> Result<bool> {
     let Some(missing) = first_missing(programs) else { return Ok(true) };
-    report_skipped(&format!("torture {torture}"), missing, missing)?;
+    report_skip_or_fail(&format!("torture {torture}"), missing, missing)?;
     Ok(false)
 }
 

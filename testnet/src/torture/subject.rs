@@ -14,7 +14,7 @@ use super::replica::{self, Replica};
 use crate::answers::Log;
 use crate::control::ControlConnection;
 use crate::disk;
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::founding;
 use crate::hub::Hub;
 use crate::network;
@@ -47,7 +47,7 @@ pub(crate) struct HubUnderTest {
 
 impl HubUnderTest {
     /// Founds the consortium in a directory, or takes the one that an earlier run left there.
-    pub(crate) fn prepare(story: &StepReporter, directory: &Path) -> Result<Self> {
+    pub(crate) fn found_or_reuse_consortium(story: &StepReporter, directory: &Path) -> Result<Self> {
         // Its disk is under test, not its token.
         let programs = Programs::with_keys_in_files()?;
         let runtime = Runtime::new().context("cannot start the async runtime")?;
@@ -91,7 +91,7 @@ impl HubUnderTest {
     }
 
     /// Starts the process and does not wait for it.
-    pub(crate) fn launch(&mut self, environment: &[(&str, &OsStr)]) -> Result<()> {
+    pub(crate) fn spawn_without_waiting(&mut self, environment: &[(&str, &OsStr)]) -> Result<()> {
         ensure!(self.daemon.is_none(), "the hub runs already");
         let hub = self.hub();
         let mut command =
@@ -102,9 +102,9 @@ impl HubUnderTest {
     }
 
     /// Starts the hub and waits until it serves its log and has signed it; returns how long that took.
-    pub(crate) fn start(&mut self) -> Result<Duration> {
+    pub(crate) fn start_and_time_readiness(&mut self) -> Result<Duration> {
         let began = Instant::now();
-        self.launch(&[])?;
+        self.spawn_without_waiting(&[])?;
         self.wait_until_serving()?;
         Ok(began.elapsed())
     }
@@ -120,7 +120,7 @@ impl HubUnderTest {
 
     /// Waits until the log satisfies `is_ready`. Returns false if the hub exits first.
     pub(crate) fn wait_until_ready_or_exited(&mut self, is_ready: impl Fn(&Log) -> bool) -> Result<bool> {
-        let answered = eventually("the hub to serve its log", START_DEADLINE, || {
+        let answered = poll_until_some("the hub to serve its log", START_DEADLINE, || {
             if self.exit_status()?.is_some() {
                 return Ok(Some(false));
             }
@@ -163,7 +163,7 @@ impl HubUnderTest {
         deadline: Duration,
     ) -> Result<bool> {
         let mut attempt = 0;
-        eventually("the hub to take publishes again", deadline, || {
+        poll_until_some("the hub to take publishes again", deadline, || {
             if self.exit_status()?.is_some() {
                 return Ok(Some(false));
             }
@@ -171,7 +171,7 @@ impl HubUnderTest {
             // Reconnect each time, because the hub may have restarted internally.
             let clients = self.start_clients(&format!("{name} look {attempt}"), Box::new(|| 0));
             let works = clients.wait_until("publishes", LOOK, |observations| observations.promises.len() >= RECOVERED);
-            observations.merge(clients.stop(self.runtime.handle())?);
+            observations.merge(clients.stop_and_collect_observations(self.runtime.handle())?);
             works.map(|()| Some(true))
         })
     }
@@ -184,7 +184,7 @@ impl HubUnderTest {
         until: u64,
     ) -> Result<()> {
         // Leaves that were queued or pending at the crash are signed shortly after the restart.
-        eventually("every acknowledged leaf in the signed log", SIGN_DEADLINE, || {
+        poll_until_some("every acknowledged leaf in the signed log", SIGN_DEADLINE, || {
             self.with_connection(async |client| {
                 replica.fetch_and_check_leaves(client).await?;
                 replica.check_observations(observations, until)?;

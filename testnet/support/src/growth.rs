@@ -16,12 +16,12 @@ const NOISE: Duration = Duration::from_millis(50);
 /// # Panics
 /// If the whole costs much more than its parts.
 pub fn assert_linear(what: &str, size: usize, work: impl Fn(usize)) {
-    let parts = processor_time(|| (0..PARTS).for_each(|_| work(size / PARTS)));
-    let whole = processor_time(|| work(size));
+    let parts = measure_thread_cpu_time(|| (0..PARTS).for_each(|_| work(size / PARTS)));
+    let whole = measure_thread_cpu_time(|| work(size));
     assert!(whole <= parts * RATIO_MAX + NOISE, "{what}: size {size} takes {whole:?}, but {parts:?} in {PARTS} parts");
 }
 
-fn processor_time(work: impl FnOnce()) -> Duration {
+fn measure_thread_cpu_time(work: impl FnOnce()) -> Duration {
     let now = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).expect("processor time is not negative");
     let start = now();
     work();

@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 ///
 /// # Panics
 /// If `CRESSET_REQUIRE` lists `requirement`.
-pub fn skip(requirement: &str, what: &str) {
+pub fn report_skip_or_panic(requirement: &str, what: &str) {
     let required = std::env::var("CRESSET_REQUIRE").unwrap_or_default();
     assert!(
         !required.split(',').any(|entry| entry == requirement),
@@ -50,12 +50,12 @@ pub fn repository_root() -> PathBuf {
 /// skip if it is missing.
 ///
 /// # Panics
-/// As [`skip`], for the requirement `data`.
+/// As [`report_skip_or_panic`], for the requirement `data`.
 pub fn find_test_data(path: &str) -> Option<PathBuf> {
     let default = || repository_root().join("../shared");
     let found = std::env::var_os("CRESSET_TEST_DATA").map_or_else(default, PathBuf::from).join(path);
     if !found.exists() {
-        skip("data", &format!("the test data `{path}`"));
+        report_skip_or_panic("data", &format!("the test data `{path}`"));
         return None;
     }
     Some(found)

@@ -20,19 +20,19 @@ const COUNTER: &str = "/tmp/cresset-test-ports";
 ///
 /// # Errors
 /// If the counter cannot be used, or every port of [`RANGE`] is bound.
-pub fn take() -> io::Result<u16> {
+pub fn reserve_free_port() -> io::Result<u16> {
     take_next_free_port()
         .map_err(|error| io::Error::new(error.kind(), format!("cannot take a port from `{COUNTER}`: {error}")))
 }
 
-/// Several ports, each as from [`take`].
+/// Several ports, each as from [`reserve_free_port`].
 ///
 /// # Errors
-/// As [`take`].
-pub fn take_many<const N: usize>() -> io::Result<[u16; N]> {
+/// As [`reserve_free_port`].
+pub fn reserve_free_ports<const N: usize>() -> io::Result<[u16; N]> {
     let mut ports = [0; N];
     for port in &mut ports {
-        *port = take()?;
+        *port = reserve_free_port()?;
     }
     Ok(ports)
 }

@@ -35,7 +35,7 @@ impl SmtpServer {
         }
         create_certificates(directory);
 
-        let port = crate::ports::take().expect("a port is free");
+        let port = crate::ports::reserve_free_port().expect("a port is free");
         let mut server = Self { directory: directory.to_owned(), security, port, child: None };
         fs::write(server.password_file(), "a password for tests").expect("the directory is writable");
         server.resume();
@@ -67,7 +67,7 @@ impl SmtpServer {
     }
 
     /// The `[[notify]]` settings for this server, without `to`.
-    pub fn settings(&self) -> String {
+    pub fn notify_settings(&self) -> String {
         let security = self.security;
         let port = self.port;
         let ca = self.directory.join("ca.pem");

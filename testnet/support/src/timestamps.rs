@@ -36,7 +36,7 @@ impl OpensslAuthority {
     /// If `openssl` fails.
     pub fn create(directory: &Path, key: &str) -> Option<Self> {
         if Command::new("openssl").arg("version").output().is_err() {
-            crate::skip("openssl", "the program openssl");
+            crate::report_skip_or_panic("openssl", "the program openssl");
             return None;
         }
         fs::create_dir_all(directory).expect("the directory is writable");
@@ -55,8 +55,12 @@ impl OpensslAuthority {
     /// If `openssl` fails.
     pub fn with_intermediate(directory: &Path, extensions: &str) -> Option<Self> {
         let this = Self::create(directory, P384)?;
-        this.issue("intermediate", "root", &format!("-addext basicConstraints=critical,CA:TRUE {extensions}"));
-        this.issue("tsa", "intermediate", SIGNER_EXTENSIONS);
+        this.issue_certificate_and_key(
+            "intermediate",
+            "root",
+            &format!("-addext basicConstraints=critical,CA:TRUE {extensions}"),
+        );
+        this.issue_certificate_and_key("tsa", "intermediate", SIGNER_EXTENSIONS);
         this.write("tsa.cnf", format!("{CONFIGURATION}certs = intermediate.pem\n").as_bytes());
         Some(this)
     }
@@ -65,7 +69,7 @@ impl OpensslAuthority {
     ///
     /// # Panics
     /// If `openssl` fails.
-    pub fn issue(&self, name: &str, issuer: &str, extensions: &str) {
+    pub fn issue_certificate_and_key(&self, name: &str, issuer: &str, extensions: &str) {
         self.issue_with_key(name, P384, issuer, extensions);
     }
 
@@ -77,12 +81,12 @@ impl OpensslAuthority {
     }
 
     /// The root certificate, PEM.
-    pub fn root_certificate(&self) -> PathBuf {
+    pub fn root_certificate_path(&self) -> PathBuf {
         self.0.join("root.pem")
     }
 
     /// The certificate that signs tokens, PEM.
-    pub fn certificate(&self) -> PathBuf {
+    pub fn signing_certificate_path(&self) -> PathBuf {
         self.0.join("tsa.pem")
     }
 
@@ -100,7 +104,7 @@ impl OpensslAuthority {
     pub fn is_valid_response(&self, response: &[u8], data: &[u8]) -> bool {
         self.write("checked.tsr", response);
         self.write("data", data);
-        self.run("ts -verify -in checked.tsr -data data -CAfile root.pem").is_ok()
+        self.run_openssl("ts -verify -in checked.tsr -data data -CAfile root.pem").is_ok()
     }
 
     fn write(&self, name: &str, content: &[u8]) {
@@ -108,10 +112,10 @@ impl OpensslAuthority {
     }
 
     fn run_or_panic(&self, arguments: &str) {
-        self.run(arguments).unwrap_or_else(|error| panic!("openssl {arguments}: {error}"));
+        self.run_openssl(arguments).unwrap_or_else(|error| panic!("openssl {arguments}: {error}"));
     }
 
-    fn run(&self, arguments: &str) -> Result<(), String> {
+    fn run_openssl(&self, arguments: &str) -> Result<(), String> {
         let output = Command::new("openssl").args(arguments.split_whitespace()).current_dir(&self.0).output();
         let output = output.map_err(|error| error.to_string())?;
         output.status.success().then_some(()).ok_or_else(|| String::from_utf8_lossy(&output.stderr).into_owned())

@@ -80,7 +80,7 @@ impl Console {
 
     /// Returns the router with all console routes.
     pub fn router(&self) -> Router {
-        cresset_ui::router(&self.site, self.build_page_routes(), signin::routes(self.sign_in.clone()))
+        cresset_ui::build_guarded_router(&self.site, self.build_page_routes(), signin::routes(self.sign_in.clone()))
     }
 
     /// Serves its listener until `stop` is cancelled, or the listener fails.

@@ -41,7 +41,7 @@ pub struct SignOnConfig {
     /// The provider's certificate or authority in PEM; the system's authorities if absent.
     pub ca: Option<PathBuf>,
     /// Non-public networks that the provider may be in.
-    #[serde(default, deserialize_with = "cresset_gateway::outbound::networks")]
+    #[serde(default, deserialize_with = "cresset_gateway::outbound::deserialise_networks")]
     pub networks: Vec<IpNet>,
     /// HTTP proxy for requests to the provider.
     pub proxy: Option<String>,

@@ -30,7 +30,7 @@ impl TestNode {
 
     fn around(hub: TestHub) -> Self {
         let services = &hub.services;
-        let queue = GatewayStorage::from_hub(services).contributions();
+        let queue = GatewayStorage::from_hub(services).contribution_queue();
         let contributions = Contributions::new(HubInfo::new(&services.log), services.publisher.clone(), queue);
         let attachments =
             Arc::new(AttachmentService::new(services, &AttachmentsConfig::default(), &hub.config.data_dir));

@@ -94,7 +94,7 @@ pub fn encrypt_grant(
     body: &mut dyn Write,
 ) -> Result<EnvelopeHeader, EncryptError> {
     let stanzas = build_stanza_params(roster, recipients.len())?;
-    check_order(recipients)?;
+    ensure_recipients_sorted(recipients)?;
 
     let serial = audience.serial();
     let addressing = Addressing::Grant { audience: *audience.id(), serial, stanzas };
@@ -158,7 +158,7 @@ fn encrypt_direct_stanzas(
 ) -> Result<Vec<Stanza>, EncryptError> {
     match recipients {
         DirectRecipients::Padded(hubs) => {
-            check_order(hubs)?;
+            ensure_recipients_sorted(hubs)?;
             encrypt_padded_stanzas(hubs, key, |recipient| direct_context(params, stanza_params, recipient.key))
         }
         DirectRecipients::Named(public_keys) => {
@@ -211,7 +211,7 @@ pub(super) fn encrypt(
         write(segment)
     };
     let is_buffered = layout.segments() <= 1;
-    replay_segments(plaintext, is_buffered, content_digest.as_ref(), &mut write_segment)?;
+    encrypt_segments_checking_digest(plaintext, is_buffered, content_digest.as_ref(), &mut write_segment)?;
 
     // The header commits to the key and to every byte that was written.
     let root = digester.finish()?.root();
@@ -237,7 +237,7 @@ fn build_header_params(
 
 /// Passes every segment to `encrypt_segment`, which encrypts in place. Fails before the last one if the content no
 /// longer has `content_digest`.
-fn replay_segments(
+fn encrypt_segments_checking_digest(
     mut plaintext: Plaintext<'_>,
     is_buffered: bool,
     content_digest: &[u8],
@@ -270,7 +270,7 @@ fn encrypt_padded_stanzas(
     Ok(stanzas)
 }
 
-fn check_order(recipients: &[Recipient<'_>]) -> Result<(), EncryptError> {
+fn ensure_recipients_sorted(recipients: &[Recipient<'_>]) -> Result<(), EncryptError> {
     if recipients.is_sorted_by(|a, b| a.hub < b.hub) { Ok(()) } else { Err(EncryptError::Order) }
 }
 

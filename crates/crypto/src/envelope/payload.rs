@@ -86,7 +86,7 @@ impl<'a> Plaintext<'a> {
         }
 
         // The digest does not cover the padding.
-        writer.digest_filled();
+        writer.digest_pending_bytes();
         let digest = writer.digest.clone().finish();
 
         io::copy(&mut io::repeat(0).take(writer.remaining_bytes), &mut writer)?;
@@ -113,7 +113,7 @@ struct SegmentWriter<'a, 't> {
 }
 
 impl SegmentWriter<'_, '_> {
-    fn digest_filled(&mut self) {
+    fn digest_pending_bytes(&mut self) {
         self.digest.update(self.segment.get(self.digested..self.filled).unwrap_or_default());
         self.digested = self.filled;
     }
@@ -129,7 +129,7 @@ impl Write for SegmentWriter<'_, '_> {
         let mut rest = bytes;
         while !rest.is_empty() {
             if self.filled == text_bytes {
-                self.digest_filled();
+                self.digest_pending_bytes();
                 (self.on_segment)(self.segment)?;
                 self.filled = 0;
                 self.digested = 0;

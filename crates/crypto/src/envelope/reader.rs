@@ -43,7 +43,7 @@ impl<R: Read> PayloadReader<R> {
     ) -> Result<Self, OpenError> {
         let missing = payload.end - payload.start;
         let mut reader = Self { later, segment, unread: 0..0, missing, state: Ok(()) };
-        reader.locate_payload(payload.start as usize)?;
+        reader.locate_payload_and_check_padding(payload.start as usize)?;
         Ok(reader)
     }
 
@@ -94,11 +94,11 @@ impl<R: Read> PayloadReader<R> {
         if !self.later.decrypt_next(&mut self.segment)? {
             return Err(ContentError::Length.into());
         }
-        self.locate_payload(0)
+        self.locate_payload_and_check_padding(0)
     }
 
     /// Locates the payload in a newly decrypted segment. At the end of the payload, checks all remaining padding.
-    fn locate_payload(&mut self, start: usize) -> Result<(), OpenError> {
+    fn locate_payload_and_check_padding(&mut self, start: usize) -> Result<(), OpenError> {
         let text = self.segment.get(start..self.segment.len() - SEGMENT_TAG_BYTES).unwrap_or_default();
         let payload_len = text.len().min(usize::try_from(self.missing).unwrap_or(usize::MAX));
         check_padding(text.get(payload_len..))?;

@@ -33,7 +33,7 @@ impl AlertService {
 
         let release = self.plan_reply(&row, MessageKind::Receipt)?;
         self.check_has_recipients(&release)?;
-        self.release(&AlertAuthor::service(), release).map(|_| true)
+        self.publish_release(&AlertAuthor::service(), release).map(|_| true)
     }
 
     fn acknowledge_once(&self, author: &AlertAuthor, id: &ObjectUuid) -> Result<AlertEntry, ServiceError> {
@@ -43,8 +43,8 @@ impl AlertService {
         let entry = self.build_entry(&reader, &row)?.ok_or_else(no_alert_error)?;
 
         if entry.own {
-            let error = ServiceError::usage("cannot acknowledge an alert that this hub sent");
-            return Err(error.hint("`cresset alert show` lists the recipients that have acknowledged it"));
+            let error = ServiceError::usage_error("cannot acknowledge an alert that this hub sent");
+            return Err(error.with_hint("`cresset alert show` lists the recipients that have acknowledged it"));
         }
         if entry.acknowledged.is_some() {
             return Ok(entry);
@@ -56,7 +56,7 @@ impl AlertService {
             self.check_has_recipients(&release)?;
         }
 
-        self.release(author, release)?;
+        self.publish_release(author, release)?;
         self.find_entry(&reader, id)?.ok_or_else(no_alert_error)
     }
 

@@ -17,11 +17,11 @@ const ERROR_PAUSE: Duration = Duration::from_secs(5);
 impl AlertService {
     /// Runs both background tasks until the future is dropped.
     pub(crate) async fn run_background_tasks(self: Arc<Self>) {
-        tokio::join!(self.announce_changes(), self.run_receipt_loop());
+        tokio::join!(self.notify_subscribers_of_changes(), self.run_receipt_loop());
     }
 
     /// Notifies subscribers of changes. Never waits for the log, so a slow signature cannot delay a notification.
-    async fn announce_changes(self: &Arc<Self>) {
+    async fn notify_subscribers_of_changes(self: &Arc<Self>) {
         let mut commits = self.access.subscribe_to_commits();
         let mut announced_generation = None;
         let mut next_deadline = None::<u64>;
@@ -68,7 +68,7 @@ impl AlertService {
         let mut is_failing = false;
         loop {
             sleep(RECEIPT_PAUSE).await;
-            let round = self.run_blocking_with_service(Self::process_pending_work).await;
+            let round = self.run_blocking_with_service(Self::log_steps_and_send_receipt).await;
 
             let was_failing = std::mem::replace(&mut is_failing, round.is_err());
             match round {
@@ -85,8 +85,8 @@ impl AlertService {
     }
 
     /// Logs any unlogged alert lifecycle steps and sends the newest pending receipt. Returns whether more may be pending.
-    pub(crate) fn process_pending_work(&self) -> Result<bool, ServiceError> {
-        self.log_steps()?;
+    pub(crate) fn log_steps_and_send_receipt(&self) -> Result<bool, ServiceError> {
+        self.log_pending_alert_steps()?;
         self.withdraw_orphaned_warnings()?;
 
         loop {

@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{ApiError, Params, read};
+use cresset_api::http::{ApiError, Params, read_body_within_limit};
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::request::PublishQuery;
@@ -67,7 +67,7 @@ pub(crate) fn routes(alerts: Arc<AlertService>) -> Router {
         .route("/v1/alerts/{id}/early-warning/draft", post(handle_draft_early_warning))
         .route("/v1/messages", get(handle_list_messages).post(send_message))
         .route("/v1/messages/{id}", get(handle_show_thread))
-        .route("/v1/cases", get(handle_list_cases).post(open_case))
+        .route("/v1/cases", get(handle_list_cases).post(handle_create_case))
         .route("/v1/cases/{id}", get(handle_show_case))
         .route("/v1/notes", post(add_note))
         .route("/v1/notes/{id}", get(handle_list_notes))
@@ -83,7 +83,7 @@ async fn handle_list_alerts(State(alerts): Service, Params(filter): Params<Alert
 
 async fn handle_show_alert(State(alerts): Service, Path(id): Path<String>) -> Reply<AlertDetail> {
     let id = parse_uuid(&id)?;
-    let absent = || ServiceError::not_found_text("there is no such alert").hint(LISTS);
+    let absent = || ServiceError::not_found_with_message("there is no such alert").with_hint(LISTS);
     read_as_operator(alerts, move |alerts, reader| alerts.read_detail(reader, &id)?.ok_or_else(absent)).await
 }
 
@@ -151,7 +151,7 @@ async fn handle_list_notes(State(alerts): Service, Path(id): Path<String>) -> Re
     read_as_operator(alerts, move |alerts, reader| alerts.list_notes(reader, &id)?.ok_or_else(no_object_error)).await
 }
 
-async fn open_case(
+async fn handle_create_case(
     State(alerts): Service,
     caller: Caller,
     Params(mode): Params<DraftMode>,
@@ -193,14 +193,14 @@ async fn read_as_operator<T: Send + 'static>(
 }
 
 async fn read_form<T: DeserializeOwned + Default>(body: Body) -> Result<T, AlertApiError> {
-    form_from_json(&read(body, FORM_BYTES_MAX).await?).map_err(AlertApiError::Form)
+    form_from_json(&read_body_within_limit(body, FORM_BYTES_MAX).await?).map_err(AlertApiError::Form)
 }
 
 const LISTS: &str = "`cresset alert list` and `cresset alert messages` show the ids";
 
 fn parse_uuid(text: &str) -> Result<ObjectUuid, ApiError> {
     ObjectUuid::parse_hyphenated(text)
-        .map_err(|_| ServiceError::usage("invalid id: expected a UUID").hint(LISTS).into())
+        .map_err(|_| ServiceError::usage_error("invalid id: expected a UUID").with_hint(LISTS).into())
 }
 
 impl From<ApiError> for AlertApiError {

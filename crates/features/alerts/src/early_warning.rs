@@ -68,7 +68,7 @@ impl AlertService {
             if let Some(obstacle) = draft.obstacle {
                 return Err(not_sent_error(obstacle).into());
             }
-            Ok(AlertSendResult { warnings: draft.withheld, ..alerts.claim_and_release(&author, release)? })
+            Ok(AlertSendResult { warnings: draft.withheld, ..alerts.release_and_record_owner(&author, release)? })
         })
         .await
     }
@@ -143,7 +143,7 @@ impl AlertService {
 
     /// Whether policy would show the alert to an external recipient. Only then do channels get the warning.
     fn is_visible_externally(&self, alert: &AuthorisedView) -> Result<bool, ServiceError> {
-        let visibility = self.reader(&AlertAuthor::external_recipient()).visibility(alert.handle())?;
+        let visibility = self.reader(&AlertAuthor::external_recipient()).resolve_visibility(alert.handle())?;
         Ok(visibility.grant().is_some())
     }
 
@@ -153,7 +153,7 @@ impl AlertService {
         draft: &EarlyWarningDraft,
         floor: &Marking,
     ) -> Result<Option<String>, ServiceError> {
-        if self.needs_second_person(&draft.warning, Some(floor))? {
+        if self.needs_second_approval(&draft.warning, Some(floor))? {
             return Ok(Some(NEEDS_SECOND_PERSON.to_owned()));
         }
         if draft.hubs.is_empty() && draft.channels.is_empty() {
@@ -191,7 +191,7 @@ impl AlertService {
 
     /// Whether policy requires a second person's approval to send this warning to any hub. Policy does not see mail and webhook
     /// channels, so without this check a warning that goes only to channels would need no approval.
-    pub(crate) fn needs_second_person(&self, warning: &Alert, floor: Option<&Marking>) -> Result<bool, ServiceError> {
+    pub(crate) fn needs_second_approval(&self, warning: &Alert, floor: Option<&Marking>) -> Result<bool, ServiceError> {
         let others = self.hub.membership().active_hubs().into_iter().map(|hub| hub.id).collect::<Vec<_>>();
         let everybody = address_only_to(others.into_iter().filter(|hub| *hub != self.hub.id()));
         Ok(self
@@ -216,7 +216,7 @@ impl AlertService {
         drop(index);
 
         for (uuid, alert) in orphans {
-            if let Some(class) = self.withdrawals.class_of(&alert)? {
+            if let Some(class) = self.withdrawals.latest_withdrawal_class(&alert)? {
                 let reason = format!("the alert {} that it passes on was withdrawn", alert.hyphenated());
                 self.withdrawals.withdraw(&LocalWithdrawalRequest { uuid, class, reason, by: "alerts".to_owned() })?;
             }

@@ -22,7 +22,7 @@ impl From<AlertError> for ServiceError {
     fn from(error: AlertError) -> Self {
         match error {
             AlertError::Service(error) => error,
-            error => Self::usage(error.to_string()),
+            error => Self::usage_error(error.to_string()),
         }
     }
 }
@@ -38,17 +38,17 @@ impl From<AlertError> for HttpError {
 }
 
 pub(crate) fn not_sent_error(reason: impl std::fmt::Display) -> ServiceError {
-    ServiceError::usage(format!("nothing was sent: {reason}"))
+    ServiceError::usage_error(format!("nothing was sent: {reason}"))
 }
 
 pub(crate) fn no_case_error() -> ServiceError {
-    ServiceError::not_found_text("there is no such case").hint("`cresset case list` shows the cases")
+    ServiceError::not_found_with_message("there is no such case").with_hint("`cresset case list` shows the cases")
 }
 
 pub(crate) fn no_object_error() -> ServiceError {
-    ServiceError::not_found_text("there is no such object").hint("`cresset list` shows the objects")
+    ServiceError::not_found_with_message("there is no such object").with_hint("`cresset list` shows the objects")
 }
 
 pub(crate) fn no_alert_error() -> ServiceError {
-    ServiceError::not_found_text("there is no such alert").hint("`cresset alert list` shows the alerts")
+    ServiceError::not_found_with_message("there is no such alert").with_hint("`cresset alert list` shows the alerts")
 }

@@ -65,7 +65,7 @@ impl AlertRow {
 }
 
 impl MessageRow {
-    pub(crate) fn is_receipt(&self) -> bool {
+    pub(crate) fn is_receipt_or_acknowledgement(&self) -> bool {
         matches!(self.kind, MessageKind::Receipt | MessageKind::Acknowledgement)
     }
 }
@@ -114,7 +114,9 @@ impl AlertIndex {
 
     /// Returns the time of `hub`'s first receipt or acknowledgement for `alert`.
     pub(crate) fn find_receipt_time(&self, alert: &AlertRow, hub: &HubId) -> Option<u64> {
-        let receipts = self.messages_about(&alert.id()).filter(|row| row.handle.origin == *hub && row.is_receipt());
+        let receipts = self
+            .messages_about(&alert.id())
+            .filter(|row| row.handle.origin == *hub && row.is_receipt_or_acknowledgement());
         receipts.map(|row| row.at).min()
     }
 

@@ -45,7 +45,7 @@ impl AlertService {
         Ok(rows.into_iter().filter_map(delivery).collect())
     }
 
-    pub(crate) fn log_steps(&self) -> Result<(), ServiceError> {
+    pub(crate) fn log_pending_alert_steps(&self) -> Result<(), ServiceError> {
         let _logging = self.logging.lock();
         let mut index = self.refresh_index()?;
         let ids = std::mem::take(&mut index.unlogged);

@@ -21,7 +21,7 @@ use crate::forms::MessageForm;
 use crate::index::MessageRow;
 use crate::read::{find_current_grant, is_staff};
 use crate::release::{AlertRelease, address_only_to, urgent_parameters};
-use crate::send::check_addressed;
+use crate::send::validate_addressing;
 use crate::service::{AlertService, is_from_transfer, parse_optional_uuid};
 use crate::views::{AlertFilter, AlertSendResult, LIMIT_MAX, MessageEntry};
 
@@ -89,7 +89,9 @@ impl AlertService {
                 && !index.messages_about(&row.handle.object.uuid).any(is_own_answer)
         };
         let fits = |row: &&Arc<MessageRow>| {
-            !row.is_receipt() && filter.since <= Some(row.handle.stored.0) && (!filter.open || is_open(row))
+            !row.is_receipt_or_acknowledgement()
+                && filter.since <= Some(row.handle.stored.0)
+                && (!filter.open || is_open(row))
         };
         let rows = index.messages.values().filter(fits).cloned().collect();
         drop(index);
@@ -100,9 +102,13 @@ impl AlertService {
     /// Reading TLP:RED is logged.
     pub fn read_thread(&self, reader: &Reader<'_>, about: &ObjectUuid) -> Result<Vec<MessageEntry>, ServiceError> {
         let index = self.refresh_index()?;
-        let direct = index.messages_about(about).filter(|row| !row.is_receipt());
+        let direct = index.messages_about(about).filter(|row| !row.is_receipt_or_acknowledgement());
         let replies = direct.flat_map(|row| std::iter::once(row).chain(index.messages_about(&row.handle.object.uuid)));
-        let rows = replies.chain(index.messages.get(about)).filter(|row| !row.is_receipt()).cloned().collect();
+        let rows = replies
+            .chain(index.messages.get(about))
+            .filter(|row| !row.is_receipt_or_acknowledgement())
+            .cloned()
+            .collect();
         drop(index);
 
         let mut entries = self.read_newest_messages(reader, rows, THREAD_MAX, Tlp::Red)?;
@@ -227,7 +233,7 @@ impl AlertService {
     ) -> Result<AlertSendResult, AlertError> {
         // Plan the copy before sending, so that nothing is sent if the copy is refused.
         let copy = if form.all_holders { self.prepare_answer_copy(author, message, &release)? } else { None };
-        let mut result = self.claim_and_release(author, release)?;
+        let mut result = self.release_and_record_owner(author, release)?;
 
         if let Some(copy) = copy {
             match self.send_answer_copy(author, message, copy) {
@@ -279,7 +285,7 @@ impl AlertService {
         let addressing = self.resolve_recipients(&form.to, &[], &mut parser.faults);
         if about.is_none() && parser.faults.reason("about").is_none() {
             parser.require_field("label", label);
-            check_addressed(message.tlp, &addressing, &mut parser.faults);
+            validate_addressing(message.tlp, &addressing, &mut parser.faults);
         }
 
         parser.faults.into_result()?;
@@ -406,7 +412,7 @@ impl AlertService {
         let uuid = ObjectUuid::parse_hyphenated(&answer.id).map_err(ServiceError::internal)?;
         let inputs = DerivationInputs::from_iter([DerivationInput { uuid, version: None }]);
         let parameters = PublishParameters { derived_from: Some(Box::new(inputs)), ..copy.parameters };
-        Ok(self.claim_and_release(author, self.plan_message(&copy.message, Some(&copy.marking), parameters)?)?)
+        Ok(self.release_and_record_owner(author, self.plan_message(&copy.message, Some(&copy.marking), parameters)?)?)
     }
 
     /// Works out the marking and the audience that a message inherits from the object `id`, or from one `unit` of

@@ -12,7 +12,7 @@ use crate::views::AlertSendResult;
 
 impl AlertService {
     /// Releases a new alert, early warning or message, which then belongs to its author's organisation.
-    pub(crate) fn claim_and_release(
+    pub(crate) fn release_and_record_owner(
         &self,
         author: &AlertAuthor,
         release: AlertRelease,
@@ -29,7 +29,7 @@ impl AlertService {
             })?;
             self.senders.set(&object.hyphenated(), author.principal().account.as_bytes())?;
         }
-        self.release(author, release)
+        self.publish_release(author, release)
     }
 
     /// Checks that `author` may change an alert: `author` must have sent it, or have the alert role in the organisation that owns it.

@@ -140,11 +140,11 @@ impl AlertService {
 
     fn is_overdue(&self, index: &AlertIndex, row: &AlertRow) -> bool {
         row.is_past_deadline(self.now())
-            && self.list_acknowledging_hubs(row).iter().any(|hub| self.is_late(index, row, hub))
+            && self.list_acknowledging_hubs(row).iter().any(|hub| self.has_hub_missed_deadline(index, row, hub))
     }
 
     /// Whether `hub` missed the deadline. A hub that has left or is blocked cannot acknowledge, so it is never late.
-    fn is_late(&self, index: &AlertIndex, row: &AlertRow, hub: &HubId) -> bool {
+    fn has_hub_missed_deadline(&self, index: &AlertIndex, row: &AlertRow, hub: &HubId) -> bool {
         row.is_past_deadline(self.now())
             && index.find_acknowledgement(row, hub).is_none()
             && (*hub == self.hub.id() || self.hub.membership().may_receive(hub))
@@ -155,7 +155,7 @@ impl AlertService {
         reader: &Reader<'_>,
         row: &AlertRow,
     ) -> Result<Vec<AlertRecipientStatus>, ServiceError> {
-        let contacts = reader.duty_contacts()?;
+        let contacts = reader.load_duty_contacts()?;
         let index = self.index.lock();
 
         let mut receipts = Vec::new();
@@ -174,7 +174,7 @@ impl AlertService {
 
     /// Reports when `hub` received and acknowledged an alert, without its duty contacts.
     fn build_recipient_status(&self, index: &AlertIndex, row: &AlertRow, hub: &HubId) -> AlertRecipientStatus {
-        let overdue = self.is_late(index, row, hub);
+        let overdue = self.has_hub_missed_deadline(index, row, hub);
         AlertRecipientStatus {
             hub: self.hub_name(hub),
             received: if *hub == self.hub.id() { Some(row.handle.stored.0) } else { index.find_receipt_time(row, hub) },
@@ -191,7 +191,7 @@ pub(crate) fn find_current_grant(
     handle: &ObjectHandle,
 ) -> Result<Option<ReadGrant>, ServiceError> {
     match reader.current_handle(&handle.object.uuid)? {
-        Some(current) if current.object == handle.object => Ok(reader.visibility(&current)?.grant()),
+        Some(current) if current.object == handle.object => Ok(reader.resolve_visibility(&current)?.grant()),
         _ => Ok(None),
     }
 }

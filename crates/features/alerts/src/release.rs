@@ -67,7 +67,7 @@ impl AlertService {
             for warning in &planned.parsed.warnings {
                 if let Warning::Sign { place, sign, .. } = warning {
                     let error = not_sent_error(format!("{place} {sign}"));
-                    return Err(error.hint("send it with the label that the text asks for, or reword the text"));
+                    return Err(error.with_hint("send it with the label that the text asks for, or reword the text"));
                 }
             }
         }
@@ -87,7 +87,11 @@ impl AlertService {
     }
 
     /// Publishes the release. Units that no other hub may receive are still stored locally.
-    pub(crate) fn release(&self, author: &AlertAuthor, release: AlertRelease) -> Result<AlertSendResult, ServiceError> {
+    pub(crate) fn publish_release(
+        &self,
+        author: &AlertAuthor,
+        release: AlertRelease,
+    ) -> Result<AlertSendResult, ServiceError> {
         let id = release.planned.plan.object;
         let version = release.planned.plan.version.0;
         let recipients = self.sorted_hub_names(release.recipients());
@@ -100,7 +104,7 @@ impl AlertService {
 
         // The alert is already sent, so do not return an error. The background task logs any missing steps.
         let recorded = self.reader(author).record_access(AccessAction::Published, &id).map_err(ServiceError::from);
-        if let Err(error) = recorded.and(self.log_steps()) {
+        if let Err(error) = recorded.and(self.log_pending_alert_steps()) {
             tracing::warn!(object = %id.hyphenated(), %error, "the alert was sent, but not all of its records could be written yet");
         }
         Ok(AlertSendResult { id: id.hyphenated(), version, recipients, queued, warnings })

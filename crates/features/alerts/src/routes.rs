@@ -9,8 +9,8 @@ use axum::response::{IntoResponse, Response};
 use axum::{Json, Router};
 use cresset_gateway::accounts::Account;
 use cresset_gateway::body::read_body;
-use cresset_gateway::limits::{pad_latency, padded_search};
-use cresset_gateway::{Caller, HttpError, HubFeature, read_as};
+use cresset_gateway::limits::{pad_latency, search_with_padded_latency};
+use cresset_gateway::{Caller, HttpError, HubFeature, read_as_caller};
 use cresset_hub::access::{OutputTarget, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
@@ -239,9 +239,10 @@ async fn handle_read<T: Serialize + Send + 'static>(
     work: impl FnOnce(&AlertService, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
 ) -> Reply {
     let access = alerts.access.clone();
-    let found =
-        read_as(&access, caller, OutputTarget::INTERACTIVE, move |reader| Ok(work(&alerts, &reader.with_red())?));
-    Ok(Json(padded_search(found).await?).into_response())
+    let found = read_as_caller(&access, caller, OutputTarget::INTERACTIVE, move |reader| {
+        Ok(work(&alerts, &reader.with_red())?)
+    });
+    Ok(Json(search_with_padded_latency(found).await?).into_response())
 }
 
 async fn handle_form<F, T, W>(body: Body, work: impl FnOnce(F) -> W) -> Reply

@@ -65,7 +65,7 @@ impl AlertService {
         let alert = parser.parse_alert(form);
         let addressing = self.resolve_recipients(&form.to, &form.groups, &mut parser.faults);
         if parser.faults.reason("label").is_none() {
-            check_addressed(alert.tlp, &addressing, &mut parser.faults);
+            validate_addressing(alert.tlp, &addressing, &mut parser.faults);
         }
         let chosen = parser.parse_uuid("id", &form.id);
         parser.faults.into_result()?;
@@ -80,7 +80,7 @@ impl AlertService {
 
         let release = self.plan_release(&alert, None, urgent_parameters(ALERT_MEDIA_TYPE, addressing))?;
         self.check_has_recipients(&release)?;
-        Ok(self.claim_and_release(author, release)?)
+        Ok(self.release_and_record_owner(author, release)?)
     }
 
     fn report_earlier_send(&self, author: &AlertAuthor, id: &ObjectUuid) -> Result<AlertSendResult, AlertError> {
@@ -120,20 +120,20 @@ impl AlertService {
         if entry.early_warning {
             check_identifies_nobody(&release)?;
         }
-        Ok(self.release(author, release)?)
+        Ok(self.publish_release(author, release)?)
     }
 
     /// Finds an alert. Fails unless this hub sent it, `author` may change it, and it is still open.
     fn find_changeable_alert(&self, author: &AlertAuthor, id: &ObjectUuid) -> Result<AlertEntry, AlertError> {
         let entry = self.find_entry(&self.reader(author), id)?.ok_or_else(no_alert_error)?;
         if !entry.own {
-            let error = ServiceError::usage("only the hub that sent an alert can update or clear it");
-            return Err(error.hint("send that hub a request with `cresset alert ask`").into());
+            let error = ServiceError::usage_error("only the hub that sent an alert can update or clear it");
+            return Err(error.with_hint("send that hub a request with `cresset alert ask`").into());
         }
         self.check_may_change(author, id)?;
         if entry.cleared {
-            let error = ServiceError::usage("the all-clear has already been given for this alert");
-            return Err(error.hint("send a new alert").into());
+            let error = ServiceError::usage_error("the all-clear has already been given for this alert");
+            return Err(error.with_hint("send a new alert").into());
         }
         Ok(entry)
     }
@@ -149,7 +149,7 @@ impl AlertService {
     /// Fails if the publisher is not ready, or if the early warning would need approval.
     fn check_warning_may_go_out(&self, warning: &Alert, floor: Option<&Marking>) -> Result<(), AlertError> {
         self.publisher.check_ready().map_err(not_sent_error)?;
-        if self.needs_second_person(warning, floor)? {
+        if self.needs_second_approval(warning, floor)? {
             return Err(not_sent_error(NEEDS_SECOND_PERSON).into());
         }
         Ok(())
@@ -175,7 +175,7 @@ fn check_identifies_nobody(release: &AlertRelease) -> Result<(), FieldErrors> {
 }
 
 /// Checks the baseline policy's addressing rules before planning, so that the error can name the form field.
-pub(crate) fn check_addressed(tlp: Tlp, addressing: &Addressing, faults: &mut FieldErrors) {
+pub(crate) fn validate_addressing(tlp: Tlp, addressing: &Addressing, faults: &mut FieldErrors) {
     if tlp == Tlp::Red && addressing.to.is_empty() {
         faults.add("to", "TLP:RED goes only to hubs that are named");
     } else if tlp > Tlp::Green && !addressing.only && faults.reason("groups").is_none() {

@@ -55,8 +55,8 @@ impl AlertService {
             publisher: context.publisher.clone(),
             sightings: context.sightings.clone(),
             withdrawals: context.withdrawals.clone(),
-            deliveries: context.storage.key_values(Dataset::AlertDeliveries).to_encrypted(),
-            senders: context.storage.key_values(Dataset::AlertSenders),
+            deliveries: context.storage.key_value_store(Dataset::AlertDeliveries).to_encrypted(),
+            senders: context.storage.key_value_store(Dataset::AlertSenders),
             channels: Mutex::default(),
             writing: Mutex::default(),
             logging: Mutex::default(),
@@ -120,7 +120,7 @@ impl AlertService {
     /// The index remembers its position in the store's feed of changes, and the policy rules that it was built under.
     pub(crate) fn refresh_index(&self) -> Result<MutexGuard<'_, AlertIndex>, ServiceError> {
         let mut index = self.index.lock();
-        let reader = self.reader(&AlertAuthor::service()).as_author(true);
+        let reader = self.reader(&AlertAuthor::service()).unredacted_if_author(true);
         let rules = self.publisher.release_rule_fingerprints();
 
         // Scan everything on first use or after a policy change, which may reveal hidden alerts.
@@ -152,7 +152,7 @@ impl AlertService {
 
     fn scan_catalog(&self, reader: &Reader<'_>, index: &mut AlertIndex) -> Result<(), ServiceError> {
         for format in FORMATS {
-            for handle in reader.scan(&Query { format: Some(format.to_owned()), ..Query::default() }) {
+            for handle in reader.scan_candidates(&Query { format: Some(format.to_owned()), ..Query::default() }) {
                 let handle = handle?;
                 if !index.has_version(&handle) {
                     self.reindex_object(reader, index, &handle.object.uuid)?;
@@ -176,7 +176,7 @@ impl AlertService {
             let row = self.build_message_row(&opened, &message);
 
             // Ignore receipts imported from another consortium, which would be attributed to the importing hub.
-            if !(row.is_receipt() && is_from_transfer(&opened)) {
+            if !(row.is_receipt_or_acknowledgement() && is_from_transfer(&opened)) {
                 index.add_message(row);
             }
         }

@@ -68,7 +68,7 @@ async fn handle_related(State(context): State<GatewayContext>, body: Body) -> Ap
         Ok(crate::related::find_related(context, reader, &request.uuid)?)
     });
     let hint = "`cresset list` shows the objects; TLP:RED opens only in the console";
-    Ok(Json(found.await?.ok_or_else(|| ServiceError::not_found("that object").hint(hint))?))
+    Ok(Json(found.await?.ok_or_else(|| ServiceError::not_found("that object").with_hint(hint))?))
 }
 
 async fn handle_profile(State(context): State<GatewayContext>, body: Body) -> ApiResult<SubjectProfile> {

@@ -55,7 +55,7 @@ pub(crate) fn quote_input(text: &str) -> String {
 impl From<AnalysisError> for ServiceError {
     fn from(error: AnalysisError) -> Self {
         match error {
-            AnalysisError::Query(error) => Self::usage(error),
+            AnalysisError::Query(error) => Self::usage_error(error),
             AnalysisError::Store(error) => error.into(),
         }
     }

@@ -105,7 +105,7 @@ pub fn look_up_values(
         let reason = reason.filter(|reason| is_own || reason.category != BenignCategory::Own);
         rows.push(LookupRow { benign: reason.map(|reason| reason.to_string()), ..row });
     }
-    Ok(LookupTable { values: rows, incomplete: context.access.is_incomplete() })
+    Ok(LookupTable { values: rows, incomplete: context.access.has_unreadable_objects() })
 }
 
 /// Summarises who reported a value, and when, as one row of the result. The caller fills in `benign`.
@@ -152,7 +152,7 @@ fn find_reports(
     reader.find_with_matcher(terms, limit_per_value, |object, matcher| {
         // Auxiliary objects, such as messages and sightings, are not reports. Answers to requests are the exception.
         let handle = object.handle();
-        if handle.is_reference() && !reader.is_answer(&object) {
+        if handle.is_auxiliary() && !reader.is_answer(&object) {
             return Ok(Vec::new());
         }
 
@@ -179,7 +179,7 @@ pub fn extract_values(text: &str) -> Vec<String> {
 }
 
 /// Whether a value is read as plain text, not as an address, a domain, a hash or the like.
-pub fn is_text(value: &str) -> bool {
+pub fn is_plain_text_value(value: &str) -> bool {
     SearchValue::read(value).kind() == "text"
 }
 
@@ -248,9 +248,9 @@ impl LookupTable {
 fn extract_line_values(line: &str) -> Vec<String> {
     let line = line.trim();
     let words: Vec<&str> = line.split([' ', '\t', ',', ';']).filter(|word| !word.is_empty()).collect();
-    if words.len() <= 1 || !is_text(line) {
+    if words.len() <= 1 || !is_plain_text_value(line) {
         vec![line.trim_end_matches([',', ';']).to_owned()]
-    } else if !words.iter().copied().any(is_text) {
+    } else if !words.iter().copied().any(is_plain_text_value) {
         words.into_iter().map(str::to_owned).collect()
     } else {
         let mentioned: Vec<String> = in_text(line).map(|found| found.to_string()).collect();

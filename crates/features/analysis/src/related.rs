@@ -97,7 +97,7 @@ pub fn find_related_to_view(
     let resolve =
         |names: &ObjectNames| subjects.get_or_init(|| ReportSubjects::new(&catalogue, names)).to_search_terms();
     let compare = |names: &ObjectNames, other: &ObjectNames, shared: &[&Topic]| {
-        subjects.get_or_init(|| ReportSubjects::new(&catalogue, names)).compare(other, shared)
+        subjects.get_or_init(|| ReportSubjects::new(&catalogue, names)).compare_shared_names(other, shared)
     };
     let Correlation { hits, total, features, looked_up, common, is_cut, is_indexing } =
         reader.find_related_with_names(opened, &context.publisher.benign().current_guard(), resolve, compare)?;

@@ -8,8 +8,8 @@ use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::{Json, Router};
-use cresset_gateway::limits::{pad_latency, pad_search};
-use cresset_gateway::{Caller, GatewayContext, HttpError, HubFeature, NavEntry, RESULT_COUNT, read_as};
+use cresset_gateway::limits::{pad_latency, pad_search_latency};
+use cresset_gateway::{Caller, GatewayContext, HttpError, HubFeature, NavEntry, RESULT_COUNT, read_as_caller};
 use cresset_hub::access::{OutputTarget, Reader};
 use serde::Serialize;
 use tokio::time::Instant;
@@ -171,11 +171,11 @@ async fn related_objects(State(context): Context, caller: Caller, Path(uuid): Pa
     let access = context.access.clone();
     let started = Instant::now();
     let read = move |reader: &Reader<'_>| Ok(find_related(&context, reader, &uuid)?);
-    let Some(found) = read_as(&access, caller, OutputTarget::INTERACTIVE, read).await? else {
+    let Some(found) = read_as_caller(&access, caller, OutputTarget::INTERACTIVE, read).await? else {
         pad_latency(started).await;
         return Err(HttpError::new(StatusCode::NOT_FOUND, "There is no such object."));
     };
-    pad_search(started).await;
+    pad_search_latency(started).await;
     Ok(Json(found))
 }
 
@@ -189,8 +189,8 @@ async fn run_query<R: Send + 'static, T: Send + 'static>(
 ) -> Result<T, HttpError> {
     let access = context.access.clone();
     let started = Instant::now();
-    let found = read_as(&access, caller, target, move |reader| Ok(query(&context, reader, &request)?)).await?;
-    pad_search(started).await;
+    let found = read_as_caller(&access, caller, target, move |reader| Ok(query(&context, reader, &request)?)).await?;
+    pad_search_latency(started).await;
     Ok(found)
 }
 

@@ -2,7 +2,7 @@
 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, Memo, ObjectHandle, ObjectTimes, ReadGrant, Reader, VisibleObject};
-use cresset_hub::catalog::{source_name, title};
+use cresset_hub::catalog::{creator_organisation_name, title};
 use cresset_hub::text::{UNDATED, format_day_range, format_utc_day};
 use cresset_interop::alert::{MESSAGE_MEDIA_TYPE, tlp_label};
 use cresset_interop::fields::{is_converter_tag, labels};
@@ -99,7 +99,7 @@ impl ObjectRow {
     ) -> Result<Option<Self>, StoreError> {
         let VisibleObject { handle, grant } = listed;
 
-        let heading = if grant.shows_all() {
+        let heading = if grant.shows_all_unchanged() {
             // Nothing is withheld, so the stored summary can be shown.
             Some(ObjectRowHeading::from_summary(reader, handle, grant)?)
         } else if grant.strictest_tlp() == Tlp::Red {
@@ -176,7 +176,7 @@ impl ObjectRowHeading {
         let tags = select_row_tags(labels(schema, units, FieldRoles::OBJECT_LABEL));
         Self {
             title: title(schema, units),
-            organisation: source_name(schema, units),
+            organisation: creator_organisation_name(schema, units),
             tags,
             times: opened.times(schema),
         }

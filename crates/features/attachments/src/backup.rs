@@ -83,7 +83,7 @@ pub fn restore(backups: &Path, directory: &Path) -> Result<(), StoreError> {
 
 /// Deletes destroyed content from all registered backup directories. An unavailable one is cleaned by its next backup.
 pub(crate) fn erase_from_backups(storage: &GatewayStorage, id: &ObjectUuid) -> Result<(), StoreError> {
-    for directory in storage.key_values(Dataset::AttachmentBackups).list_names("")? {
+    for directory in storage.key_value_store(Dataset::AttachmentBackups).list_names("")? {
         if let Err(error) = delete(&Path::new(&directory).join(FOLDER), id) {
             tracing::warn!(directory, %error, "cannot delete a destroyed attachment from a backup directory; the next backup there will delete it");
         }

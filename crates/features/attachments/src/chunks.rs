@@ -45,13 +45,13 @@ impl ChunkLayout {
         self.size.min(u64::from(count) * CHUNK_BYTES)
     }
 
-    pub(crate) fn plain_bytes(self, number: u32) -> usize {
+    pub(crate) fn plaintext_chunk_len(self, number: u32) -> usize {
         (self.bytes_before(number.saturating_add(1)) - self.bytes_before(number)) as usize
     }
 
     /// Length of a chunk with its nonce and tag.
-    pub(crate) fn sealed_bytes(self, number: u32) -> usize {
-        NONCE_BYTES + self.plain_bytes(number) + TAG_BYTES
+    pub(crate) fn sealed_chunk_len(self, number: u32) -> usize {
+        NONCE_BYTES + self.plaintext_chunk_len(number) + TAG_BYTES
     }
 
     /// Length of the first `count` encrypted chunks.
@@ -59,7 +59,7 @@ impl ChunkLayout {
         self.bytes_before(count) + u64::from(count) * (NONCE_BYTES + TAG_BYTES) as u64
     }
 
-    pub(crate) fn digests_bytes(self) -> usize {
+    pub(crate) fn digest_table_len(self) -> usize {
         self.count() as usize * DIGEST_BYTES
     }
 }

@@ -17,10 +17,10 @@ pub struct AttachmentsConfig {
     /// Where content is kept; by default `attachments` in the data directory.
     pub directory: Option<PathBuf>,
     /// Maximum total size of uploaded and fetched content.
-    #[serde(deserialize_with = "deserialize_bytes")]
+    #[serde(deserialize_with = "deserialize_byte_size")]
     pub bytes_max: u64,
     /// Disk space that attachments must leave free, so that the log can always be written.
-    #[serde(deserialize_with = "deserialize_bytes")]
+    #[serde(deserialize_with = "deserialize_byte_size")]
     pub free_bytes_min: u64,
     /// Combined rate limit for serving other hubs, in bytes per second. Unlimited if absent.
     #[serde(deserialize_with = "deserialize_rate")]
@@ -49,7 +49,7 @@ enum ByteSizeSetting {
     Text(String),
 }
 
-fn deserialize_bytes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+fn deserialize_byte_size<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     let text = match ByteSizeSetting::deserialize(deserializer)? {
         ByteSizeSetting::Bytes(bytes) => return Ok(bytes),
         ByteSizeSetting::Text(text) => text,
@@ -61,7 +61,7 @@ fn deserialize_bytes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, 
 }
 
 fn deserialize_rate<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
-    match deserialize_bytes(deserializer)? {
+    match deserialize_byte_size(deserializer)? {
         rate if rate >= BYTES_PER_S_MIN => Ok(Some(rate)),
         _ => {
             Err(D::Error::custom(format!("the lowest rate is {}KiB; leave it out for no limit", BYTES_PER_S_MIN >> 10)))

@@ -73,10 +73,11 @@ impl AttachmentContext {
     }
 
     pub(crate) fn hub_name(&self, hub: &HubId) -> String {
-        HubInfo::new(&self.log).name_of(hub).unwrap_or_else(|| hub.to_string())
+        HubInfo::new(&self.log).hub_display_name(hub).unwrap_or_else(|| hub.to_string())
     }
 }
 
 pub(crate) fn layout_for_size(size: u64) -> Result<ChunkLayout, ServiceError> {
-    ChunkLayout::from_size(size).ok_or_else(|| ServiceError::usage(format!("invalid attachment size: {size} bytes")))
+    ChunkLayout::from_size(size)
+        .ok_or_else(|| ServiceError::usage_error(format!("invalid attachment size: {size} bytes")))
 }

@@ -12,7 +12,7 @@ use axum::{Extension, Json, Router};
 use clap::Args;
 use cresset_alerts::AlertAuthor;
 use cresset_api::caller::Caller;
-use cresset_api::http::{ApiError, ApiResult, Params, read, read_json, run_blocking};
+use cresset_api::http::{ApiError, ApiResult, Params, read_body_within_limit, read_json, run_blocking};
 use cresset_api::plans::{PlanApprovalService, PlanQuery, PlanResponse};
 use cresset_gateway::body::drain_body;
 use cresset_hub::access::{AccessService, OutputTarget, Reader};
@@ -153,7 +153,9 @@ async fn handle_fetch(State(service): Service, Path(id): Path<String>) -> ApiRes
     let id = parse_uuid(&id)?;
     Ok(Json(
         service
-            .read_as_operator(move |attachments, reader| Ok(attachments.summarise(attachments.fetch(reader, &id)?)))
+            .read_as_operator(move |attachments, reader| {
+                Ok(attachments.summarise(attachments.start_or_resume_fetch(reader, &id)?))
+            })
             .await?,
     ))
 }
@@ -184,7 +186,7 @@ async fn handle_begin_upload(State(service): Service, caller: Caller, body: Body
 
 async fn handle_dry_run(State(service): Service, caller: Caller, body: Body) -> ApiResult<PublishResponse> {
     let new: NewUpload = read_json(body, NEW_UPLOAD_BYTES_MAX).await?;
-    Ok(Json(service.attachments.uploads().explain(Uploader::Operator(caller.uid), &new).await?))
+    Ok(Json(service.attachments.uploads().preview_release(Uploader::Operator(caller.uid), &new).await?))
 }
 
 async fn handle_append(
@@ -212,10 +214,10 @@ async fn handle_approve(
     Params(ApprovalQuery { sha256, reason }): Params<ApprovalQuery>,
     body: Body,
 ) -> ApiResult<PlanResponse> {
-    let file = read(body, PLAN_FILE_BYTES_MAX).await?;
-    let planned = block_in_place(|| plans.inspect_plan(&PlanQuery::default(), &file))?;
+    let file = read_body_within_limit(body, PLAN_FILE_BYTES_MAX).await?;
+    let planned = block_in_place(|| plans.report_plan_status(&PlanQuery::default(), &file))?;
     let id = parse_uuid(planned.objects.first().map_or("", |object| object.uuid.as_str()))?;
-    let manifest = service.attachments.uploads().document_to_approve(&id, &sha256).await?;
+    let manifest = service.attachments.uploads().build_manifest_for_approval(&id, &sha256).await?;
     Ok(Json(block_in_place(|| plans.approve_manifest(caller, reason, &file, &manifest))?))
 }
 
@@ -227,9 +229,11 @@ async fn handle_finish_upload(
     body: Body,
 ) -> ApiResult<PublishResponse> {
     let id = parse_uuid(&id)?;
-    let plan = Some(read(body, PLAN_FILE_BYTES_MAX).await?).filter(|plan| !plan.is_empty());
+    let plan = Some(read_body_within_limit(body, PLAN_FILE_BYTES_MAX).await?).filter(|plan| !plan.is_empty());
     let finish = FinishUploadOptions { plan, ..FinishUploadOptions::default() };
-    Ok(Json(service.attachments.uploads().finish(Uploader::Operator(caller.uid), &id, finish).await?))
+    Ok(Json(
+        service.attachments.uploads().publish_or_queue_manifest(Uploader::Operator(caller.uid), &id, finish).await?,
+    ))
 }
 
 async fn handle_cancel_upload(
@@ -256,7 +260,7 @@ impl AttachmentControlState {
         });
         reading.await.map_err(|error| match error.kind {
             ErrorKind::NotFound => {
-                error.hint(format!("it may not have arrived yet, or may have been withdrawn; {LISTS}"))
+                error.with_hint(format!("it may not have arrived yet, or may have been withdrawn; {LISTS}"))
             }
             _ => error,
         })
@@ -264,6 +268,6 @@ impl AttachmentControlState {
 }
 
 fn parse_uuid(text: &str) -> Result<ObjectUuid, ServiceError> {
-    let invalid = |_| ServiceError::usage("invalid id: expected a UUID").hint(LISTS);
+    let invalid = |_| ServiceError::usage_error("invalid id: expected a UUID").with_hint(LISTS);
     ObjectUuid::parse_hyphenated(&text.to_lowercase()).map_err(invalid)
 }

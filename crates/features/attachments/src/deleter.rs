@@ -62,7 +62,7 @@ fn may_shrink(file: &File) -> bool {
 fn shrink_all(mut files: MutexGuard<'_, VecDeque<File>>) {
     while let Some(file) = files.front() {
         // Closing a file frees it as well, so an error loses nothing.
-        if shrink(file).unwrap_or(0) == 0 {
+        if truncate_one_step(file).unwrap_or(0) == 0 {
             files.pop_front();
         }
         MutexGuard::bump(&mut files);
@@ -70,7 +70,7 @@ fn shrink_all(mut files: MutexGuard<'_, VecDeque<File>>) {
 }
 
 /// Frees one step, and returns the length that is left.
-fn shrink(file: &File) -> io::Result<u64> {
+fn truncate_one_step(file: &File) -> io::Result<u64> {
     let left = file.metadata()?.len().saturating_sub(STEP_BYTES);
     file.set_len(left)?;
     // Sync each step, or the file system's journal would batch the steps together.
@@ -110,6 +110,6 @@ mod tests {
             std::thread::sleep(Duration::from_millis(5));
         }
         assert_eq!(watched.map(|file| file.metadata().unwrap().len()), [bytes, bytes, 0]);
-        assert_eq!(reader.read_chunk(last).unwrap().len(), layout.sealed_bytes(last));
+        assert_eq!(reader.read_chunk(last).unwrap().len(), layout.sealed_chunk_len(last));
     }
 }

@@ -160,7 +160,7 @@ impl AttachmentDirectory {
                 ErrorKind::DiskFull,
                 &Problem::hinted(message, "free up disk space; content that is already stored is kept"),
             ),
-            _ => ServiceError::internal(message).hint("check `directory` in `[attachments]`, and its disk"),
+            _ => ServiceError::internal(message).with_hint("check `directory` in `[attachments]`, and its disk"),
         }
     }
 
@@ -217,7 +217,7 @@ impl AttachmentDirectory {
         self.with_index(|index| {
             let reserved_bytes = file::length_with_chunks(layout, layout.count());
             file::create_directory(&self.path).map_err(|error| self.io_error(error))?;
-            self.make_room(index, reserved_bytes, is_held)?;
+            self.evict_until_fits(index, reserved_bytes, is_held)?;
 
             let path = stage.path(&self.path, &id);
             if let Err(error) = ContentFile::create(&path, layout) {
@@ -233,7 +233,12 @@ impl AttachmentDirectory {
     }
 
     /// Evicts copies until a file of `bytes` fits, or fails without evicting any.
-    fn make_room(&self, index: &mut FileIndex, bytes: u64, is_held: LegalHoldCheck<'_>) -> Result<(), ServiceError> {
+    fn evict_until_fits(
+        &self,
+        index: &mut FileIndex,
+        bytes: u64,
+        is_held: LegalHoldCheck<'_>,
+    ) -> Result<(), ServiceError> {
         // The file must fit both in the quota and on the disk, where incomplete files will still grow.
         let total_reserved = index.values().map(|item| item.reserved_bytes).fold(bytes, u64::saturating_add);
         let over_quota = total_reserved.saturating_sub(self.bytes_max);
@@ -244,7 +249,7 @@ impl AttachmentDirectory {
         let (copies, freeable_bytes) = select_copies_to_evict(index, bytes_to_free, is_held)?;
         if freeable_bytes < bytes_to_free {
             let is_over_quota = freeable_bytes < over_quota;
-            return Err(self.no_room_error(bytes, is_over_quota));
+            return Err(self.insufficient_space_error(bytes, is_over_quota));
         }
         self.evict(index, &copies)
     }
@@ -287,7 +292,7 @@ impl AttachmentDirectory {
     }
 
     /// Marks a fetched copy as recently used, which delays its eviction.
-    pub(crate) fn touch(&self, id: &ObjectUuid) {
+    pub(crate) fn mark_recently_used(&self, id: &ObjectUuid) {
         let mut index = self.index.lock();
         if let Some(item) =
             index.as_mut().and_then(|index| index.get_mut(id)).filter(|item| item.stage == FileStage::Copy)
@@ -339,7 +344,7 @@ impl AttachmentDirectory {
         }
     }
 
-    fn no_room_error(&self, room: u64, is_over_limit: bool) -> ServiceError {
+    fn insufficient_space_error(&self, room: u64, is_over_limit: bool) -> ServiceError {
         let (cause, hint) = if is_over_limit {
             let cause = format!("attachments may take {} MiB", self.bytes_max >> 20);
             (cause, "raise `bytes_max` in `[attachments]`, or end waiting fetches with `cresset attachment drop`")

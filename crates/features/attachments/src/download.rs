@@ -12,7 +12,7 @@ use futures::stream::BoxStream;
 use crate::chunks::{self, CHUNK_BYTES, ChunkCipher, ChunkPosition};
 use crate::context::{AttachmentContext, layout_for_size};
 use crate::directory::{FileEntry, FileStage};
-use crate::file::{ContentFile, is_damage};
+use crate::file::{ContentFile, is_corruption_error};
 
 /// Chunks buffered per download.
 const READ_AHEAD: usize = 3;
@@ -38,12 +38,12 @@ impl OpenedAttachment {
         let layout = layout_for_size(manifest.size)?;
         let file = match directory.open(item) {
             Ok(file) if file.layout == layout => file,
-            Err(error) if !is_damage(&error) => return Err(directory.io_error(error)),
+            Err(error) if !is_corruption_error(&error) => return Err(directory.io_error(error)),
             _ => return Err(handle_damaged_file(&context, &manifest, item.stage, "its header")),
         };
 
         let cipher = ChunkCipher::new(key, manifest.id, layout).map_err(ServiceError::internal)?;
-        directory.touch(&item.id);
+        directory.mark_recently_used(&item.id);
         Ok(Self { manifest, context, kind: item.stage, file, cipher })
     }
 
@@ -70,11 +70,11 @@ impl OpenedAttachment {
 
     fn decrypt_chunk(&self, number: u32) -> Result<Bytes, ServiceError> {
         if self.context.manifests.find_live_record(&self.manifest.id)?.is_none() {
-            return Err(ServiceError::not_found_text("the attachment was withdrawn"));
+            return Err(ServiceError::not_found_with_message("the attachment was withdrawn"));
         }
 
         let mut chunk = match self.file.read_chunk(number) {
-            Err(error) if !is_damage(&error) => return Err(self.context.directory.io_error(error)),
+            Err(error) if !is_corruption_error(&error) => return Err(self.context.directory.io_error(error)),
             chunk => chunk.unwrap_or_default(),
         };
         let content =
@@ -91,10 +91,10 @@ impl OpenedAttachment {
         if !is_as_published {
             return handle_damaged_file(&self.context, &self.manifest, self.kind, &format!("chunk {number}"));
         }
-        ServiceError::integrity(format!(
+        ServiceError::integrity_error(format!(
             "chunk {number} of the attachment was not encrypted with the key in its manifest"
         ))
-        .hint("ask its origin to withdraw it and to add the file again")
+        .with_hint("ask its origin to withdraw it and to add the file again")
     }
 }
 
@@ -106,6 +106,6 @@ fn handle_damaged_file(context: &AttachmentContext, manifest: &Manifest, kind: F
     } else {
         "check the disk; backups keep this hub's own attachments in attachments/"
     };
-    ServiceError::integrity(format!("the file of attachment {} is damaged in {part}", manifest.id.hyphenated()))
-        .hint(hint)
+    ServiceError::integrity_error(format!("the file of attachment {} is damaged in {part}", manifest.id.hyphenated()))
+        .with_hint(hint)
 }

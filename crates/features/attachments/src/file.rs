@@ -27,7 +27,7 @@ pub(crate) struct ContentFile {
 }
 
 pub(crate) fn length_with_chunks(layout: ChunkLayout, chunks: u32) -> u64 {
-    HEADER_BYTES + layout.digests_bytes() as u64 + layout.sealed_bytes_before(chunks)
+    HEADER_BYTES + layout.digest_table_len() as u64 + layout.sealed_bytes_before(chunks)
 }
 
 pub(crate) fn create_directory(path: &Path) -> io::Result<()> {
@@ -51,7 +51,7 @@ pub(crate) fn remove(path: &Path) -> io::Result<bool> {
 }
 
 /// Whether an error indicates a corrupt or truncated file.
-pub(crate) fn is_damage(error: &io::Error) -> bool {
+pub(crate) fn is_corruption_error(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof)
 }
 
@@ -92,7 +92,7 @@ impl ContentFile {
     }
 
     /// Drops synced chunks from the page cache, where they would displace the database. Reused pages are also cheaper.
-    pub(crate) fn uncache(&self, chunks: Range<u32>) {
+    pub(crate) fn evict_from_page_cache(&self, chunks: Range<u32>) {
         // Start two chunks early, because the kernel keeps any page (up to 2 MiB) that the range only partly covers.
         let start = length_with_chunks(self.layout, chunks.start.saturating_sub(2));
         let end = length_with_chunks(self.layout, chunks.end);
@@ -136,13 +136,13 @@ impl ContentFile {
     }
 
     pub(crate) fn read_chunk(&self, number: u32) -> io::Result<Vec<u8>> {
-        self.read(length_with_chunks(self.layout, number), self.layout.sealed_bytes(number))
+        self.read(length_with_chunks(self.layout, number), self.layout.sealed_chunk_len(number))
     }
 
     /// Reads an encrypted chunk with direct I/O if possible, which saves a copy and leaves the page cache to the database.
-    pub(crate) fn into_uncached_chunk(self, number: u32) -> io::Result<Bytes> {
+    pub(crate) fn read_chunk_uncached(self, number: u32) -> io::Result<Bytes> {
         let at = length_with_chunks(self.layout, number);
-        let bytes = self.layout.sealed_bytes(number);
+        let bytes = self.layout.sealed_chunk_len(number);
         if let Some(chunk) = self.read_direct(at, bytes) {
             return Ok(chunk);
         }
@@ -155,7 +155,7 @@ impl ContentFile {
     }
 
     pub(crate) fn read_digests(&self) -> io::Result<Vec<u8>> {
-        self.read(HEADER_BYTES, self.layout.digests_bytes())
+        self.read(HEADER_BYTES, self.layout.digest_table_len())
     }
 
     /// Writes consecutive digests, starting at chunk `first`.

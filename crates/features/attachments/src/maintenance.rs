@@ -42,7 +42,7 @@ pub(crate) struct AttachmentMaintenance {
 
 impl AttachmentMaintenance {
     /// Handles withdrawals and erasures until dropped. The handler blocks, so this needs its own task.
-    pub(crate) async fn follow_removals(self: Arc<Self>) {
+    pub(crate) async fn handle_withdrawals_and_erasures(self: Arc<Self>) {
         let settle = |removals: &[RemovedVersion]| {
             removals.iter().try_for_each(|removal| self.apply_manifest_status(&removal.uuid).map(drop))
         };
@@ -50,7 +50,7 @@ impl AttachmentMaintenance {
     }
 
     /// Prefetches new attachments until dropped. Returns at once if prefetching is off.
-    pub(crate) async fn follow_arrivals(self: Arc<Self>) {
+    pub(crate) async fn prefetch_new_attachments(self: Arc<Self>) {
         if !self.context.config.prefetch.is_empty() {
             let follower = self.context.manifests.follower("attachments-prefetch");
             follower.follow_arrivals(ATTACHMENT_MEDIA_TYPE, |record| self.prefetch(record)).await;
@@ -122,14 +122,14 @@ impl AttachmentMaintenance {
             // Cancel only an unfinished fetch. Complete content is kept until its manifest is destroyed.
             ManifestStatus::Withdrawn => {
                 if self.context.directory.find(id)?.is_some_and(|item| item.stage == FileStage::Partial) {
-                    self.fetches.discard(id)?;
+                    self.fetches.cancel_and_delete_files(id)?;
                 }
             }
             ManifestStatus::Destroyed => {
                 // A crash may have left the key in the upload's entry. Destroy it first, in case the directory is unavailable.
                 self.uploads.discard(id)?;
                 backup::erase_from_backups(&self.context.storage, id)?;
-                if self.fetches.discard(id)? {
+                if self.fetches.cancel_and_delete_files(id)? {
                     tracing::info!(object = %id.hyphenated(), "the content of a destroyed attachment was deleted");
                 }
             }
@@ -153,7 +153,7 @@ impl AttachmentMaintenance {
 
             match item.stage {
                 FileStage::Upload => {}
-                FileStage::Partial | FileStage::Copy => drop(self.fetches.discard(&item.id)?),
+                FileStage::Partial | FileStage::Copy => drop(self.fetches.cancel_and_delete_files(&item.id)?),
                 FileStage::Own => {
                     self.expire_orphan(&item.id)?;
                     orphans.insert(item.id.to_string());
@@ -165,16 +165,16 @@ impl AttachmentMaintenance {
 
     /// Forgets the files that are no longer among `orphans`: they are gone, or have a manifest again.
     fn forget_former_orphans(&self, orphans: &BTreeSet<String>) -> Result<(), ServiceError> {
-        let orphaned_since = self.context.storage.key_values(Dataset::AttachmentOrphans);
+        let orphaned_since = self.context.storage.key_value_store(Dataset::AttachmentOrphans);
         let former = orphaned_since.list_names("")?.into_iter().filter(|name| !orphans.contains(name));
         let removals: Vec<_> = former.map(|name| (name, None)).collect();
-        if removals.is_empty() { Ok(()) } else { Ok(orphaned_since.apply(removals)?) }
+        if removals.is_empty() { Ok(()) } else { Ok(orphaned_since.commit_changes(removals)?) }
     }
 
     /// Records when a file of this hub was first found without a manifest, and deletes it [`ORPHAN_KEPT_S`] later.
     fn expire_orphan(&self, id: &ObjectUuid) -> Result<(), ServiceError> {
         let AttachmentContext { directory, log, storage, .. } = &*self.context;
-        let orphaned_since = storage.key_values(Dataset::AttachmentOrphans);
+        let orphaned_since = storage.key_value_store(Dataset::AttachmentOrphans);
         let name = id.to_string();
         let now = log.now().0;
 
@@ -200,7 +200,7 @@ impl AttachmentMaintenance {
             candidate.has_key && self.context.config.prefetch.contains(&candidate.manifest.description.kind)
         };
         let Some(stored) = self.context.load_manifest(&id)?.filter(is_wanted) else { return Ok(()) };
-        match self.fetches.begin(id, stored.manifest.size) {
+        match self.fetches.start_or_retry_fetch(id, stored.manifest.size) {
             // A file that does not fit must not block later prefetches.
             Err(error) if error.kind == ErrorKind::DiskFull => {
                 tracing::warn!(object = %id.hyphenated(), %error, "cannot prefetch an attachment");

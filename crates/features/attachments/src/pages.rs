@@ -93,7 +93,7 @@ async fn handle_show(service: Service, viewer: Viewer, Path(id): Path<String>) -
 /// Starts a fetch. Fetching counts as reading, so analysts may do it too.
 async fn handle_fetch(service: Service, viewer: Viewer, Path(id): Path<String>, _: Form) -> PageResult {
     let id = parse_object_id(&id)?;
-    read_as_viewer(service, &viewer, move |attachments, reader| attachments.fetch(reader, &id)).await?;
+    read_as_viewer(service, &viewer, move |attachments, reader| attachments.start_or_resume_fetch(reader, &id)).await?;
     Ok(Redirect::to(&format!("/attachments/{}", id.hyphenated())).into_response())
 }
 

@@ -86,13 +86,18 @@ impl AttachmentServer {
     }
 
     /// Reads a piece for `hub` and logs the fetch. The piece is not hashed here, because the receiver verifies it.
-    fn read_piece(&self, hub: HubId, id: ObjectUuid, piece: AttachmentPiece) -> Result<Bytes, RequestRejection> {
+    fn read_piece_and_log_fetch(
+        &self,
+        hub: HubId,
+        id: ObjectUuid,
+        piece: AttachmentPiece,
+    ) -> Result<Bytes, RequestRejection> {
         self.authorise(hub, id)?;
         let file = ContentFile::open(&FileStage::Own.path(&self.context.directory.path, &id), false)
             .map_err(log_and_reject)?;
         let bytes = match piece {
             AttachmentPiece::Digests => file.read_digests().map(Bytes::from),
-            AttachmentPiece::Chunk(number) if number < file.layout.count() => file.into_uncached_chunk(number),
+            AttachmentPiece::Chunk(number) if number < file.layout.count() => file.read_chunk_uncached(number),
             AttachmentPiece::Chunk(_) => return Err(RequestRejection::Invalid),
         };
         let bytes = bytes.map_err(log_and_reject)?;
@@ -121,7 +126,8 @@ impl AttachmentServer {
     ) -> Result<Bytes, RequestRejection> {
         self.context.log.urgency.wait_for_urgent_work().await;
         let server = self.clone();
-        let bytes = spawn_blocking(move || server.read_piece(hub, id, piece)).await.map_err(log_and_reject)??;
+        let bytes =
+            spawn_blocking(move || server.read_piece_and_log_fetch(hub, id, piece)).await.map_err(log_and_reject)??;
 
         let wait = self.reserve_bandwidth(bytes.len())?;
         if !wait.is_zero() {

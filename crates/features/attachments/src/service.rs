@@ -97,12 +97,12 @@ impl AttachmentService {
     /// Starts or resumes fetching the content, unless it is already stored or being fetched. Does not wait for the fetch.
     ///
     /// Fails if the key is withheld, if this hub is the origin and has lost the file, or if there is too little disk space.
-    pub fn fetch(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Attachment, ServiceError> {
+    pub fn start_or_resume_fetch(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Attachment, ServiceError> {
         let (handle, authorised) = self.find(reader, id)?;
         match self.availability(&handle, &authorised)? {
             ContentAvailability::Here | ContentAvailability::Fetching { .. } => {}
             ContentAvailability::Absent | ContentAvailability::Failed { .. } => {
-                self.fetches.begin(*id, authorised.manifest.size)?
+                self.fetches.start_or_retry_fetch(*id, authorised.manifest.size)?
             }
             other => return Err(unavailable_error(&other)),
         }
@@ -128,22 +128,22 @@ impl AttachmentService {
     pub fn drop_copy(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<bool, ServiceError> {
         let (handle, _) = self.find(reader, id)?;
         if handle.origin == self.context.log.me {
-            let error =
-                ServiceError::usage("this hub is the origin of the attachment, and other hubs fetch it from here");
-            return Err(error.hint("use `cresset withdraw` to withdraw the attachment"));
+            let error = ServiceError::usage_error(
+                "this hub is the origin of the attachment, and other hubs fetch it from here",
+            );
+            return Err(error.with_hint("use `cresset withdraw` to withdraw the attachment"));
         }
 
         let kind = self.context.directory.find(id)?.map(|item| item.stage);
         if kind == Some(FileStage::Copy) && self.context.is_under_legal_hold(id)? {
-            return Err(
-                ServiceError::usage("a legal hold keeps this copy").hint("`cresset legal-hold list` shows the holds")
-            );
+            return Err(ServiceError::usage_error("a legal hold keeps this copy")
+                .with_hint("`cresset legal-hold list` shows the holds"));
         }
-        if kind.is_some_and(|kind| !kind.is_own()) { self.fetches.discard(id) } else { Ok(false) }
+        if kind.is_some_and(|kind| !kind.is_own()) { self.fetches.cancel_and_delete_files(id) } else { Ok(false) }
     }
 
     /// Verifies this hub's own attachments, and returns those whose file is missing or does not match its manifest.
-    pub fn verify(&self) -> Result<Vec<(ObjectUuid, ContentDamage)>, ServiceError> {
+    pub fn find_damaged_own_attachments(&self) -> Result<Vec<(ObjectUuid, ContentDamage)>, ServiceError> {
         self.upkeep.find_damaged_files(true)
     }
 
@@ -173,7 +173,7 @@ impl AttachmentService {
 
     fn find(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<(ObjectHandle, AuthorisedManifest), ServiceError> {
         self.context.require_writer()?;
-        let not_found = || ServiceError::not_found_text("this hub has no such attachment");
+        let not_found = || ServiceError::not_found_with_message("this hub has no such attachment");
         let handle =
             reader.clone().restrict_to_format(ATTACHMENT_MEDIA_TYPE).current_handle(id)?.ok_or_else(not_found)?;
         let authorised = reader.open_manifest(&handle)?.ok_or_else(not_found)?;
@@ -213,8 +213,8 @@ impl HubFeature for AttachmentService {
             let mut tasks = JoinSet::new();
             tasks.spawn_boxed(async move { network.serve_attachments(server).await });
             tasks.spawn_boxed(self.fetches.clone().run());
-            tasks.spawn_boxed(self.upkeep.clone().follow_removals());
-            tasks.spawn_boxed(self.upkeep.clone().follow_arrivals());
+            tasks.spawn_boxed(self.upkeep.clone().handle_withdrawals_and_erasures());
+            tasks.spawn_boxed(self.upkeep.clone().prefetch_new_attachments());
             tasks.spawn_boxed(self.upkeep.clone().run_periodic_maintenance());
 
             // If a task panics, exit and so stop the node: erasure must not stop unnoticed.
@@ -228,15 +228,15 @@ impl HubFeature for AttachmentService {
 
 fn unavailable_error(availability: &ContentAvailability) -> ServiceError {
     match availability {
-        ContentAvailability::Withheld => ServiceError::usage(
+        ContentAvailability::Withheld => ServiceError::usage_error(
             "policy allows access to this attachment's description, but not to the key to its content",
         )
-        .hint("content cannot be redacted, so any rule that removes a field withholds it"),
+        .with_hint("content cannot be redacted, so any rule that removes a field withholds it"),
         ContentAvailability::Missing => {
-            ServiceError::integrity("this hub is the origin of the attachment, and its file is missing")
-                .hint("copy the file back from attachments/ in a backup directory, or withdraw the attachment")
+            ServiceError::integrity_error("this hub is the origin of the attachment, and its file is missing")
+                .with_hint("copy the file back from attachments/ in a backup directory, or withdraw the attachment")
         }
         _ => ServiceError::retryable_error("the content is not at this hub yet")
-            .hint("`cresset attachment get` fetches it"),
+            .with_hint("`cresset attachment get` fetches it"),
     }
 }

@@ -31,7 +31,7 @@ impl<T: Send + 'static> ChunkJob<T> {
         Self(receiver)
     }
 
-    pub(crate) async fn result(self) -> io::Result<T> {
+    pub(crate) async fn await_result(self) -> io::Result<T> {
         self.0.await.map_err(io::Error::other)
     }
 }

@@ -78,7 +78,7 @@ impl ChunkWriter {
         self.synced = chunks.end;
         self.syncing = Some(spawn_blocking(move || {
             file.sync(chunks.end)?;
-            file.uncache(chunks);
+            file.evict_from_page_cache(chunks);
             directory.check_free_space()
         }));
     }
@@ -99,7 +99,7 @@ impl ChunkWriter {
 
     async fn await_oldest_job(&mut self) -> Result<(), WriteError> {
         let Some(job) = self.jobs.pop_front() else { return Ok(()) };
-        let outcome = job.result().await.unwrap_or_else(|error| Err(error.into()));
+        let outcome = job.await_result().await.unwrap_or_else(|error| Err(error.into()));
         self.has_gap |= outcome.is_err();
         if !self.has_gap {
             self.written += 1;

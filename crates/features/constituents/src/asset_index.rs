@@ -11,7 +11,7 @@ use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::view::VerifiedView;
 
 use crate::advisory::Advisory;
-use crate::hosts::{HostReport, HostRow, is_personal};
+use crate::hosts::{HostReport, HostRow, is_about_non_attacker};
 use crate::reason::{AssetMatchReason, AssetMatchStatus};
 
 /// Estimated memory of a host with its report.
@@ -127,9 +127,9 @@ impl ObjectAssetIndex {
         };
         let advisory = Advisory::from_csaf(&document, container.as_ref().is_some_and(|unit| unit.marking.exercise));
         Self {
-            bytes: text.len() + advisory.labels().count() * PRODUCT_BYTES,
+            bytes: text.len() + advisory.product_labels().count() * PRODUCT_BYTES,
             advisory: Some(advisory),
-            is_personal: container.as_deref().is_some_and(is_personal),
+            is_personal: container.as_deref().is_some_and(is_about_non_attacker),
             ..Self::default()
         }
     }

@@ -77,9 +77,13 @@ impl ConcernService {
     /// An object, such as an advisory, concerns an account if it names one of the account's registered assets: its
     /// networks, domains or products. Each row has the account, the reasons, and how much of them the account may
     /// read.
-    pub fn find_audience(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<ConcernedAccounts>, StoreError> {
+    pub fn find_concerned_accounts(
+        &self,
+        reader: &Reader<'_>,
+        id: &ObjectUuid,
+    ) -> Result<Option<ConcernedAccounts>, StoreError> {
         let Some(handle) = reader.current_handle(id)? else { return Ok(None) };
-        let Some(object) = self.read_object_head(reader, &handle)? else { return Ok(None) };
+        let Some(object) = self.read_object_metadata(reader, &handle)? else { return Ok(None) };
 
         let (accounts, matcher) = self.load_matcher();
         let products = self.load_exploited_products()?;

@@ -29,7 +29,7 @@ pub(crate) fn find_for_assets(
     stored: RangeInclusive<u64>,
 ) -> Result<Candidates, StoreError> {
     let queries = build_asset_queries(assets, exploited, stored);
-    collect_candidates(queries.iter().flat_map(|query| reader.scan(query)))
+    collect_candidates(queries.iter().flat_map(|query| reader.scan_candidates(query)))
 }
 
 /// Builds the index queries for objects that may name one of an organisation's hosts, products or AS numbers.
@@ -87,7 +87,7 @@ pub(crate) fn find_advisories(reader: &Reader<'_>, terms: Vec<SearchTerm>) -> Re
     if terms.is_empty() {
         return Ok(Candidates::new());
     }
-    collect_candidates(reader.scan(&Query {
+    collect_candidates(reader.scan_candidates(&Query {
         format: Some(CSAF_MEDIA_TYPE.to_owned()),
         terms: vec![terms],
         ..Query::default()

@@ -86,7 +86,7 @@ async fn handle_preview(State(concerns): State<Arc<ConcernService>>, body: Body)
     let PreviewRequest { products } = read_json(body, REQUEST_BYTES_MAX).await?;
     let response = run_blocking(move || {
         if products.len() > PREVIEWED_MAX {
-            return Err(ServiceError::usage(format!("give at most {PREVIEWED_MAX} products at a time")));
+            return Err(ServiceError::usage_error(format!("give at most {PREVIEWED_MAX} products at a time")));
         }
         Ok(PreviewResponse { matches: concerns.preview_products(&concerns.operator_reader(), &products)? })
     });
@@ -99,12 +99,13 @@ async fn handle_object_audience(
     Params(ConcernedAccountsQuery { offset, limit }): Params<ConcernedAccountsQuery>,
 ) -> ApiResult<ConcernedAccountsResponse> {
     let uuid = ObjectUuid::parse_hyphenated(&uuid.to_lowercase()).map_err(|_| {
-        ServiceError::usage("invalid object id: expected a UUID")
-            .hint("`cresset list` and `cresset search` show the UUIDs")
+        ServiceError::usage_error("invalid object id: expected a UUID")
+            .with_hint("`cresset list` and `cresset search` show the UUIDs")
     })?;
     let response = run_blocking(move || {
-        let audience = concerns.find_audience(&concerns.operator_reader(), &uuid)?.ok_or_else(|| {
-            ServiceError::not_found("that object").hint("withdrawn objects and TLP:RED are not compared with assets")
+        let audience = concerns.find_concerned_accounts(&concerns.operator_reader(), &uuid)?.ok_or_else(|| {
+            ServiceError::not_found("that object")
+                .with_hint("withdrawn objects and TLP:RED are not compared with assets")
         })?;
         let first = offset.unwrap_or(0);
         let constituents = audience.iter_accounts(first..first.saturating_add(limit.unwrap_or(usize::MAX))).collect();
@@ -121,7 +122,7 @@ async fn handle_account_concerns(
 ) -> ApiResult<ConcernsResponse> {
     let selection = ConcernSelection { since: since.unwrap_or(0), cursor, limit: limit.unwrap_or(OBJECTS) };
     let response = run_blocking(move || {
-        let account = AccountPin::default().resolve(&concerns.accounts(), &account);
+        let account = AccountPin::default().resolve_and_pin(&concerns.accounts(), &account);
         let account = account.map_err(|error| ServiceError::from_diagnostic(ErrorKind::NotFound, &error))?;
         Ok(ConcernsResponse {
             account: account.id.to_string(),

@@ -60,7 +60,7 @@ struct ConcernListBuilder {
 impl ConcernListBuilder {
     fn new(selection: &ConcernSelection) -> Result<Self, ServiceError> {
         if !(1..=ITEMS_MAX).contains(&selection.limit) {
-            return Err(ServiceError::usage(format!("`limit` must be between 1 and {ITEMS_MAX}")));
+            return Err(ServiceError::usage_error(format!("`limit` must be between 1 and {ITEMS_MAX}")));
         }
         let cursor = selection.cursor.clone().unwrap_or_else(|| START.to_owned());
         Ok(Self {
@@ -130,7 +130,7 @@ impl ConcernService {
         account: &Account,
         selection: &ConcernSelection,
     ) -> Result<ConcernList, ServiceError> {
-        let (cursor, known_arrival) = split_exploited_mark(selection.cursor.as_deref())?;
+        let (cursor, known_arrival) = split_cursor_and_exploited_arrival(selection.cursor.as_deref())?;
         let selection = ConcernSelection { cursor, ..selection.clone() };
 
         // A client that has no entry yet gets those that arrived since its last object.
@@ -192,13 +192,13 @@ impl ConcernService {
             && !reader.is_cancelled()
         {
             position = access.cursor_at(UnixSeconds(earliest))?.max(position);
-            let page = access.feed(position, CHANGES).next_page()?;
+            let page = access.changes_after(position, CHANGES).next_page()?;
             let is_last_page = !page.more;
             position = page.next;
 
             for (cursor, handle) in page.into_stored_versions() {
                 // Skip other objects, and those that the client has already.
-                if !take_candidate(&mut pending, &handle) || cursor <= after {
+                if !remove_candidate(&mut pending, &handle) || cursor <= after {
                     continue;
                 }
 
@@ -227,7 +227,7 @@ impl ConcernService {
 }
 
 /// Removes exactly this version from `pending`, and returns whether it was there.
-fn take_candidate(pending: &mut Candidates, handle: &ObjectHandle) -> bool {
+fn remove_candidate(pending: &mut Candidates, handle: &ObjectHandle) -> bool {
     let key = (handle.stored.0, handle.object.uuid);
     let is_candidate = pending.get(&key).is_some_and(|candidate| candidate.object == handle.object);
     if is_candidate {
@@ -237,7 +237,7 @@ fn take_candidate(pending: &mut Candidates, handle: &ObjectHandle) -> bool {
 }
 
 /// Splits a cursor into that of the objects, and the arrival of the last exploited entry that the client has.
-fn split_exploited_mark(cursor: Option<&str>) -> Result<(Option<String>, Option<u64>), ServiceError> {
+fn split_cursor_and_exploited_arrival(cursor: Option<&str>) -> Result<(Option<String>, Option<u64>), ServiceError> {
     let Some((objects, arrival)) = cursor.and_then(|text| text.split_once(EXPLOITED_MARK)) else {
         return Ok((cursor.map(str::to_owned), None));
     };
@@ -251,5 +251,5 @@ fn split_cursor(selection: &ConcernSelection) -> Result<Option<(u64, &str)>, Ser
 }
 
 fn invalid_cursor_error() -> ServiceError {
-    ServiceError::usage("the cursor is invalid, or from before a restore: start again without it")
+    ServiceError::usage_error("the cursor is invalid, or from before a restore: start again without it")
 }

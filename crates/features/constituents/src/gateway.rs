@@ -11,8 +11,8 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, R
 use axum::response::{Html, IntoResponse, Response};
 use axum::{Json, Router};
 use cresset_cli::period::{self, Period};
-use cresset_gateway::limits::padded_search;
-use cresset_gateway::{Caller, ErrorFormat, HttpError, HubFeature, read_as};
+use cresset_gateway::limits::search_with_padded_latency;
+use cresset_gateway::{Caller, ErrorFormat, HttpError, HubFeature, read_as_caller};
 use cresset_hub::access::{Extractor, Reader};
 use cresset_hub::text::escape_untrusted;
 use cresset_protocol::object::marking::Tlp;
@@ -85,7 +85,7 @@ impl ConcernService {
 }
 
 fn routes() -> OpenApiRouter<Arc<ConcernService>> {
-    OpenApiRouter::new().routes(routes!(feed)).routes(routes!(page)).routes(routes!(style))
+    OpenApiRouter::new().routes(routes!(feed)).routes(routes!(show_concerns_page)).routes(routes!(serve_stylesheet))
 }
 
 impl HubFeature for ConcernService {
@@ -160,7 +160,7 @@ async fn feed(
     let access = concerns.access.clone();
     let account = caller.clone();
     let read = move |reader: &Reader<'_>| Ok(concerns.list_oldest_first(reader, &account, &selection)?);
-    let found = padded_search(read_as(&access, caller, OUTPUT, read)).await?;
+    let found = search_with_padded_latency(read_as_caller(&access, caller, OUTPUT, read)).await?;
     Ok(render_feed(found, options.format.unwrap_or(ConcernFeedFormat::Json)))
 }
 
@@ -187,7 +187,7 @@ fn render_feed(found: ConcernList, format: ConcernFeedFormat) -> Response {
     (status = 200, description = "A page without scripts.", content_type = "text/html", body = String),
     (status = "default", description = "The error, as plain text.", content_type = "text/plain", body = String)
 ))]
-async fn page(
+async fn show_concerns_page(
     State(concerns): State<Arc<ConcernService>>,
     caller: Caller,
     options: Result<Query<PageOptions>, QueryRejection>,
@@ -201,7 +201,7 @@ async fn page(
     let access = concerns.access.clone();
     let account = caller.clone();
     let read = move |reader: &Reader<'_>| Ok(concerns.list_newest_first(reader, &account, &selection)?);
-    let found = padded_search(read_as(&access, caller, OUTPUT, read)).await?;
+    let found = search_with_padded_latency(read_as_caller(&access, caller, OUTPUT, read)).await?;
 
     // At least TLP:GREEN, because the page lists the organisation's assets, which are not public.
     let tlp = find_strictest_tlp(&found).max(Tlp::Green).label();
@@ -216,7 +216,7 @@ async fn page(
     (status = 200, description = "The style sheet.", content_type = "text/css", body = String),
     (status = "default", description = "The error, as plain text.", content_type = "text/plain", body = String)
 ))]
-async fn style() -> Response {
+async fn serve_stylesheet() -> Response {
     ([(CONTENT_TYPE, "text/css; charset=utf-8")], include_str!("../templates/page.css")).into_response()
 }
 

@@ -94,7 +94,7 @@ impl HostsExtract {
         let schema = formats.schema(&view.share().media_type);
         let container = view.units().iter().enumerate().find(|(_, unit)| unit.kind == UnitKind::Container);
         if let Some((index, unit)) = container
-            && is_personal(&unit)
+            && is_about_non_attacker(&unit)
         {
             emit(index, None, HostRow::Personal);
         }
@@ -218,7 +218,7 @@ fn get_event_field(unit: &Unit, key: &str) -> Option<String> {
 }
 
 /// Whether a unit is about somebody other than an attacker.
-pub(crate) fn is_personal(unit: &Unit) -> bool {
+pub(crate) fn is_about_non_attacker(unit: &Unit) -> bool {
     unit.marking.identifier_role > Some(IdentifierRole::Attacker)
 }
 

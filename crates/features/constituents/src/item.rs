@@ -102,7 +102,7 @@ impl ConcernService {
             return Ok(None);
         }
 
-        let Some(object) = self.read_object_head(reader, handle)? else { return Ok(None) };
+        let Some(object) = self.read_object_metadata(reader, handle)? else { return Ok(None) };
         let readable = match reader.principal().account == account.id {
             true => None,
             false => Some(ReasonVisibility::from_reasons(&reasons, &views.match_as_account(account)?)),
@@ -112,19 +112,19 @@ impl ConcernService {
     }
 
     /// Returns the object's metadata, or `None` if it is hidden or entirely TLP:RED.
-    pub(crate) fn read_object_head(
+    pub(crate) fn read_object_metadata(
         &self,
         reader: &Reader<'_>,
         handle: &ObjectHandle,
     ) -> Result<Option<ObjectHead>, StoreError> {
-        let Some(grant) = reader.visibility(handle)?.grant() else { return Ok(None) };
+        let Some(grant) = reader.resolve_visibility(handle)?.grant() else { return Ok(None) };
         Ok(Some(ObjectHead {
             uuid: handle.object.uuid.hyphenated(),
             version: handle.object.version.0,
             title: reader.describe(handle, &grant)?.title.unwrap_or_default().to_owned(),
             format: short_name(handle.media_type().unwrap_or_default()).to_owned(),
             tlp: grant.strictest_tlp().label().to_owned(),
-            from: if grant.is_anonymous() { None } else { self.hub.name_of(&handle.origin) },
+            from: if grant.is_anonymous() { None } else { self.hub.hub_display_name(&handle.origin) },
             stored: handle.stored.0,
         }))
     }

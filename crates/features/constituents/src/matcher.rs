@@ -74,7 +74,7 @@ impl AssetMatcher {
         for key in product.lookup_keys().into_iter().chain(product.possible_order_numbers()) {
             self.by_key.entry(key).or_default().push(position);
         }
-        for key in product.leading_keys() {
+        for key in product.first_word_lookup_keys() {
             self.by_leading_key.entry(key).or_default().push(position);
         }
         self.products.push((text.to_owned(), accounts));
@@ -118,7 +118,7 @@ impl AssetMatcher {
     ) -> BTreeSet<AccountId> {
         let mut found = BTreeSet::new();
         if let Some(advisory) = &subjects.advisory {
-            let candidates = advisory.keys().filter_map(|key| self.by_key.get(key));
+            let candidates = advisory.product_lookup_keys().filter_map(|key| self.by_key.get(key));
             found.extend(self.collect_matching_accounts(candidates, |text, product| is_match(advisory, text, product)));
         }
         let reported = subjects.vulnerabilities.keys().filter_map(|cve| exploited.find_by_cve(cve));

@@ -91,7 +91,7 @@ impl ConcernService {
         // Compare both versions as each account sees them, so that a hidden change notifies nobody.
         let mut recipients = Vec::new();
         for account in candidates.iter().filter_map(|id| accounts.get(id)).filter(|account| account.is_enabled()) {
-            if has_news_for(account, &mut views, previous_views.as_mut())? {
+            if has_new_match_for(account, &mut views, previous_views.as_mut())? {
                 recipients.push(account.id);
             }
         }
@@ -100,13 +100,13 @@ impl ConcernService {
 
     /// Finds the newest version before `handle` that was not withdrawn.
     fn find_previous_version(reader: &Reader<'_>, handle: &ObjectHandle) -> Result<Option<ObjectHandle>, StoreError> {
-        let versions = reader.versions(&handle.object.uuid)?;
+        let versions = reader.list_version_handles(&handle.object.uuid)?;
         Ok(versions.into_iter().rfind(|other| other.object.version < handle.object.version && !other.is_withdrawn))
     }
 }
 
 /// Whether `account` sees a match in the `current` version of an object that the `previous` one lacked.
-fn has_news_for(
+fn has_new_match_for(
     account: &Account,
     current: &mut ObjectViewCache<'_>,
     previous: Option<&mut ObjectViewCache<'_>>,

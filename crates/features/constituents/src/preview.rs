@@ -131,7 +131,7 @@ impl ConcernService {
         let mut previews = Vec::new();
         for text in products.iter().take(PREVIEWED_MAX) {
             let asset =
-                Asset::read(AssetKind::Product, text).map_err(|error| ServiceError::usage(error.to_string()))?;
+                Asset::read(AssetKind::Product, text).map_err(|error| ServiceError::usage_error(error.to_string()))?;
             let mut preview = ProductPreview { product: asset.to_string(), ..ProductPreview::default() };
             if let Some(product) = RegisteredProduct::parse(&preview.product) {
                 self.count_matches(reader, &exploited, &product, &mut preview)?;
@@ -197,8 +197,8 @@ impl ConcernService {
         let mut seen = 0;
         self.visit_advisories(reader, exploited, vec![SearchTerm::Words(phrase)], |advisory| {
             // Only visible names count towards the limit: a hidden note may have made the advisory a candidate.
-            if advisory.keys().any(|key| key.starts_with(start)) {
-                names.extend(advisory.labels().map(str::to_owned));
+            if advisory.product_lookup_keys().any(|key| key.starts_with(start)) {
+                names.extend(advisory.product_labels().map(str::to_owned));
                 seen += 1;
             }
             if seen < NEAR_ADVISORIES_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }

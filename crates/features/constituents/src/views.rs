@@ -65,7 +65,7 @@ impl<'a> ObjectViewCache<'a> {
         principal: &Principal,
         output: OutputTarget,
     ) -> Result<Option<Arc<ObjectAssetIndex>>, StoreError> {
-        Ok(self.load_view(principal, output)?.and_then(|digest| self.subjects.get(&digest).cloned()))
+        Ok(self.cache_view_and_get_key(principal, output)?.and_then(|digest| self.subjects.get(&digest).cloned()))
     }
 
     /// Matches `assets` against the view that policy shows to `principal`.
@@ -78,7 +78,7 @@ impl<'a> ObjectViewCache<'a> {
         output: OutputTarget,
         assets: &Assets,
     ) -> Result<Reasons, StoreError> {
-        let Some(digest) = self.load_view(principal, output)? else { return Ok(Vec::new()) };
+        let Some(digest) = self.cache_view_and_get_key(principal, output)? else { return Ok(Vec::new()) };
         let Some(subjects) = self.subjects.get(&digest) else { return Ok(Vec::new()) };
 
         let mut reasons: Reasons = subjects.match_hosts(assets).into_iter().map(Arc::new).collect();
@@ -117,7 +117,11 @@ impl<'a> ObjectViewCache<'a> {
     }
 
     fn find_grant(&self, reader: &Reader<'_>) -> Result<Option<ReadGrant>, StoreError> {
-        if self.is_current { Ok(reader.visibility(self.handle)?.grant()) } else { reader.decide_uncached(self.handle) }
+        if self.is_current {
+            Ok(reader.resolve_visibility(self.handle)?.grant())
+        } else {
+            reader.decide_uncached(self.handle)
+        }
     }
 
     fn reader(&self, principal: Principal, output: OutputTarget) -> Reader<'a> {
@@ -125,7 +129,11 @@ impl<'a> ObjectViewCache<'a> {
     }
 
     /// Loads the view for `principal`, and returns its key in `self.subjects`, or `None` if nothing is visible.
-    fn load_view(&mut self, principal: &Principal, output: OutputTarget) -> Result<Option<u64>, StoreError> {
+    fn cache_view_and_get_key(
+        &mut self,
+        principal: &Principal,
+        output: OutputTarget,
+    ) -> Result<Option<u64>, StoreError> {
         let client = (principal.client.clone(), output);
         if let Some(known) = self.by_client.get(&client) {
             return Ok(*known);

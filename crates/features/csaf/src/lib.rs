@@ -58,6 +58,6 @@ impl HubFeature for CsafGateway {
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         let fetchers: Vec<_> = self.fetchers.iter().map(|fetcher| (fetcher.handle.clone(), fetcher.clone())).collect();
-        Box::pin(connector::run(fetchers, stop))
+        Box::pin(connector::run_connectors_until_stopped(fetchers, stop))
     }
 }

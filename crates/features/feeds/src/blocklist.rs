@@ -36,8 +36,8 @@ use axum::http::HeaderValue;
 use axum::http::header::IF_NONE_MATCH;
 use axum::http::request::Parts;
 use axum::response::Response;
-use cresset_gateway::limits::padded_search;
-use cresset_gateway::{Caller, HttpError, read_as};
+use cresset_gateway::limits::search_with_padded_latency;
+use cresset_gateway::{Caller, HttpError, read_as_caller};
 use cresset_hub::access::{CarriedMarkings, OutputTarget};
 use cresset_hub::publish::submit::parse_intake_options;
 use cresset_hub::{detection, duration};
@@ -165,7 +165,7 @@ pub(crate) async fn text(lists: Lists, request: BlockListRequest) -> Result<Resp
     (status = 304, description = "The zone matches `If-None-Match`."),
     (status = 401, description = "A Basic challenge: the request has no credentials.")
 ))]
-pub(crate) async fn rpz(lists: Lists, request: BlockListRequest) -> Result<Response, HttpError> {
+pub(crate) async fn serve_rpz_list(lists: Lists, request: BlockListRequest) -> Result<Response, HttpError> {
     serve_block_list(lists, request, BlockListSyntax::Rpz).await
 }
 
@@ -175,7 +175,7 @@ pub(crate) async fn rpz(lists: Lists, request: BlockListRequest) -> Result<Respo
     (status = 304, description = "The rules match `If-None-Match`."),
     (status = 401, description = "A Basic challenge: the request has no credentials.")
 ))]
-pub(crate) async fn suricata(lists: Lists, request: BlockListRequest) -> Result<Response, HttpError> {
+pub(crate) async fn serve_suricata_list(lists: Lists, request: BlockListRequest) -> Result<Response, HttpError> {
     serve_block_list(lists, request, BlockListSyntax::Suricata).await
 }
 
@@ -197,10 +197,10 @@ async fn serve_block_list(
     let output = select_output_target(syntax);
 
     // Pad the response time, so that it reveals nothing about objects that the caller may not see.
-    padded_search(async move {
+    search_with_padded_latency(async move {
         // Requests with the same rights wait in line, so that only the first has to build the list.
         let queue_guard = lists.wait_in_queue(caller.principal(), output).await;
-        read_as(&access, caller, output, move |reader| {
+        read_as_caller(&access, caller, output, move |reader| {
             let list = lists.build_list(reader, &filter)?.truncate(limit);
             drop(queue_guard);
 

@@ -5,8 +5,8 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
-use cresset_gateway::limits::{pad_latency, padded_search};
-use cresset_gateway::{Caller, GatewayContext, HttpError, read_as};
+use cresset_gateway::limits::{pad_latency, search_with_padded_latency};
+use cresset_gateway::{Caller, GatewayContext, HttpError, read_as_caller};
 use cresset_hub::access::{CarriedMarkings, OutputTarget, Query, Reader, VisibleObject};
 use cresset_interop::files::{FileKind, file_of};
 use cresset_policy::ExportSurface;
@@ -36,7 +36,7 @@ pub(crate) struct ListedFile {
     (status = 200, description = "The files, sorted by format and UUID.", body = Vec<ListedFile>)
 ))]
 pub(crate) async fn list(context: State<GatewayContext>, caller: Caller) -> Result<Json<Vec<ListedFile>>, HttpError> {
-    padded_search(read_as(&context.access, caller, OUTPUT, list_visible_files)).await.map(Json)
+    search_with_padded_latency(read_as_caller(&context.access, caller, OUTPUT, list_visible_files)).await.map(Json)
 }
 
 fn list_visible_files(reader: &Reader<'_>) -> Result<Vec<ListedFile>, HttpError> {
@@ -69,7 +69,7 @@ pub(crate) async fn download(
 ) -> Result<Response, HttpError> {
     let started = Instant::now();
     let Some((file, tlp)) =
-        read_as(&context.access, caller, OUTPUT, move |reader| read_visible_file(reader, &uuid)).await?
+        read_as_caller(&context.access, caller, OUTPUT, move |reader| read_visible_file(reader, &uuid)).await?
     else {
         pad_latency(started).await;
         return Err(HttpError::new(StatusCode::NOT_FOUND, "There is no such file."));

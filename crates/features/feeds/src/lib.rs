@@ -66,11 +66,11 @@ impl FeedsGateway {
 fn routes() -> OpenApiRouter<GatewayContext> {
     OpenApiRouter::new()
         .routes(routes!(blocklist::text))
-        .routes(routes!(blocklist::rpz))
-        .routes(routes!(blocklist::suricata))
+        .routes(routes!(blocklist::serve_rpz_list))
+        .routes(routes!(blocklist::serve_suricata_list))
         .routes(routes!(editions::upload::post))
-        .routes(routes!(rules::sigma))
-        .routes(routes!(rules::yara))
+        .routes(routes!(rules::serve_sigma_rules))
+        .routes(routes!(rules::serve_yara_rules))
         .routes(routes!(files::list))
         .routes(routes!(files::download))
 }
@@ -96,7 +96,10 @@ impl HubFeature for FeedsGateway {
         let connectors = Vec::from_iter(self.connectors.iter().map(|list| (list.handle.clone(), list.clone())));
         Box::pin(async move {
             let pruning = cresset_tasks::spawn(self.block_lists.clone().prune_feeds());
-            tokio::join!(self.block_lists.clone().run(stop.clone()), connector::run(connectors, stop));
+            tokio::join!(
+                self.block_lists.clone().run_background_tasks(stop.clone()),
+                connector::run_connectors_until_stopped(connectors, stop)
+            );
             pruning.abort();
             let _ = pruning.await;
         })

@@ -10,8 +10,8 @@ use axum::extract::State;
 use axum::http::Uri;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
-use cresset_gateway::limits::padded_search;
-use cresset_gateway::{Caller, GatewayContext, HttpError, read_as};
+use cresset_gateway::limits::search_with_padded_latency;
+use cresset_gateway::{Caller, GatewayContext, HttpError, read_as_caller};
 use cresset_hub::access::{AuthorisedView, Memo, ObjectHandle, Query, Reader};
 use cresset_hub::publish::submit::parse_intake_options;
 use cresset_interop::files::{CheckedFile, FileKind, RuleSet};
@@ -61,7 +61,7 @@ impl RuleFileVariants {
     }
 
     /// Returns the size and content of the variant with the most rules that has no label above `ceiling`.
-    fn find_fullest(&self, ceiling: Tlp) -> Option<&(usize, CheckedFile)> {
+    fn find_largest_within_ceiling(&self, ceiling: Tlp) -> Option<&(usize, CheckedFile)> {
         self.0.iter().rfind(|(_, file)| file.tlp() <= ceiling)
     }
 }
@@ -80,7 +80,11 @@ impl Memo for RuleFileVariants {
     (status = 200, description = "Rules with their comments and licences.", content_type = "text/plain", body = String),
     (status = 401, description = "A Basic challenge: the request has no credentials.")
 ))]
-pub(crate) async fn yara(context: State<GatewayContext>, caller: Caller, uri: Uri) -> Result<Response, HttpError> {
+pub(crate) async fn serve_yara_rules(
+    context: State<GatewayContext>,
+    caller: Caller,
+    uri: Uri,
+) -> Result<Response, HttpError> {
     serve_rule_set(context.0, caller, &uri, FileKind::Yara).await
 }
 
@@ -91,7 +95,11 @@ pub(crate) async fn yara(context: State<GatewayContext>, caller: Caller, uri: Ur
     (status = 200, description = "Rules with their comments and licences.", content_type = "text/plain", body = String),
     (status = 401, description = "A Basic challenge: the request has no credentials.")
 ))]
-pub(crate) async fn sigma(context: State<GatewayContext>, caller: Caller, uri: Uri) -> Result<Response, HttpError> {
+pub(crate) async fn serve_sigma_rules(
+    context: State<GatewayContext>,
+    caller: Caller,
+    uri: Uri,
+) -> Result<Response, HttpError> {
     serve_rule_set(context.0, caller, &uri, FileKind::Sigma).await
 }
 
@@ -110,8 +118,9 @@ async fn serve_rule_set(
     let set = RuleSet::new(kind, externals == Some(true)).with_defined(defined);
 
     let access = context.access.clone();
-    let written = read_as(&access, caller, OUTPUT, move |reader| render_rule_set(&context, reader, kind, set, ceiling));
-    let (text, strictest) = padded_search(written).await?;
+    let written =
+        read_as_caller(&access, caller, OUTPUT, move |reader| render_rule_set(&context, reader, kind, set, ceiling));
+    let (text, strictest) = search_with_padded_latency(written).await?;
 
     let headers = [(CONTENT_TYPE, "text/plain; charset=utf-8"), (CACHE_CONTROL, "private, no-cache")];
     Ok((headers, [("x-tlp", strictest.label())], text).into_response())
@@ -126,7 +135,7 @@ fn render_rule_set(
     ceiling: Tlp,
 ) -> Result<(String, Tlp), HttpError> {
     let query = Query { format: Some(kind.media_type().to_owned()), ..Query::default() };
-    let mut handles = reader.scan(&query).collect::<Result<Vec<_>, _>>()?;
+    let mut handles = reader.scan_candidates(&query).collect::<Result<Vec<_>, _>>()?;
     // Oldest first, so that a new file does not take the name of a rule that is in use.
     handles.sort_by_key(|handle| handle.stored);
 
@@ -200,7 +209,7 @@ impl RuleSetWriter<'_> {
     ) -> Result<(), HttpError> {
         let variants = reader.derive_cached(handle, |view| Some(RuleFileVariants::from_view(kind, &view)))?;
         let Some(variants) = variants else { return Ok(()) };
-        let Some((_, file)) = variants.find_fullest(ceiling) else { return Ok(()) };
+        let Some((_, file)) = variants.find_largest_within_ceiling(ceiling) else { return Ok(()) };
         self.add_file(reader, handle, origin, file)
     }
 }
@@ -218,7 +227,7 @@ fn measure_files(
         else {
             continue;
         };
-        let Some((bytes, file)) = variants.find_fullest(ceiling) else { continue };
+        let Some((bytes, file)) = variants.find_largest_within_ceiling(ceiling) else { continue };
         sizes.push((handle.origin, file.digest(), *bytes));
     }
     Ok(sizes)

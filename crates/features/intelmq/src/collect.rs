@@ -9,8 +9,8 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::body::{CHUNK_BYTES, StreamingBodyMarker};
-use cresset_gateway::limits::pad_search;
-use cresset_gateway::{Caller, GatewayContext, HttpError, read_as};
+use cresset_gateway::limits::pad_search_latency;
+use cresset_gateway::{Caller, GatewayContext, HttpError, read_as_caller};
 use cresset_hub::access::Reader;
 use cresset_hub::detection::{self, IndicatorAssessor};
 use cresset_hub::duration;
@@ -80,14 +80,14 @@ pub(crate) async fn get(
         let (page, progress) = read_page(&context, reader, &options, consumer.as_ref())?;
         Ok((page, progress, consumer))
     };
-    let (page, progress, consumer) = read_as(&access, caller, OUTPUT, read).await?;
-    pad_search(started).await;
+    let (page, progress, consumer) = read_as_caller(&access, caller, OUTPUT, read).await?;
+    pad_search_latency(started).await;
 
-    Ok(build_response(page, consumer, progress))
+    Ok(respond_then_save_progress(page, consumer, progress))
 }
 
 /// Responds with a page of events. The progress of a named consumer is saved only once the body has been sent.
-fn build_response(page: IntelMqPage, consumer: Option<Consumer>, progress: ConsumerProgress) -> Response {
+fn respond_then_save_progress(page: IntelMqPage, consumer: Option<Consumer>, progress: ConsumerProgress) -> Response {
     let headers = [
         ("content-type", "application/x-ndjson".to_owned()),
         ("cache-control", "no-store".to_owned()),
@@ -257,7 +257,7 @@ fn stream_then_save_progress(mut text: Bytes, consumer: Consumer, progress: Cons
             return Some(Ok::<_, Infallible>(text.split_to(text.len().min(CHUNK_BYTES))));
         }
         let (consumer, progress) = unsaved.take()?;
-        if let Err(error) = consumer.save(&progress) {
+        if let Err(error) = consumer.save_progress(&progress) {
             tracing::warn!(%error, "cannot save the cursor of an IntelMQ consumer; it will receive the same events again");
         }
         None

@@ -39,7 +39,7 @@ impl Consumer {
                 "`consumer` must consist of 1 to 64 letters, digits, `-`, `_` and `.`.",
             ));
         }
-        let stored = storage.key_values(Dataset::IntelMqConsumers).with_prefix(&format!("{account}/"));
+        let stored = storage.key_value_store(Dataset::IntelMqConsumers).with_prefix(&format!("{account}/"));
         Ok(Self { stored, name: name.to_owned() })
     }
 
@@ -54,7 +54,7 @@ impl Consumer {
     }
 
     /// Saves the progress without syncing. A crash can then repeat events, but not lose them.
-    pub(crate) fn save(&self, progress: &ConsumerProgress) -> Result<(), StoreError> {
+    pub(crate) fn save_progress(&self, progress: &ConsumerProgress) -> Result<(), StoreError> {
         self.stored.set(&self.name, &serde_json::to_vec(progress).unwrap_or_default())
     }
 }

@@ -165,14 +165,14 @@ impl EventIntake {
         }
 
         // Screen the events now, while the client can still be told which ones are refused.
-        let chunks = self.screen_into_chunks(groups, &mut receipt)?;
+        let chunks = self.chunk_publishable_events(groups, &mut receipt)?;
         receipt.errors.sort_by_key(|error| error.event);
         if chunks.is_empty() {
             return receipt.require_all_skipped();
         }
 
         // Acknowledge the events only once they are on disk.
-        self.spool.add(chunks, self.hub.now()).map_err(|error| match error.kind {
+        self.spool.store_chunks(chunks, self.hub.now()).map_err(|error| match error.kind {
             ErrorKind::Busy => HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error.message),
             _ => error.into(),
         })?;
@@ -180,7 +180,7 @@ impl EventIntake {
     }
 
     /// Drops the events that cannot be published. Returns the rest as chunks: group, number of events and JSON.
-    fn screen_into_chunks(
+    fn chunk_publishable_events(
         &self,
         groups: BTreeMap<BatchGroupKey, Vec<PostedIntelMqEvent>>,
         receipt: &mut SubmitEventsResponse,
@@ -332,5 +332,5 @@ fn find_refusal(
     }
 
     let Some(screening) = screening else { return Ok(None) };
-    Ok(screening.check_part(&object)?.map(|cause| cause.format_with_remedy()))
+    Ok(screening.find_part_suppression_cause(&object)?.map(|cause| cause.format_with_remedy()))
 }

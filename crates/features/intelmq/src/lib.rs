@@ -76,7 +76,7 @@ impl GatewayData for IntelMqGateway {
     }
 
     fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
-        self.releaser.search(needle, visit)
+        self.releaser.search_or_erase_events(needle, visit)
     }
 }
 

@@ -127,14 +127,14 @@ impl IntelMqPager<'_> {
             _ => 0,
         };
 
-        let omitted = self.assess_indicators(&authorised, handle, page)?;
+        let omitted = self.select_omitted_and_defer(&authorised, handle, page)?;
         let resume_at = self.fill_page(&authorised, &omitted, sent_before, limit, page);
         page.next.within = resume_at.map(|sent| (version, sent));
         Ok(resume_at.is_none())
     }
 
     /// Returns the indicators of an object to omit. Defers the first that is not valid yet to a later page.
-    fn assess_indicators(
+    fn select_omitted_and_defer(
         &self,
         authorised: &AuthorisedView,
         handle: &ObjectHandle,
@@ -257,7 +257,8 @@ impl IntelMqPager<'_> {
     /// Emits an object's events, and returns the number of indicators that cannot be converted.
     fn export_events(&self, authorised: &AuthorisedView, emit: impl FnMut(Option<ObjectUuid>, String)) -> usize {
         let handle = authorised.handle();
-        let hub = if authorised.grant().is_anonymous() { None } else { self.context.hub.name_of(&handle.origin) };
+        let hub =
+            if authorised.grant().is_anonymous() { None } else { self.context.hub.hub_display_name(&handle.origin) };
         let exported = export_identified(self.context.access.formats(), authorised.view(), hub.as_deref(), emit);
         // One object must not stop the stream.
         exported.unwrap_or_else(|error| {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::{Account, Organisation};
-use cresset_gateway::submissions::{NewSubmission, unattended_release};
+use cresset_gateway::submissions::{NewSubmission, build_unattended_release_request};
 use cresset_hub::access::{AccessAction, AccountId};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::order::PublishParameters;
@@ -56,8 +56,10 @@ impl SpoolPublisher {
             }
         };
 
-        let removed =
-            self.deliver_batch(&seal).await.and_then(|()| Ok(block_in_place(|| self.spool.remove(number, &seal))?));
+        let removed = self
+            .publish_or_submit_batch(&seal)
+            .await
+            .and_then(|()| Ok(block_in_place(|| self.spool.destroy_batch(number, &seal))?));
         if let Err(error) = removed {
             let account = seal.group.account;
             tracing::warn!(%account, %error, "IntelMQ events cannot be published yet and stay in the spool");
@@ -66,14 +68,14 @@ impl SpoolPublisher {
         true
     }
 
-    /// Runs [`Spool::search`] while no batch is being published. Blocks.
-    pub(crate) fn search(
+    /// Runs [`Spool::search_or_erase_events`] while no batch is being published. Blocks.
+    pub(crate) fn search_or_erase_events(
         &self,
         needle: &SubjectValueMatcher,
         visit: SubjectItemVisitor<'_>,
     ) -> Result<(), ServiceError> {
         let _paused = futures::executor::block_on(self.state.lock());
-        self.spool.search(needle, visit)
+        self.spool.search_or_erase_events(needle, visit)
     }
 
     fn select_next_batch(
@@ -94,8 +96,8 @@ impl SpoolPublisher {
 
     /// Publishes a sealed batch, or submits it for review if its account may not publish. Safe to repeat after a
     /// crash.
-    pub(crate) async fn deliver_batch(&self, seal: &SealedEventBatch) -> Result<(), ServiceError> {
-        if block_in_place(|| self.is_delivered(seal))? {
+    pub(crate) async fn publish_or_submit_batch(&self, seal: &SealedEventBatch) -> Result<(), ServiceError> {
+        if block_in_place(|| self.is_already_published(seal))? {
             return Ok(());
         }
 
@@ -157,7 +159,7 @@ impl SpoolPublisher {
         let organisation = account.organisation.uuid;
         let claim = OwnershipClaim { organisation, object: batch.uuid, media_type: INTELMQ_MEDIA_TYPE, version: None };
         block_in_place(|| publisher.claim_object(&claim))?;
-        publisher.release(unattended_release(native, parameters)).await?;
+        publisher.release_or_hold(build_unattended_release_request(native, parameters)).await?;
 
         let reader = access.reader(account.principal(), OUTPUT, std::sync::Weak::new());
         Ok(block_in_place(|| reader.record_access(AccessAction::Published, &batch.uuid))?)
@@ -170,13 +172,13 @@ impl SpoolPublisher {
         let to = hubs.filter(|hub| *hub != me && membership.may_receive(hub)).collect();
         let addressing = Addressing { to, only: true, ..Addressing::default() };
         match addressing.to.is_empty() {
-            true => Err(ServiceError::usage(format!("{country} has no active hub any more"))),
+            true => Err(ServiceError::usage_error(format!("{country} has no active hub any more"))),
             false => Ok(addressing),
         }
     }
 
     /// Whether the batch was already published, which happens if the hub stopped before removing it.
-    fn is_delivered(&self, seal: &SealedEventBatch) -> Result<bool, ServiceError> {
+    fn is_already_published(&self, seal: &SealedEventBatch) -> Result<bool, ServiceError> {
         let publisher = &self.context.publisher;
         let held = publisher.list_held().map_err(ServiceError::internal)?;
         let is_held = held.iter().any(|(_, held)| held.objects.iter().any(|(uuid, _)| *uuid == seal.uuid));

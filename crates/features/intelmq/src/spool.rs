@@ -106,7 +106,7 @@ impl Spool {
     }
 
     /// Atomically and durably stores one account's chunks, given as (group, event count, text).
-    pub(crate) fn add(
+    pub(crate) fn store_chunks(
         &self,
         chunks: Vec<(BatchGroupKey, usize, String)>,
         now: UnixSeconds,
@@ -177,10 +177,10 @@ impl Spool {
     }
 
     /// Destroys a batch that was published or submitted for review.
-    pub(crate) fn remove(&self, number: QueueNumber, seal: &SealedEventBatch) -> Result<(), StoreError> {
+    pub(crate) fn destroy_batch(&self, number: QueueNumber, seal: &SealedEventBatch) -> Result<(), StoreError> {
         // Keys are destroyed before rows. A crash between the two must not look like a batch that has lost its events.
         let delivered = SealedEventBatch { is_delivered: true, ..seal.clone() };
-        self.stored.update(number, &codec::encode(&SpoolRecord::Seal(delivered.clone())))?;
+        self.stored.replace_entry(number, &codec::encode(&SpoolRecord::Seal(delivered.clone())))?;
         self.with_index(|index| index.sealed.insert(number, delivered))?;
         let rows: Vec<QueueNumber> = seal.chunks.iter().copied().map(QueueNumber).chain([number]).collect();
         self.stored.remove(&rows)?;
@@ -188,7 +188,7 @@ impl Spool {
     }
 
     /// Visits the chunks that contain `needle`, and removes matching events if `visit` returns true. No batch may be in progress.
-    pub(crate) fn search(
+    pub(crate) fn search_or_erase_events(
         &self,
         needle: &SubjectValueMatcher,
         visit: SubjectItemVisitor<'_>,
@@ -270,7 +270,7 @@ fn select_unmatched_events(chunk: &[u8], needle: &SubjectValueMatcher) -> Result
             unmatched.push(event.json);
         }
     })
-    .map_err(ServiceError::integrity)?;
+    .map_err(ServiceError::integrity_error)?;
     Ok(unmatched)
 }
 

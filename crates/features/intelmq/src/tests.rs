@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::{TestGateway, TestPermission, TestResponse};
-use cresset_gateway::{GatewayContext, router};
+use cresset_gateway::{GatewayContext, build_api_router};
 use cresset_hub::datasets::Dataset;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::subject::{RemainderAction, SubjectEraseRequest, SubjectFindRequest};
@@ -71,7 +71,7 @@ impl Hub {
 
     /// The body of a response, as the client has not read it yet.
     async fn unread(&self, context: &GatewayContext, key: &str, query: &str) -> Body {
-        let router = router(context, None, &[Arc::new(IntelMqGateway::new(context)) as Arc<dyn HubFeature>]);
+        let router = build_api_router(context, None, &[Arc::new(IntelMqGateway::new(context)) as Arc<dyn HubFeature>]);
         let request = Request::get(format!("{EVENTS}{query}")).header("authorization", key).body(Body::empty());
         router.oneshot(request.unwrap()).await.unwrap().into_body()
     }
@@ -133,7 +133,7 @@ async fn acknowledged_events_outlast_a_restart_encrypted_and_are_published_once(
     let spool = Spool::new(hub.test.context.storage.queue(Dataset::IntelMqSpool));
     let (_, seal) =
         spool.seal_next_batch(hub.test.context.hub.now(), |waiting| Some(waiting[0].group.clone())).unwrap().unwrap();
-    hub.gateway.releaser.deliver_batch(&seal).await.unwrap();
+    hub.gateway.releaser.publish_or_submit_batch(&seal).await.unwrap();
     drop(spool);
     let hub = hub.restart().await;
     assert_eq!(hub.release().await, 1);
@@ -178,7 +178,7 @@ async fn a_contributors_events_wait_for_an_operator() {
     assert_eq!(hub.get("").await.text(), "");
     let GatewayContext { submissions, storage, .. } = &hub.test.context;
     let [(number, _)] = &submissions.list_pending().unwrap()[..] else { panic!("one batch must wait") };
-    assert_eq!(storage.contributions().entries().unwrap(), [], "MISP's queue must not see it");
+    assert_eq!(storage.contribution_queue().entries().unwrap(), [], "MISP's queue must not see it");
     submissions.publish(Some(1), *number, PublishQuery::default()).await.unwrap();
     assert_eq!((ports(&hub.get("").await), submissions.list_pending().unwrap().len()), (vec![1], 0));
 }
@@ -289,7 +289,7 @@ async fn an_erased_person_leaves_a_contribution_alone_and_is_rejected_afterwards
     let value = "203.0.113.77".to_owned();
     let subjects = hub.test.context.subjects.with_gateways(vec![submissions.clone()]);
     let find = SubjectFindRequest { value: value.clone(), rest: RemainderAction::Withdraw, from: None };
-    let items = cresset_tasks::block_in_place(|| subjects.find(&find)).unwrap().items.into_iter().collect();
+    let items = cresset_tasks::block_in_place(|| subjects.search_for_value(&find)).unwrap().items.into_iter().collect();
     let erase = SubjectEraseRequest {
         value,
         rest: RemainderAction::Withdraw,

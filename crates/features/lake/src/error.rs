@@ -82,7 +82,7 @@ impl Diagnostic for LakeError {
 }
 
 impl LakeError {
-    pub(crate) fn file_error(path: &Path) -> impl FnOnce(io::Error) -> Self {
+    pub(crate) fn file_error_mapper(path: &Path) -> impl FnOnce(io::Error) -> Self {
         move |cause| Self::File { path: path.to_owned(), cause }
     }
 

@@ -22,7 +22,7 @@ impl HubFeature for LakeService {
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         let updates = |job: &Arc<LakeJob>| (job.handle.clone(), LakeConnector { job: job.clone(), stop: stop.clone() });
-        let jobs = connector::run(self.jobs.iter().map(updates).collect(), stop.clone());
+        let jobs = connector::run_connectors_until_stopped(self.jobs.iter().map(updates).collect(), stop.clone());
         Box::pin(async move {
             let end_exports = async {
                 stop.cancelled().await;

@@ -93,7 +93,7 @@ impl LakeJob {
             context: context.clone(),
             log: log.clone(),
             part_weight,
-            positions: context.storage.key_values(Dataset::LakePositions),
+            positions: context.storage.key_value_store(Dataset::LakePositions),
             handle: ConnectorHandle::new(&context.hub, "lake", &config.name, ConnectorDirection::Push, schedule),
             summary: Mutex::default(),
             cache: Mutex::default(),
@@ -113,7 +113,7 @@ impl LakeJob {
     /// Runs one update. Blocking.
     pub(crate) fn update(&self, stop: &CancellationToken) -> Result<(), LakeError> {
         let summary = match self.config.content {
-            LakeContent::Log => self.update_log(stop)?,
+            LakeContent::Log => self.update_log_export(stop)?,
             LakeContent::Tables | LakeContent::Training => self.update_tables(stop)?,
         };
         *self.summary.lock() = Some(summary);
@@ -121,7 +121,7 @@ impl LakeJob {
         Ok(())
     }
 
-    fn update_log(&self, stop: &CancellationToken) -> Result<LakeSummary, LakeError> {
+    fn update_log_export(&self, stop: &CancellationToken) -> Result<LakeSummary, LakeError> {
         let signed = self.log.logs().head(&self.log.id)?.map_or(0, |head| head.head.size.0);
         self.handle.set_backlog(signed.saturating_sub(self.load_position()?.parse().unwrap_or(0)));
         self.config.validate(&self.others)?;
@@ -146,7 +146,7 @@ impl LakeJob {
             stop,
             part_weight: self.part_weight,
         };
-        let summary = exporter.update(&mut cache.memory, head)?;
+        let summary = exporter.export_changes(&mut cache.memory, head)?;
 
         cache.counted = Some((head, 0));
         self.set_position(&access.encode_cursor(head)?)?;
@@ -161,7 +161,7 @@ impl LakeJob {
             None => (access.decode_cursor(&self.load_position()?)?.unwrap_or(Cursor::START), 0),
         };
 
-        for page in access.feed(after, COUNT_PAGE) {
+        for page in access.changes_after(after, COUNT_PAGE) {
             if stop.is_cancelled() {
                 return Err(LakeError::Interrupted);
             }

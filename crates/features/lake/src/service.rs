@@ -79,7 +79,7 @@ impl LakeService {
 
         let Some(_exporting) = self.exporting.try_lock() else {
             return Err(
-                ServiceError::retryable_error("another export is running").hint("try again when it has finished")
+                ServiceError::retryable_error("another export is running").with_hint("try again when it has finished")
             );
         };
 
@@ -93,20 +93,20 @@ impl LakeService {
             stop: &self.stop,
             part_weight: self.part_weight,
         };
-        Ok(exporter.update(&mut ExportCache::default(), self.context.access.feed_head()?)?)
+        Ok(exporter.export_changes(&mut ExportCache::default(), self.context.access.feed_head()?)?)
     }
 
     /// Returns the request's directory in normal form. It must be absolute, and apart from all configured lakes.
     fn validate_export_directory(&self, request: &ExportRequest) -> Result<PathBuf, ServiceError> {
         if !request.directory.is_absolute() {
-            return Err(ServiceError::usage("the directory must be an absolute path"));
+            return Err(ServiceError::usage_error("the directory must be an absolute path"));
         }
 
         // Normalise the path first, because locations are compared as text.
         let directory: PathBuf = request.directory.components().collect();
         if self.jobs.iter().any(|job| job.config.overlaps(&directory.to_string_lossy())) {
-            return Err(ServiceError::usage("the directory overlaps a [[lake]] of the configuration")
-                .hint("choose another one"));
+            return Err(ServiceError::usage_error("the directory overlaps a [[lake]] of the configuration")
+                .with_hint("choose another one"));
         }
         Ok(directory)
     }

@@ -27,8 +27,8 @@ enum ReplyAction {
 }
 
 fn no_waiting_query_error() -> ServiceError {
-    ServiceError::not_found_text("no such query is waiting for approval")
-        .hint("`cresset match list` shows pending queries; a query expires after two days")
+    ServiceError::not_found_with_message("no such query is waiting for approval")
+        .with_hint("`cresset match list` shows pending queries; a query expires after two days")
 }
 
 impl MatchingService {
@@ -92,7 +92,7 @@ impl MatchingService {
             Some(query) if self.has_replied(query)? => return self.close_query(query.clone(), None),
             // Each refusal costs a signature, so a hub that has had too many today is ignored.
             None if usage.refusals >= REFUSALS_MAX => return Ok(true),
-            _ => self.check_ready()?,
+            _ => self.check_can_publish()?,
         }
 
         // Read the query, decide on the reply, and carry that out.
@@ -128,7 +128,11 @@ impl MatchingService {
                 // An earlier attempt may have charged the quota and then failed to send.
                 let cost = if query.decision == QueryDecision::Charged { 0 } else { query.size as u64 };
                 let usage = QuotaUsage { elements: usage.elements + cost, ..usage };
-                self.send_reply(outgoing, ReceivedQueryRecord { decision: QueryDecision::Charged, ..query }, &usage)
+                self.charge_quota_and_reply(
+                    outgoing,
+                    ReceivedQueryRecord { decision: QueryDecision::Charged, ..query },
+                    &usage,
+                )
             }
             ReplyAction::Refuse(cause) => {
                 let outgoing =
@@ -138,7 +142,7 @@ impl MatchingService {
                 let is_counted = matches!(query.decision, QueryDecision::Refused(_));
                 let usage = QuotaUsage { refusals: usage.refusals + u64::from(!is_counted), ..usage };
                 let decision = QueryDecision::Refused(cause.name().to_owned());
-                self.send_reply(outgoing, ReceivedQueryRecord { decision, ..query }, &usage)
+                self.charge_quota_and_reply(outgoing, ReceivedQueryRecord { decision, ..query }, &usage)
             }
         }
     }
@@ -215,7 +219,7 @@ impl MatchingService {
 
     /// Stores the quota charge and the decision atomically before replying, so that a query is charged exactly once despite
     /// crashes.
-    fn send_reply(
+    fn charge_quota_and_reply(
         &self,
         outgoing: OutgoingMatchObject,
         query: ReceivedQueryRecord,

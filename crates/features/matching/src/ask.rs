@@ -14,7 +14,7 @@ use crate::records::{HolderOutcome, KEPT_S, QueryPlaintext, SentQuery, decode, t
 use crate::secrets::new_seed;
 use crate::send::OutgoingMatchObject;
 use crate::service::{MatchingService, new_id};
-use crate::values::{VALUES_MAX, blind_value, read_values, unblind_tag};
+use crate::values::{VALUES_MAX, blind_value, parse_distinct_values, unblind_tag};
 use crate::views::MatchQueryForm;
 
 const REASON_CHARS_MAX: usize = 500;
@@ -31,7 +31,7 @@ impl MatchingService {
     fn send_query(&self, by: String, form: &MatchQueryForm) -> Result<ObjectUuid, ServiceError> {
         let question = parse_question(form)?;
         let holders = self.resolve_holders(&form.to)?;
-        self.check_ready()?;
+        self.check_can_publish()?;
 
         // Queries come in a few fixed sizes, which hides the exact number of values.
         let size = QUERY_SIZES.into_iter().find(|size| *size >= question.values.len()).unwrap_or(VALUES_MAX);
@@ -76,10 +76,10 @@ impl MatchingService {
         for name in names {
             let hub = self.find_hub(name)?;
             if !others.contains(&hub) {
-                return Err(ServiceError::usage(format!(
+                return Err(ServiceError::usage_error(format!(
                     "`{name}` is not another active hub with the roster role `matching`"
                 ))
-                .hint("`cresset match list` shows the hubs that take part"));
+                .with_hint("`cresset match list` shows the hubs that take part"));
             }
             hubs.insert(hub);
         }
@@ -110,7 +110,8 @@ impl MatchingService {
         let _asking = self.asking.lock();
         let hub = handle.origin.to_string();
         let Some(record) = self.records.get::<SentQuery>(&query.hyphenated())? else { return Ok(true) };
-        let Some(position) = record.holders.iter().position(|(id, outcome)| *id == hub && outcome.is_open()) else {
+        let Some(position) = record.holders.iter().position(|(id, outcome)| *id == hub && outcome.can_still_change())
+        else {
             return Ok(true);
         };
 
@@ -134,7 +135,7 @@ impl MatchingService {
     ) -> Result<bool, ServiceError> {
         // Store the outcome, and wake those who wait for results.
         let Some((_, stored_outcome)) = record.holders.get_mut(position) else { return Ok(true) };
-        let is_final = !outcome.is_open();
+        let is_final = !outcome.can_still_change();
         if *stored_outcome != outcome {
             *stored_outcome = outcome;
             self.records.put(&record)?;
@@ -142,7 +143,7 @@ impl MatchingService {
         }
 
         // The blinding factors are needed only until the last hub has replied.
-        if !record.holders.iter().any(|(_, outcome)| outcome.is_open()) {
+        if !record.holders.iter().any(|(_, outcome)| outcome.can_still_change()) {
             self.secrets.destroy(&[record.blinds])?;
         }
         Ok(is_final)
@@ -217,12 +218,13 @@ fn find_offered_values(
 
 /// Validates and normalises the values and the reason of a query.
 fn parse_question(form: &MatchQueryForm) -> Result<QueryPlaintext, ServiceError> {
-    let question = QueryPlaintext { reason: form.reason.trim().to_owned(), values: read_values(&form.values)? };
+    let question =
+        QueryPlaintext { reason: form.reason.trim().to_owned(), values: parse_distinct_values(&form.values)? };
     if question.values.is_empty() {
-        return Err(ServiceError::usage("the query contains no values").hint("give one value on each line"));
+        return Err(ServiceError::usage_error("the query contains no values").with_hint("give one value on each line"));
     }
     if question.reason.chars().count() > REASON_CHARS_MAX {
-        return Err(ServiceError::usage(format!("the reason must have at most {REASON_CHARS_MAX} characters")));
+        return Err(ServiceError::usage_error(format!("the reason must have at most {REASON_CHARS_MAX} characters")));
     }
     Ok(question)
 }

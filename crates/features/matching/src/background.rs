@@ -42,8 +42,10 @@ enum MatchingTask {
 impl Connector for MatchingTask {
     async fn step(&mut self, trigger: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
         match self {
-            Self::Offer(matching) => match block_in_place(|| matching.maintain_offer(false)) {
-                Ok(offered) => matching.offer_health.set_problem(offered.and_then(|it| matching.offer_problem(&it))),
+            Self::Offer(matching) => match block_in_place(|| matching.rebuild_offer_if_needed(false)) {
+                Ok(offered) => {
+                    matching.offer_health.set_item_problem(offered.and_then(|it| matching.offer_problem(&it)))
+                }
                 Err(_) if matching.stop.is_cancelled() => {}
                 Err(error) => return Err(error.into()),
             },
@@ -89,7 +91,7 @@ impl HubFeature for MatchingService {
                 stop.run_until_cancelled(self.wake_on_changes()).await;
                 self.stop.cancel();
             };
-            tokio::join!(connector::run(tasks, stop.clone()), waking);
+            tokio::join!(connector::run_connectors_until_stopped(tasks, stop.clone()), waking);
         })
     }
 }
@@ -168,7 +170,7 @@ impl MatchingService {
             }
         });
 
-        self.message_health.set_problem(problem);
+        self.message_health.set_item_problem(problem);
         self.message_health.set_backlog(inbox.waiting.len() as u64);
     }
 
@@ -176,7 +178,7 @@ impl MatchingService {
     fn collect_new_messages(&self, inbox: &mut Inbox) -> Result<bool, ServiceError> {
         let Some(cursor) = inbox.cursor.clone() else {
             let head = self.access.encode_cursor(self.access.feed_head()?)?;
-            for handle in self.message_reader().scan(&Query::default()) {
+            for handle in self.message_reader().scan_candidates(&Query::default()) {
                 inbox.waiting.insert(handle?.object.uuid);
             }
             inbox.cursor = Some(head);

@@ -42,8 +42,8 @@ type Service = State<Arc<MatchingService>>;
 
 pub(crate) fn routes(matching: Arc<MatchingService>) -> Router {
     Router::new()
-        .route(ROUTE, get(handle_list).post(handle_ask))
-        .route(&format!("{ROUTE}/offer"), post(handle_refresh))
+        .route(ROUTE, get(handle_list).post(handle_submit_query))
+        .route(&format!("{ROUTE}/offer"), post(handle_refresh_offer))
         .route(&format!("{ROUTE}/{{id}}"), get(handle_show))
         .route(&format!("{ROUTE}/{{id}}/reveal"), post(handle_reveal))
         .route(&format!("{ROUTE}/{{id}}/approve"), post(handle_approve))
@@ -59,7 +59,7 @@ async fn handle_list(State(matching): Service, Params(query): Params<ListQuery>)
     Ok(Json(overview.await?))
 }
 
-async fn handle_ask(
+async fn handle_submit_query(
     State(matching): Service,
     caller: Caller,
     Params(WaitParams { wait_s }): Params<WaitParams>,
@@ -95,8 +95,8 @@ async fn handle_refuse(State(matching): Service, caller: Caller, Path(id): Path<
     Ok(Json(matching.decide_query(describe_caller(caller), id, false).await?))
 }
 
-async fn handle_refresh(State(matching): Service) -> ApiResult<OwnOffer> {
-    Ok(Json(matching.refresh_offer().await?))
+async fn handle_refresh_offer(State(matching): Service) -> ApiResult<OwnOffer> {
+    Ok(Json(matching.replace_key_and_offer().await?))
 }
 
 fn describe_caller(caller: Caller) -> String {
@@ -104,6 +104,7 @@ fn describe_caller(caller: Caller) -> String {
 }
 
 fn parse_query_id(text: &str) -> Result<ObjectUuid, ServiceError> {
-    ObjectUuid::parse_hyphenated(&text.to_lowercase())
-        .map_err(|_| ServiceError::usage("invalid id: expected a UUID").hint("`cresset match list` shows the ids"))
+    ObjectUuid::parse_hyphenated(&text.to_lowercase()).map_err(|_| {
+        ServiceError::usage_error("invalid id: expected a UUID").with_hint("`cresset match list` shows the ids")
+    })
 }

@@ -28,13 +28,13 @@ const UNTENDED_S_MAX: u64 = 900;
 
 impl MatchingService {
     /// Replaces key and offer now.
-    pub async fn refresh_offer(self: &Arc<Self>) -> Result<OwnOffer, ServiceError> {
+    pub async fn replace_key_and_offer(self: &Arc<Self>) -> Result<OwnOffer, ServiceError> {
         self.run_blocking_with_service(|matching| {
             let offers_nothing = || {
-                ServiceError::usage("this hub makes no offer")
-                    .hint("add a [matching] section to the configuration, and restart the hub")
+                ServiceError::usage_error("this hub makes no offer")
+                    .with_hint("add a [matching] section to the configuration, and restart the hub")
             };
-            let offered = matching.maintain_offer(true)?.ok_or_else(offers_nothing)?;
+            let offered = matching.rebuild_offer_if_needed(true)?.ok_or_else(offers_nothing)?;
             matching.offer_health.wake();
             Ok(matching.describe_own_offer(&offered))
         })
@@ -43,7 +43,7 @@ impl MatchingService {
 
     /// Rebuilds the offer if it is due or `is_forced` is set, and returns the current offer. On failure the old key is still
     /// destroyed, because its offer may contain a value that must no longer match.
-    pub(crate) fn maintain_offer(&self, is_forced: bool) -> Result<Option<OfferRecord>, ServiceError> {
+    pub(crate) fn rebuild_offer_if_needed(&self, is_forced: bool) -> Result<Option<OfferRecord>, ServiceError> {
         let mut candidates = self.offering.lock();
         let offered = self.config.as_ref().map(|config| self.replace_offer_if_due(config, &mut candidates, is_forced));
         if matches!(offered, Some(Ok(_))) {
@@ -107,7 +107,7 @@ impl MatchingService {
         {
             return Ok(offered);
         }
-        self.check_ready()?;
+        self.check_can_publish()?;
         self.replace_offer(config, candidates, recipients)
     }
 

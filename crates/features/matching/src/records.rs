@@ -128,7 +128,7 @@ pub(crate) struct QuotaUsage {
 
 impl HolderOutcome {
     /// Whether a later message can still change the outcome.
-    pub(crate) const fn is_open(&self) -> bool {
+    pub(crate) const fn can_still_change(&self) -> bool {
         matches!(self, Self::Waiting | Self::OfferMissing)
     }
 }
@@ -176,7 +176,7 @@ pub(crate) struct MatchRecordStore(KeyValueStore);
 
 impl MatchRecordStore {
     pub(crate) fn new(storage: &GatewayStorage) -> Self {
-        Self(storage.key_values(Dataset::MatchingRecords).to_encrypted())
+        Self(storage.key_value_store(Dataset::MatchingRecords).to_encrypted())
     }
 
     pub(crate) fn get<R: Record>(&self, name: &str) -> Result<Option<R>, ServiceError> {
@@ -194,7 +194,7 @@ impl MatchRecordStore {
 
     /// Applies the changes atomically.
     pub(crate) fn apply(&self, changes: Vec<RecordChange>) -> Result<(), ServiceError> {
-        if changes.is_empty() { Ok(()) } else { Ok(self.0.apply(changes)?) }
+        if changes.is_empty() { Ok(()) } else { Ok(self.0.commit_changes(changes)?) }
     }
 }
 
@@ -209,5 +209,5 @@ pub(crate) fn to_delete_change<R: Record>(record: &R) -> RecordChange {
 
 /// Discards the parser's error message, which could quote a queried value.
 pub(crate) fn decode<T: DeserializeOwned>(row: &[u8]) -> Result<T, ServiceError> {
-    serde_json::from_slice(row).map_err(|_| ServiceError::integrity("cannot read a private matching record"))
+    serde_json::from_slice(row).map_err(|_| ServiceError::integrity_error("cannot read a private matching record"))
 }

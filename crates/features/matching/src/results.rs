@@ -60,7 +60,7 @@ impl MatchingService {
 
         let mut newest = BTreeMap::<HubId, ObjectHandle>::new();
         let recency = |handle: &ObjectHandle| (handle.stored, handle.object.index);
-        for handle in reader.scan(&Query { origins: hubs, ..Query::default() }) {
+        for handle in reader.scan_candidates(&Query { origins: hubs, ..Query::default() }) {
             let handle = handle?;
             if is_of_kind(&handle, "offer")
                 && newest.get(&handle.origin).is_none_or(|known| recency(known) < recency(&handle))
@@ -76,7 +76,8 @@ impl MatchingService {
     }
 
     fn is_awaiting_replies(&self, query: &SentQuery) -> bool {
-        self.now() < query.at.saturating_add(LIFETIME_S) && query.holders.iter().any(|(_, outcome)| outcome.is_open())
+        self.now() < query.at.saturating_add(LIFETIME_S)
+            && query.holders.iter().any(|(_, outcome)| outcome.can_still_change())
     }
 
     /// Combines a stored query with its plaintext, and gives the results by value and by hub.
@@ -155,8 +156,8 @@ fn build_holder_view(
 }
 
 pub(crate) fn unknown_query_error() -> ServiceError {
-    ServiceError::not_found_text("this hub has sent no such query")
-        .hint("`cresset match list` shows its queries; results are destroyed after 30 days")
+    ServiceError::not_found_with_message("this hub has sent no such query")
+        .with_hint("`cresset match list` shows its queries; results are destroyed after 30 days")
 }
 
 /// The positions of the values that a hub has.

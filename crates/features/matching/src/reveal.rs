@@ -36,7 +36,7 @@ impl MatchingService {
             text => text.to_owned(),
         };
         if text.chars().count() > TEXT_CHARS_MAX {
-            return Err(ServiceError::usage(format!("the text has more than {TEXT_CHARS_MAX} characters")));
+            return Err(ServiceError::usage_error(format!("the text has more than {TEXT_CHARS_MAX} characters")));
         }
 
         let author = by.clone();
@@ -49,7 +49,7 @@ impl MatchingService {
         let sent = self.alerts.send_message(by, MessageForm { kind, about, text, ..MessageForm::default() }).await;
         let request = sent.map_err(|error| {
             ServiceError::from(error)
-                .hint("the value was sent, but your question was not; fix the error and reveal the value again")
+                .with_hint("the value was sent, but your question was not; fix the error and reveal the value again")
         })?;
 
         self.run_blocking_with_service(move |matching| {
@@ -89,8 +89,9 @@ impl MatchingService {
 
         // A typo must not reveal a value to a hub that does not already have it.
         let Some(position) = find_match(&query, &question, &observable.key(), &holder) else {
-            return Err(ServiceError::usage("this query did not find that value at that hub")
-                .hint("`cresset match show` lists the matches; use `cresset publish --to` to share other values"));
+            return Err(ServiceError::usage_error("this query did not find that value at that hub").with_hint(
+                "`cresset match show` lists the matches; use `cresset publish --to` to share other values",
+            ));
         };
 
         // Reuse the object of an earlier reveal while it is still live.
@@ -116,7 +117,7 @@ impl MatchingService {
 
     /// Publishes a value to `hub` as a new object, and returns its id. Fails if policy withholds it from that hub.
     fn send_value(&self, value: &Observable, hub: HubId) -> Result<ObjectUuid, ServiceError> {
-        self.check_ready()?;
+        self.check_can_publish()?;
         let object = new_id();
         let document = build_reveal_event(&object, value, self.now());
         let outgoing = self.plan_document(MISP_MEDIA_TYPE, &document, hub)?;

@@ -54,7 +54,7 @@ impl MatchingService {
     }
 
     /// Fails if the hub cannot publish, for example during an emergency stop.
-    pub(crate) fn check_ready(&self) -> Result<(), ServiceError> {
+    pub(crate) fn check_can_publish(&self) -> Result<(), ServiceError> {
         let not_yet =
             |reason: String| ServiceError::retryable_error(format!("this hub cannot send at the moment: {reason}"));
         self.publisher.check_ready().map_err(not_yet)
@@ -90,10 +90,10 @@ impl OutgoingMatchObject {
             return Ok(recipients);
         }
         Err(match addressed.first().and_then(|hub| self.find_withholding_reason(hub)) {
-            Some(reason) => ServiceError::usage(format!("policy denies release to every hub: {reason}"))
-                .hint("`cresset policy show` lists the rules in force"),
-            None => ServiceError::usage("no other active hub has the roster role `matching`")
-                .hint("the officers assign the role with `cresset-pki roster next --roles HUB=matching`"),
+            Some(reason) => ServiceError::usage_error(format!("policy denies release to every hub: {reason}"))
+                .with_hint("`cresset policy show` lists the rules in force"),
+            None => ServiceError::usage_error("no other active hub has the roster role `matching`")
+                .with_hint("the officers assign the role with `cresset-pki roster next --roles HUB=matching`"),
         })
     }
 }

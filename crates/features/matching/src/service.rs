@@ -88,7 +88,7 @@ impl MatchingService {
             config,
             records: MatchRecordStore::new(storage),
             secrets: MatchSecretStore::new(storage),
-            pins: storage.key_values(Dataset::MatchingAccounts),
+            pins: storage.key_value_store(Dataset::MatchingAccounts),
             offering: Mutex::default(),
             offer_validated_at: AtomicU64::new(0),
             answering: Mutex::default(),
@@ -144,15 +144,15 @@ impl MatchingService {
         let me = self.hub.id();
         let snapshot = self.hub.membership();
         if !self.is_participant(&me) {
-            return Err(ServiceError::usage("this hub is not an active member with the roster role `matching`")
-                .hint("the officers assign the role with `cresset-pki roster next --roles HUB=matching`"));
+            return Err(ServiceError::usage_error("this hub is not an active member with the roster role `matching`")
+                .with_hint("the officers assign the role with `cresset-pki roster next --roles HUB=matching`"));
         }
         Ok(snapshot.roster.hubs().iter().map(|hub| hub.id).filter(|id| *id != me && self.is_participant(id)).collect())
     }
 
     /// Looks up a hub by country, domain or id.
     pub(crate) fn find_hub(&self, name: &str) -> Result<HubId, ServiceError> {
-        self.hub.membership().roster.find(name.trim()).map(|hub| hub.id).map_err(ServiceError::usage)
+        self.hub.membership().roster.find(name.trim()).map(|hub| hub.id).map_err(ServiceError::usage_error)
     }
 
     /// Returns the name for a hexadecimal hub id. Falls back to the id if the hub has left the roster.

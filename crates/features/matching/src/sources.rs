@@ -77,15 +77,15 @@ impl MatchingService {
 
         let pinned = self.pins.get(setting)?.and_then(|id| String::from_utf8(id).ok());
         let mut pin = AccountPin { setting: setting.to_owned(), id: pinned.clone() };
-        let account = pin.resolve(&self.accounts.snapshot(), setting);
+        let account = pin.resolve_and_pin(&self.accounts.snapshot(), setting);
         let account = account.map_err(|error| ServiceError::from_diagnostic(ErrorKind::Invalid, &error))?;
         if pinned.is_none() {
-            self.pins.apply([(setting.to_owned(), pin.id.map(String::into_bytes))])?;
+            self.pins.commit_changes([(setting.to_owned(), pin.id.map(String::into_bytes))])?;
         }
 
         if !account.is_enabled() {
-            return Err(ServiceError::usage(format!("the account `{setting}` is disabled"))
-                .hint("`cresset account enable` enables it"));
+            return Err(ServiceError::usage_error(format!("the account `{setting}` is disabled"))
+                .with_hint("`cresset account enable` enables it"));
         }
         Ok(reader(account.principal()))
     }
@@ -107,7 +107,7 @@ impl MatchingService {
             };
 
             // A victim notification contains victims' values, whatever its markings say.
-            let grant = reader.visibility(&live.handle)?.grant();
+            let grant = reader.resolve_visibility(&live.handle)?.grant();
             let Some(grant) = grant else { continue };
             if grant.kind() == ObjectKind::VictimNotification {
                 continue;
@@ -138,8 +138,11 @@ impl MatchingService {
             _ => 0,
         };
 
-        for handle in reader.scan(&Query { origins: vec![self.hub.id()], stored: since..=u64::MAX, ..Query::default() })
-        {
+        for handle in reader.scan_candidates(&Query {
+            origins: vec![self.hub.id()],
+            stored: since..=u64::MAX,
+            ..Query::default()
+        }) {
             let handle = handle?;
             if self.is_matchable(&handle) {
                 candidates.ids.insert(handle.object.uuid);
@@ -151,7 +154,7 @@ impl MatchingService {
 
     /// Excludes sightings and messages: they inherit the matchable mark from the object they refer to, which may be another hub's.
     fn is_matchable(&self, handle: &ObjectHandle) -> bool {
-        handle.origin == self.hub.id() && handle.has_purpose(MATCHABLE_PURPOSE) && !handle.is_reference()
+        handle.origin == self.hub.id() && handle.has_purpose(MATCHABLE_PURPOSE) && !handle.is_auxiliary()
     }
 
     /// A digest of the release rules and the sources stored up to `newest`. If it changes, the offer may contain a stale value.

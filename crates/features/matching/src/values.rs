@@ -56,18 +56,18 @@ impl ValueError {
 
 impl From<ValueError> for ServiceError {
     fn from(error: ValueError) -> Self {
-        Self::usage(error).hint(error.hint())
+        Self::usage_error(error).with_hint(error.hint())
     }
 }
 
 /// Validates a query's entries. Empty entries and `#` comments are skipped, but count towards error positions.
 pub fn check_values(entries: &[String]) -> Result<(), ValueError> {
-    read_values(entries).map(drop)
+    parse_distinct_values(entries).map(drop)
 }
 
 /// Parses the entries of a query into its distinct values, in their order. An error gives the entry's position,
 /// never its text.
-pub(crate) fn read_values(entries: &[String]) -> Result<Vec<QueriedValue>, ValueError> {
+pub(crate) fn parse_distinct_values(entries: &[String]) -> Result<Vec<QueriedValue>, ValueError> {
     let mut values = Vec::new();
     let mut keys = BTreeSet::new();
 

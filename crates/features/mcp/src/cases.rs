@@ -58,13 +58,13 @@ fn list_cases(alerts: &AlertService, reader: &Reader<'_>, arguments: &ToolArgume
 
 fn read_case(alerts: &AlertService, reader: &Reader<'_>, arguments: &ToolArguments) -> CaseToolResult {
     let Some(mut detail) = alerts.read_case(reader, &parse_uuid_argument(arguments)?)? else { return Ok(None) };
-    let next = keep_page(&mut detail.timeline, arguments)?;
+    let next = retain_requested_page(&mut detail.timeline, arguments)?;
     Ok(Some(add_next_cursor(json!(detail), next)))
 }
 
 fn read_notes(alerts: &AlertService, reader: &Reader<'_>, arguments: &ToolArguments) -> CaseToolResult {
     let Some(mut list) = alerts.list_notes(reader, &parse_uuid_argument(arguments)?)? else { return Ok(None) };
-    let next = keep_page(&mut list.notes, arguments)?;
+    let next = retain_requested_page(&mut list.notes, arguments)?;
     Ok(Some(add_next_cursor(json!(list), next)))
 }
 
@@ -75,7 +75,10 @@ fn parse_uuid_argument(arguments: &ToolArguments) -> Result<ObjectUuid, QueryErr
 }
 
 /// Keeps the entries of the page that the cursor names, and returns the cursor of the next one.
-fn keep_page(entries: &mut Vec<TimelineEntry>, arguments: &ToolArguments) -> Result<Option<String>, QueryError> {
+fn retain_requested_page(
+    entries: &mut Vec<TimelineEntry>,
+    arguments: &ToolArguments,
+) -> Result<Option<String>, QueryError> {
     let start = match arguments.get_text("cursor") {
         Some(text) => text.parse::<usize>().ok().filter(|index| *index <= entries.len()),
         None => Some(0),

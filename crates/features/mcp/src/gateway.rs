@@ -104,20 +104,20 @@ fn routes() -> OpenApiRouter<Arc<McpGateway>> {
 }
 
 fn public_routes() -> OpenApiRouter<Arc<McpGateway>> {
-    OpenApiRouter::new().routes(routes!(endpoint_metadata)).routes(routes!(server_metadata))
+    OpenApiRouter::new().routes(routes!(serve_endpoint_metadata)).routes(routes!(serve_server_metadata))
 }
 
 /// Names the identity provider whose tokens `/mcp` accepts. Needs no account.
 #[utoipa::path(get, path = "/.well-known/oauth-protected-resource/mcp", tag = "Assistants", security(()),
     responses((status = 200, description = "RFC 9728.", body = Value)))]
-async fn endpoint_metadata(gateway: State<Arc<McpGateway>>, base_url: BaseUrl) -> Result<Json<Value>, HttpError> {
+async fn serve_endpoint_metadata(gateway: State<Arc<McpGateway>>, base_url: BaseUrl) -> Result<Json<Value>, HttpError> {
     gateway.build_resource_metadata(&base_url.join("/mcp"))
 }
 
 /// The same for the whole server, where some clients look first.
 #[utoipa::path(get, path = "/.well-known/oauth-protected-resource", tag = "Assistants", security(()),
     responses((status = 200, description = "RFC 9728.", body = Value)))]
-async fn server_metadata(gateway: State<Arc<McpGateway>>, base_url: BaseUrl) -> Result<Json<Value>, HttpError> {
+async fn serve_server_metadata(gateway: State<Arc<McpGateway>>, base_url: BaseUrl) -> Result<Json<Value>, HttpError> {
     gateway.build_resource_metadata(&base_url.join(""))
 }
 

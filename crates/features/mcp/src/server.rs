@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use cresset_alerts::AlertService;
 use cresset_analysis::QueryError;
-use cresset_gateway::limits::{pad_latency, pad_search};
-use cresset_gateway::{Caller, GatewayContext, HttpError, read_as};
+use cresset_gateway::limits::{pad_latency, pad_search_latency};
+use cresset_gateway::{Caller, GatewayContext, HttpError, read_as_caller};
 use cresset_hub::access::OutputTarget;
 use rmcp::model::{
     CallToolRequestParams, CallToolResponse, CallToolResult, Implementation, JsonObject, ListToolsResult,
@@ -58,7 +58,7 @@ impl McpRequestHandler {
         E: From<QueryError> + Into<McpToolError> + 'static,
     {
         let started = Instant::now();
-        let task = read_as(&self.context.access, self.caller.clone(), OutputTarget::ASSISTANT, move |reader| {
+        let task = read_as_caller(&self.context.access, self.caller.clone(), OutputTarget::ASSISTANT, move |reader| {
             Ok(tool.call(&service, reader, arguments).map_err(Into::<McpToolError>::into))
         });
         let outcome = task.await?;
@@ -67,7 +67,7 @@ impl McpRequestHandler {
         if matches!(outcome, Ok(None)) {
             pad_latency(started).await;
         } else {
-            pad_search(started).await;
+            pad_search_latency(started).await;
         }
 
         match outcome {

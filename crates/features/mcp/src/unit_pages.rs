@@ -80,7 +80,7 @@ pub(crate) fn read_units_page(
     for (number, unit) in (start.unit..).zip(units.at(start.unit..units.len())) {
         // Only the page's first unit can begin in the middle.
         let from = if number == start.unit { start } else { UnitPageCursor { unit: number, field: 0, byte: 0 } };
-        let (part, rest) = UnitPart::read(schema, &unit, from, &mut room).ok_or_else(stale_cursor_error)?;
+        let (part, rest) = UnitPart::render_fields(schema, &unit, from, &mut room).ok_or_else(stale_cursor_error)?;
         if !part.fields.is_empty() {
             page.units.push(part);
         }
@@ -117,7 +117,7 @@ impl UnitPart {
     /// Renders the fields of `unit`, one part of an object, as `name: value` lines, starting at `from`. `room` is
     /// the number of bytes left on the page. Returns the rendered part and, if the room ran out, where to continue.
     /// Returns `None` if `from` has an invalid byte offset.
-    fn read(
+    fn render_fields(
         schema: &dyn Schema,
         unit: &Unit,
         from: UnitPageCursor,

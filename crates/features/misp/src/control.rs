@@ -37,7 +37,7 @@ async fn handle_test(State(misp): Misp, Path(name): Path<String>) -> ApiResult<C
 }
 
 async fn handle_pull(State(misp): Misp, Path(name): Path<String>) -> ApiResult<SyncReport> {
-    Ok(Json(misp.connectors().find(&name)?.sync(SyncDirection::Pull).await))
+    Ok(Json(misp.connectors().find(&name)?.sync_with_retries(SyncDirection::Pull).await))
 }
 
 async fn handle_withdraw(State(misp): Misp, Path((name, event)): Path<(String, String)>) -> ApiResult<PublishResponse> {
@@ -45,5 +45,5 @@ async fn handle_withdraw(State(misp): Misp, Path((name, event)): Path<(String, S
 }
 
 async fn handle_push(State(misp): Misp, Path(name): Path<String>) -> ApiResult<SyncReport> {
-    Ok(Json(misp.connectors().find(&name)?.sync(SyncDirection::Push).await))
+    Ok(Json(misp.connectors().find(&name)?.sync_with_retries(SyncDirection::Push).await))
 }

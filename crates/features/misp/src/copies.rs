@@ -52,7 +52,7 @@ pub(crate) fn list_server_copies(
 
     // Servers that a connector pushes to.
     for connector in connectors.all() {
-        let Some(entry) = connector.pushed_entry(object)? else { continue };
+        let Some(entry) = connector.load_pushed_entry(object)? else { continue };
         let (state, detail) = describe_pushed_copy(connector.name(), &entry, withdrawn);
         copies.push(copy(connector.name(), state, &detail));
     }

@@ -23,7 +23,7 @@ pub(crate) fn apply_removals(
 ) -> Result<(), ServiceError> {
     let mut destroyed_events = BTreeSet::new();
     for removal in removals {
-        let class = events.withdrawals.class_of(&removal.uuid)?;
+        let class = events.withdrawals.latest_withdrawal_class(&removal.uuid)?;
         discard_drafts_if_erased(events, removal, class)?;
 
         // Annotations and local tags go only once no version of the event is left.
@@ -36,9 +36,9 @@ pub(crate) fn apply_removals(
         }
     }
 
-    events.local_tags.remove_events(&destroyed_events).map_err(local_tags_error)?;
+    events.local_tags.remove_tags_of_events(&destroyed_events).map_err(local_tags_error)?;
     if removals.iter().any(|removal| removal.is_erased) {
-        storage.purge()?;
+        storage.expunge_deleted_and_replaced()?;
     }
     Ok(())
 }
@@ -78,7 +78,7 @@ fn withdraw_annotations(events: &MispEventService, event: &ObjectUuid, class: Cl
         if is_published_by_author(contributions, &entry)? {
             let reason = format!("it annotates {}, which was destroyed", event.hyphenated());
             events.withdrawals.withdraw(&LocalWithdrawalRequest { uuid, class, reason, by: "erasure".to_owned() })?;
-            events.withdrawals.confirm_destruction(DestructionScope::Object(uuid))?;
+            events.withdrawals.confirm_and_destroy(DestructionScope::Object(uuid))?;
         }
 
         contributions.discard_where(&uuid, |_| true)?;
@@ -96,20 +96,20 @@ fn is_published_by_author(contributions: &Contributions, entry: &ContributionEnt
 
 /// Visits the drafts, local tags and pushed clusters that contain the searched value, and erases those for which
 /// `visit` returns `true`.
-pub(crate) fn search_subject_data(
+pub(crate) fn search_or_erase_subject_data(
     events: &MispEventService,
     needle: &SubjectValueMatcher,
     visit: SubjectItemVisitor<'_>,
 ) -> Result<(), ServiceError> {
     for entry in events.contributions.queue.list(|_| true)? {
-        search_contribution(&events.contributions, &entry, needle, visit)?;
+        search_or_erase_in_contribution(&events.contributions, &entry, needle, visit)?;
     }
-    search_local_tags(events, needle, visit)?;
-    search_pushed_clusters(events, needle, visit)
+    search_or_erase_local_tags(events, needle, visit)?;
+    search_or_erase_pushed_clusters(events, needle, visit)
 }
 
 /// Visits the local tags that contain the searched value, and removes those that `visit` selects.
-fn search_local_tags(
+fn search_or_erase_local_tags(
     events: &MispEventService,
     needle: &SubjectValueMatcher,
     visit: SubjectItemVisitor<'_>,
@@ -125,7 +125,7 @@ fn search_local_tags(
 }
 
 /// Visits the organisations with a matching cluster, and removes the clusters of those that `visit` selects.
-fn search_pushed_clusters(
+fn search_or_erase_pushed_clusters(
     events: &MispEventService,
     needle: &SubjectValueMatcher,
     visit: SubjectItemVisitor<'_>,
@@ -142,7 +142,7 @@ fn search_pushed_clusters(
 
 /// Searches a contribution (an event that an account has saved at this hub) for a person's data, `needle`. Reports
 /// a match to `visit`, and erases the data if `visit` returns `true`.
-fn search_contribution(
+fn search_or_erase_in_contribution(
     contributions: &Contributions,
     entry: &ContributionEntry,
     needle: &SubjectValueMatcher,

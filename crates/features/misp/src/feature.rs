@@ -28,8 +28,10 @@ impl HubFeature for MispGateway {
 
     fn may_withdraw(&self, account: &Account, object: &ObjectUuid) -> Result<bool, ServiceError> {
         let request = Arc::new(());
-        let reader =
-            self.events().reader(account, OutputTarget::INTERACTIVE, Arc::downgrade(&request)).for_event(object);
+        let reader = self
+            .event_service()
+            .reader(account, OutputTarget::INTERACTIVE, Arc::downgrade(&request))
+            .for_kind_of_event(object);
         let own = reader.find_own_contribution(EventName::Uuid(*object))?.map(|entry| entry.contribution);
         // An object without a published contribution came through another gateway.
         let Some(own) = own.filter(|own| own.published.is_some()) else { return Ok(true) };
@@ -49,7 +51,7 @@ impl HubFeature for MispGateway {
         Box::pin(async move {
             let clearing = self
                 .follower
-                .follow_removals(|removals| erasure::apply_removals(self.events(), &self.storage, removals));
+                .follow_removals(|removals| erasure::apply_removals(self.event_service(), &self.storage, removals));
             futures::future::join(self.connectors.run(stop.clone()), stop.run_until_cancelled(clearing)).await;
         })
     }

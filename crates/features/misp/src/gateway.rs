@@ -59,7 +59,7 @@ impl MispGateway {
     ) -> Result<Self, MispOpenError> {
         let events = Arc::new(MispEventService::new(context, contributions.clone(), LocalTags::open(directory)?));
         let taxonomies = match taxonomies {
-            Some(path) => taxonomies::read(path)?,
+            Some(path) => taxonomies::load_directory(path)?,
             None => Vec::new(),
         };
 
@@ -82,7 +82,7 @@ impl MispGateway {
 
     /// Reads a directory of taxonomies as [`MispGateway::open`] does.
     pub fn check_taxonomies(directory: &Path) -> Result<(), MispOpenError> {
-        taxonomies::read(directory)?;
+        taxonomies::load_directory(directory)?;
         Ok(())
     }
 
@@ -95,7 +95,7 @@ impl MispGateway {
 
     /// The MISP servers that received an object before it was withdrawn, and what they still have. Blocks.
     pub fn list_server_copies(&self, object: &ObjectUuid) -> Result<Vec<ServerCopy>, ServiceError> {
-        Ok(copies::list_server_copies(self.events(), &self.connectors, object)?)
+        Ok(copies::list_server_copies(self.event_service(), &self.connectors, object)?)
     }
 
     /// Reads the local tags again, after another process has changed them.
@@ -114,7 +114,7 @@ impl MispGateway {
     }
 
     /// Reads events as an account sees them.
-    pub fn events(&self) -> &Arc<MispEventService> {
+    pub fn event_service(&self) -> &Arc<MispEventService> {
         &self.api.events
     }
 }
@@ -125,16 +125,16 @@ impl GatewayData for MispGateway {
     }
 
     fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
-        erasure::search_subject_data(self.events(), needle, visit)?;
+        erasure::search_or_erase_subject_data(self.event_service(), needle, visit)?;
         self.connectors.all().try_for_each(|connector| connector.search_subject_data(needle, visit))
     }
 
     fn recipients(&self, object: &ObjectUuid) -> Result<Vec<SubjectDataRecipient>, ServiceError> {
-        let pulled = self.events().accounts_that_pulled(object)?.into_iter();
+        let pulled = self.event_service().accounts_that_pulled(object)?.into_iter();
         let mut recipients: Vec<_> =
             pulled.map(|name| SubjectDataRecipient { name, how: "pulled".to_owned() }).collect();
         for connector in self.connectors.all() {
-            recipients.extend(connector.as_recipient(object)?);
+            recipients.extend(connector.recipient_if_pushed(object)?);
         }
         Ok(recipients)
     }

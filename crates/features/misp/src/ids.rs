@@ -74,7 +74,8 @@ impl NumericIds {
 
     /// Registers UUIDs, and returns whether that worked. Reads go on when the store cannot be written, for example on a full disk.
     pub(crate) fn register(&self, uuids: &[ObjectUuid]) -> bool {
-        let claimed = self.registry.claim(uuids, candidate_number).map(|displaced| self.numbering.extend(displaced));
+        let claimed =
+            self.registry.assign_numbers(uuids, candidate_number).map(|displaced| self.numbering.extend(displaced));
         if let Err(error) = &claimed
             && !self.registry.is_read_only()
         {
@@ -87,7 +88,7 @@ impl NumericIds {
     pub(crate) fn resolve(&self, name: EventName) -> Result<EventName, StoreError> {
         let EventName::Number(number) = name else { return Ok(name) };
         let Ok(number) = u32::try_from(number) else { return Ok(name) };
-        Ok(self.registry.owner(number)?.map_or(name, EventName::Uuid))
+        Ok(self.registry.find_uuid_by_number(number)?.map_or(name, EventName::Uuid))
     }
 }
 

@@ -104,7 +104,7 @@ impl LocalTags {
     }
 
     /// Removes the tags of every organisation from these events.
-    pub(crate) fn remove_events(&self, events: &BTreeSet<ObjectUuid>) -> Result<(), LocalTagsError> {
+    pub(crate) fn remove_tags_of_events(&self, events: &BTreeSet<ObjectUuid>) -> Result<(), LocalTagsError> {
         let all = self.tags.read().clone();
         for (organisation, _) in all.iter().filter(|(_, own)| events.iter().any(|event| own.contains_key(event))) {
             self.update_and_save(*organisation, |own| {

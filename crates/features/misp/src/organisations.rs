@@ -11,7 +11,7 @@ pub(crate) fn host_organisation(hub: &HubInfo) -> Organisation {
 
 /// A member hub as a MISP organisation; `None` if it is not in the roster.
 pub(crate) fn member_organisation(hub: &HubInfo, id: &HubId) -> Option<Organisation> {
-    Some(Organisation { uuid: hub_uuid(id), name: hub.name_of(id)? })
+    Some(Organisation { uuid: hub_uuid(id), name: hub.hub_display_name(id)? })
 }
 
 pub(crate) fn account_organisation(account: &Account) -> Organisation {

@@ -21,7 +21,7 @@ pub struct TaxonomyError {
 }
 
 /// Reads a directory, sorted by namespace. Invalid files are logged and skipped.
-pub(crate) fn read(directory: &Path) -> Result<Vec<Taxonomy>, TaxonomyError> {
+pub(crate) fn load_directory(directory: &Path) -> Result<Vec<Taxonomy>, TaxonomyError> {
     let unusable = |source| TaxonomyError { path: directory.to_owned(), source };
     let mut taxonomies = Vec::new();
     for entry in std::fs::read_dir(directory).map_err(unusable)? {
@@ -67,10 +67,11 @@ mod tests {
             std::fs::write(folder.path().join(name).join(FILE_NAME), text).unwrap();
         }
         std::fs::write(folder.path().join("MANIFEST.json"), "{}").unwrap();
-        let names: Vec<String> = read(folder.path()).unwrap().iter().map(|one| one.namespace().to_owned()).collect();
+        let names: Vec<String> =
+            load_directory(folder.path()).unwrap().iter().map(|one| one.namespace().to_owned()).collect();
         assert_eq!(names, ["a", "b"]);
         std::fs::write(folder.path().join("c").join(FILE_NAME), vec![b' '; FILE_BYTES_MAX as usize + 1]).unwrap();
-        assert!(read(folder.path()).is_err() && read(&folder.path().join("nowhere")).is_err());
+        assert!(load_directory(folder.path()).is_err() && load_directory(&folder.path().join("nowhere")).is_err());
     }
 
     /// Reads the taxonomies that MISP ships, if the shared test data is available.
@@ -78,7 +79,7 @@ mod tests {
     fn the_taxonomies_of_misp_are_read() {
         if let Some(corpus) = cresset_test_support::find_test_data("corpus/taxonomies") {
             let folders = std::fs::read_dir(&corpus).unwrap().filter(|entry| entry.as_ref().unwrap().path().is_dir());
-            assert_eq!(read(&corpus).unwrap().len(), folders.count());
+            assert_eq!(load_directory(&corpus).unwrap().len(), folders.count());
         }
     }
 }

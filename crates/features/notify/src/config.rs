@@ -149,8 +149,12 @@ impl Diagnostic for ConfigError {
 pub fn validate(configs: &[ChannelConfig]) -> Result<(), ConfigError> {
     let mut names = BTreeSet::new();
     for config in configs {
-        config.require(names.insert(&config.name), "name", "two channels have this name")?;
-        config.require(names.len() <= CHANNELS_MAX, "name", format!("at most {CHANNELS_MAX} channels are allowed"))?;
+        config.require_valid_setting(names.insert(&config.name), "name", "two channels have this name")?;
+        config.require_valid_setting(
+            names.len() <= CHANNELS_MAX,
+            "name",
+            format!("at most {CHANNELS_MAX} channels are allowed"),
+        )?;
         config.validate_subscriptions()?;
         config.parse_destination()?;
     }
@@ -202,7 +206,7 @@ impl ChannelConfig {
         ConfigError { channel: self.name.clone(), key, reason: error.problem() }
     }
 
-    fn require(&self, holds: bool, key: &'static str, reason: impl ToString) -> Result<(), ConfigError> {
+    fn require_valid_setting(&self, holds: bool, key: &'static str, reason: impl ToString) -> Result<(), ConfigError> {
         if holds { Ok(()) } else { Err(self.setting_error(key, reason)) }
     }
 
@@ -211,9 +215,17 @@ impl ChannelConfig {
     pub(crate) fn validate_subscriptions(&self) -> Result<(), ConfigError> {
         let is_plain = self.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
         let is_valid_name = is_plain && (1..=NAME_BYTES_MAX).contains(&self.name.len());
-        self.require(is_valid_name, "name", format!("use 1 to {NAME_BYTES_MAX} letters, digits, `-`, `_` or `.`"))?;
-        self.require(self.ceiling != Tlp::Red, "ceiling", "TLP:RED is never sent; the highest is `amber+strict`")?;
-        self.require(!self.subscribe.is_empty(), "subscribe", "name at least one topic")?;
+        self.require_valid_setting(
+            is_valid_name,
+            "name",
+            format!("use 1 to {NAME_BYTES_MAX} letters, digits, `-`, `_` or `.`"),
+        )?;
+        self.require_valid_setting(
+            self.ceiling != Tlp::Red,
+            "ceiling",
+            "TLP:RED is never sent; the highest is `amber+strict`",
+        )?;
+        self.require_valid_setting(!self.subscribe.is_empty(), "subscribe", "name at least one topic")?;
 
         // Early warnings and digests leave the organisation, so stricter rules apply to their channels.
         if self.sends_early_warnings() {
@@ -230,68 +242,96 @@ impl ChannelConfig {
     /// A channel for early warnings carries nothing else, has no filter, and goes up to TLP:AMBER.
     fn validate_early_warnings(&self) -> Result<(), ConfigError> {
         let outside = "`early-warning` goes outside your organisation";
-        self.require(self.subscribe.len() == 1, "subscribe", format!("{outside}; give it a channel of its own"))?;
-        self.require(self.ceiling <= Tlp::Amber, "ceiling", format!("{outside}; the highest is `amber`"))?;
+        self.require_valid_setting(
+            self.subscribe.len() == 1,
+            "subscribe",
+            format!("{outside}; give it a channel of its own"),
+        )?;
+        self.require_valid_setting(
+            self.ceiling <= Tlp::Amber,
+            "ceiling",
+            format!("{outside}; the highest is `amber`"),
+        )?;
         let is_unfiltered = self.severity.is_none() && self.sectors.is_empty();
-        self.require(is_unfiltered, "subscribe", "`severity` and `sectors` do not apply to `early-warning`")
+        self.require_valid_setting(
+            is_unfiltered,
+            "subscribe",
+            "`severity` and `sectors` do not apply to `early-warning`",
+        )
     }
 
     fn validate_watch_list(&self) -> Result<(), ConfigError> {
         let has_watch_list = !self.watch.is_empty();
         let is_paired = self.is_subscribed_to(NotificationTopic::Watch) == has_watch_list;
-        self.require(is_paired, "watch", "list values here and `watch` in `subscribe`, or neither")?;
-        self.require(self.watch.iter().all(|value| !value.trim().is_empty()), "watch", "a value is empty")?;
-        self.require(self.watch.len() <= WATCHED_VALUES_MAX, "watch", format!("at most {WATCHED_VALUES_MAX} values"))
+        self.require_valid_setting(is_paired, "watch", "list values here and `watch` in `subscribe`, or neither")?;
+        self.require_valid_setting(
+            self.watch.iter().all(|value| !value.trim().is_empty()),
+            "watch",
+            "a value is empty",
+        )?;
+        self.require_valid_setting(
+            self.watch.len() <= WATCHED_VALUES_MAX,
+            "watch",
+            format!("at most {WATCHED_VALUES_MAX} values"),
+        )
     }
 
     fn validate_digests(&self) -> Result<(), ConfigError> {
         if !self.is_subscribed_to(NotificationTopic::Concerns) {
-            self.require(self.account.is_none(), "account", "applies to `concerns` only")?;
-            return self.require(self.digest.is_none(), "digest", "applies to `concerns` only");
+            self.require_valid_setting(self.account.is_none(), "account", "applies to `concerns` only")?;
+            return self.require_valid_setting(self.digest.is_none(), "digest", "applies to `concerns` only");
         }
 
         let outside = "`concerns` goes outside your organisation";
-        self.require(self.subscribe.len() == 1, "subscribe", format!("{outside}; give it a channel of its own"))?;
+        self.require_valid_setting(
+            self.subscribe.len() == 1,
+            "subscribe",
+            format!("{outside}; give it a channel of its own"),
+        )?;
         let is_unfiltered = self.severity.is_none() && self.sectors.is_empty();
-        self.require(is_unfiltered, "subscribe", "`severity` and `sectors` do not apply to `concerns`")?;
+        self.require_valid_setting(is_unfiltered, "subscribe", "`severity` and `sectors` do not apply to `concerns`")?;
 
         if let Some(interval) = &self.digest {
             duration::parse_seconds(interval).map_err(|error| self.setting_error("digest", error))?;
         }
         let is_id = self.account.as_deref().is_none_or(|id| AccountId::parse(id).is_some());
-        self.require(is_id, "account", "use the id that `cresset account list` shows")?;
+        self.require_valid_setting(is_id, "account", "use the id that `cresset account list` shows")?;
         let lacks_account = self.url.is_some() && self.account.is_none();
-        self.require(!lacks_account, "account", "missing; a webhook is for one constituent")
+        self.require_valid_setting(!lacks_account, "account", "missing; a webhook is for one constituent")
     }
 
     fn validate_oauth(&self) -> Result<(), ConfigError> {
         if self.token_url.is_none() {
-            self.require(self.client_id.is_none(), "client_id", "needs `token_url`")?;
-            return self.require(self.scope.is_none(), "scope", "needs `token_url`");
+            self.require_valid_setting(self.client_id.is_none(), "client_id", "needs `token_url`")?;
+            return self.require_valid_setting(self.scope.is_none(), "scope", "needs `token_url`");
         }
         let is_complete = self.client_id.is_some() && self.user.is_some() && self.key_file.is_some();
-        self.require(is_complete, "token_url", "needs `client_id`, `user` and `key_file`")
+        self.require_valid_setting(is_complete, "token_url", "needs `client_id`, `user` and `key_file`")
     }
 
     fn parse_webhook(&self, url: &str) -> Result<Url, ConfigError> {
         let mail_only = "applies to mail only";
-        self.require(self.tls.is_none(), "tls", mail_only)?;
-        self.require(self.from.is_none(), "from", mail_only)?;
-        self.require(self.to.is_empty(), "to", mail_only)?;
-        self.require(self.user.is_none(), "user", mail_only)?;
-        self.require(self.token_url.is_none(), "token_url", mail_only)?;
+        self.require_valid_setting(self.tls.is_none(), "tls", mail_only)?;
+        self.require_valid_setting(self.from.is_none(), "from", mail_only)?;
+        self.require_valid_setting(self.to.is_empty(), "to", mail_only)?;
+        self.require_valid_setting(self.user.is_none(), "user", mail_only)?;
+        self.require_valid_setting(self.token_url.is_none(), "token_url", mail_only)?;
         self.validate_oauth()?;
 
         let url = Url::parse(url).map_err(|error| self.setting_error("url", format!("invalid URL: {error}")))?;
         let is_local = url.host_str().is_some_and(is_loopback) && self.proxy.is_none();
         let is_protected = url.scheme() == "https" || (url.scheme() == "http" && is_local);
-        self.require(is_protected, "url", "use https; plain http is for loopback only")?;
+        self.require_valid_setting(is_protected, "url", "use https; plain http is for loopback only")?;
         let is_anonymous = url.username().is_empty() && url.password().is_none();
-        self.require(is_anonymous, "url", "must not contain a user or password")?;
+        self.require_valid_setting(is_anonymous, "url", "must not contain a user or password")?;
 
         let missing = format!("missing; generate a signing key with `{KEY_COMMAND}`");
         // A workflow checks no signature; its URL is the secret.
-        self.require(self.key_file.is_some() || self.format == Some(WebhookFormat::Teams), "key_file", missing)?;
+        self.require_valid_setting(
+            self.key_file.is_some() || self.format == Some(WebhookFormat::Teams),
+            "key_file",
+            missing,
+        )?;
         Ok(url)
     }
 
@@ -301,11 +341,15 @@ impl ChannelConfig {
 
         // Port 465 speaks TLS from the start (RFC 8314). Other ports upgrade with STARTTLS.
         let security = self.tls.unwrap_or(if port == 465 { SmtpSecurity::Tls } else { SmtpSecurity::Starttls });
-        self.require(security != SmtpSecurity::None || is_loopback(host), "tls", "`none` is for loopback only")?;
+        self.require_valid_setting(
+            security != SmtpSecurity::None || is_loopback(host),
+            "tls",
+            "`none` is for loopback only",
+        )?;
 
         self.validate_mail_options()?;
         let has_recipients = (1..=RECIPIENTS_MAX).contains(&self.to.len());
-        self.require(has_recipients, "to", format!("list 1 to {RECIPIENTS_MAX} addresses"))?;
+        self.require_valid_setting(has_recipients, "to", format!("list 1 to {RECIPIENTS_MAX} addresses"))?;
         let sender = self.from.as_ref().ok_or_else(|| self.setting_error("from", "missing"))?;
 
         Ok(MailRoute {
@@ -330,11 +374,11 @@ impl ChannelConfig {
     /// Refuses the settings of webhooks, and an incomplete login.
     fn validate_mail_options(&self) -> Result<(), ConfigError> {
         let is_proxy_valid = self.proxy.is_none() || self.token_url.is_some();
-        self.require(is_proxy_valid, "proxy", "applies to webhooks and `token_url` only")?;
-        self.require(self.format.is_none(), "format", "applies to webhooks only")?;
+        self.require_valid_setting(is_proxy_valid, "proxy", "applies to webhooks and `token_url` only")?;
+        self.require_valid_setting(self.format.is_none(), "format", "applies to webhooks only")?;
         self.validate_oauth()?;
         let is_paired = self.user.is_some() == self.key_file.is_some();
-        self.require(is_paired, "user", "set both `user` and `key_file`, or neither")
+        self.require_valid_setting(is_paired, "user", "set both `user` and `key_file`, or neither")
     }
 
     fn parse_mailbox(&self, key: &'static str, text: &str) -> Result<Mailbox, ConfigError> {

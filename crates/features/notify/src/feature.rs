@@ -47,7 +47,7 @@ impl HubFeature for Notifier {
                 ending.cancel();
             });
             let collectors = join_all(collectors.collect::<Vec<_>>());
-            tokio::join!(connector::run(senders, stop.clone()), collectors);
+            tokio::join!(connector::run_connectors_until_stopped(senders, stop.clone()), collectors);
         })
     }
 }

@@ -36,4 +36,4 @@ pub use conditions::{ConditionSource, HubCondition};
 pub use config::{ChannelConfig, ConfigError, NotificationTopic, validate};
 pub use service::Notifier;
 pub use subscription::{SubscribeError, Subscription, SubscriptionChange};
-pub use transport::check_files;
+pub use transport::check_key_and_certificate_files;

@@ -70,7 +70,11 @@ impl Outbox {
     }
 
     /// Atomically and durably queues items together with the collector's new state.
-    pub(crate) fn push(&self, items: Vec<OutboxItem>, mut state: Vec<StateRow>) -> Result<(), ServiceError> {
+    pub(crate) fn enqueue_with_state(
+        &self,
+        items: Vec<OutboxItem>,
+        mut state: Vec<StateRow>,
+    ) -> Result<(), ServiceError> {
         let count = items.len();
         let now = jiff::Timestamp::now().as_nanosecond();
         for (number, item) in items.into_iter().enumerate() {
@@ -82,7 +86,7 @@ impl Outbox {
             state.push(encode_state_row(format!("{QUEUE}{}", entry.position), &entry));
         }
 
-        self.rows.apply(state)?;
+        self.rows.commit_changes(state)?;
         if count > 0 {
             self.backlog.fetch_add(count as i64, Ordering::Relaxed);
             self.sender.wake();
@@ -108,22 +112,23 @@ impl Outbox {
     /// Sets an entry aside until [`Self::requeue_deferred`].
     pub(crate) fn defer(&self, entry: &OutboxEntry) -> Result<(), ServiceError> {
         let position = &entry.position;
-        Ok(self
-            .rows
-            .apply([(format!("{QUEUE}{position}"), None), encode_state_row(format!("{DEFERRED}{position}"), entry)])?)
+        Ok(self.rows.commit_changes([
+            (format!("{QUEUE}{position}"), None),
+            encode_state_row(format!("{DEFERRED}{position}"), entry),
+        ])?)
     }
 
     pub(crate) fn requeue_deferred(&self) -> Result<(), ServiceError> {
         let deferred = self.rows.read_range(DEFERRED, "", usize::MAX)?;
         if !deferred.is_empty() {
             let moved = |(at, entry)| [(format!("{DEFERRED}{at}"), None), (format!("{QUEUE}{at}"), Some(entry))];
-            self.rows.apply(deferred.into_iter().flat_map(moved))?;
+            self.rows.commit_changes(deferred.into_iter().flat_map(moved))?;
         }
         Ok(())
     }
 
     pub(crate) fn remove(&self, position: &str) -> Result<(), ServiceError> {
-        self.rows.apply([(format!("{QUEUE}{position}"), None)])?;
+        self.rows.commit_changes([(format!("{QUEUE}{position}"), None)])?;
         self.backlog.fetch_sub(1, Ordering::Relaxed);
         Ok(())
     }

@@ -56,7 +56,7 @@ impl OutboxSender {
 
         let progress = send_first_entry(channel, &transport).await?;
         if outbox.backlog() == 0 {
-            channel.handle.set_problem(None);
+            channel.handle.set_item_problem(None);
         }
         self.transport = Some(transport);
         Ok(progress)
@@ -75,7 +75,7 @@ async fn send_first_entry(channel: &Channel, transport: &Transport) -> Result<St
         Err(Rejected(error)) => {
             tracing::warn!(channel = channel.config.name, error, "a notification was rejected; retrying later");
             block_in_place(|| outbox.defer(&entry))?;
-            channel.handle.set_problem(Some(Problem::new(error)));
+            channel.handle.set_item_problem(Some(Problem::new(error)));
         }
         Err(failure) => return Err(failure),
     }
@@ -86,7 +86,7 @@ async fn send_first_entry(channel: &Channel, transport: &Transport) -> Result<St
 pub(crate) async fn test_channel(channel: &Channel) -> Result<(), connector::ConnectorFailure> {
     // Send outside the sender task, so that a test does not delay alerts.
     let outcome = send_test(channel).await.map_err(DeliveryError::into_connector_failure);
-    channel.handle.run_now(std::future::ready(outcome)).await?;
+    channel.handle.run_operator_command(std::future::ready(outcome)).await?;
     channel.handle.wake();
     Ok(())
 }

@@ -54,13 +54,14 @@ impl Notifier {
         alerts.set_early_warning_channels(outside.collect());
 
         let sources_factory = ChannelSourcesFactory { context: context.clone(), alerts, conditions, state_period };
-        let changes = context.storage.key_values(Dataset::Subscriptions).to_encrypted();
+        let changes = context.storage.key_value_store(Dataset::Subscriptions).to_encrypted();
         let open = |config: &ChannelConfig| {
-            let rows = context.storage.key_values(Dataset::Notifications).with_prefix(&format!("{}/", config.name));
+            let rows =
+                context.storage.key_value_store(Dataset::Notifications).with_prefix(&format!("{}/", config.name));
             ChannelSlot::open(config.clone(), sources_factory.clone(), rows, changes.clone()).map(Arc::new)
         };
         let channels = configs.iter().map(open).collect::<Result<_, _>>()?;
-        Ok(Self { channels, rows: context.storage.key_values(Dataset::Notifications), overrides: changes })
+        Ok(Self { channels, rows: context.storage.key_value_store(Dataset::Notifications), overrides: changes })
     }
 
     /// The state of each channel.
@@ -74,7 +75,12 @@ impl Notifier {
     }
 
     /// Overrides a channel's subscription until [`Self::reset_subscription`]. New topics start from now. Blocking.
-    pub fn subscribe(&self, name: &str, subscription: Subscription, by: &AccountId) -> Result<(), SubscribeError> {
+    pub fn override_subscription(
+        &self,
+        name: &str,
+        subscription: Subscription,
+        by: &AccountId,
+    ) -> Result<(), SubscribeError> {
         let slot = self.find_slot(name)?;
         let change = SubscriptionChange { account: by.to_string(), at: slot.current().sources.hub.now().0 };
         slot.replace_subscription(Some(SubscriptionOverride { subscription, change }))?;
@@ -99,8 +105,8 @@ impl Notifier {
 
     pub(crate) fn find_slot(&self, name: &str) -> Result<&Arc<ChannelSlot>, ServiceError> {
         self.channels.iter().find(|slot| slot.configured.name == name).ok_or_else(|| {
-            ServiceError::not_found_text(format!("no [[notify]] entry is named `{name}`"))
-                .hint("`cresset notify status` lists them")
+            ServiceError::not_found_with_message(format!("no [[notify]] entry is named `{name}`"))
+                .with_hint("`cresset notify status` lists them")
         })
     }
 
@@ -110,13 +116,13 @@ impl Notifier {
         let mut changed = self.overrides.list_names("")?;
         changed.retain(|name| !is_configured(name));
         if !changed.is_empty() {
-            self.overrides.apply(changed.into_iter().map(|name| (name, None)))?;
+            self.overrides.commit_changes(changed.into_iter().map(|name| (name, None)))?;
         }
 
         let mut rows = self.rows.list_names("")?;
         rows.retain(|row| !row.split_once('/').is_some_and(|(name, _)| is_configured(name)));
         if !rows.is_empty() {
-            self.rows.apply(rows.into_iter().map(|row| (row, None)))?;
+            self.rows.commit_changes(rows.into_iter().map(|row| (row, None)))?;
         }
         Ok(())
     }

@@ -64,7 +64,7 @@ impl ChannelSlot {
         let changes = self.overrides.lock();
         let before = self.current();
         let after = before.create_successor(config, change, sources).map_err(ServiceError::from)?;
-        changes.apply([(self.configured.name.clone(), row)]).map_err(ServiceError::from)?;
+        changes.commit_changes([(self.configured.name.clone(), row)]).map_err(ServiceError::from)?;
         *self.current.write() = Arc::new(after);
         before.replaced.cancel();
         Ok(())

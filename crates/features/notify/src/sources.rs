@@ -70,7 +70,7 @@ impl ChannelSourcesFactory {
 
 impl ChannelSources {
     /// Returns a reader that cannot see TLP:RED.
-    pub(crate) fn reader(&self) -> Reader<'_> {
+    pub(crate) fn reader_without_red(&self) -> Reader<'_> {
         self.access.reader(self.principal.clone(), OUTPUT, Arc::downgrade(&self.alive))
     }
 
@@ -96,7 +96,7 @@ impl ChannelSources {
     pub(crate) fn load_message(&self, id: &str, stored: u64) -> Result<Option<MessageEntry>, ServiceError> {
         let Ok(uuid) = ObjectUuid::parse_hyphenated(id) else { return Ok(None) };
         let find = |entries: Vec<MessageEntry>| entries.into_iter().find(|entry| entry.id == id);
-        match find(self.alerts.read_thread(&self.reader(), &uuid)?) {
+        match find(self.alerts.read_thread(&self.reader_without_red(), &uuid)?) {
             Some(entry) => Ok(Some(entry)),
             // Fall back to the listing, which is limited in length but includes TLP:RED messages without opening them.
             None => self.list_messages_since(stored).map(find),

@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use cresset_api::http::{ApiResult, read, run_blocking};
+use cresset_api::http::{ApiResult, read_body_within_limit, run_blocking};
 use cresset_protocol::limits::ENROLMENT_BYTES_MAX;
 
 use crate::overview::ProposalOverview;
@@ -24,6 +24,6 @@ async fn handle_overview(State(service): State<Arc<ProposalService>>) -> ApiResu
 }
 
 async fn handle_renewal(State(service): State<Arc<ProposalService>>, body: Body) -> ApiResult<ProposalOverview> {
-    let request = read(body, ENROLMENT_BYTES_MAX).await?;
+    let request = read_body_within_limit(body, ENROLMENT_BYTES_MAX).await?;
     Ok(Json(run_blocking(move || service.submit_renewal(request).and_then(|()| service.build_overview())).await?))
 }

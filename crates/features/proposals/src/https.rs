@@ -43,8 +43,8 @@ async fn exchange(
     let bytes = read_body(body, MESSAGE_BYTES_MAX).await?;
     let reply = run_blocking(move || {
         let _permit = caller;
-        let message = ProposalMessage::from_bytes(&bytes).map_err(ServiceError::usage)?;
-        Ok(service.reply_to_officer(&message)?.to_bytes())
+        let message = ProposalMessage::from_bytes(&bytes).map_err(ServiceError::usage_error)?;
+        Ok(service.merge_and_reply_to_officer(&message)?.to_bytes())
     });
     Ok(([(CONTENT_TYPE, "application/cbor")], reply.await?).into_response())
 }

@@ -56,7 +56,7 @@ impl OpenParts {
     }
 
     /// Adds the parts that verify, and returns why others were refused.
-    pub(crate) fn merge(&mut self, offered: &[PacketPart], verifier: &PartVerifier) -> Vec<String> {
+    pub(crate) fn merge_verified_parts(&mut self, offered: &[PacketPart], verifier: &PartVerifier) -> Vec<String> {
         let known = self.digests();
         let mut refusals = Vec::new();
         for kind in CARRIED_KINDS {
@@ -72,7 +72,7 @@ impl OpenParts {
             }
         }
 
-        self.prune();
+        self.drop_surplus_and_unsigned();
         refusals
     }
 
@@ -126,8 +126,10 @@ impl OpenParts {
     /// Stores an officer's signature if it verifies over one of the open proposals.
     fn add_signature(&mut self, part: &PacketPart, verifier: &PartVerifier) -> Result<(), Refusal> {
         let signature: RosterSignature = codec::decode(&part.bytes, STATEMENT_BYTES_MAX)?;
-        let signed =
-            self.proposals.iter().find(|(digest, slot)| verifier.is_signed(&signature, slot.value.version, digest));
+        let signed = self
+            .proposals
+            .iter()
+            .find(|(digest, slot)| verifier.is_valid_officer_signature(&signature, slot.value.version, digest));
         let (digest, proposal) = signed.ok_or("a signature is not by a listed officer over an open proposal")?;
 
         insert_if_newer(&mut self.signatures, signature.role.clone(), proposal.time, (*digest, signature), part);
@@ -135,7 +137,7 @@ impl OpenParts {
     }
 
     /// Drops each officer's surplus decisions, and every part that no officer's signature covers.
-    fn prune(&mut self) {
+    fn drop_surplus_and_unsigned(&mut self) {
         // A rejection stays without its request: it must block that request if another officer approves it later.
         self.decisions.retain(|(_, request, is_rejection), _| *is_rejection || self.requests.contains_key(request));
 

@@ -22,7 +22,7 @@ const POLL_PERIOD: Duration = Duration::from_secs(3);
 
 impl ProposalHandler for ProposalService {
     fn respond(&self, request: ProposalMessage) -> Result<ProposalMessage, RequestRejection> {
-        self.reply_to_hub(&request).map_err(|_| RequestRejection::Failed)
+        self.merge_and_reply_to_hub(&request).map_err(|_| RequestRejection::Failed)
     }
 }
 
@@ -54,7 +54,7 @@ pub(crate) async fn run_peer_exchanges(service: Arc<ProposalService>) {
 
 /// Refreshes the open parts, and returns the error if that fails. A lasting error is logged only once.
 async fn refresh_parts(service: Arc<ProposalService>, last_error: Option<String>) -> Option<String> {
-    let message = run_blocking(move || service.refresh()).await.err()?.message;
+    let message = run_blocking(move || service.refresh_open_parts()).await.err()?.message;
     if last_error.as_ref() != Some(&message) {
         tracing::warn!(error = %message, "cannot store the officers' open proposals");
     }
@@ -81,7 +81,7 @@ async fn keep_peer_in_sync(service: Arc<ProposalService>, hub: HubId) {
 /// Fetches the parts that this hub lacks, then sends those that the peer lacks.
 async fn exchange_parts(service: &Arc<ProposalService>, hub: HubId) -> Result<(), ServiceError> {
     let listing = service.clone();
-    let known_parts = run_blocking(move || listing.refresh()).await?;
+    let known_parts = run_blocking(move || listing.refresh_open_parts()).await?;
     let request = ProposalMessage { known_parts, ..ProposalMessage::default() };
     let response = match service.network.exchange_proposals(hub, &request).await {
         // An earlier release. It gets the finished roster in the usual way.
@@ -90,7 +90,7 @@ async fn exchange_parts(service: &Arc<ProposalService>, hub: HubId) -> Result<()
     };
 
     let merging = service.clone();
-    let missing = run_blocking(move || merging.reply_to_hub(&response)).await?;
+    let missing = run_blocking(move || merging.merge_and_reply_to_hub(&response)).await?;
     if !missing.parts.is_empty() {
         service.network.exchange_proposals(hub, &missing).await.map_err(ServiceError::retryable_error)?;
     }

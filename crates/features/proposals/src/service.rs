@@ -60,7 +60,7 @@ impl ProposalService {
             network: hub.sync.network.clone(),
             log: hub.log.clone(),
             policy: hub.policy.clone(),
-            rows: GatewayStorage::from_hub(hub).key_values(Dataset::Proposals),
+            rows: GatewayStorage::from_hub(hub).key_value_store(Dataset::Proposals),
             state: Mutex::default(),
             generation: AtomicU64::new(0),
         }
@@ -76,7 +76,7 @@ impl ProposalService {
     }
 
     /// Follows the roster, the clock and this hub's certificate. Returns the parts that are open now.
-    pub(crate) fn refresh(&self) -> Result<BTreeSet<PartDigest>, ServiceError> {
+    pub(crate) fn refresh_open_parts(&self) -> Result<BTreeSet<PartDigest>, ServiceError> {
         Ok(self.lock_refreshed_state()?.parts.digests())
     }
 
@@ -93,20 +93,23 @@ impl ProposalService {
     }
 
     /// Merges a peer's parts, and returns those that it lacks.
-    pub(crate) fn reply_to_hub(&self, message: &ProposalMessage) -> Result<ProposalMessage, ServiceError> {
+    pub(crate) fn merge_and_reply_to_hub(&self, message: &ProposalMessage) -> Result<ProposalMessage, ServiceError> {
         let mut state = self.lock_refreshed_state()?;
-        for reason in self.merge_parts(&mut state, &message.parts)? {
+        for reason in self.merge_parts_and_import_roster(&mut state, &message.parts)? {
             tracing::debug!(reason, "refused a part from a peer");
         }
         Ok(ProposalMessage::reply_to(message, state.parts.iter(), None))
     }
 
     /// Merges an officer's rosters and parts, and returns those that the officer lacks.
-    pub(crate) fn reply_to_officer(&self, message: &ProposalMessage) -> Result<ProposalMessage, ServiceError> {
+    pub(crate) fn merge_and_reply_to_officer(
+        &self,
+        message: &ProposalMessage,
+    ) -> Result<ProposalMessage, ServiceError> {
         let mut state = self.lock_refreshed_state()?;
         let imported = self.import_rosters(&message.rosters, &state.parts, &message.parts);
         let mut refusals = Vec::from_iter(imported.err().map(|error| error.message));
-        refusals.extend(self.merge_parts(&mut state, &message.parts)?);
+        refusals.extend(self.merge_parts_and_import_roster(&mut state, &message.parts)?);
         refusals.extend(state.import_error.clone());
 
         let mut reply = ProposalMessage::reply_to(message, state.parts.iter(), Some(&self.log.membership.chain()));
@@ -119,13 +122,13 @@ impl ProposalService {
         let part = PacketPart { kind: PartKind::RENEWAL, bytes };
         let digest = PartDigest::of(&part);
         let mut state = self.lock_refreshed_state()?;
-        let refusal = self.merge_parts(&mut state, &[part])?.pop();
+        let refusal = self.merge_parts_and_import_roster(&mut state, &[part])?.pop();
         if state.saved.contains(&digest) {
             return Ok(());
         }
         let reason = refusal.as_deref().unwrap_or("it has no new keys, or is no newer than the request that waits");
-        Err(ServiceError::usage(format!("the hubs cannot carry this request: {reason}"))
-            .hint("repeat `cresset renew` with `--out FILE`, and send that file to an officer"))
+        Err(ServiceError::usage_error(format!("the hubs cannot carry this request: {reason}"))
+            .with_hint("repeat `cresset renew` with `--out FILE`, and send that file to an officer"))
     }
 
     fn is_isolated(&self) -> bool {
@@ -133,25 +136,29 @@ impl ProposalService {
     }
 
     fn lock_refreshed_state(&self) -> Result<MutexGuard<'_, State>, ServiceError> {
-        let own = self.log.data_dir.certificates().ok().map(|certificates| {
+        let own = self.log.data_dir.load_certificates().ok().map(|certificates| {
             let chain: Vec<_> = certificates.chain.into_iter().map(CertificateDer).collect();
             PacketPart { kind: CERTIFICATE_CHAIN, bytes: codec::encode(&chain) }
         });
         let mut state = self.state.lock();
-        self.merge_parts(&mut state, own.as_slice())?;
+        self.merge_parts_and_import_roster(&mut state, own.as_slice())?;
         Ok(state)
     }
 
     /// Merges and stores parts, and imports the roster that they complete. Returns why parts were refused.
-    fn merge_parts(&self, state: &mut State, offered: &[PacketPart]) -> Result<Vec<String>, ServiceError> {
+    fn merge_parts_and_import_roster(
+        &self,
+        state: &mut State,
+        offered: &[PacketPart],
+    ) -> Result<Vec<String>, ServiceError> {
         // Another hub may have assembled the roster in force and withheld its bundle. Save that before it is dropped.
         let in_force = self.log.membership.snapshot().roster.body().policy;
-        if let Err(error) = self.ensure_policy(in_force, &state.parts, offered) {
+        if let Err(error) = self.import_policy_if_missing(in_force, &state.parts, offered) {
             tracing::debug!(%error, "cannot supply the roster's policy bundle");
         }
 
         let verifier = self.reverify_if_stale(state)?;
-        let refusals = state.parts.merge(offered, &verifier);
+        let refusals = state.parts.merge_verified_parts(offered, &verifier);
 
         state.import_error = None;
         if let Some(roster) = state.parts.assemble_signed_roster(verifier.snapshot.roster.body().quorum as usize) {
@@ -181,7 +188,7 @@ impl ProposalService {
 
         // Merging into an empty set drops the parts that no longer verify.
         state.parts = OpenParts::default();
-        state.parts.merge(&parts, &verifier);
+        state.parts.merge_verified_parts(&parts, &verifier);
         state.verified = Some((verifier.snapshot.clone(), verifier.now));
 
         // Makes the peer tasks compare their parts again.
@@ -207,7 +214,7 @@ impl ProposalService {
         let removed = state.saved.difference(&open).map(|digest| (HEXLOWER.encode(&digest.0), None));
         let new = state.parts.iter().filter(|(digest, _)| !state.saved.contains(digest));
         let added = new.map(|(digest, part)| (HEXLOWER.encode(&digest.0), Some(codec::encode(part))));
-        self.rows.apply(removed.chain(added))?;
+        self.rows.commit_changes(removed.chain(added))?;
 
         state.saved = open;
         self.generation.fetch_add(1, Ordering::SeqCst);
@@ -228,13 +235,13 @@ impl ProposalService {
         let _ = rosters.iter().try_for_each(|roster| chain.accept(roster, now, &Verifier).map(drop));
         let after = chain.effective().body().policy;
         if after != before {
-            self.ensure_policy(after, held, offered)?;
+            self.import_policy_if_missing(after, held, offered)?;
         }
-        self.log.membership.accept(rosters, now).map(drop).map_err(ServiceError::integrity)
+        self.log.membership.verify_and_apply_rosters(rosters, now).map(drop).map_err(ServiceError::integrity_error)
     }
 
     /// Imports the bundle that a verified roster names from the parts, unless the hub has it.
-    fn ensure_policy(
+    fn import_policy_if_missing(
         &self,
         named: Option<PolicyDigest>,
         held: &OpenParts,

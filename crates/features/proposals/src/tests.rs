@@ -120,12 +120,12 @@ impl Bench {
     /// Posts as an officer, and returns the refusals.
     fn post(&self, parts: Vec<PacketPart>) -> Vec<String> {
         let message = ProposalMessage { parts, ..ProposalMessage::default() };
-        self.service.reply_to_officer(&message).unwrap().report.unwrap().refusals
+        self.service.merge_and_reply_to_officer(&message).unwrap().report.unwrap().refusals
     }
 
     /// The parts that an officer gets, without certificates.
     fn fetch(&self) -> Vec<PacketPart> {
-        let parts = self.service.reply_to_officer(&ProposalMessage::default()).unwrap().parts;
+        let parts = self.service.merge_and_reply_to_officer(&ProposalMessage::default()).unwrap().parts;
         parts.into_iter().filter(|part| part.kind != CERTIFICATE_CHAIN).collect()
     }
 }
@@ -155,9 +155,9 @@ async fn a_quorum_renews_an_expired_roster_across_a_restart_and_a_long_pause() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_kept_without_a_valid_signature() {
     let bench = Bench::start().await;
-    let before = bench.service.refresh().unwrap();
+    let before = bench.service.refresh_open_parts().unwrap();
     let mut parts = bench.signed("officer-1", &bench.draft());
-    parts.extend(bench.service.reply_to_hub(&ProposalMessage::default()).unwrap().parts);
+    parts.extend(bench.service.merge_and_reply_to_hub(&ProposalMessage::default()).unwrap().parts);
     assert_eq!(parts[2].kind, CERTIFICATE_CHAIN);
     for damaged in &mut parts[1..] {
         let at = damaged.bytes.len() - 9;
@@ -167,7 +167,7 @@ async fn nothing_is_kept_without_a_valid_signature() {
     parts.push(part(PartKind::POLICY, PolicyBundle::overlay("agreement", 1, Layer::Consortium, "").to_bytes()));
     parts.push(part(PartKind::WELCOME, vec![1]));
     assert_eq!(bench.post(parts).len(), 2);
-    assert_eq!(bench.service.refresh().unwrap(), before);
+    assert_eq!(bench.service.refresh_open_parts().unwrap(), before);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -91,7 +91,12 @@ impl PartVerifier {
     }
 
     /// Whether a listed officer made this signature over this proposal.
-    pub(crate) fn is_signed(&self, signature: &RosterSignature, version: RosterVersion, digest: &RosterDigest) -> bool {
+    pub(crate) fn is_valid_officer_signature(
+        &self,
+        signature: &RosterSignature,
+        version: RosterVersion,
+        digest: &RosterDigest,
+    ) -> bool {
         let roster = &self.snapshot.roster;
         let message = roster_signing_bytes(&roster.consortium(), version, digest);
         let officer = roster.body().officers.iter().find(|officer| officer.role == signature.role);

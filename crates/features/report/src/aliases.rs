@@ -26,7 +26,7 @@ impl Aliases {
     }
 
     /// The key that all names of one entity share.
-    pub(crate) fn common_key(&self, key: ActivityTermKey) -> ActivityTermKey {
+    pub(crate) fn canonical_key(&self, key: ActivityTermKey) -> ActivityTermKey {
         self.preferred_topic(key).and_then(ActivityTermKey::from_topic).unwrap_or(key)
     }
 }

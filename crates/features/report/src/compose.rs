@@ -13,11 +13,11 @@ use crate::activity::DailyCount;
 use crate::activity::object_stats::ObjectStats;
 use crate::bursts::Bursts;
 use crate::correlation::PeriodCorrelation;
-use crate::developments::{COMPARED_MAX, REPORT_FORMATS, list_reports, list_warnings};
+use crate::developments::{COMPARED_MAX, REPORT_FORMATS, list_warnings, select_pinned_and_top_reports};
 use crate::draft::{Draft, DraftTexts, DraftView, EntryBasis, EntryState};
 use crate::entries::{EntryCollector, EntryKind, NewEntry};
 use crate::exploited::list_newly_exploited;
-use crate::first_page::{FirstPage, find_affected};
+use crate::first_page::{FirstPage, summarise_affected_sectors_and_constituents};
 use crate::inputs::{LABEL_EXAMPLES_MAX, ReportInputTracker, ReportObjectReader, ReportPart, UNTITLED};
 use crate::model::{
     Campaign, CitedObject, Development, Report, ReportedAlert, ReportedWithdrawal, TruncatedList, ValueOverlap,
@@ -87,7 +87,7 @@ pub(crate) fn compose_report(
 /// An `assessment` from the request takes precedence over the draft's.
 fn choose_texts(entries: &mut EntryCollector<'_>, assessment: String) -> (DraftTexts, bool) {
     let draft = entries.opener.draft;
-    let uses_texts = !draft.texts.is_empty() && entries.admit_text(draft.texts.label);
+    let uses_texts = !draft.texts.is_empty() && entries.adopt_label_if_readable(draft.texts.label);
     let mut texts = if uses_texts { draft.texts.clone() } else { DraftTexts::default() };
     if !assessment.is_empty() {
         texts.assessment = assessment;
@@ -115,11 +115,12 @@ fn collect_sections(
 
     let report_counts = period.current_counts().iter().filter(|count| REPORT_FORMATS.contains(&count.format));
     let report_count = report_counts.map(|count| count.objects as usize).sum();
-    let reports = list_reports(entries, selection, report_count)?;
+    let reports = select_pinned_and_top_reports(entries, selection, report_count)?;
 
     // Who is affected follows from all the entries above.
     let is_partial = report_count > COMPARED_MAX;
-    let affected = find_affected(entries, period.current_counts(), selection, is_partial)?;
+    let affected =
+        summarise_affected_sectors_and_constituents(entries, period.current_counts(), selection, is_partial)?;
 
     let withdrawn_objects = selection.arrived_during(period.time_span()).select_withdrawn();
     let (withdrawn_count, withdrawals) = list_withdrawals(opener, &withdrawn_objects, &mut entries.tracker)?;
@@ -175,9 +176,9 @@ fn assemble_report(
         suggests_actions: first_page.suggests_actions,
         assessment: texts.assessment,
 
-        objects: period.count_objects(),
+        objects: period.build_object_total_row(),
         older: period.selection.select_late_arrivals().to_linked_count(late_arrivals),
-        indicators: period.count_indicators(),
+        indicators: period.build_indicator_total_row(),
         daily: period.count_objects_by_day(),
         sectors: period.rank_sectors(),
         sources: period.rank_countries(opener.countries),
@@ -263,7 +264,7 @@ fn list_bursts(entries: &mut EntryCollector<'_>, period: &ReportPeriod) -> Resul
             ),
             ..NewEntry::default()
         };
-        if entries.admit_count(entry, &ActivitySelection::parse(&burst.objects.query)?)? {
+        if entries.collect_count_entry(entry, &ActivitySelection::parse(&burst.objects.query)?)? {
             bursts.found.push(burst);
         }
     }
@@ -420,7 +421,7 @@ fn describe_withdrawal(
     stats: &ObjectStats,
     tracker: &mut ReportInputTracker,
 ) -> Result<ReportedWithdrawal, ServiceError> {
-    let class = opener.context.withdrawals.class_of(&stats.uuid)?;
+    let class = opener.context.withdrawals.latest_withdrawal_class(&stats.uuid)?;
     // Show the title only if the object was withdrawn as a mistake (otherwise it must be destroyed), and never to other hubs.
     let has_title = class == Some(Class::Error) && !opener.audience.is_shared;
     let opened = if has_title { opener.open_withdrawn(&stats.uuid)? } else { None };

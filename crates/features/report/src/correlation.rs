@@ -150,7 +150,7 @@ impl<'a> PeriodCorrelation<'a> {
                 TermKeyKind::Vulnerability => exploited.add_if_exploited(opener, key, &objects),
                 TermKeyKind::Topic => {
                     // A topic may have several names, so it is ranked only after all of them have been seen.
-                    let mentions = mentions_by_topic.entry(opener.aliases.common_key(key)).or_default();
+                    let mentions = mentions_by_topic.entry(opener.aliases.canonical_key(key)).or_default();
                     mentions.keys.push(key);
                     mentions.objects.extend(objects);
                 }
@@ -170,13 +170,13 @@ impl<'a> PeriodCorrelation<'a> {
             entries,
             LISTED_MAX,
             |campaign: &Campaign| &campaign.spread,
-            |entries, candidate| self.confirm_campaign(entries, candidate),
+            |entries, candidate| self.try_build_campaign_entry(entries, candidate),
         )
     }
 
     /// Turns a topic into an entry of the report. Returns `None` if it has fewer than two independent sources, is no longer
     /// visible, or was dropped by the analyst.
-    fn confirm_campaign(
+    fn try_build_campaign_entry(
         &self,
         entries: &mut EntryCollector<'_>,
         candidate: &CorrelationCandidate,
@@ -228,13 +228,13 @@ impl<'a> PeriodCorrelation<'a> {
             entries,
             LISTED_MAX,
             |overlap: &ValueOverlap| &overlap.spread,
-            |entries, candidate| self.confirm_overlap(entries, candidate, &is_benign),
+            |entries, candidate| self.try_build_overlap_entry(entries, candidate, &is_benign),
         )
     }
 
     /// Turns the values that some objects have in common into an entry of the report. Returns `None` if they have fewer
     /// than two independent sources, are all benign or no longer visible, or were dropped by the analyst.
-    fn confirm_overlap(
+    fn try_build_overlap_entry(
         &self,
         entries: &mut EntryCollector<'_>,
         candidate: &CorrelationCandidate,
@@ -248,7 +248,7 @@ impl<'a> PeriodCorrelation<'a> {
         // The candidate has only hashes. Each of its objects contains all the values, so open just the newest.
         let Some(newest) = self.objects_newest_first(candidate).next() else { return Ok(None) };
         let Some(opened) = self.opener.open(&newest.stats.uuid)? else { return Ok(None) };
-        let keys_by_value = find_values(&opened, &candidate.keys, is_benign);
+        let keys_by_value = find_non_benign_values(&opened, &candidate.keys, is_benign);
 
         // For the same reason, any one key selects all the objects.
         let Some(key) = keys_by_value.values().next().copied() else { return Ok(None) };
@@ -270,12 +270,12 @@ impl<'a> PeriodCorrelation<'a> {
             entries,
             VULNERABILITIES_MAX,
             |vulnerability: &Vulnerability| &vulnerability.spread,
-            |entries, candidate| self.confirm_vulnerability(entries, candidate),
+            |entries, candidate| self.try_build_vulnerability_entry(entries, candidate),
         )
     }
 
     /// Turns an exploited vulnerability into an entry of the report, unless it is no longer visible or was dropped.
-    fn confirm_vulnerability(
+    fn try_build_vulnerability_entry(
         &self,
         entries: &mut EntryCollector<'_>,
         candidate: &CorrelationCandidate,
@@ -352,7 +352,7 @@ impl<'a> PeriodCorrelation<'a> {
 
         let is_anonymous = object.stats.source.hub.is_none();
         let values = object.stats.visible_keys(Some(*audience), *now).filter(|key| key.kind() == TermKeyKind::Value);
-        let source = match reader.visibility(&handle)?.grant() {
+        let source = match reader.resolve_visibility(&handle)?.grant() {
             Some(grant) if !is_anonymous => Some(ObjectSource::new(&handle, &grant, values)),
             _ => None,
         };
@@ -410,7 +410,7 @@ fn hash_object_ids(opener: &ReportObjectReader<'_>, objects: &[u32]) -> u64 {
 }
 
 /// Returns the object's values that have one of `keys` and are not benign, each with its key.
-fn find_values(
+fn find_non_benign_values(
     object: &AudienceFilteredObject<'_>,
     keys: &[ActivityTermKey],
     is_benign: &dyn Fn(&Observable) -> bool,
@@ -434,7 +434,7 @@ fn admit_with_examples(
     spread: Occurrences,
     examples: &[AudienceFilteredObject<'_>],
 ) -> Result<Option<Occurrences>, ServiceError> {
-    if !entries.admit(entry, examples)? {
+    if !entries.collect_and_check_listed(entry, examples)? {
         return Ok(None);
     }
 

@@ -70,7 +70,7 @@ fn add_warning(
     let sectors = Sectors::named(|name| alert.sectors.iter().any(|sector| sector == name));
     let warning = describe_alert(&alert, opened.citation.clone(), stored_at);
     let new_entry = build_warning_entry(&warning, sectors, concerned);
-    if entries.admit(new_entry, std::slice::from_ref(opened))? {
+    if entries.collect_and_check_listed(new_entry, std::slice::from_ref(opened))? {
         entries.tracker.record_citation(ReportPart::Warnings, opened);
         section.total += 1;
         section.entries.push(warning);
@@ -116,7 +116,7 @@ fn build_warning_entry(warning: &ReportedAlert, sectors: Sectors, concerned: BTr
 
 /// Selects the objects that the situation report lists: first those that an analyst has pinned, then the
 /// highest-ranked of the `total` reports in `period`. Call it after [`list_warnings`].
-pub(crate) fn list_reports(
+pub(crate) fn select_pinned_and_top_reports(
     entries: &mut EntryCollector<'_>,
     period: &ActivitySelection,
     total: usize,
@@ -227,7 +227,7 @@ fn add_object_entry(
     let (development, sectors) = describe_object(opener, &opened);
     let concerned = opener.find_concerned_by_object(&opened)?;
     let entry = build_object_entry(&development, sectors, concerned);
-    if !entries.admit(entry, std::slice::from_ref(&opened))? {
+    if !entries.collect_and_check_listed(entry, std::slice::from_ref(&opened))? {
         return Ok(None);
     }
 

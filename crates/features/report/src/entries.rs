@@ -82,7 +82,7 @@ impl<'a> EntryCollector<'a> {
 
     /// Collects an entry that is based on `objects`, and returns whether the report lists it. If so, the caller
     /// must record the objects as cited.
-    pub(crate) fn admit(
+    pub(crate) fn collect_and_check_listed(
         &mut self,
         entry: NewEntry,
         objects: &[AudienceFilteredObject<'_>],
@@ -95,7 +95,7 @@ impl<'a> EntryCollector<'a> {
         }
 
         // A dropped entry is collected too, so that the analyst can restore it.
-        let comment = if is_listed { self.admit_comment(&id)? } else { None };
+        let comment = if is_listed { self.include_comment_if_readable(&id)? } else { None };
         let view = ReportEntry { id, headline, detail, state, comment, constituents: concerned.len() };
         let basis = build_basis(objects, self.opener.now);
         self.collected.push(CollectedEntry { view, kind, action, sectors, basis });
@@ -106,17 +106,21 @@ impl<'a> EntryCollector<'a> {
         Ok(is_listed)
     }
 
-    /// Like [`Self::admit`] for a count. Its newest objects are opened only if the analyst has decided something about it.
-    pub(crate) fn admit_count(&mut self, entry: NewEntry, objects: &ActivitySelection) -> Result<bool, ServiceError> {
+    /// Like [`Self::collect_and_check_listed`] for a count. Its newest objects are opened only if the analyst has decided something about it.
+    pub(crate) fn collect_count_entry(
+        &mut self,
+        entry: NewEntry,
+        objects: &ActivitySelection,
+    ) -> Result<bool, ServiceError> {
         let basis = match self.opener.draft.find_choice(&entry.id) {
             Some(_) => self.opener.open_newest(objects, COUNTED_BASIS_MAX)?,
             None => Vec::new(),
         };
-        self.admit(entry, &basis)
+        self.collect_and_check_listed(entry, &basis)
     }
 
     /// Whether the audience may read the analyst's texts with this label. If so, the report takes on the label.
-    pub(crate) fn admit_text(&mut self, label: Tlp) -> bool {
+    pub(crate) fn adopt_label_if_readable(&mut self, label: Tlp) -> bool {
         // TLP:AMBER+STRICT means the author's own organisation.
         let is_own = self.opener.reader.principal().client.kind.is_own();
         let is_admitted = label <= self.opener.audience.highest_tlp() && (is_own || label < Tlp::AmberStrict);
@@ -132,12 +136,12 @@ impl<'a> EntryCollector<'a> {
     }
 
     /// Returns the comment on an entry, if the audience may read it and see all that it is based on.
-    fn admit_comment(&mut self, id: &str) -> Result<Option<String>, ServiceError> {
+    fn include_comment_if_readable(&mut self, id: &str) -> Result<Option<String>, ServiceError> {
         let draft = self.opener.draft;
         let Some(choice) = draft.find_choice(id).filter(|choice| !choice.comment.is_empty()) else { return Ok(None) };
         let label = choice.label.max(draft.texts.label);
         let objects = match open_basis(self.opener, &choice.basis)? {
-            Some(objects) if self.admit_text(label) => objects,
+            Some(objects) if self.adopt_label_if_readable(label) => objects,
             _ => {
                 self.withheld_comments += usize::from(self.is_visible_to_reader(&choice.basis)?);
                 return Ok(None);

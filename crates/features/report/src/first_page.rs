@@ -31,7 +31,7 @@ pub(crate) struct FirstPage {
 /// sections.
 ///
 /// `counts` are those of `period`. `is_partial` says that not all objects were compared with constituents' assets.
-pub(crate) fn find_affected(
+pub(crate) fn summarise_affected_sectors_and_constituents(
     entries: &mut EntryCollector<'_>,
     counts: &[DailyCount],
     period: &ActivitySelection,
@@ -56,7 +56,7 @@ pub(crate) fn find_affected(
         };
 
         // The analyst may have dropped this sector from the report.
-        if entries.admit_count(build_sector_entry(&sector), &selection)? {
+        if entries.collect_count_entry(build_sector_entry(&sector), &selection)? {
             in_sectors.extend(members);
             sectors.push(sector);
         }
@@ -160,7 +160,7 @@ fn to_key_point(entry: &CollectedEntry) -> KeyPoint {
 /// Returns the actions of the key points, then those of other pressing entries, without repeats.
 fn suggest_actions(key_points: &[&CollectedEntry], entries: &[CollectedEntry]) -> Vec<String> {
     let mut actions = Vec::new();
-    let pressing = suggest_key_points(entries).into_iter().filter(|entry| is_pressing(entry));
+    let pressing = suggest_key_points(entries).into_iter().filter(|entry| is_severe_or_affects_constituents(entry));
     for action in key_points.iter().copied().chain(pressing).filter_map(|entry| entry.action.as_ref()) {
         if actions.len() < SUGGESTED_MAX && !actions.contains(action) {
             actions.push(action.clone());
@@ -171,8 +171,10 @@ fn suggest_actions(key_points: &[&CollectedEntry], entries: &[CollectedEntry]) -
 
 fn suggest_key_points(entries: &[CollectedEntry]) -> Vec<&CollectedEntry> {
     let listed = entries.iter().filter(|entry| entry.view.state != EntryState::Dropped);
-    let mut chosen = Vec::from_iter(listed.filter(|entry| entry.kind != EntryKind::Other || is_pressing(entry)));
-    chosen.sort_by_key(|entry| (!is_pressing(entry), entry.kind));
+    let mut chosen = Vec::from_iter(
+        listed.filter(|entry| entry.kind != EntryKind::Other || is_severe_or_affects_constituents(entry)),
+    );
+    chosen.sort_by_key(|entry| (!is_severe_or_affects_constituents(entry), entry.kind));
     let mut of_kind = BTreeMap::<EntryKind, usize>::new();
     chosen.retain(|entry| {
         let count = of_kind.entry(entry.kind).or_default();
@@ -183,7 +185,7 @@ fn suggest_key_points(entries: &[CollectedEntry]) -> Vec<&CollectedEntry> {
     chosen
 }
 
-fn is_pressing(entry: &CollectedEntry) -> bool {
+fn is_severe_or_affects_constituents(entry: &CollectedEntry) -> bool {
     entry.kind == EntryKind::SevereWarning || entry.view.constituents > 0
 }
 

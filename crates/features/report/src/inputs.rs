@@ -150,7 +150,7 @@ impl<'a> ReportObjectReader<'a> {
 
     /// Opens enough of a withdrawn object to cite its title.
     pub(crate) fn open_withdrawn(&self, uuid: &ObjectUuid) -> Result<Option<AudienceFilteredObject<'a>>, ServiceError> {
-        let Some(handle) = self.reader.versions(uuid)?.pop() else { return Ok(None) };
+        let Some(handle) = self.reader.list_version_handles(uuid)?.pop() else { return Ok(None) };
         self.reader
             .open_superseded_heading(&handle)?
             .map_or(Ok(None), |authorised| self.filter_for_audience(authorised))
@@ -182,11 +182,11 @@ impl<'a> ReportObjectReader<'a> {
         // Drop the units whose own marking is too strict for the audience.
         let is_whole = view.units().markings().all(may_use);
         let view = if is_whole { view } else { view.only(|_, unit, _| may_use(&unit.marking)) };
-        Ok(Some(self.add_citation(view, &handle, origin)))
+        Ok(Some(self.pair_view_with_citation(view, &handle, origin)))
     }
 
     /// Pairs a narrowed view with the title and country under which the report cites it.
-    fn add_citation(
+    fn pair_view_with_citation(
         &self,
         view: VerifiedView,
         handle: &ObjectHandle,

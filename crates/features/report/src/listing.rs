@@ -87,13 +87,13 @@ impl ReportObjectPage {
 impl ListedObject {
     /// `None` if it was hidden, withdrawn or destroyed since it was counted.
     fn load(context: &GatewayContext, reader: &Reader<'_>, stats: &ObjectStats) -> Result<Option<Self>, ServiceError> {
-        let newest = reader.versions(&stats.uuid)?.pop();
+        let newest = reader.list_version_handles(&stats.uuid)?.pop();
         let Some(handle) = newest.filter(|version| version.is_withdrawn == stats.withdrawn.is_some()) else {
             return Ok(None);
         };
         let Some(grant) = reader.decide_uncached(&handle)? else { return Ok(None) };
 
-        let class = if handle.is_withdrawn { context.withdrawals.class_of(&stats.uuid)? } else { None };
+        let class = if handle.is_withdrawn { context.withdrawals.latest_withdrawal_class(&stats.uuid)? } else { None };
         let has_title = !handle.is_withdrawn || class == Some(Class::Error);
         let title = reader.describe(&handle, &grant)?.title.filter(|title| has_title && !title.is_empty());
         Ok(Some(Self {

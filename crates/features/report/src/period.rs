@@ -74,11 +74,11 @@ impl ReportPeriod {
         self.counts.iter().filter(move |count| count.day < self.first_day && days.contains(&count.arrived))
     }
 
-    pub(crate) fn count_objects(&self) -> CountRow {
+    pub(crate) fn build_object_total_row(&self) -> CountRow {
         self.build_total_row("Objects", &self.selection, |count| count.objects)
     }
 
-    pub(crate) fn count_indicators(&self) -> CountRow {
+    pub(crate) fn build_indicator_total_row(&self) -> CountRow {
         self.build_total_row("Indicators", &self.selection.with_indicators(), |count| count.indicators)
     }
 

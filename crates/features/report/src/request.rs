@@ -66,13 +66,15 @@ impl ReportRequest {
         let (first_day, last_day) = self.resolve_period(now)?;
 
         if self.assessment.len() > ASSESSMENT_BYTES_MAX {
-            return Err(ServiceError::usage(format!("the assessment is longer than {ASSESSMENT_BYTES_MAX} bytes"))
-                .hint("shorten it, and share the rest as a file of its own"));
+            return Err(ServiceError::usage_error(format!(
+                "the assessment is longer than {ASSESSMENT_BYTES_MAX} bytes"
+            ))
+            .with_hint("shorten it, and share the rest as a file of its own"));
         }
         let assessment = normalise_text(&self.assessment);
 
         let ceiling = match &self.max_tlp {
-            Some(name) => report_tlp(name)?,
+            Some(name) => parse_report_tlp(name)?,
             None => Tlp::AmberStrict,
         };
         let label = self.resolve_label(&assessment, ceiling)?;
@@ -85,7 +87,7 @@ impl ReportRequest {
     fn resolve_period(&self, now: u64) -> Result<(u64, u64), ServiceError> {
         let today = now / SECONDS_PER_DAY;
         if !(1..=DAYS_MAX).contains(&self.days) {
-            return Err(ServiceError::usage(format!("a report covers 1 to {DAYS_MAX} days, not {}", self.days)));
+            return Err(ServiceError::usage_error(format!("a report covers 1 to {DAYS_MAX} days, not {}", self.days)));
         }
         let last_day = match &self.until {
             Some(date) => parse_day(date)?,
@@ -93,7 +95,7 @@ impl ReportRequest {
         };
         let first_day = (last_day + 1).saturating_sub(self.days);
         if last_day > today || first_day + HISTORY_DAYS < today {
-            return Err(ServiceError::usage(format!("the period must be within the last {HISTORY_DAYS} days")));
+            return Err(ServiceError::usage_error(format!("the period must be within the last {HISTORY_DAYS} days")));
         }
         Ok((first_day, last_day))
     }
@@ -101,7 +103,7 @@ impl ReportRequest {
     /// Returns the assessment's TLP, which must not be stricter than `ceiling`.
     fn resolve_label(&self, assessment: &str, ceiling: Tlp) -> Result<Tlp, ServiceError> {
         let mut label = match &self.label {
-            Some(name) => report_tlp(name)?,
+            Some(name) => parse_report_tlp(name)?,
             None if assessment.is_empty() => Tlp::Clear,
             None => Tlp::Green.min(ceiling),
         };
@@ -113,7 +115,7 @@ impl ReportRequest {
         if label > ceiling {
             let problem = format!("the assessment is {label}, but the report may be {ceiling} at most");
             let hint = "raise the report's maximum TLP label, or write an assessment for this audience";
-            return Err(ServiceError::usage(problem).hint(hint));
+            return Err(ServiceError::usage_error(problem).with_hint(hint));
         }
         Ok(label)
     }
@@ -122,7 +124,7 @@ impl ReportRequest {
 fn parse_day(text: &str) -> Result<u64, ServiceError> {
     let start = format!("{text}T00:00:00Z").parse::<jiff::Timestamp>().ok();
     let seconds = start.and_then(|start| u64::try_from(start.as_second()).ok());
-    let invalid = || ServiceError::usage("the last day is not a date").hint("write it as 2027-03-07");
+    let invalid = || ServiceError::usage_error("the last day is not a date").with_hint("write it as 2027-03-07");
     Ok(seconds.ok_or_else(invalid)? / SECONDS_PER_DAY)
 }
 
@@ -131,8 +133,8 @@ pub(crate) fn normalise_text(text: &str) -> String {
     text.trim_start_matches('\u{feff}').trim().replace("\r\n", "\n")
 }
 
-pub(crate) fn report_tlp(text: &str) -> Result<Tlp, ServiceError> {
+pub(crate) fn parse_report_tlp(text: &str) -> Result<Tlp, ServiceError> {
     Tlp::from_user_input(text).filter(|tlp| *tlp != Tlp::Red).ok_or_else(|| {
-        ServiceError::usage("invalid TLP label for a report").hint("use clear, green, amber or amber+strict")
+        ServiceError::usage_error("invalid TLP label for a report").with_hint("use clear, green, amber or amber+strict")
     })
 }

@@ -74,8 +74,10 @@ impl HubFeature for ReportService {
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         Box::pin(
-            stop.run_until_cancelled_owned(async move { tokio::join!(self.activity.run(), self.sweep_draft()) })
-                .map(drop),
+            stop.run_until_cancelled_owned(async move {
+                tokio::join!(self.activity.keep_tallies_updated(), self.run_draft_purge_loop())
+            })
+            .map(drop),
         )
     }
 }
@@ -86,7 +88,7 @@ impl GatewayData for ReportService {
     }
 
     fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
-        self.draft.search(needle, visit)
+        self.draft.search_or_erase_lines(needle, visit)
     }
 }
 
@@ -141,7 +143,7 @@ async fn objects(
     responses((status = 200, description = "The texts, their `revision`, the `entries` and `warnings`.", body = Object))
 )]
 async fn read_draft(State(reports): Service, caller: Caller, query: ExtractedQuery<ReportRequest>) -> Reply {
-    require_staff(&caller)?;
+    require_own_organisation(&caller)?;
     let change = DraftChange { report: require_valid_query(query)?, ..DraftChange::default() };
     Ok(Json(reports.change_and_view_draft(caller.principal(), &change).await?).into_response())
 }
@@ -153,7 +155,7 @@ async fn read_draft(State(reports): Service, caller: Caller, query: ExtractedQue
     responses((status = 200, description = "The draft after the change.", body = Object))
 )]
 async fn change_draft(State(reports): Service, caller: Caller, body: Body) -> Reply {
-    require_staff(&caller)?;
+    require_own_organisation(&caller)?;
     if caller.kind != ClientKind::Person && !caller.publishes {
         return Err(HttpError::forbidden("A system needs the permission to publish to change the draft."));
     }
@@ -165,7 +167,7 @@ async fn change_draft(State(reports): Service, caller: Caller, body: Body) -> Re
     Ok(Json(reports.change_and_view_draft(caller.principal(), &change).await?).into_response())
 }
 
-fn require_staff(caller: &Caller) -> Result<(), HttpError> {
+fn require_own_organisation(caller: &Caller) -> Result<(), HttpError> {
     if !caller.kind.is_own() {
         return Err(HttpError::forbidden("The draft is only for the hub's own organisation."));
     }
@@ -189,7 +191,7 @@ async fn build_requested_report(
         serde_json::from_slice(&body).map_err(invalid_json_error)?
     };
     if request.draft {
-        require_staff(caller)?;
+        require_own_organisation(caller)?;
     }
     let report = reports.build_report(caller.principal(), &request, COUNT_WAIT).await?;
     // Only staff can sign in to the console, so hide its address from other callers.

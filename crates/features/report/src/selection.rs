@@ -77,8 +77,8 @@ impl ActivitySelection {
         let mut selection = Self::default();
         for (name, value) in form_urlencoded::parse(query.as_bytes()) {
             selection.set_parameter(&name, &value).ok_or_else(|| {
-                ServiceError::usage(format!("the parameter `{name}` is invalid"))
-                    .hint("copy the `query` from the report unchanged")
+                ServiceError::usage_error(format!("the parameter `{name}` is invalid"))
+                    .with_hint("copy the `query` from the report unchanged")
             })?;
         }
         Ok(selection)
@@ -242,15 +242,22 @@ impl ActivitySelection {
         let sectors = Sectors::named(|name| self.sectors.iter().any(|known| known == name));
 
         // All objects of a class pass or fail the filters together, so each class is checked only once.
-        let by_class =
-            Vec::from_iter(snapshot.classes.iter().map(|class| self.match_class(class, countries, sectors, now)));
+        let by_class = Vec::from_iter(
+            snapshot.classes.iter().map(|class| self.indicator_count_if_matching(class, countries, sectors, now)),
+        );
 
         let entries = self.find_candidates(snapshot, now).filter(move |entry| self.is_in_period(snapshot, entry, now));
         entries.filter_map(move |entry| Some((&entry.stats, (*by_class.get(entry.class)?)?)))
     }
 
     /// Returns the number of indicators in each object of a class, or `None` if the class fails a filter.
-    fn match_class(&self, class: &ObjectStats, countries: &HubCountries, sectors: Sectors, now: u64) -> Option<u32> {
+    fn indicator_count_if_matching(
+        &self,
+        class: &ObjectStats,
+        countries: &HubCountries,
+        sectors: Sectors,
+        now: u64,
+    ) -> Option<u32> {
         let has = |names: &[String], name: &str| names.iter().any(|known| known == name);
         let country = countries.get(class.source.hub).unwrap_or(UNNAMED);
         let totals = class.sum_visible_parts(self.audience, now)?;

@@ -96,7 +96,7 @@ impl ReportService {
         let scope = request.validate(now)?;
         let uses_draft = request.draft;
         if uses_draft && author != Author::Staff {
-            return Err(ServiceError::usage("only the hub's own staff may use the draft"));
+            return Err(ServiceError::usage_error("only the hub's own staff may use the draft"));
         }
 
         // Wait until the principal's objects are counted, and for one of the few slots for building reports.
@@ -105,7 +105,7 @@ impl ReportService {
         self.read_as_principal(principal, permit, move |reports, reader| {
             let mut draft = if uses_draft { reports.draft.load()? } else { Draft::default() };
             if let Some(change) = pending {
-                preview_change(&mut draft, change)?;
+                apply_unsaved_change(&mut draft, change)?;
             }
             reports.compose_from_snapshot(reader, &snapshot, &draft, author, scope, now)
         })
@@ -165,7 +165,9 @@ impl ReportService {
 
         // A decision must be about an entry that `principal` gets in the report. Taking one back needs no such check.
         let (basis, pins) = match &entry {
-            Some(entry) if !entry.is_removal_only() => self.locate_entry(principal, &request, entry).await?,
+            Some(entry) if !entry.is_removal_only() => {
+                self.find_entry_basis_and_pins(principal, &request, entry).await?
+            }
             _ => (None, Vec::new()),
         };
 
@@ -182,7 +184,7 @@ impl ReportService {
     }
 
     /// Returns what an entry is based on, and the ids of all pins, as `principal` sees them. Fails if it is absent.
-    async fn locate_entry(
+    async fn find_entry_basis_and_pins(
         self: &Arc<Self>,
         principal: Principal,
         request: &ReportRequest,
@@ -192,8 +194,8 @@ impl ReportService {
             self.compose_with_draft(Author::Staff, principal, request, Some(entry.clone()), COUNT_WAIT).await?;
         let basis = preview.bases.remove(&entry.id);
         if basis.is_none() {
-            return Err(ServiceError::usage("the report for this period and audience has no such entry")
-                .hint("`cresset report draft` lists the entries; pin an object to add it"));
+            return Err(ServiceError::usage_error("the report for this period and audience has no such entry")
+                .with_hint("`cresset report draft` lists the entries; pin an object to add it"));
         }
         let pinned = preview.draft.entries.into_iter().filter(|entry| entry.state == EntryState::Pinned);
         Ok((basis, pinned.map(|entry| entry.id).collect()))
@@ -213,9 +215,9 @@ impl ReportService {
     }
 
     /// Destroys what the draft says about withdrawn objects. Runs until it is dropped.
-    pub(crate) async fn sweep_draft(&self) {
+    pub(crate) async fn run_draft_purge_loop(&self) {
         loop {
-            if let Err(error) = cresset_tasks::block_in_place(|| self.draft.purge_withdrawn()) {
+            if let Err(error) = cresset_tasks::block_in_place(|| self.draft.purge_withdrawn_and_inherit_markings()) {
                 tracing::warn!(%error, "cannot yet remove withdrawn objects from the report's draft; they are not shown");
             }
             tokio::time::sleep(SWEEP_PAUSE).await;
@@ -245,7 +247,7 @@ impl ReportService {
     ) -> Result<Arc<ActivitySnapshot>, ServiceError> {
         self.activity.await_detailed_snapshot(principal.clone(), wait).await?.ok_or_else(|| {
             ServiceError::retryable_error("the hub is still counting what this account may see")
-                .hint("try again in a minute")
+                .with_hint("try again in a minute")
         })
     }
 
@@ -262,7 +264,9 @@ impl ReportService {
             let _permit = permit;
             work(&reports, reports.context.access.reader(principal, OUTPUT, waiting))
         };
-        cresset_tasks::spawn_blocking(move || ReadLane::Bulk.run(read)).await.map_err(ServiceError::internal)?
+        cresset_tasks::spawn_blocking(move || ReadLane::Bulk.run_at_lane_priority(read))
+            .await
+            .map_err(ServiceError::internal)?
     }
 }
 
@@ -291,7 +295,7 @@ fn apply_change(
 }
 
 /// Applies a change to a copy of the draft that will not be stored.
-fn preview_change(draft: &mut Draft, mut change: EntryChange) -> Result<(), ServiceError> {
+fn apply_unsaved_change(draft: &mut Draft, mut change: EntryChange) -> Result<(), ServiceError> {
     // An object that is in the report only by its pin would vanish before it can be dropped.
     if change.state == Some(EntryState::Dropped) && draft.entry_state(&change.id) == EntryState::Pinned {
         change.state = None;

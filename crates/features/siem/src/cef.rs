@@ -18,13 +18,13 @@ pub(crate) fn format_line(record: &SiemRecord, stamp: DeliveryStamp, bytes_max: 
     };
 
     let mut extension = CefExtension::default();
-    extension.add("rt", to_milliseconds(stamp.time));
-    extension.add("act", record.action());
+    extension.append_escaped_field("rt", to_milliseconds(stamp.time));
+    extension.append_escaped_field("act", record.action());
     // The id is too long for the standard `externalId` field.
     extension.add_labelled("cs1", "id", record.id());
     extension.add_labelled("cn1", "revision", stamp.revision);
     if let Some(content) = &record.content {
-        extension.add_content(content);
+        extension.add_indicator_fields(content);
     }
 
     // Drop optional keys, one at a time, until the line fits.
@@ -46,7 +46,7 @@ struct CefExtension(Vec<String>);
 
 impl CefExtension {
     /// Adds the fields that describe an indicator.
-    fn add_content(&mut self, content: &SiemIndicator) {
+    fn add_indicator_fields(&mut self, content: &SiemIndicator) {
         self.add_labelled("cs2", "value", &content.value);
         self.add_labelled("cs3", "type", &content.type_name);
         self.add_labelled("cs4", "tlp", content.tlp);
@@ -59,42 +59,42 @@ impl CefExtension {
             Observable::Address(address) => self.add_host(&Host::Address(*address)),
             Observable::Service(host, port) => {
                 self.add_host(host);
-                self.add("dpt", port);
+                self.append_escaped_field("dpt", port);
             }
-            Observable::Domain(name) => self.add("dhost", name),
-            Observable::Url(url) => self.add("request", url),
-            Observable::Mailbox(mailbox) => self.add("suser", mailbox),
-            Observable::FileName(name) => self.add("fname", name),
-            value if content.file_hash_algorithm().is_some() => self.add("fileHash", value),
+            Observable::Domain(name) => self.append_escaped_field("dhost", name),
+            Observable::Url(url) => self.append_escaped_field("request", url),
+            Observable::Mailbox(mailbox) => self.append_escaped_field("suser", mailbox),
+            Observable::FileName(name) => self.append_escaped_field("fname", name),
+            value if content.file_hash_algorithm().is_some() => self.append_escaped_field("fileHash", value),
             _ => {}
         }
 
         if let Some(time) = content.first_seen {
-            self.add("start", to_milliseconds(time));
+            self.append_escaped_field("start", to_milliseconds(time));
         }
         if let Some(time) = content.last_seen {
-            self.add("end", to_milliseconds(time));
+            self.append_escaped_field("end", to_milliseconds(time));
         }
         if let Some(comment) = &content.comment {
-            self.add("msg", comment);
+            self.append_escaped_field("msg", comment);
         }
     }
 
     fn add_host(&mut self, host: &Host) {
         match host {
-            Host::Address(IpAddr::V4(address)) => self.add("dst", address),
+            Host::Address(IpAddr::V4(address)) => self.append_escaped_field("dst", address),
             Host::Address(IpAddr::V6(address)) => self.add_labelled("c6a3", "Destination IPv6 Address", address),
-            Host::Domain(name) => self.add("dhost", name),
+            Host::Domain(name) => self.append_escaped_field("dhost", name),
         }
     }
 
     fn add_labelled(&mut self, key: &str, label: &str, value: impl ToString) {
-        self.add(&format!("{key}Label"), label);
-        self.add(key, value);
+        self.append_escaped_field(&format!("{key}Label"), label);
+        self.append_escaped_field(key, value);
     }
 
     /// In an extension, `\`, `=` and line ends are escaped, and `|` is not. Other control characters have no escape.
-    fn add(&mut self, key: &str, value: impl ToString) {
+    fn append_escaped_field(&mut self, key: &str, value: impl ToString) {
         let mut pair = format!("{key}=");
         for character in value.to_string().chars() {
             match character {

@@ -68,7 +68,7 @@ impl SiemConfig {
     }
 
     /// The URL for display, with any embedded credentials removed.
-    pub fn destination(&self) -> String {
+    pub fn url_without_credentials(&self) -> String {
         let url = self.url.trim_end_matches('/');
         let url = url.rsplit_once('@').map_or(url, |(_, host)| host);
         match (self.splunk_server(), &self.index) {
@@ -80,7 +80,7 @@ impl SiemConfig {
 }
 
 /// Checks that names are valid and that no two entries share a name or an index. Errors include the entry's name.
-pub fn check_distinct(configs: &[SiemConfig]) -> Result<(), (String, SiemError)> {
+pub fn validate_names_and_indexes(configs: &[SiemConfig]) -> Result<(), (String, SiemError)> {
     let mut names = BTreeSet::new();
     let mut indices = BTreeSet::new();
     for config in configs {
@@ -89,7 +89,7 @@ pub fn check_distinct(configs: &[SiemConfig]) -> Result<(), (String, SiemError)>
             SiemError::Setting("`name` must have 1 to 64 letters, digits, `-`, `_` or `.`")
         } else if !names.insert(&config.name) {
             SiemError::Duplicate("`name`")
-        } else if !config.is_syslog() && !indices.insert(config.destination()) {
+        } else if !config.is_syslog() && !indices.insert(config.url_without_credentials()) {
             SiemError::Duplicate("`url` and `index`")
         } else {
             continue;

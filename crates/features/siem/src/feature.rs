@@ -20,6 +20,6 @@ impl HubFeature for SiemGateway {
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        Box::pin(async move { connector::run(self.create_streams(), stop).await })
+        Box::pin(async move { connector::run_connectors_until_stopped(self.create_streams(), stop).await })
     }
 }

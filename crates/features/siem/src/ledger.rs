@@ -74,15 +74,15 @@ pub(crate) struct PurgeSchedule {
 
 impl StreamLedger {
     pub(crate) fn new(storage: &GatewayStorage, name: &str) -> Self {
-        Self(storage.key_values(Dataset::SiemLedgers).with_prefix(&format!("{name}/")))
+        Self(storage.key_value_store(Dataset::SiemLedgers).with_prefix(&format!("{name}/")))
     }
 
     pub(crate) fn load_progress(&self) -> Result<StreamProgress, StoreError> {
-        Ok(self.read(PROGRESS)?.unwrap_or_default())
+        Ok(self.load_json_row(PROGRESS)?.unwrap_or_default())
     }
 
     pub(crate) fn load_delivery_state(&self, object: &ObjectUuid) -> Result<Option<ObjectDeliveryState>, StoreError> {
-        self.read(&format!("{OBJECTS}{object}"))
+        self.load_json_row(&format!("{OBJECTS}{object}"))
     }
 
     /// Returns up to `limit` objects that have a stored delivery state, in order, starting at `from`.
@@ -92,17 +92,17 @@ impl StreamLedger {
     }
 
     /// Atomically writes the progress and the entries. `None` deletes an entry.
-    pub(crate) fn write(
+    pub(crate) fn save_progress_and_entries(
         &self,
         progress: &StreamProgress,
         entries: impl IntoIterator<Item = (ObjectUuid, Option<ObjectDeliveryState>)>,
     ) -> Result<(), StoreError> {
         let rows =
             entries.into_iter().map(|(object, entry)| (format!("{OBJECTS}{object}"), entry.as_ref().map(encode)));
-        self.0.apply(rows.chain([(PROGRESS.to_owned(), Some(encode(progress)))]))
+        self.0.commit_changes(rows.chain([(PROGRESS.to_owned(), Some(encode(progress)))]))
     }
 
-    fn read<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, StoreError> {
+    fn load_json_row<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, StoreError> {
         let row = self.0.get(name)?.map(|row| serde_json::from_slice(&row)).transpose();
         row.map_err(|_| StoreError::Inconsistent { what: "state of a SIEM stream" })
     }
@@ -125,7 +125,7 @@ impl ObjectDeliveryState {
 
 impl StreamProgress {
     /// Returns the next record revision. It is based on the clock, so that it keeps increasing after a backup is restored.
-    pub(crate) fn next_revision(&mut self, now: u64) -> u64 {
+    pub(crate) fn allocate_revision(&mut self, now: u64) -> u64 {
         self.revision = self.revision.saturating_add(1).max(now.saturating_mul(1_000));
         self.revision
     }

@@ -32,8 +32,8 @@ mod syslog;
 #[cfg(test)]
 mod tests;
 
-pub use config::{SiemConfig, check_distinct};
+pub use config::{SiemConfig, validate_names_and_indexes};
 pub use error::SiemError;
 pub use gateway::SiemGateway;
-pub use sink::{check, probe};
+pub use sink::{probe, validate_config};
 pub use status::{StreamList, StreamStatus};

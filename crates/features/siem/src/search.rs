@@ -142,7 +142,7 @@ impl SearchEngine {
     }
 
     /// Indexes records, and returns those that the mapping rejects. Their ids are emptied, since they may hold an older value.
-    pub(crate) async fn send<'r>(
+    pub(crate) async fn index_records<'r>(
         &self,
         records: &'r [SiemRecord],
         stamp: DeliveryStamp,
@@ -165,7 +165,7 @@ impl SearchEngine {
     }
 
     /// Drops replaced documents from the segments of the index. Until then, aggregations can still list their values.
-    pub(crate) async fn purge(&self) -> Result<(), SiemError> {
+    pub(crate) async fn expunge_deleted(&self) -> Result<(), SiemError> {
         self.send_expecting_success(
             "flush the index",
             self.build_request(Method::POST, &format!("{}/_flush", self.index), None),
@@ -188,7 +188,7 @@ impl SearchEngine {
         let mut retries = 0;
         loop {
             let results = self.post_bulk(&items).await?;
-            items = select_throttled(items, results, retries < BUSY_RETRIES_MAX, &mut rejected)?;
+            items = collect_throttled_and_rejected(items, results, retries < BUSY_RETRIES_MAX, &mut rejected)?;
             if items.is_empty() {
                 return Ok(rejected);
             }
@@ -244,7 +244,7 @@ fn take_bulk_items<'r>(
 }
 
 /// Returns the items to send again, and adds those that the mapping rejects to `rejected`. Other errors are fatal.
-fn select_throttled<'r>(
+fn collect_throttled_and_rejected<'r>(
     items: Vec<(&'r SiemRecord, String)>,
     results: Vec<BulkItem>,
     may_retry: bool,

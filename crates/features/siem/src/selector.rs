@@ -77,7 +77,7 @@ impl IndicatorSelector<'_> {
         // An object that is gone, or hidden from the account, loses all its records.
         let withdraw_all = || Ok(ObjectSyncPlan::for_withdrawal(object, before));
         let Some(handle) = self.reader.current_handle(&object)? else { return withdraw_all() };
-        let Some(grant) = self.reader.visibility(&handle)?.grant() else { return withdraw_all() };
+        let Some(grant) = self.reader.resolve_visibility(&handle)?.grant() else { return withdraw_all() };
 
         // Avoid opening the object if nothing that determines its records has changed.
         let now = self.hub.now().0;
@@ -152,7 +152,7 @@ impl IndicatorSelector<'_> {
         let mut after = self.summarise_delivery(&filled, decisions);
         if !placed.is_empty() {
             after.placement = Some(SlotPlacement::new(version, view, &placed));
-            after.refresh = self.schedule_refresh(&object, before, is_refresh || delivered.is_empty(), now);
+            after.refresh = self.compute_refresh_time(&object, before, is_refresh || delivered.is_empty(), now);
         }
 
         Ok(ObjectSyncPlan {
@@ -180,7 +180,7 @@ impl IndicatorSelector<'_> {
     }
 
     /// Returns when all records of an object are to be sent again. Syslog gets no refreshes.
-    fn schedule_refresh(
+    fn compute_refresh_time(
         &self,
         object: &ObjectUuid,
         before: &ObjectDeliveryState,
@@ -253,7 +253,11 @@ impl IndicatorSelector<'_> {
         object: &ObjectUuid,
         placement: &SlotPlacement,
     ) -> Result<Vec<ViewValue>, StoreError> {
-        for handle in self.reader.versions(object)?.iter().filter(|stored| stored.object.version.0 == placement.version)
+        for handle in self
+            .reader
+            .list_version_handles(object)?
+            .iter()
+            .filter(|stored| stored.object.version.0 == placement.version)
         {
             let Some(authorised) = self.reader.open_superseded(handle)? else { continue };
             let view = authorised.view();
@@ -271,7 +275,7 @@ impl IndicatorSelector<'_> {
         let provider: Option<Arc<str>> = if authorised.grant().is_anonymous() {
             None
         } else {
-            self.hub.name_of(&authorised.handle().origin).map(Arc::from)
+            self.hub.hub_display_name(&authorised.handle().origin).map(Arc::from)
         };
 
         let mut values = Vec::new();

@@ -8,7 +8,7 @@ use crate::splunk::Splunk;
 use crate::syslog::Syslog;
 
 /// Validates the settings of an entry and reads its files. Nothing is sent.
-pub fn check(config: &SiemConfig) -> Result<(), SiemError> {
+pub fn validate_config(config: &SiemConfig) -> Result<(), SiemError> {
     SiemSink::new(config, None).map(drop)
 }
 
@@ -19,7 +19,7 @@ pub async fn probe(config: &SiemConfig) -> Result<(), SiemError> {
             engine.fetch_index_id().await?;
             engine.find_mapping_problem().await?.map_or(Ok(()), |problem| Err(SiemError::Mapping(problem)))
         }
-        SiemSink::Splunk(collector) => collector.probe().await,
+        SiemSink::Splunk(collector) => collector.check_token().await,
         SiemSink::Syslog(server) => server.probe().await,
     }
 }
@@ -43,11 +43,11 @@ impl SiemSink {
     }
 
     /// Prepares the target and returns its identity. If the identity changes, all records must be resent.
-    pub(crate) async fn prepare(&self, config: &SiemConfig) -> Result<String, SiemError> {
+    pub(crate) async fn prepare_and_identify_target(&self, config: &SiemConfig) -> Result<String, SiemError> {
         match self {
             Self::Search(engine) => engine.ensure_index().await,
-            Self::Splunk(collector) => collector.probe().await.map(|()| config.destination()),
-            Self::Syslog(server) => server.probe().await.map(|()| config.destination()),
+            Self::Splunk(collector) => collector.check_token().await.map(|()| config.url_without_credentials()),
+            Self::Syslog(server) => server.probe().await.map(|()| config.url_without_credentials()),
         }
     }
 
@@ -66,16 +66,16 @@ impl SiemSink {
         stamp: DeliveryStamp,
     ) -> Result<Vec<&'r SiemRecord>, SiemError> {
         match self {
-            Self::Search(engine) => engine.send(records, stamp).await,
+            Self::Search(engine) => engine.index_records(records, stamp).await,
             Self::Splunk(collector) => collector.send(records, stamp).await.map(|()| Vec::new()),
             Self::Syslog(server) => server.send(records, stamp).await.map(|()| Vec::new()),
         }
     }
 
     /// Removes replaced records from the target's disk, if supported.
-    pub(crate) async fn purge(&self) -> Result<(), SiemError> {
+    pub(crate) async fn expunge_replaced_records(&self) -> Result<(), SiemError> {
         match self {
-            Self::Search(engine) => engine.purge().await,
+            Self::Search(engine) => engine.expunge_deleted().await,
             Self::Splunk(_) | Self::Syslog(_) => Ok(()),
         }
     }

@@ -67,7 +67,7 @@ impl Splunk {
     }
 
     /// Checks the token with an empty request, because the collector's health check accepts any token.
-    pub(crate) async fn probe(&self) -> Result<(), SiemError> {
+    pub(crate) async fn check_token(&self) -> Result<(), SiemError> {
         match self.post(String::new()).await {
             Err(SiemError::Splunk { code: Some(NO_DATA), .. }) => Ok(()),
             outcome => outcome,

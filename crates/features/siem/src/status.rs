@@ -74,7 +74,7 @@ impl SharedStreamStatus {
         let schedule = ConnectorSchedule::from_interval_s(POLL_S).with_retry_max(RETRY_MAX_S);
         let name = config.name.clone();
         let account = config.account.clone();
-        let destination = config.destination();
+        let destination = config.url_without_credentials();
         let own = StreamStatus { name, account, destination, comparing: true, ..StreamStatus::default() };
         let handle = ConnectorHandle::new(hub, "siem", &config.name, ConnectorDirection::Push, schedule);
         Self { handle, own: Arc::new(own.into()) }
@@ -89,6 +89,6 @@ impl SharedStreamStatus {
         let mut own = self.own.lock();
         change(&mut own);
         self.handle.set_backlog(own.backlog);
-        self.handle.set_problem(own.problem());
+        self.handle.set_item_problem(own.problem());
     }
 }

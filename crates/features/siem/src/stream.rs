@@ -125,16 +125,16 @@ impl SiemStream {
     /// Brings the next objects up to date at the target. Returns whether more work is ready.
     async fn deliver_changes(&mut self) -> Result<bool, SiemError> {
         block_in_place(|| self.update_status())?;
-        let target = self.connect().await?;
+        let target = self.reuse_or_connect_sink().await?;
         let mut progress = block_in_place(|| self.ledger.load_progress())?;
         let PageOutcome { has_account, has_more } = self.deliver_page(&target, &mut progress).await?;
 
         // Purging replaced records is costly for the server, so it waits until the stream is idle.
         let now = self.context.hub.now().0;
         if !has_more && progress.purge.is_due(now) {
-            target.sink.purge().await?;
+            target.sink.expunge_replaced_records().await?;
             progress.purge.record_purge(now);
-            block_in_place(|| self.ledger.write(&progress, []))?;
+            block_in_place(|| self.ledger.save_progress_and_entries(&progress, []))?;
         }
         self.target = Some(target);
 
@@ -157,7 +157,7 @@ impl SiemStream {
         let changes = block_in_place(|| self.context.access.resume_feed(&progress.cursor, FEED_PAGE)?.next_page())?;
         let cursor = block_in_place(|| self.context.access.encode_cursor(changes.next))?;
         let changed = changes.objects();
-        self.sweep.observe_allowlist(self.context.publisher.benign().current_guard().generation());
+        self.sweep.request_pass_if_allowlist_changed(self.context.publisher.benign().current_guard().generation());
         let swept = block_in_place(|| self.sweep.load_next_page(&self.context.access, &self.ledger))?;
         let mut objects: BTreeSet<ObjectUuid> = changed.iter().chain(&swept).copied().collect();
         objects.extend(self.sweep.take_due_objects(self.context.hub.now().0));
@@ -167,7 +167,7 @@ impl SiemStream {
         // Move on only after everything is delivered, so that a failed attempt is repeated.
         progress.cursor = cursor;
         if *progress != saved_progress {
-            block_in_place(|| self.ledger.write(progress, []))?;
+            block_in_place(|| self.ledger.save_progress_and_entries(progress, []))?;
         }
         self.sweep.finish_page(&swept);
         self.backlog = self.backlog.saturating_sub(changed.len() as u64);
@@ -175,7 +175,7 @@ impl SiemStream {
             self.counted_until = None;
         }
 
-        Ok(PageOutcome { has_account, has_more: changes.more || self.sweep.has_more() })
+        Ok(PageOutcome { has_account, has_more: changes.more || self.sweep.has_remaining_work() })
     }
 
     /// Sends the records of `objects` in batches. Returns whether the last batch had an account.
@@ -193,7 +193,7 @@ impl SiemStream {
             let batch = block_in_place(|| self.plan_next_batch(principal, &target.id, &mut objects))?;
             drop(permit);
 
-            self.send_batch(&target.sink, batch, progress).await?;
+            self.send_and_record_batch(&target.sink, batch, progress).await?;
             if objects.is_empty() {
                 return Ok(has_account);
             }
@@ -201,15 +201,15 @@ impl SiemStream {
     }
 
     /// Returns the cached target if it was checked recently, and otherwise reconnects. Any failure discards the cache.
-    async fn connect(&mut self) -> Result<ConnectedSink, SiemError> {
+    async fn reuse_or_connect_sink(&mut self) -> Result<ConnectedSink, SiemError> {
         let now = self.context.hub.now().0;
         if let Some(target) = self.target.take().filter(|target| now.abs_diff(target.checked_at) < CHECK_INTERVAL_S) {
             return Ok(target);
         }
 
         let sink = block_in_place(|| SiemSink::new(&self.config, self.context.hub.domain()))?;
-        let id = sink.prepare(&self.config).await?;
-        self.sweep.observe_target(&id);
+        let id = sink.prepare_and_identify_target(&self.config).await?;
+        self.sweep.request_pass_if_target_changed(&id);
         let mapping = sink.find_mapping_problem().await?;
         self.status.update(|status| status.mapping = mapping);
         Ok(ConnectedSink { sink, id, checked_at: now })
@@ -218,7 +218,7 @@ impl SiemStream {
     /// Resolves the stream's account. Returns `None` if it is unknown or disabled, and all indicators are then withdrawn.
     fn resolve_principal(&self, progress: &mut StreamProgress) -> Option<Principal> {
         let mut pin = AccountPin { setting: progress.account_setting.clone(), id: progress.account.clone() };
-        let account = pin.resolve(&self.context.accounts.snapshot(), &self.config.account).ok()?;
+        let account = pin.resolve_and_pin(&self.context.accounts.snapshot(), &self.config.account).ok()?;
         progress.account_setting = pin.setting;
         progress.account = pin.id;
         account.is_enabled().then(|| account.principal())
@@ -238,7 +238,7 @@ impl SiemStream {
         let reader = principal.map(|principal| access.reader(principal, output, Arc::downgrade(&request)));
 
         // Even without new objects, a change such as a new policy can affect what was delivered.
-        let change = self.sweep.detect_changes(reader.as_ref())?;
+        let change = self.sweep.detect_and_schedule_changes(reader.as_ref())?;
         if change == ChangeExtent::Nothing && objects.is_empty() {
             return Ok(SiemBatch::default());
         }
@@ -249,7 +249,7 @@ impl SiemStream {
         // Score the indicators, taking reports of false positives into account, and select those to send.
         let detector = &IndicatorAssessor::new(reader, sightings)?.with_min_score(self.config.min_score);
         if change != ChangeExtent::Nothing {
-            self.sweep.observe_disputes(detector.disputed_objects()?, change);
+            self.sweep.schedule_disputed_objects(detector.disputed_objects()?, change);
         }
         let selector =
             IndicatorSelector { reader, detector, hub, formats: access.formats(), config: &self.config, target };
@@ -257,7 +257,7 @@ impl SiemStream {
     }
 
     /// Records the in-flight state, sends the batch, and then records the result.
-    async fn send_batch(
+    async fn send_and_record_batch(
         &self,
         sink: &SiemSink,
         batch: SiemBatch,
@@ -267,13 +267,13 @@ impl SiemStream {
 
         if !records.is_empty() {
             let time = self.context.hub.now().0;
-            let stamp = DeliveryStamp { time, revision: progress.next_revision(time) };
+            let stamp = DeliveryStamp { time, revision: progress.allocate_revision(time) };
 
             // Store which records may reach the target, so that they can be withdrawn even after a crash.
-            block_in_place(|| self.ledger.write(progress, in_flight_states))?;
+            block_in_place(|| self.ledger.save_progress_and_entries(progress, in_flight_states))?;
 
             let rejected = sink.send(&records, stamp).await?;
-            count_rejections(&rejected, &mut entries);
+            recount_as_rejected(&rejected, &mut entries);
             if may_remove_values {
                 progress.purge.record_replacement(self.context.hub.now().0);
             }
@@ -288,7 +288,7 @@ impl SiemStream {
                 progress.update_totals(before, after.as_ref().unwrap_or(&ObjectDeliveryState::default()));
             }
             let delivered = entries.into_iter().map(|(object, (_, after))| (object, after));
-            block_in_place(|| self.ledger.write(progress, delivered))?;
+            block_in_place(|| self.ledger.save_progress_and_entries(progress, delivered))?;
         }
         Ok(())
     }
@@ -308,7 +308,7 @@ impl SiemStream {
             status.indicators = progress.indicators;
             status.rejected = progress.rejected;
             status.backlog = self.backlog;
-            status.comparing = self.sweep.is_pending();
+            status.comparing = self.sweep.is_pass_requested_or_running();
         });
         Ok(())
     }
@@ -346,7 +346,7 @@ fn fill_batch(
 }
 
 /// Counts records as rejected instead of delivered.
-fn count_rejections(rejected: &[&SiemRecord], entries: &mut DeliveryChanges) {
+fn recount_as_rejected(rejected: &[&SiemRecord], entries: &mut DeliveryChanges) {
     for record in rejected {
         if let Some((_, Some(after))) = entries.get_mut(&record.object) {
             after.indicators = after.indicators.saturating_sub(1);

@@ -52,13 +52,13 @@ impl SweepScheduler {
         Self { is_pass_requested: true, ..Self::default() }
     }
 
-    pub(crate) fn observe_target(&mut self, id: &str) {
+    pub(crate) fn request_pass_if_target_changed(&mut self, id: &str) {
         self.is_pass_requested |= self.target != id;
         id.clone_into(&mut self.target);
     }
 
     /// Requests a pass if the allowlist of benign values has changed.
-    pub(crate) fn observe_allowlist(&mut self, generation: u64) {
+    pub(crate) fn request_pass_if_allowlist_changed(&mut self, generation: u64) {
         self.is_pass_requested |=
             self.allowlist_generation.replace(generation).is_some_and(|before| before != generation);
     }
@@ -76,7 +76,10 @@ impl SweepScheduler {
 
     /// Requests the objects whose sightings changed, or a pass if any object's visibility may have changed. Call this before using
     /// each new reader, so that the checkpoint records the embargoes and retention limits that the reader encounters.
-    pub(crate) fn detect_changes(&mut self, reader: Option<&Reader<'_>>) -> Result<ChangeExtent, StoreError> {
+    pub(crate) fn detect_and_schedule_changes(
+        &mut self,
+        reader: Option<&Reader<'_>>,
+    ) -> Result<ChangeExtent, StoreError> {
         // The first pass has read nothing yet.
         let has_observed = std::mem::replace(&mut self.has_observed, true);
         let Some(reader) = reader else {
@@ -97,7 +100,7 @@ impl SweepScheduler {
     }
 
     /// Schedules a comparison of every object with a value that is, or just was, reported as a false positive or as expired.
-    pub(crate) fn observe_disputes(&mut self, disputed: &BTreeSet<ObjectUuid>, change: ChangeExtent) {
+    pub(crate) fn schedule_disputed_objects(&mut self, disputed: &BTreeSet<ObjectUuid>, change: ChangeExtent) {
         let before = std::mem::replace(&mut self.disputed, disputed.clone());
         if change == ChangeExtent::Objects {
             self.schedule_objects(before.union(disputed).copied());
@@ -134,11 +137,11 @@ impl SweepScheduler {
         self.in_delivery.get(object) == Some(&true)
     }
 
-    pub(crate) fn has_more(&self) -> bool {
+    pub(crate) fn has_remaining_work(&self) -> bool {
         self.running.is_some() || !self.requested.is_empty()
     }
 
-    pub(crate) fn is_pending(&self) -> bool {
+    pub(crate) fn is_pass_requested_or_running(&self) -> bool {
         self.is_pass_requested || self.running.is_some()
     }
 

@@ -37,8 +37,8 @@ async fn handle_poll(
     Params(query): Params<PollQuery>,
 ) -> ApiResult<SourceStatus> {
     let poller = taxii.pollers().iter().find(|poller| poller.name() == name).ok_or_else(|| {
-        ServiceError::not_found_text(format!("no [[taxii]] entry is named `{name}`"))
-            .hint("`cresset taxii status` lists them")
+        ServiceError::not_found_with_message(format!("no [[taxii]] entry is named `{name}`"))
+            .with_hint("`cresset taxii status` lists them")
     })?;
     Ok(Json(poller.poll(query.from_start).await?))
 }

@@ -33,7 +33,11 @@ impl HubFeature for TaxiiGateway {
         let pollers: Vec<_> =
             self.pollers.iter().map(|poller| (poller.handle.clone(), ScheduledPoller(poller.clone()))).collect();
         Box::pin(async move {
-            join(stop.run_until_cancelled(self.run_maintenance()), connector::run(pollers, stop.clone())).await;
+            join(
+                stop.run_until_cancelled(self.run_maintenance()),
+                connector::run_connectors_until_stopped(pollers, stop.clone()),
+            )
+            .await;
         })
     }
 }

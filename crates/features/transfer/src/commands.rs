@@ -102,7 +102,7 @@ fn resume_import(client: &ControlClient, partner: &str, reason: &str, output: Ou
 /// Uploads a partner's roster or suspension.
 fn import_roster(client: &ControlClient, partner: &str, file: &Path, output: Output) -> CommandResult {
     let path = format!("/v1/transfers/{}/roster", percent_encode(partner));
-    let content = files::read(file, ROSTER_CHAIN_BYTES_MAX)?;
+    let content = files::read_file_or_stdin(file, ROSTER_CHAIN_BYTES_MAX)?;
     let status: ImportStatus = client.upload(&path, QueryStringBuilder::default(), content)?;
     output.print_success(&status, |status| match &status.paused {
         Some(reason) => format!("Imported. No objects are transferred: {}", escape_untrusted(reason)),

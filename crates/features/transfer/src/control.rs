@@ -7,7 +7,7 @@ use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read, read_json, run_blocking};
+use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_body_within_limit, read_json, run_blocking};
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
@@ -42,7 +42,7 @@ pub(crate) struct ResumeRequest {
 pub(crate) fn routes(transfers: Arc<TransferService>) -> Router {
     Router::new()
         .route("/v1/transfers", get(handle_status))
-        .route("/v1/transfers/key", post(handle_key))
+        .route("/v1/transfers/key", post(handle_get_or_generate_key))
         .route("/v1/transfers/resend", post(handle_resend))
         .route("/v1/transfers/resume", post(handle_resume))
         .route("/v1/transfers/{partner}/roster", post(import_roster))
@@ -53,14 +53,14 @@ async fn handle_status(State(transfers): State<Arc<TransferService>>) -> Json<Tr
     Json(transfers.status())
 }
 
-async fn handle_key(State(transfers): State<Arc<TransferService>>) -> ApiResult<TransferKeyResponse> {
+async fn handle_get_or_generate_key(State(transfers): State<Arc<TransferService>>) -> ApiResult<TransferKeyResponse> {
     let key = run_blocking(move || transfers.get_or_generate_public_key()).await?;
     Ok(Json(TransferKeyResponse { fingerprint: key.fingerprint().to_string(), key: key.to_text() }))
 }
 
 async fn handle_resend(State(transfers): State<Arc<TransferService>>, body: Body) -> ApiResult<ExportStatus> {
     let request: ResendRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(run_blocking(move || transfers.resend(&request.name, request.from)).await?))
+    Ok(Json(run_blocking(move || transfers.schedule_resend(&request.name, request.from)).await?))
 }
 
 async fn handle_resume(
@@ -70,7 +70,7 @@ async fn handle_resume(
 ) -> ApiResult<ImportStatus> {
     let request: ResumeRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let user = caller.require_uid()?;
-    Ok(Json(run_blocking(move || transfers.resume(&request.partner, user, &request.reason)).await?))
+    Ok(Json(run_blocking(move || transfers.resume_import_after_fork(&request.partner, user, &request.reason)).await?))
 }
 
 async fn import_roster(
@@ -78,6 +78,6 @@ async fn import_roster(
     Path(partner): Path<String>,
     body: Body,
 ) -> ApiResult<ImportStatus> {
-    let file = read(body, ROSTER_CHAIN_BYTES_MAX).await?;
-    Ok(Json(run_blocking(move || transfers.import_roster(&partner, &file)).await?))
+    let file = read_body_within_limit(body, ROSTER_CHAIN_BYTES_MAX).await?;
+    Ok(Json(run_blocking(move || transfers.import_roster_or_suspension(&partner, &file)).await?))
 }

@@ -31,7 +31,7 @@ impl HubFeature for TransferService {
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         let polls =
             |job: &Arc<ImportJob>| (job.handle.clone(), ImportConnector { job: job.clone(), stop: stop.clone() });
-        let imports = connector::run(self.imports.iter().map(polls).collect(), stop.clone());
+        let imports = connector::run_connectors_until_stopped(self.imports.iter().map(polls).collect(), stop.clone());
         // The future keeps `self` alive, because the status service holds only a weak reference.
         Box::pin(async move {
             tokio::join!(imports, self.exports.clone().run(stop));

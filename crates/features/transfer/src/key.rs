@@ -22,7 +22,7 @@ impl TransferKey {
     pub(crate) fn new(context: &GatewayContext) -> Self {
         Self {
             receiver: ReceivingHub { consortium: context.hub.membership().consortium(), hub: context.hub.id() },
-            values: context.storage.key_values(Dataset::TransferKey).to_encrypted(),
+            values: context.storage.key_value_store(Dataset::TransferKey).to_encrypted(),
             generation_lock: Mutex::new(()),
         }
     }
@@ -33,14 +33,14 @@ impl TransferKey {
 
     pub(crate) fn get(&self) -> Result<ReceiverKeyPair, ServiceError> {
         let pair = EncryptionKeyPair::from_secret_bytes(&self.load_seed()?.ok_or_else(missing_key_error)?);
-        Ok(ReceiverKeyPair { receiver: self.receiver, pair: pair.map_err(ServiceError::integrity)? })
+        Ok(ReceiverKeyPair { receiver: self.receiver, pair: pair.map_err(ServiceError::integrity_error)? })
     }
 
     pub(crate) fn get_or_generate(&self) -> Result<ReceiverKeyPair, ServiceError> {
         let _making = self.generation_lock.lock();
         if self.load_seed()?.is_none() {
             let pair = EncryptionKeyPair::generate().map_err(ServiceError::internal)?;
-            self.values.apply([(SEED.to_owned(), Some(pair.to_secret_bytes().to_vec()))])?;
+            self.values.commit_changes([(SEED.to_owned(), Some(pair.to_secret_bytes().to_vec()))])?;
         }
         self.get()
     }
@@ -51,6 +51,6 @@ impl TransferKey {
 }
 
 fn missing_key_error() -> ServiceError {
-    ServiceError::usage("this hub has no key for transfers")
-        .hint("run `cresset transfer key --out FILE`, and give the file to the sender")
+    ServiceError::usage_error("this hub has no key for transfers")
+        .with_hint("run `cresset transfer key --out FILE`, and give the file to the sender")
 }

@@ -115,35 +115,40 @@ impl TransferService {
     }
 
     /// Schedules a resend for the outgoing transfer with this name or receiver hub id. Blocking.
-    pub fn resend(&self, name: &str, from: u64) -> Result<ExportStatus, ServiceError> {
+    pub fn schedule_resend(&self, name: &str, from: u64) -> Result<ExportStatus, ServiceError> {
         let receiver = name.parse::<HubId>().ok();
         let is_for = |config: &&ExportConfig| config.read_key().is_ok_and(|key| Some(key.receiver.hub) == receiver);
         let named = self.outgoing.iter().find(|config| config.name == name);
         let config = named.or_else(|| self.outgoing.iter().find(is_for));
-        self.exports.resend(config.map_or(name, |config| &config.name), from)
+        self.exports.schedule_resend(config.map_or(name, |config| &config.name), from)
     }
 
     /// Resumes an import that a log fork has stopped. Blocking.
-    pub fn resume(&self, partner: &str, user: u32, reason: &str) -> Result<ImportStatus, ServiceError> {
+    pub fn resume_import_after_fork(
+        &self,
+        partner: &str,
+        user: u32,
+        reason: &str,
+    ) -> Result<ImportStatus, ServiceError> {
         if reason.trim().is_empty() || reason.len() > REASON_BYTES_MAX {
-            return Err(ServiceError::usage(format!("the reason must have 1 to {REASON_BYTES_MAX} bytes")));
+            return Err(ServiceError::usage_error(format!("the reason must have 1 to {REASON_BYTES_MAX} bytes")));
         }
         let job = self.find_import_job(partner)?;
-        job.resume(user, reason)?;
+        job.resume_after_fork(user, reason)?;
         Ok(job.status())
     }
 
     /// Imports a roster file or suspension signed by a partner's officers. Blocking.
-    pub fn import_roster(&self, partner: &str, file: &[u8]) -> Result<ImportStatus, ServiceError> {
+    pub fn import_roster_or_suspension(&self, partner: &str, file: &[u8]) -> Result<ImportStatus, ServiceError> {
         let job = self.find_import_job(partner)?;
-        job.import_roster(file)?;
+        job.import_roster_or_suspension(file)?;
         Ok(job.status())
     }
 
     fn find_import_job(&self, partner: &str) -> Result<&Arc<ImportJob>, ServiceError> {
         self.imports.iter().find(|job| job.config.partner == partner).ok_or_else(|| {
-            ServiceError::not_found_text(format!("no [[transfer_in]] has the partner `{partner}`"))
-                .hint("`cresset transfer status` lists them")
+            ServiceError::not_found_with_message(format!("no [[transfer_in]] has the partner `{partner}`"))
+                .with_hint("`cresset transfer status` lists them")
         })
     }
 }

@@ -8,7 +8,8 @@ use super::fixture::*;
 use crate::limits::{FILE_BYTES_CLOSED, FILE_ITEMS_MAX};
 use crate::{
     DamagedFileError, DraftError, FileError, FileErrorKind, ForeignFileError, PartnerLinkKind, ReceiverKey,
-    ReceiverKeyPair, ReceivingHub, Transfer, TransferDenial, TransferDraft, file_name, is_file_name, partial_file_name,
+    ReceiverKeyPair, ReceivingHub, Transfer, TransferDenial, TransferDraft, file_name, is_importable_file_name,
+    partial_file_name,
 };
 
 /// A draft with an object of the sender, an object of another member, a new withdrawal and a repeated one.
@@ -256,5 +257,7 @@ fn a_key_file_survives_another_system_and_its_fingerprint_covers_the_receiver() 
 
     let name = file_name(&HubId([1; 16]), &SOUTH, 412);
     assert_eq!(name, "01010101-51515151-000000000412.transfer");
-    assert!(is_file_name(&name) && !is_file_name(&partial_file_name(&HubId([1; 16]), &SOUTH, 412)));
+    assert!(
+        is_importable_file_name(&name) && !is_importable_file_name(&partial_file_name(&HubId([1; 16]), &SOUTH, 412))
+    );
 }

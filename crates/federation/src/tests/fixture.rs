@@ -214,7 +214,7 @@ impl North {
         let key = to.public_key();
         let header =
             TransferHeader { to: &key, link: self.link, roster: &roster, number: self.number, time: NOW, fills: None };
-        let closed = draft.close(&header).unwrap();
+        let closed = draft.finalise_with_log_records(&header).unwrap();
         let mut records = Vec::new();
         let mut file = Vec::new();
         for record in closed.records() {
@@ -222,7 +222,7 @@ impl North {
             crate::TransferAudit::decode_and_verify(&record.audit, &share).unwrap();
             records.push(self.sender.append(id, LeafKind::Private, record.share.clone()));
         }
-        closed.write(&records, &[self.sender.state(), self.member.state()], &mut file).unwrap();
+        closed.write_encrypted(&records, &[self.sender.state(), self.member.state()], &mut file).unwrap();
         for hub in [&mut self.sender, &mut self.member] {
             hub.sent.push(hub.tree.size());
         }

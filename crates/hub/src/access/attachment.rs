@@ -20,16 +20,16 @@ pub struct AuthorisedManifest {
 impl Reader<'_> {
     /// Opens the current version of a manifest unless it is hidden, and logs the read if it is TLP:RED. `None` for other formats.
     pub fn open_manifest(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedManifest>, StoreError> {
-        let Some(grant) = self.visibility(handle)?.grant() else { return Ok(None) };
+        let Some(grant) = self.resolve_visibility(handle)?.grant() else { return Ok(None) };
         let Some(whole) = self.access.open_unredacted(handle)? else { return Ok(None) };
 
-        let may_decrypt = grant.shows_all() && !self.decider.output.is_assistant();
+        let may_decrypt = grant.shows_all_unchanged() && !self.decider.output.is_assistant();
         let key = if may_decrypt { ContentKey::from_view(&whole) } else { None };
         let is_anonymous = grant.is_anonymous();
 
-        let Some(authorised) = self.apply_grant(handle, grant, whole) else { return Ok(None) };
+        let Some(authorised) = self.redact_view_for_grant(handle, grant, whole) else { return Ok(None) };
         let Some(manifest) = Manifest::from_view(authorised.view()) else { return Ok(None) };
-        self.record_read_if(manifest.tlp == Tlp::Red, handle)?;
+        self.log_read_if_red(manifest.tlp == Tlp::Red, handle)?;
         Ok(Some(AuthorisedManifest { manifest, key, is_anonymous }))
     }
 }

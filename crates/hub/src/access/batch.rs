@@ -32,7 +32,7 @@ impl Reader<'_> {
         let mut views: Vec<_> = handles.iter().map(|_| None).collect();
         for ((position, handle, grant), unredacted) in opened {
             if let Some(view) = views.get_mut(position) {
-                *view = self.apply_grant(handle, grant, unredacted);
+                *view = self.redact_view_for_grant(handle, grant, unredacted);
             }
         }
         Ok(views)

@@ -37,7 +37,7 @@ pub struct ReadCheckpoint {
 
 impl ReadCheckpoint {
     /// Whether both checkpoints were taken under the same policy, roster and account, and the same forked logs and damaged objects.
-    pub fn has_same_basis(&self, other: &Self) -> bool {
+    pub fn has_same_access_inputs(&self, other: &Self) -> bool {
         self.basis == other.basis
     }
 }
@@ -60,7 +60,7 @@ impl Reader<'_> {
         let Some(start) = start else { return Ok(None) };
 
         // The feed is read lazily, so that a caller who stops early pays only for the pages that it needed.
-        let mut feed = catalog.feed(start, FEED_PAGE);
+        let mut feed = catalog.changes_after(start, FEED_PAGE);
         let mut changes = Vec::<Change>::new().into_iter();
         let mut next_visible = move || -> Result<Option<(String, VisibleObject)>, StoreError> {
             loop {
@@ -99,7 +99,7 @@ impl Reader<'_> {
     pub fn list_newest(&self, limit: usize) -> Result<Vec<VisibleObject>, StoreError> {
         let catalog = &self.access.catalog;
         let mut found = Vec::new();
-        for page in catalog.feed(catalog.head()?, FEED_PAGE).newest_first().take(NEWEST_PAGES_MAX) {
+        for page in catalog.changes_after(catalog.feed_head()?, FEED_PAGE).newest_first().take(NEWEST_PAGES_MAX) {
             for change in page?.items.iter().filter(|change| self.covers_format(&change.record)) {
                 if found.len() >= limit {
                     return Ok(found);
@@ -123,7 +123,7 @@ impl Reader<'_> {
 
         let forks: Vec<_> = log.store.logs.all_evidence()?.into_iter().map(|(log, size, _)| (log, size)).collect();
         let basis = codec::encode(&(self.policy_digest(), forks, log.store.unreadable().objects));
-        let feed = self.access.catalog.head()?;
+        let feed = self.access.catalog.feed_head()?;
         Ok(ReadCheckpoint {
             feed,
             sightings: log.store.sightings.sightings_position(),
@@ -162,7 +162,7 @@ impl Reader<'_> {
         };
 
         let mut changed = BTreeSet::from_iter(sighted);
-        for page in self.access.catalog.feed(since.feed, FEED_PAGE).take(CHANGES_SINCE_MAX / FEED_PAGE) {
+        for page in self.access.catalog.changes_after(since.feed, FEED_PAGE).take(CHANGES_SINCE_MAX / FEED_PAGE) {
             let page = page?;
             let records = page.items.iter().map(|change| &change.record);
             changed.extend(records.filter(|record| self.covers_format(record)).map(|record| record.object.uuid));
@@ -179,7 +179,7 @@ impl Reader<'_> {
         let object = change.record.object;
         if change.kind == ChangeKind::Stored
             && change.record.format == STIX_MEDIA_TYPE
-            && let Some(record) = catalog.current(&object.uuid)?.live()
+            && let Some(record) = catalog.current_version(&object.uuid)?.live()
             && let added = catalog.first_version_with_content(&record)?
             && added < record.object.version
         {
@@ -194,14 +194,14 @@ impl Reader<'_> {
     fn find_visible_object(&self, change: &Change) -> Result<Option<VisibleObject>, StoreError> {
         let object = change.record.object;
         let handle = ObjectHandle::from(change.record.clone());
-        let versions = self.versions(&object.uuid)?;
+        let versions = self.list_version_handles(&object.uuid)?;
         let is_newest = versions.last().is_some_and(|newest| newest.object == object);
         // Skip outdated changes: a later entry in the feed reports the object's current state.
         if !is_newest || handle.is_withdrawn || change.kind != ChangeKind::Stored {
             return Ok(None);
         }
 
-        let grant = self.visibility(&handle)?.grant();
+        let grant = self.resolve_visibility(&handle)?.grant();
         Ok(grant.map(|grant| VisibleObject { handle, grant }))
     }
 

@@ -10,7 +10,7 @@ use super::reader::Reader;
 
 impl Reader<'_> {
     /// The duty contacts that each hub has published. Empty for a principal outside this hub's organisation.
-    pub fn duty_contacts(&self) -> Result<BTreeMap<HubId, Vec<Contact>>, StoreError> {
+    pub fn load_duty_contacts(&self) -> Result<BTreeMap<HubId, Vec<Contact>>, StoreError> {
         if !self.principal().client.kind.is_own() {
             return Ok(BTreeMap::new());
         }

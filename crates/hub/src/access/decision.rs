@@ -90,11 +90,11 @@ impl ReadGrant {
 
     /// Whether every unit is shown unchanged, and none needs a clearance for TLP:RED.
     pub fn is_unrestricted(&self) -> bool {
-        self.shows_all() && self.profile.summary.classes.iter().all(|class| class.tlp != Tlp::Red)
+        self.shows_all_unchanged() && self.profile.summary.classes.iter().all(|class| class.tlp != Tlp::Red)
     }
 
     /// Whether every unit is shown unchanged.
-    pub fn shows_all(&self) -> bool {
+    pub fn shows_all_unchanged(&self) -> bool {
         self.narrowing.is_none()
             && self.verdict.iter().all(|obligations| obligations.as_ref().is_some_and(BTreeSet::is_empty))
     }
@@ -146,7 +146,7 @@ impl ReadGrant {
 
     /// Whether the version is an edition of a named feed.
     pub fn is_edition(&self) -> bool {
-        self.profile.summary.is_edition()
+        self.profile.summary.is_feed_edition()
     }
 
     /// Whether every visible unit is shown with its observation times.
@@ -232,7 +232,7 @@ impl ReadGrant {
 
     /// Drops the hidden units and applies policy's redaction obligations to the rest.
     pub(super) fn redact(&self, view: VerifiedView, schema: &dyn Schema) -> Option<VerifiedView> {
-        if self.shows_all() {
+        if self.shows_all_unchanged() {
             return Some(view);
         }
         let by_unit = self.classes_by_unit(&view, schema)?;
@@ -320,7 +320,7 @@ impl AccessDecider<'_> {
 
         let mut verdict = ClassVerdicts::with_capacity(profile.summary.classes.len());
         for class in &profile.summary.classes {
-            let mut permit = self.decide_with_pap(class, profile.default_pap, context);
+            let mut permit = self.decide_with_default_pap(class, profile.default_pap, context);
             // A transfer has fixed limits, which no policy can widen.
             if let Some(boundary) = boundary {
                 permit =
@@ -351,7 +351,7 @@ impl AccessDecider<'_> {
         stored: UnixSeconds,
     ) -> Option<BTreeSet<Obligation>> {
         let class = MarkingClass::from(marking);
-        let obligations = self.decide(&class, self.output.surface(), &self.build_context(hub, stored)?)?;
+        let obligations = self.decide_class_access(&class, self.output.surface(), &self.build_context(hub, stored)?)?;
         keeps_times(&class, &obligations).then_some(obligations)
     }
 
@@ -362,8 +362,9 @@ impl AccessDecider<'_> {
         if class.pap == Pap::Amber {
             class.pap = Pap::Green;
         }
-        let obligations =
-            self.build_context(hub, stored).and_then(|context| self.decide(&class, self.output.surface(), &context));
+        let obligations = self
+            .build_context(hub, stored)
+            .and_then(|context| self.decide_class_access(&class, self.output.surface(), &context));
         obligations.is_some_and(|obligations| keeps_times(&class, &obligations))
     }
 
@@ -374,7 +375,7 @@ impl AccessDecider<'_> {
         }
         let ObjectRef { log, index, .. } = handle.object;
         let look_up = || LogConfirmations::load(&self.log.store, &self.log.membership.snapshot(), &log).ok();
-        self.confirmations.lock().entry(log).or_insert_with(look_up).as_ref()?.level(index)
+        self.confirmations.lock().entry(log).or_insert_with(look_up).as_ref()?.anchoring_level(index)
     }
 
     /// The facts that policy needs besides the marking: the object's origin and the time it was stored.
@@ -392,7 +393,7 @@ impl AccessDecider<'_> {
     }
 
     /// Decides on a marking class, with the operator's default in place of an assumed PAP:AMBER.
-    fn decide_with_pap(
+    fn decide_with_default_pap(
         &self,
         class: &MarkingClass,
         default_pap: Option<Pap>,
@@ -402,26 +403,30 @@ impl AccessDecider<'_> {
         let defaulted = if class.pap == Pap::Amber { default_pap.map(with_pap) } else { None };
         let class = defaulted.as_ref().unwrap_or(class);
         if !self.ignores_pap {
-            return self.decide(class, self.output.surface(), context);
+            return self.decide_class_access(class, self.output.surface(), context);
         }
 
         // The principal must be allowed to read the class as it is, and to get it on this surface but for its PAP.
-        let mut obligations = self.decide(class, ExportSurface::Misp, context)?;
-        obligations.extend(self.decide(&with_pap(class.pap.min(Pap::Green)), self.output.surface(), context)?);
+        let mut obligations = self.decide_class_access(class, ExportSurface::Misp, context)?;
+        obligations.extend(self.decide_class_access(
+            &with_pap(class.pap.min(Pap::Green)),
+            self.output.surface(),
+            context,
+        )?);
         Some(obligations)
     }
 
     /// Asks policy whether units of one marking class may be shown on `surface`.
     ///
     /// Returns the redactions to apply to them, or `None` if they are hidden.
-    fn decide(
+    fn decide_class_access(
         &self,
         class: &MarkingClass,
         surface: ExportSurface,
         context: &DecisionContext,
     ) -> Option<BTreeSet<Obligation>> {
         // The answer can change when an embargo ends or the retention runs out, so cached results must expire by then.
-        self.shorten_expiry(class, context.now);
+        self.shorten_cache_expiry(class, context.now);
 
         // These two limits hold whatever policy says.
         let is_unrequested_red = class.tlp == Tlp::Red && !self.includes_red;
@@ -448,7 +453,7 @@ impl AccessDecider<'_> {
     }
 
     /// Brings the expiry of cached results forward to the next deadline of a class.
-    fn shorten_expiry(&self, class: &MarkingClass, now: UnixSeconds) {
+    fn shorten_cache_expiry(&self, class: &MarkingClass, now: UnixSeconds) {
         for deadline in [class.not_before, class.destroy_by] {
             if let Some(deadline) = deadline
                 && deadline > now

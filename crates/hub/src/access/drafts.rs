@@ -14,15 +14,15 @@ use crate::catalog::{CatalogSummary, DraftProfile};
 impl Reader<'_> {
     /// [`Self::open`] for a [draft](super::AccessService::draft_handle), whose whole view the caller supplies.
     pub fn open_draft(&self, handle: &ObjectHandle, whole: VerifiedView) -> Result<Option<AuthorisedView>, StoreError> {
-        let Some(grant) = self.draft_grant(handle, &whole) else { return Ok(None) };
-        let Some(authorised) = self.apply_grant(handle, grant, whole) else { return Ok(None) };
+        let Some(grant) = self.decide_draft_access(handle, &whole) else { return Ok(None) };
+        let Some(authorised) = self.redact_view_for_grant(handle, grant, whole) else { return Ok(None) };
         self.record_read_if_red(&authorised)?;
         Ok(Some(authorised))
     }
 
     /// Whether and how the principal sees a [draft](super::AccessService::draft_handle), whose whole view the caller supplies.
-    pub fn draft_grant(&self, handle: &ObjectHandle, whole: &VerifiedView) -> Option<ReadGrant> {
-        let profile = self.access.draft_profile(handle, whole)?;
+    pub fn decide_draft_access(&self, handle: &ObjectHandle, whole: &VerifiedView) -> Option<ReadGrant> {
+        let profile = self.access.build_draft_profile(handle, whole)?;
         self.decide_visibility(handle, profile, Some(whole)).ok()?.grant()
     }
 
@@ -33,14 +33,14 @@ impl Reader<'_> {
         whole: &DraftProfile,
         part: VerifiedView,
     ) -> Result<Option<AuthorisedView>, StoreError> {
-        let Some(grant) = self.draft_part_grant(handle, whole, &part) else { return Ok(None) };
-        let Some(authorised) = self.apply_grant(handle, grant, part) else { return Ok(None) };
+        let Some(grant) = self.decide_draft_part_access(handle, whole, &part) else { return Ok(None) };
+        let Some(authorised) = self.redact_view_for_grant(handle, grant, part) else { return Ok(None) };
         self.record_read_if_red(&authorised)?;
         Ok(Some(authorised))
     }
 
-    /// [`Self::draft_grant`] for a part of a draft that has the profile `whole`.
-    pub fn draft_part_grant(
+    /// [`Self::decide_draft_access`] for a part of a draft that has the profile `whole`.
+    pub fn decide_draft_part_access(
         &self,
         handle: &ObjectHandle,
         whole: &DraftProfile,

@@ -40,7 +40,7 @@ impl From<ObjectRecord> for ObjectHandle {
 
 impl ObjectHandle {
     /// Whether the destroy-by time of any of its units has come.
-    pub fn has_expired(&self, now: UnixSeconds) -> bool {
+    pub fn has_expired_unit(&self, now: UnixSeconds) -> bool {
         self.record.as_ref().and_then(|record| record.retain_until).is_some_and(|time| time <= now)
     }
 

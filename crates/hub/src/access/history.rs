@@ -35,7 +35,7 @@ pub struct UnitHistory {
 }
 
 impl UnitHistory {
-    fn add(&mut self, object: &ObjectUuid, unit: &Unit) {
+    fn record_unit_identifiers(&mut self, object: &ObjectUuid, unit: &Unit) {
         self.units.extend(unit.uuid);
         if unit.kind != UnitKind::Tag {
             return;
@@ -57,7 +57,7 @@ impl UnitHistory {
 
 impl Reader<'_> {
     /// One handle for each version of an object, visible or not, oldest first.
-    pub fn versions(&self, id: &ObjectUuid) -> Result<Vec<ObjectHandle>, StoreError> {
+    pub fn list_version_handles(&self, id: &ObjectUuid) -> Result<Vec<ObjectHandle>, StoreError> {
         let records = self.access.catalog.versions(id)?;
         Ok(records.into_iter().filter(|record| self.covers_format(record)).map(ObjectHandle::from).collect())
     }
@@ -95,7 +95,7 @@ impl Reader<'_> {
 
     /// Why an object is unavailable. `None` if it is visible, or if the cause is uncertain (damaged, in review, not yet received).
     pub fn unavailability_reason(&self, id: &ObjectUuid) -> Result<Option<Unavailability>, StoreError> {
-        let Some(newest) = self.versions(id)?.pop() else {
+        let Some(newest) = self.list_version_handles(id)?.pop() else {
             let all = self.access.log.store.catalog.object_records(id)?;
             let is_dropped = !all.is_empty() && all.iter().all(|record| record.standing == ObjectStatus::Dropped);
             return Ok(is_dropped.then_some(Unavailability::Permanently));
@@ -107,15 +107,15 @@ impl Reader<'_> {
         if newest.is_withdrawn {
             return Ok(Some(Unavailability::Permanently));
         }
-        Ok(matches!(self.visibility(&newest)?, Visibility::Hidden).then_some(Unavailability::Temporarily))
+        Ok(matches!(self.resolve_visibility(&newest)?, Visibility::Hidden).then_some(Unavailability::Temporarily))
     }
 
     /// The identifiers that any version of an object has had.
-    pub fn unit_history(&self, id: &ObjectUuid) -> Result<UnitHistory, StoreError> {
+    pub fn load_unit_history(&self, id: &ObjectUuid) -> Result<UnitHistory, StoreError> {
         let mut history = UnitHistory::default();
         for record in accepted_versions(&self.access.log.store, id)? {
             match self.access.open_unredacted(&ObjectHandle::from(record))? {
-                Some(view) => view.units().iter().for_each(|unit| history.add(id, &unit)),
+                Some(view) => view.units().iter().for_each(|unit| history.record_unit_identifiers(id, &unit)),
                 None => history.has_gaps = true,
             }
         }

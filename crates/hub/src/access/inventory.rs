@@ -60,13 +60,13 @@ pub struct LiveVersion {
 
 impl AccessService {
     /// The changes after a position, in pages of at most `page_size`.
-    pub fn feed(&self, after: Cursor, page_size: usize) -> Feed<'_, ChangePage> {
+    pub fn changes_after(&self, after: Cursor, page_size: usize) -> Feed<'_, ChangePage> {
         Feed::new(&self.catalog.store, after, page_size)
     }
 
-    /// [`Self::feed`] from an encoded position; from the beginning if that is empty, or no longer valid after a restore.
+    /// [`Self::changes_after`] from an encoded position; from the beginning if that is empty, or no longer valid after a restore.
     pub fn resume_feed(&self, cursor: &str, page_size: usize) -> Result<Feed<'_, ChangePage>, StoreError> {
-        Ok(self.feed(self.decode_cursor(cursor)?.unwrap_or(Cursor::START), page_size))
+        Ok(self.changes_after(self.decode_cursor(cursor)?.unwrap_or(Cursor::START), page_size))
     }
 
     /// The last position that precedes every version stored at or after a time.
@@ -76,7 +76,7 @@ impl AccessService {
 
     /// The position after the newest change.
     pub fn feed_head(&self) -> Result<Cursor, StoreError> {
-        self.catalog.head()
+        self.catalog.feed_head()
     }
 
     /// A position as opaque text.
@@ -101,7 +101,7 @@ impl AccessService {
 
     /// The current version of an object; `None` if the object is absent or withdrawn.
     pub fn live_version(&self, id: &ObjectUuid) -> Result<Option<LiveVersion>, StoreError> {
-        let Some(record) = self.catalog.current(id)?.live() else { return Ok(None) };
+        let Some(record) = self.catalog.current_version(id)?.live() else { return Ok(None) };
 
         // The record has the strictest marking. Without an embargo in it, the summary need not be decrypted.
         let strictest = codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX);

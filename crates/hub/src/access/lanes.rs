@@ -22,7 +22,7 @@ pub enum ReadLane {
 
 impl ReadLane {
     /// Runs `work` at this lane's priority, and blocks until it ends.
-    pub fn run<T: Send>(self, work: impl FnOnce() -> T + Send) -> T {
+    pub fn run_at_lane_priority<T: Send>(self, work: impl FnOnce() -> T + Send) -> T {
         if self == Self::Lookup {
             return work();
         }
@@ -73,7 +73,7 @@ mod tests {
     fn only_bulk_reads_lose_priority() {
         let nice = || rustix::process::getpriority_process(None).unwrap();
         let before = nice();
-        assert_eq!(ReadLane::Bulk.run(nice), (before + 10).min(19));
-        assert_eq!(ReadLane::Lookup.run(nice), before);
+        assert_eq!(ReadLane::Bulk.run_at_lane_priority(nice), (before + 10).min(19));
+        assert_eq!(ReadLane::Lookup.run_at_lane_priority(nice), before);
     }
 }

@@ -48,7 +48,7 @@ impl Reader<'_> {
     /// The current version of each visible input of an object, in UUID order. Empty if the object is hidden, or if it is anonymous,
     /// because its inputs could reveal its origin.
     pub fn visible_inputs(&self, handle: &ObjectHandle) -> Result<Vec<ObjectHandle>, StoreError> {
-        if handle.is_draft() || self.visibility(handle)?.grant().is_none_or(|grant| grant.is_anonymous()) {
+        if handle.is_draft() || self.resolve_visibility(handle)?.grant().is_none_or(|grant| grant.is_anonymous()) {
             return Ok(Vec::new());
         }
         let named = self.access.catalog.load_inputs(handle.origin, &handle.object)?;
@@ -66,7 +66,7 @@ impl Reader<'_> {
     ) -> Result<(), StoreError> {
         let catalog = &self.access.catalog;
         let Some(version) = input.version else { return Ok(()) };
-        let Some(current) = catalog.current(&input.uuid)?.live() else { return Ok(()) };
+        let Some(current) = catalog.current_version(&input.uuid)?.live() else { return Ok(()) };
         let source = LineageSource { uuid: input.uuid, version, origin: current.origin };
 
         // A version that waits for review may have any number, and must not make later calls skip those below it.
@@ -98,7 +98,7 @@ impl Reader<'_> {
         view: &VerifiedView,
     ) -> Result<bool, StoreError> {
         let catalog = &self.access.catalog;
-        let Some(current) = catalog.current(&input.uuid)?.live() else { return Ok(false) };
+        let Some(current) = catalog.current_version(&input.uuid)?.live() else { return Ok(false) };
         let Some(version) = input.version.filter(|read| *read != current.object.version) else { return Ok(true) };
 
         // A part that its owner has taken back from this hub is in no later version here.
@@ -172,7 +172,7 @@ impl Reader<'_> {
 
     fn visible_version(&self, uuid: &ObjectUuid) -> Result<Option<ObjectHandle>, StoreError> {
         let Some(handle) = self.current_handle(uuid)? else { return Ok(None) };
-        Ok(self.visibility(&handle)?.grant().map(|_| handle))
+        Ok(self.resolve_visibility(&handle)?.grant().map(|_| handle))
     }
 }
 

@@ -44,7 +44,7 @@ impl<'a> Reader<'a> {
         let any_of = query.terms.concat();
         let check_candidate = move |handle: Result<ObjectHandle, StoreError>| {
             let handle = handle?;
-            let Some(grant) = self.visibility(&handle)?.grant() else { return Ok(None) };
+            let Some(grant) = self.resolve_visibility(&handle)?.grant() else { return Ok(None) };
 
             // The index also matches hidden units and older versions, so confirm the match.
             let count = query.terms.len();
@@ -57,14 +57,17 @@ impl<'a> Reader<'a> {
             Ok(Some(VisibleObject { handle, grant }))
         };
 
-        self.scan(query).map(check_candidate).filter_map(Result::transpose)
+        self.scan_candidates(query).map(check_candidate).filter_map(Result::transpose)
     }
 
     /// The current version of each object that may match a query, in UUID order, for gateways that match on their own rendering.
     ///
     /// The result includes hidden objects and matches in hidden units, so check visibility before serving anything. It never falls
     /// back to an older version if the current one is withdrawn or marked more strictly.
-    pub fn scan(&self, query: &Query) -> impl Iterator<Item = Result<ObjectHandle, StoreError>> + use<'_, 'a> {
+    pub fn scan_candidates(
+        &self,
+        query: &Query,
+    ) -> impl Iterator<Item = Result<ObjectHandle, StoreError>> + use<'_, 'a> {
         let mut query = query.clone();
         query.format = self.media_type.map(str::to_owned).or(query.format);
         let records = self.access.catalog.scan(&query).take_while(|_| !self.is_cancelled());
@@ -81,13 +84,13 @@ impl<'a> Reader<'a> {
         let summary = &grant.profile.summary;
         let title = grant.shows_unchanged(summary.title_class).then_some(summary.title.as_str());
         let tags = summary.tags.iter().filter(|tag| tag.on_container && grant.shows_unchanged(tag.class));
-        self.record_read_if(grant.shows_red_heading(), handle)?;
-        let creator = grant.shows_all().then_some((summary.source_name.as_str(), summary.source.as_deref()));
+        self.log_read_if_red(grant.shows_red_heading(), handle)?;
+        let creator = grant.shows_all_unchanged().then_some((summary.source_name.as_str(), summary.source.as_deref()));
         Ok(ObjectDescription { title, tags: tags.map(|tag| tag.name.as_str()).collect(), creator })
     }
 
     /// For each value, which is a group of alternative terms, up to `limit` objects whose visible part has it, in UUID order.
-    pub fn find(
+    pub fn find_objects_by_values(
         &self,
         values: &[Vec<SearchTerm>],
         limit: usize,
@@ -100,7 +103,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// [`Self::find`] for gateways that match on their own rendering: `match_view` returns a result for each value that an object has. A match
+    /// [`Self::find_objects_by_values`] for gateways that match on their own rendering: `match_view` returns a result for each value that an object has. A match
     /// says something about the content, so it is logged as a read if the object shows TLP:RED. The view may be [partial](Self::open_matching).
     pub fn find_with_matcher<T>(
         &self,
@@ -109,7 +112,7 @@ impl<'a> Reader<'a> {
         mut match_view: impl FnMut(AuthorisedView, &TermMatcher<'_>) -> Result<Vec<(usize, T)>, StoreError>,
     ) -> Result<Vec<ValueMatches<T>>, StoreError> {
         let any_of = values.concat();
-        self.access.catalog.find(values, limit, CandidateOrder::Uuid, |records, matcher| {
+        self.access.catalog.find_matches_per_value(values, limit, CandidateOrder::Uuid, |records, matcher| {
             let handles = self.select_covered_handles(records);
 
             let mut results = Vec::new();
@@ -118,7 +121,7 @@ impl<'a> Reader<'a> {
 
                 let is_red = authorised.grant().strictest_tlp() == Tlp::Red;
                 let matches = match_view(authorised, matcher)?;
-                self.record_read_if(is_red && !matches.is_empty(), handle)?;
+                self.log_read_if_red(is_red && !matches.is_empty(), handle)?;
                 results.extend(matches);
             }
 
@@ -142,7 +145,7 @@ impl<'a> Reader<'a> {
         if opened.is_some() {
             return Ok(opened);
         }
-        let Some(grant) = self.visibility(handle)?.grant() else { return Ok(None) };
+        let Some(grant) = self.resolve_visibility(handle)?.grant() else { return Ok(None) };
         self.open_granted_matching(handle, grant, any_of)
     }
 

@@ -35,7 +35,7 @@ impl Reader<'_> {
         handle: &ObjectHandle,
         make: impl FnOnce(AuthorisedView) -> Option<T>,
     ) -> Result<Option<Arc<T>>, StoreError> {
-        let Some(grant) = self.visibility(handle)?.grant() else { return Ok(None) };
+        let Some(grant) = self.resolve_visibility(handle)?.grant() else { return Ok(None) };
         self.derive_under_grant(handle, &grant, || self.access.open_unredacted(handle), make)
     }
 
@@ -55,7 +55,7 @@ impl Reader<'_> {
         }
 
         let Some(whole) = load()? else { return Ok(None) };
-        let Some(grant) = self.draft_grant(handle, &whole) else { return Ok(None) };
+        let Some(grant) = self.decide_draft_access(handle, &whole) else { return Ok(None) };
         self.derive_under_grant(handle, &grant, || Ok(Some(whole)), make)
     }
 
@@ -66,13 +66,13 @@ impl Reader<'_> {
         load: impl FnOnce() -> Result<Option<VerifiedView>, StoreError>,
         make: impl FnOnce(AuthorisedView) -> Option<T>,
     ) -> Result<Option<Arc<T>>, StoreError> {
-        self.record_read_if(grant.shows_red_heading(), handle)?;
+        self.log_read_if_red(grant.shows_red_heading(), handle)?;
         if let Some(memo) = grant.find_memo() {
             return Ok(Some(memo));
         }
 
         let Some(unredacted) = load()? else { return Ok(None) };
-        let Some(authorised) = self.apply_grant(handle, grant.clone(), unredacted) else { return Ok(None) };
+        let Some(authorised) = self.redact_view_for_grant(handle, grant.clone(), unredacted) else { return Ok(None) };
         let Some(value) = make(authorised) else { return Ok(None) };
         Ok(Some(self.memoise(grant, || value)))
     }
@@ -102,7 +102,7 @@ impl Reader<'_> {
         &self,
         handle: &ObjectHandle,
     ) -> Result<Option<Arc<TimedAttributes>>, StoreError> {
-        let Some(grant) = self.visibility(handle)?.grant() else { return Ok(None) };
+        let Some(grant) = self.resolve_visibility(handle)?.grant() else { return Ok(None) };
         if let Some(memo) = grant.find_memo() {
             return Ok(Some(memo));
         }

@@ -57,7 +57,7 @@ pub use correlation::{
 pub use decision::{ReadGrant, Visibility};
 pub use default_pap::DefaultPap;
 #[cfg(test)]
-pub(crate) use extracts::stored_layers;
+pub(crate) use extracts::load_decryptable_layer_rows;
 pub use extracts::{Extract, ExtractKind, Extracted, Extractor, RowWriter, ScannedObject};
 pub use handle::ObjectHandle;
 pub use history::{Unavailability, UnitHistory};

@@ -39,7 +39,7 @@ impl Memo for VictimIndex {
 impl VictimIndex {
     pub(super) fn new(victims: VictimUnits, view: &VerifiedView, by_unit: &[usize]) -> Option<Self> {
         let classes = victims.units().map(|(number, _)| by_unit.get(number).copied()).collect::<Option<_>>()?;
-        Some(Self { victims, classes, size: view_size(view) })
+        Some(Self { victims, classes, size: count_units_and_values(view) })
     }
 
     pub(super) fn has_victim_in(&self, assets: &Assets) -> bool {
@@ -75,10 +75,10 @@ impl VictimFilter {
         view: &VerifiedView,
         schema: &'a dyn Schema,
     ) -> Option<impl Fn(usize, &Unit, &Attribute) -> bool + use<'a>> {
-        (view_size(view) == self.index.size).then(|| self.index.victims.filter(schema, &self.exposures))
+        (count_units_and_values(view) == self.index.size).then(|| self.index.victims.filter(schema, &self.exposures))
     }
 }
 
-fn view_size(view: &VerifiedView) -> (usize, usize) {
+fn count_units_and_values(view: &VerifiedView) -> (usize, usize) {
     (view.units().len(), view.units().values())
 }

@@ -16,7 +16,7 @@
 //!
 //! - Only this module can build an [`AuthorisedView`], and only by applying a grant.
 //! - Every read asks the policy engine; the cache holds profiles, not grants. The one exception is an
-//!   [author](Reader::as_author) who reads their own local document.
+//!   [author](Reader::unredacted_if_author) who reads their own local document.
 //! - The output and the assets can only narrow what policy permits.
 //! - An object that policy hides is not opened, unless its summary is missing and must be computed first.
 //! - If any visible unit must be anonymous, the whole object is.
@@ -82,7 +82,7 @@ impl AuthorisedView {
     }
 
     /// Cuts the view down to its beginning.
-    pub(super) fn into_beginning(self, schema: &dyn Schema) -> Self {
+    pub(super) fn truncate_to_beginning(self, schema: &dyn Schema) -> Self {
         let view = self.view.only(|position, unit, _| is_in_beginning(schema, position, unit));
         Self { view, is_partial: true, ..self }
     }
@@ -112,7 +112,7 @@ impl Reader<'_> {
         let Some(unredacted) = self.access.open_unredacted(handle)? else { return Ok(None) };
 
         // 4. Remove everything that the grant does not show, and any attachment key.
-        let Some(authorised) = self.apply_grant(handle, grant, unredacted) else { return Ok(None) };
+        let Some(authorised) = self.redact_view_for_grant(handle, grant, unredacted) else { return Ok(None) };
 
         // 5. Log a read of TLP:RED before the caller gets the content.
         self.record_read_if_red(&authorised)?;
@@ -134,12 +134,12 @@ impl Reader<'_> {
         handle: &ObjectHandle,
         any_of: &[SearchTerm],
     ) -> Result<Option<AuthorisedView>, StoreError> {
-        let Some(grant) = self.visibility(handle)?.grant() else { return Ok(None) };
+        let Some(grant) = self.resolve_visibility(handle)?.grant() else { return Ok(None) };
         let Some(authorised) = self.open_granted_matching(handle, grant, any_of)? else { return Ok(None) };
 
         if authorised.is_partial {
             // That a value is absent says something about the units that were left out, too.
-            self.record_read_if(authorised.grant.strictest_tlp() == Tlp::Red, handle)?;
+            self.log_read_if_red(authorised.grant.strictest_tlp() == Tlp::Red, handle)?;
         } else {
             self.record_read_if_red(&authorised)?;
         }
@@ -160,7 +160,7 @@ impl Reader<'_> {
         handle: &ObjectHandle,
         grant: ReadGrant,
     ) -> Result<Option<AuthorisedView>, StoreError> {
-        Ok(self.access.open_unredacted(handle)?.and_then(|whole| self.apply_grant(handle, grant, whole)))
+        Ok(self.access.open_unredacted(handle)?.and_then(|whole| self.redact_view_for_grant(handle, grant, whole)))
     }
 
     /// [`Self::open_matching`] without logging the read.
@@ -178,7 +178,9 @@ impl Reader<'_> {
 
         let Some(part) = self.access.catalog.open_matching(record, any_of)? else { return Ok(None) };
         let is_partial = part.positions.is_some();
-        Ok(self.apply_grant(handle, grant, part.view).map(|authorised| AuthorisedView { is_partial, ..authorised }))
+        Ok(self
+            .redact_view_for_grant(handle, grant, part.view)
+            .map(|authorised| AuthorisedView { is_partial, ..authorised }))
     }
 
     /// Opens the [beginning](crate::catalog::Catalog::open_beginning) of a large version without logging the read. `None` if
@@ -188,19 +190,19 @@ impl Reader<'_> {
         handle: &ObjectHandle,
         grant: &ReadGrant,
     ) -> Result<Option<AuthorisedView>, StoreError> {
-        if !grant.shows_all() {
+        if !grant.shows_all_unchanged() {
             return Ok(None);
         }
 
         let Some(record) = handle.record.as_deref() else { return Ok(None) };
         let Some(view) = self.access.catalog.open_beginning(record)? else { return Ok(None) };
         Ok(self
-            .apply_grant(handle, grant.clone(), view)
+            .redact_view_for_grant(handle, grant.clone(), view)
             .map(|authorised| AuthorisedView { is_partial: true, ..authorised }))
     }
 
     /// Redacts a view and removes any attachment key. Every view returned to a principal is built here.
-    pub(super) fn apply_grant(
+    pub(super) fn redact_view_for_grant(
         &self,
         handle: &ObjectHandle,
         grant: ReadGrant,
@@ -218,6 +220,6 @@ impl Reader<'_> {
     /// Writes a read to the access log if any unit of the view is TLP:RED.
     pub(super) fn record_read_if_red(&self, authorised: &AuthorisedView) -> Result<(), StoreError> {
         let is_red = authorised.view.units().markings().any(|marking| marking.tlp == Tlp::Red);
-        self.record_read_if(is_red, &authorised.handle)
+        self.log_read_if_red(is_red, &authorised.handle)
     }
 }

@@ -16,7 +16,7 @@ use super::handle::ObjectHandle;
 use super::reader::Reader;
 use super::service::AccessService;
 use crate::catalog::audiences;
-use crate::catalog::ownership::release_table;
+use crate::catalog::ownership::load_release_table;
 
 /// The hubs that got all of a version that its marking allows every hub to have.
 #[derive(Encode)]
@@ -36,7 +36,7 @@ impl AccessService {
     pub(super) fn load_recipients(&self, record: &ObjectRecord) -> Result<Option<Recipients>, StoreError> {
         let local = &self.log;
         if record.origin == local.me {
-            let hubs = release_table(&self.catalog, record)?.as_ref().map(recipients_of_all_open_classes);
+            let hubs = load_release_table(&self.catalog, record)?.as_ref().map(recipients_of_all_open_classes);
             return Ok(Some(Recipients::Hubs(hubs.unwrap_or_default())));
         }
 

@@ -127,16 +127,16 @@ impl Reader<'_> {
     }
 
     /// Returns a copy for what is shown beside the requested object, such as related objects and scores. Neither a
-    /// [request for TLP:RED](Self::with_red) nor [authorship](Self::as_author) extends to those.
+    /// [request for TLP:RED](Self::with_red) nor [authorship](Self::unredacted_if_author) extends to those.
     pub fn for_related_objects(&self) -> Self {
-        let mut reader = self.as_author(false);
+        let mut reader = self.unredacted_if_author(false);
         reader.decider.includes_red = false;
         reader
     }
 
     /// If `is_author`, returns a copy that shows local objects unredacted, so that authors can correct a label that hides their own
     /// document from them. Use it for that one document only.
-    pub fn as_author(&self, is_author: bool) -> Self {
+    pub fn unredacted_if_author(&self, is_author: bool) -> Self {
         Self { is_author, ..self.clone() }
     }
 
@@ -162,7 +162,13 @@ impl Reader<'_> {
 
     /// The handle of an object's current version, visible or not.
     pub fn current_handle(&self, id: &ObjectUuid) -> Result<Option<ObjectHandle>, StoreError> {
-        Ok(self.access.catalog.current(id)?.live().filter(|record| self.covers_format(record)).map(ObjectHandle::from))
+        Ok(self
+            .access
+            .catalog
+            .current_version(id)?
+            .live()
+            .filter(|record| self.covers_format(record))
+            .map(ObjectHandle::from))
     }
 
     /// Writes what the principal did to the access log, under its pseudonym.
@@ -187,7 +193,7 @@ impl Reader<'_> {
         self.access.formats().category(&record.format) == FormatCategory::Internal
     }
 
-    pub(super) fn record_read_if(&self, is_red: bool, handle: &ObjectHandle) -> Result<(), StoreError> {
+    pub(super) fn log_read_if_red(&self, is_red: bool, handle: &ObjectHandle) -> Result<(), StoreError> {
         if is_red { self.record_access(AccessAction::Read, &handle.object.uuid) } else { Ok(()) }
     }
 }

@@ -79,7 +79,7 @@ impl AccessService {
     }
 
     /// Whether some stored objects cannot be read, so that results may be missing.
-    pub fn is_incomplete(&self) -> bool {
+    pub fn has_unreadable_objects(&self) -> bool {
         self.log.store.unreadable().objects > 0
     }
 
@@ -132,11 +132,11 @@ impl AccessService {
     }
 
     /// Evicts withdrawn and erased objects so that their titles leave memory. Reads do not depend on this. Runs until dropped.
-    pub async fn evict_removed(self: Arc<Self>) {
+    pub async fn run_eviction_loop(self: Arc<Self>) {
         let mut changes = self.catalog.subscribe();
         let mut after = Cursor::START;
         loop {
-            match cresset_tasks::block_in_place(|| self.evict_page(&mut after)) {
+            match cresset_tasks::block_in_place(|| self.evict_removed_in_page(&mut after)) {
                 Ok(true) => tokio::task::yield_now().await,
                 Ok(false) => {
                     let _ = changes.changed().await;
@@ -151,14 +151,14 @@ impl AccessService {
     }
 
     /// Evicts the objects removed in one page of the change feed, and returns whether more pages follow.
-    fn evict_page(&self, after: &mut Cursor) -> Result<bool, StoreError> {
-        let head = self.catalog.head()?;
+    fn evict_removed_in_page(&self, after: &mut Cursor) -> Result<bool, StoreError> {
+        let head = self.catalog.feed_head()?;
         // An empty cache, as at start-up, has nothing to evict, so skip to the end of the feed.
         if self.cache.is_empty() {
             *after = head;
             return Ok(false);
         }
-        let page = self.catalog.feed(*after, EVICTION_PAGE).only_removals().next_page()?;
+        let page = self.catalog.changes_after(*after, EVICTION_PAGE).only_removals().next_page()?;
         page.items.iter().for_each(|change| self.cache.remove(&change.record.object.uuid));
         *after = page.next;
         Ok(page.more)
@@ -191,7 +191,11 @@ impl AccessService {
         Ok(Some(self.new_profile(handle, summary)?))
     }
 
-    pub(super) fn draft_profile(&self, handle: &ObjectHandle, whole: &VerifiedView) -> Option<Arc<ObjectProfile>> {
+    pub(super) fn build_draft_profile(
+        &self,
+        handle: &ObjectHandle,
+        whole: &VerifiedView,
+    ) -> Option<Arc<ObjectProfile>> {
         let summary = CatalogSummary::from_units(whole.units(), self.schema_of(whole))?;
         // Detector settings can change the marking of an unchanged document.
         if let Some(cached) = self.cache.get(handle)

@@ -43,7 +43,7 @@ impl<'q> TimelineSearch<'q> {
             group_count: groups.len(),
             seeks_value: any_of.iter().any(|term| matches!(term, SearchTerm::Value(_))),
             seeks_topic: any_of.iter().any(|term| matches!(term, SearchTerm::Topic(_))),
-            tries_beginning: timeline.accepts_beginning && !any_of.iter().all(SearchTerm::locates_units),
+            tries_beginning: timeline.accepts_beginning && !any_of.iter().all(SearchTerm::is_indexed_per_unit),
             any_of,
         }
     }
@@ -55,19 +55,19 @@ impl<'q> TimelineSearch<'q> {
 
 impl ObjectHandle {
     /// Its place in a [`TimelineQuery`].
-    pub fn position(&self) -> TimePosition {
+    pub fn timeline_position(&self) -> TimePosition {
         TimePosition { stored: self.stored, uuid: self.object.uuid }
     }
 
     /// Whether the object is auxiliary (receipts, messages, sightings, private matching) rather than [content](FormatCategory::Content).
-    pub fn is_reference(&self) -> bool {
+    pub fn is_auxiliary(&self) -> bool {
         self.media_type().is_some_and(|media_type| category(media_type) != FormatCategory::Content)
     }
 }
 
 impl Reader<'_> {
     /// Visits the visible objects that match, until `visit` breaks. `expected` is a hint for the batch size.
-    /// [References](ObjectHandle::is_reference) are skipped, except for [answers](Self::is_answer) in a query for a value.
+    /// [References](ObjectHandle::is_auxiliary) are skipped, except for [answers](Self::is_answer) in a query for a value.
     /// Anonymous objects never match an origin filter, and [catalogues](Self::is_catalogue) no query with a topic.
     ///
     /// Objects are opened only to confirm the query's terms, and `visit` then gets the view. Such a match is logged as a read if the
@@ -128,7 +128,7 @@ impl Reader<'_> {
         // Ask policy, unless it was asked when the object was read ahead.
         let grant = match &view {
             Some(view) => Some(view.grant().clone()),
-            None => self.visibility(&handle)?.grant(),
+            None => self.resolve_visibility(&handle)?.grant(),
         };
         let Some(grant) = grant else { return Ok(None) };
         if !self.passes_timeline_filters(search, &handle, &grant)? {
@@ -141,7 +141,7 @@ impl Reader<'_> {
             if !view.as_ref().is_some_and(|view| self.is_search_match(search, view)) {
                 return Ok(None);
             }
-            self.record_read_if(grant.strictest_tlp() == Tlp::Red, &handle)?;
+            self.log_read_if_red(grant.strictest_tlp() == Tlp::Red, &handle)?;
         }
 
         Ok(Some((VisibleObject { handle, grant }, view)))
@@ -158,8 +158,8 @@ impl Reader<'_> {
             }
 
             let handle = ObjectHandle::from(record);
-            let is_listed = !handle.is_reference() || (search.seeks_value && self.may_be_answer(&handle));
-            if is_listed && !skip.contains(&handle.position()) {
+            let is_listed = !handle.is_auxiliary() || (search.seeks_value && self.may_be_answer(&handle));
+            if is_listed && !skip.contains(&handle.timeline_position()) {
                 handles.push(handle);
             }
         }
@@ -220,7 +220,7 @@ impl Reader<'_> {
         let is_long = authorised.view().units().len() > BEGINNING_UNITS;
         if may_cut && is_long && self.has_terms_in_beginning(search, &authorised) {
             let schema = self.access.schema_of(authorised.view());
-            return Ok(Some(authorised.into_beginning(schema)));
+            return Ok(Some(authorised.truncate_to_beginning(schema)));
         }
         Ok(Some(authorised))
     }
@@ -232,7 +232,8 @@ impl Reader<'_> {
         handle: &ObjectHandle,
         grant: &ReadGrant,
     ) -> Result<Option<AuthorisedView>, StoreError> {
-        let needs_whole = search.timeline.whole_units_max.is_some_and(|max| handle.units <= max || !grant.shows_all());
+        let needs_whole =
+            search.timeline.whole_units_max.is_some_and(|max| handle.units <= max || !grant.shows_all_unchanged());
         if needs_whole {
             self.open_granted(handle, grant.clone())
         } else {
@@ -248,7 +249,7 @@ impl Reader<'_> {
         if self.find_matching_values(authorised, &search.matcher, search.group_count).len() < search.group_count {
             return false;
         }
-        !authorised.handle().is_reference() || self.is_answer(authorised)
+        !authorised.handle().is_auxiliary() || self.is_answer(authorised)
     }
 
     /// Whether the beginning of a view matches every group of terms.

@@ -14,7 +14,7 @@ use super::reader::Reader;
 
 impl Reader<'_> {
     /// Whether the principal sees the current version of an object, by its summary.
-    pub fn visibility(&self, handle: &ObjectHandle) -> Result<Visibility, StoreError> {
+    pub fn resolve_visibility(&self, handle: &ObjectHandle) -> Result<Visibility, StoreError> {
         let Some(profile) = self.access.load_profile(handle)? else { return Ok(Visibility::Unreadable) };
         self.decide_visibility(handle, profile, None)
     }

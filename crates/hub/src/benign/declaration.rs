@@ -37,8 +37,8 @@ pub(crate) struct SiteDeclaration {
 }
 
 impl SiteDeclaration {
-    fn read(record: ObjectRecord, view: &VerifiedView, country: Country) -> Self {
-        let text = sites_field(view).unwrap_or_default();
+    fn parse_from_view(record: ObjectRecord, view: &VerifiedView, country: Country) -> Self {
+        let text = public_sites_text(view).unwrap_or_default();
         let mut checker = SiteChecker::new(country);
         let values = text.split_whitespace().take(SITES_MAX).filter_map(|value| parse_value(value).ok());
         let sites: Vec<Observable> = values.filter(|site| checker.check(site).is_ok()).collect();
@@ -47,7 +47,7 @@ impl SiteDeclaration {
 }
 
 /// The declared sites as text. `None` unless they are public, because every account can see why a value is treated as benign.
-fn sites_field(view: &VerifiedView) -> Option<String> {
+fn public_sites_text(view: &VerifiedView) -> Option<String> {
     let marking = &view.share().marking;
     if marking.tlp != Tlp::Clear || marking.exercise || marking.not_before.is_some() {
         return None;
@@ -102,7 +102,7 @@ fn load_declaration(
     let Some(hub) = membership.roster.hub(origin) else { return Ok(None) };
     let Some(view) = catalog.open_if_readable(&record.object)? else { return Ok(None) };
 
-    let declaration = SiteDeclaration::read(record, &view, hub.country);
+    let declaration = SiteDeclaration::parse_from_view(record, &view, hub.country);
     let sites = declaration.sites.len();
     tracing::info!(hub = hub.domain, sites, invalid = declaration.invalid, "loaded a hub's declared sites");
     Ok(Some(declaration))

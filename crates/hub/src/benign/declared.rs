@@ -80,7 +80,7 @@ pub(crate) fn parse_site(text: &str) -> Result<Observable, ServiceError> {
     let bare = text.split_once("://").map_or(text, |(_, rest)| rest);
     match parse_value(bare.trim().trim_end_matches('/'))? {
         site @ (Observable::Domain(_) | Observable::Address(_) | Observable::Network(_)) => Ok(site),
-        _ => Err(ServiceError::usage(format!("`{}` is not a domain, address or network", text.escape_debug()))),
+        _ => Err(ServiceError::usage_error(format!("`{}` is not a domain, address or network", text.escape_debug()))),
     }
 }
 
@@ -101,18 +101,18 @@ impl BenignValueService {
     ) -> Result<(), ServiceError> {
         let entry = |key| options.build_entry(BenignEntryKind::Refused, key, self.log.now().0);
         let entries = refusal_keys(hub, sites)?.into_iter().map(entry).collect::<Result<Vec<BenignEntry>, _>>()?;
-        self.update_entries(None, |stored| stored.put(&entries))
+        self.update_entries(None, |stored| stored.upsert_entries(&entries))
     }
 
     /// Removes what [`Self::refuse_sites`] added for the same arguments. It blocks.
-    pub fn accept_sites(&self, hub: &HubId, sites: &[String]) -> Result<(), ServiceError> {
+    pub fn remove_site_refusals(&self, hub: &HubId, sites: &[String]) -> Result<(), ServiceError> {
         let mut keys = refusal_keys(hub, sites)?;
         self.update_entries(None, |stored| {
             stored.entries.retain(|entry| entry.kind != BenignEntryKind::Refused || !keys.remove(&entry.value));
             let Some(missing) = keys.first() else { return Ok(()) };
             let what = missing.split_once(' ').map_or("the whole hub", |(_, site)| site);
-            Err(ServiceError::not_found_text(format!("no operator has refused {what}"))
-                .hint("`cresset sites list` shows the refusals; name the sites as it does"))
+            Err(ServiceError::not_found_with_message(format!("no operator has refused {what}"))
+                .with_hint("`cresset sites list` shows the refusals; name the sites as it does"))
         })
     }
 

@@ -74,10 +74,14 @@ impl BenignEntryOptions {
     ) -> Result<BenignEntry, ServiceError> {
         let reason = self.reason.trim();
         if reason.is_empty() || reason.len() > REASON_BYTES_MAX || reason.contains(char::is_control) {
-            return Err(ServiceError::usage(format!("the reason must be one line of 1 to {REASON_BYTES_MAX} bytes")));
+            return Err(ServiceError::usage_error(format!(
+                "the reason must be one line of 1 to {REASON_BYTES_MAX} bytes"
+            )));
         }
         if self.lifetime_s == Some(0) {
-            return Err(ServiceError::usage("the entry would expire at once").hint("give a duration such as 90d"));
+            return Err(
+                ServiceError::usage_error("the entry would expire at once").with_hint("give a duration such as 90d")
+            );
         }
 
         let expires = self.lifetime_s.map(|seconds| now.saturating_add(seconds));
@@ -89,12 +93,12 @@ impl BenignEntryOptions {
 /// Parses an entry's value. Drops a port, because block lists have none, and the `*.` of a wildcard.
 pub fn parse_value(text: &str) -> Result<Observable, ServiceError> {
     if text.len() > VALUE_BYTES_MAX {
-        return Err(ServiceError::usage(format!("a value has more than {VALUE_BYTES_MAX} bytes")));
+        return Err(ServiceError::usage_error(format!("a value has more than {VALUE_BYTES_MAX} bytes")));
     }
     match Observable::read(text.trim().trim_start_matches("*.")) {
         Observable::Service(host, _) => Ok(host.into()),
         value if is_checked(&value) => Ok(value),
-        _ => Err(ServiceError::usage(format!(
+        _ => Err(ServiceError::usage_error(format!(
             "`{}` is not an address, network, domain, URL, e-mail address or hash",
             text.escape_debug()
         ))),

@@ -15,7 +15,11 @@ impl BenignValueService {
     }
 
     /// Deletes entries. If only an entry's reason contains the value, the reason is redacted and the entry stays in force.
-    pub(crate) fn erase(&self, entries: &[BenignEntry], needle: &SubjectValueMatcher) -> Result<(), ServiceError> {
+    pub(crate) fn delete_or_redact_entries(
+        &self,
+        entries: &[BenignEntry],
+        needle: &SubjectValueMatcher,
+    ) -> Result<(), ServiceError> {
         let keys: BTreeSet<_> = entries.iter().map(BenignEntry::key).collect();
         self.update_entries(None, |stored| {
             stored.entries.retain(|entry| !(keys.contains(&entry.key()) && needle.is_in_text(&entry.value)));

@@ -176,7 +176,7 @@ impl BenignValueService {
     }
 
     /// The operators' entries that are in force: values in ascending order, then lists. Refusals are in [`Self::declared_sites`].
-    pub fn entries(&self) -> Vec<BenignEntry> {
+    pub fn entries_in_force(&self) -> Vec<BenignEntry> {
         let now = self.log.now().0;
         let is_listed = |entry: &&BenignEntry| entry.kind != BenignEntryKind::Refused && entry.is_in_force(now);
         self.stored.read().entries.iter().filter(is_listed).cloned().collect()
@@ -188,7 +188,7 @@ impl BenignValueService {
     }
 
     /// Marks values as benign or, with `is_allowed`, allows them in block lists. Replaces earlier entries for them. Blocks.
-    pub fn add(
+    pub fn mark_benign_or_allowed(
         &self,
         values: &[String],
         is_allowed: bool,
@@ -198,7 +198,7 @@ impl BenignValueService {
         let now = self.log.now().0;
         let entry = |text: &String| options.build_entry(kind, parse_value(text)?.to_string(), now);
         let entries = values.iter().map(entry).collect::<Result<Vec<BenignEntry>, ServiceError>>()?;
-        self.update_entries(None, |stored| stored.put(&entries))?;
+        self.update_entries(None, |stored| stored.upsert_entries(&entries))?;
         Ok(entries)
     }
 
@@ -210,7 +210,7 @@ impl BenignValueService {
     ) -> Result<(BenignEntry, Arc<WarningList>), ServiceError> {
         let list = Arc::new(WarningList::parse(&json).map_err(|error| {
             let cause = std::error::Error::source(&error).map(|cause| format!(": {cause}")).unwrap_or_default();
-            ServiceError::usage(format!("cannot import the list: {error}{cause}"))
+            ServiceError::usage_error(format!("cannot import the list: {error}{cause}"))
         })?);
 
         let sha256 = HEXLOWER.encode(&list.digest());
@@ -220,7 +220,7 @@ impl BenignValueService {
         let bytes = json.len();
         self.update_entries(Some((sha256.clone(), json)), |stored| {
             stored.lists.insert(sha256, (list.clone(), bytes));
-            stored.put(std::slice::from_ref(&entry))
+            stored.upsert_entries(std::slice::from_ref(&entry))
         })?;
         Ok((entry, list))
     }
@@ -233,8 +233,8 @@ impl BenignValueService {
                 let canonical = parse_value(text).map(|value| value.to_string()).unwrap_or_default();
                 let is_named = |entry: &BenignEntry| entry.value == *text || entry.value == canonical;
                 let Some(position) = stored.entries.iter().position(is_named) else {
-                    let error = ServiceError::not_found_text(format!("`{}` has no entry", text.escape_debug()));
-                    return Err(error.hint(
+                    let error = ServiceError::not_found_with_message(format!("`{}` has no entry", text.escape_debug()));
+                    return Err(error.with_hint(
                         "`cresset benign list` shows the entries; `cresset benign allow` overrides the built-in data",
                     ));
                 };
@@ -246,7 +246,7 @@ impl BenignValueService {
     }
 
     /// Reads the entries and declarations again if another process has changed them. It blocks.
-    pub fn reload(&self) -> Result<(), StoreError> {
+    pub fn reload_if_changed(&self) -> Result<(), StoreError> {
         self.reload_declarations()?;
         let _changing = self.change_lock.lock();
         let known = self.stored.read().clone();
@@ -269,7 +269,7 @@ impl BenignValueService {
         stored.entries.retain(|entry| entry.is_in_force(now));
 
         change(&mut stored)?;
-        stored.write(&self.log.store, file)?;
+        stored.save_and_prune_lists(&self.log.store, file)?;
         *self.stored.write() = Arc::new(stored);
         Ok(())
     }

@@ -79,27 +79,36 @@ impl StoredBenignEntries {
     }
 
     /// Adds entries, each in place of an earlier one with its key.
-    pub(super) fn put(&mut self, entries: &[BenignEntry]) -> Result<(), ServiceError> {
+    pub(super) fn upsert_entries(&mut self, entries: &[BenignEntry]) -> Result<(), ServiceError> {
         let all = self.entries.iter().chain(entries).map(|entry| (entry.key(), entry.clone()));
         let mut by_key = BTreeMap::new();
         by_key.extend(all);
         if by_key.len() > ENTRIES_MAX {
-            return Err(ServiceError::usage(format!("the benign-value list takes at most {ENTRIES_MAX} entries"))
-                .hint("write the values as a MISP warning list, and use `cresset benign import`"));
+            return Err(ServiceError::usage_error(format!(
+                "the benign-value list takes at most {ENTRIES_MAX} entries"
+            ))
+            .with_hint("write the values as a MISP warning list, and use `cresset benign import`"));
         }
         self.entries = by_key.into_values().collect();
         Ok(())
     }
 
     /// Writes the entries and the file of a new list, and deletes the lists that no entry names, all in one batch.
-    pub(super) fn write(&mut self, store: &Store, file: Option<(String, Vec<u8>)>) -> Result<(), ServiceError> {
+    pub(super) fn save_and_prune_lists(
+        &mut self,
+        store: &Store,
+        file: Option<(String, Vec<u8>)>,
+    ) -> Result<(), ServiceError> {
         let named: BTreeSet<&String> = self.entries.iter().filter_map(|entry| entry.sha256.as_ref()).collect();
         let unused = self.lists.keys().filter(|sha256| !named.contains(sha256));
         let mut rows: Vec<(String, Option<Vec<u8>>)> = unused.map(|sha256| (format!("{LIST}{sha256}"), None)).collect();
         self.lists.retain(|sha256, _| named.contains(sha256));
         if self.lists.values().map(|(_, bytes)| bytes).sum::<usize>() > LISTS_BYTES_MAX {
-            return Err(ServiceError::usage(format!("the imported lists would exceed {} MiB", LISTS_BYTES_MAX >> 20))
-                .hint("remove one with `cresset benign remove NAME`"));
+            return Err(ServiceError::usage_error(format!(
+                "the imported lists would exceed {} MiB",
+                LISTS_BYTES_MAX >> 20
+            ))
+            .with_hint("remove one with `cresset benign remove NAME`"));
         }
 
         let (refusals, others): (Vec<&BenignEntry>, Vec<&BenignEntry>) =

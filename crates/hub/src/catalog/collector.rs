@@ -53,7 +53,7 @@ impl<'a> TermCollector<'a> {
     /// values.
     pub(super) fn add_unit(&mut self, unit: &Unit) {
         self.entry.begin_unit();
-        if is_listed_heading(self.schema, unit) {
+        if is_heading_in_list_member(self.schema, unit) {
             self.entry.add_common(self.hasher.heading_term());
         }
         self.words.add_unit(unit, &mut self.entry);
@@ -121,7 +121,7 @@ impl<'a> TermCollector<'a> {
 }
 
 /// Whether a unit belongs to a list member, and yet has the title, the creator or a tag of the whole object.
-pub(super) fn is_listed_heading(schema: &dyn Schema, unit: &Unit) -> bool {
+pub(super) fn is_heading_in_list_member(schema: &dyn Schema, unit: &Unit) -> bool {
     let roles = FieldRoles::TITLE | FieldRoles::OBJECT_LABEL | FieldRoles::CREATOR_NAME | FieldRoles::CREATOR_ID;
     matches!(unit.kind, UnitKind::Tag | UnitKind::Other)
         && element_path(unit).is_some()

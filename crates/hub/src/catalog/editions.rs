@@ -11,7 +11,7 @@ impl Catalog {
     /// Whether a version is an edition of a feed. A restore brings back pruned editions without their keys; they count too.
     pub(crate) fn is_edition(&self, record: &ObjectRecord) -> Result<bool, StoreError> {
         match self.summary(record)? {
-            Some(summary) => Ok(summary.is_edition()),
+            Some(summary) => Ok(summary.is_feed_edition()),
             None => Ok(self.last_pruned_version(&record.object.uuid)?.is_some()),
         }
     }
@@ -21,7 +21,7 @@ impl Catalog {
         let tagged = self.find_candidates_per_term(&[SearchTerm::Tag(FEED_TAG.to_owned())])?.pop().flatten();
         let mut feeds = Vec::new();
         for uuid in tagged.unwrap_or_default() {
-            feeds.extend(self.current(&uuid)?.live());
+            feeds.extend(self.current_version(&uuid)?.live());
         }
         Ok(feeds)
     }

@@ -238,7 +238,7 @@ impl<T> SearchProgress<T> {
     }
 
     /// Resets the counts for a new scan, and returns the terms of the open values.
-    fn restart_scan(&mut self, values: &[Vec<SearchTerm>]) -> Vec<SearchTerm> {
+    fn reset_and_list_open_terms(&mut self, values: &[Vec<SearchTerm>]) -> Vec<SearchTerm> {
         self.values_in_scan = self.open_values;
         self.wasted_reads = 0;
 
@@ -250,7 +250,7 @@ impl<T> SearchProgress<T> {
 impl Catalog {
     /// Returns up to `limit` results per value. `match_batch` receives the candidates in batches and returns, in candidate order, one
     /// result for each value that a candidate contains, or `None` to end the search.
-    pub fn find<T>(
+    pub fn find_matches_per_value<T>(
         &self,
         values: &[Vec<SearchTerm>],
         limit: usize,
@@ -273,7 +273,7 @@ impl Catalog {
 
             // Stop reading candidates for the values that are finished.
             if progress.should_restart_scan() {
-                let open_terms = progress.restart_scan(values);
+                let open_terms = progress.reset_and_list_open_terms(values);
                 records = self.scan_for_any_term(open_terms, order, progress.last_key)?;
             }
         }
@@ -315,7 +315,7 @@ impl Catalog {
         keys.sort_unstable();
 
         // A version that was stored meanwhile keeps the place of the one that it replaces.
-        let records = keys.into_iter().filter_map(move |key @ (_, uuid)| match self.current(&uuid) {
+        let records = keys.into_iter().filter_map(move |key @ (_, uuid)| match self.current_version(&uuid) {
             Ok(current) => current.live().map(|record| Ok((key, record))),
             Err(error) => Some(Err(error)),
         });

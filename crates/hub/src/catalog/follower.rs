@@ -65,12 +65,12 @@ impl Follower {
     }
 
     /// Passes the next page of changes to `handle`, and returns whether there are more.
-    pub(crate) fn advance(
+    pub(crate) fn process_next_page(
         &self,
         handle: impl FnOnce(&[Change]) -> Result<(), ServiceError>,
     ) -> Result<bool, ServiceError> {
         let after = self.position()?.unwrap_or(Cursor::START);
-        let mut feed = self.catalog.feed(after, PAGE);
+        let mut feed = self.catalog.changes_after(after, PAGE);
         if self.skips_stored {
             feed = feed.only_removals();
         }
@@ -87,7 +87,7 @@ impl Follower {
     pub(crate) async fn follow_changes(&self, handle: impl Fn(&[Change]) -> Result<(), ServiceError>) {
         let mut changed = self.catalog.subscribe();
         loop {
-            match cresset_tasks::block_in_place(|| self.advance(&handle)) {
+            match cresset_tasks::block_in_place(|| self.process_next_page(&handle)) {
                 Ok(true) => tokio::task::yield_now().await,
                 Ok(false) => {
                     let _ = changed.changed().await;
@@ -115,7 +115,7 @@ impl Follower {
     pub async fn follow_removals(&self, handle: impl Fn(&[RemovedVersion]) -> Result<(), ServiceError>) {
         let removal = |change: &Change| {
             let ObjectRecord { object: ObjectRef { uuid, version, .. }, origin, .. } = change.record;
-            let live_since = self.catalog.current(&uuid)?.live().map(|record| record.stored);
+            let live_since = self.catalog.current_version(&uuid)?.live().map(|record| record.stored);
             let is_erased = change.kind == ChangeKind::Erased;
             Ok::<_, ServiceError>(RemovedVersion { uuid, version, origin, is_erased, live_since })
         };

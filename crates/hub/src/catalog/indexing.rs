@@ -34,7 +34,7 @@ impl Catalog {
     ///
     /// # Errors
     /// [`StoreError::DataKeys`] without data keys.
-    pub(crate) fn new_object(
+    pub(crate) fn index_and_prepare_object(
         &self,
         record: ObjectRecord,
         units: &Units,
@@ -109,14 +109,14 @@ impl Catalog {
         if let Err(error) = self.backfill_word_index().await {
             tracing::error!(%error, "indexing words failed: searches by words stay slow until the next start");
         }
-        match self.index_all().await {
+        match self.index_all_unindexed().await {
             Ok(()) => self.is_indexing.store(false, Ordering::Relaxed),
             Err(error) => tracing::error!(%error, "indexing failed: searches stay slow until the next start"),
         }
     }
 
     /// Indexes every object that the store lists as unindexed, in UUID order, and logs the progress.
-    async fn index_all(&self) -> Result<(), StoreError> {
+    async fn index_all_unindexed(&self) -> Result<(), StoreError> {
         let mut next_uuid = Some(ObjectUuid([0; 16]));
         let mut objects = 0u64;
         let mut last_logged = Instant::now();

@@ -100,7 +100,7 @@ pub(crate) fn is_empty(store: &Store) -> Result<bool, StoreError> {
     Ok(store.cursors.cursors_from(DEPENDENTS, "", 1)?.is_empty())
 }
 
-pub(crate) fn prefetch(store: &Store, uuids: impl Iterator<Item = ObjectUuid>) -> Prefetch {
+pub(crate) fn prefetch_sources_and_dependents(store: &Store, uuids: impl Iterator<Item = ObjectUuid>) -> Prefetch {
     store.prefetch_cursors(uuids.flat_map(|uuid| [format!("{SOURCES}{uuid}/"), format!("{DEPENDENTS}{uuid}/")]))
 }
 
@@ -110,7 +110,7 @@ pub(crate) fn load_sources(
     uuid: &ObjectUuid,
     version: ObjectVersion,
 ) -> Result<Option<BTreeSet<LineageSource>>, StoreError> {
-    read(store, &sources_key(uuid, version))
+    load_decoded_row(store, &sources_key(uuid, version))
 }
 
 /// The default sources of a version: those already recorded for it, or else those of the latest earlier derived version.
@@ -163,7 +163,7 @@ pub(crate) fn load_withdrawal_reason(
     store: &Store,
     source: &LineageSource,
 ) -> Result<Option<WithdrawReason>, StoreError> {
-    Ok(read::<WithdrawCode>(store, &format!("{WITHDRAWN}{}", source.row_key()))?.map(|class| class.0))
+    Ok(load_decoded_row::<WithdrawCode>(store, &format!("{WITHDRAWN}{}", source.row_key()))?.map(|class| class.0))
 }
 
 /// Key prefix of the withdrawal case of each withdrawn leaf.
@@ -180,7 +180,7 @@ fn sources_key(uuid: &ObjectUuid, version: ObjectVersion) -> String {
     format!("{SOURCES}{uuid}/{:020}", version.0)
 }
 
-fn read<T: for<'b> Decode<'b, ()>>(store: &Store, name: &str) -> Result<Option<T>, StoreError> {
+fn load_decoded_row<T: for<'b> Decode<'b, ()>>(store: &Store, name: &str) -> Result<Option<T>, StoreError> {
     store.cursors.cursor(name)?.map(|bytes| decode(&bytes)).transpose()
 }
 

@@ -66,7 +66,7 @@ pub use origins::TransferOrigin;
 pub use partial::PartialView;
 pub(crate) use partial::{BEGINNING_UNITS, is_in_beginning};
 pub(crate) use partner_rosters::VERSION_STEP;
-pub use summary::{Authorship, CatalogSummary, SummaryTag, UnitClassification, source_name, title};
+pub use summary::{Authorship, CatalogSummary, SummaryTag, UnitClassification, creator_organisation_name, title};
 use terms::IndexHasher;
 pub use terms::{ELEMENT_PREFIX_BYTES, SearchTerm};
 pub use timeline::TimelineQuery;
@@ -153,7 +153,7 @@ impl Catalog {
     }
 
     /// The current version of an object. Records from the catalog have no title: the summary has it.
-    pub fn current(&self, uuid: &ObjectUuid) -> Result<CurrentVersion, StoreError> {
+    pub fn current_version(&self, uuid: &ObjectUuid) -> Result<CurrentVersion, StoreError> {
         self.store.catalog.current(uuid)
     }
 
@@ -209,7 +209,7 @@ impl Catalog {
     }
 
     fn has_index_for(&self, terms: &[SearchTerm]) -> bool {
-        !terms.iter().any(SearchTerm::needs_words) || !self.is_indexing_words()
+        !terms.iter().any(SearchTerm::needs_word_index) || !self.is_indexing_words()
     }
 
     /// For each term, the objects in any state that may contain it in any version. `None` if there are too many to hold in memory
@@ -221,7 +221,7 @@ impl Catalog {
         let hasher = self.hasher()?;
         let is_indexed = self.has_index_for(terms);
         let first_group = |term: &SearchTerm| -> Vec<Hashed> {
-            if !is_indexed && term.needs_words() {
+            if !is_indexed && term.needs_word_index() {
                 return Vec::new();
             }
             hasher.hash_alternatives(std::slice::from_ref(term)).into_iter().next().unwrap_or_default()
@@ -234,19 +234,19 @@ impl Catalog {
     }
 
     /// The changes after a position, in pages of at most `page_size`.
-    pub fn feed(&self, after: Cursor, page_size: usize) -> Feed<'_> {
+    pub fn changes_after(&self, after: Cursor, page_size: usize) -> Feed<'_> {
         Feed::new(&self.store, after, page_size)
     }
 
     /// The position after the newest change.
-    pub fn head(&self) -> Result<Cursor, StoreError> {
+    pub fn feed_head(&self) -> Result<Cursor, StoreError> {
         self.store.catalog.changes_head()
     }
 
     /// The number of changes whose extracts are not stored yet.
     pub fn extract_lag(&self) -> Result<u64, StoreError> {
         let extracted = *self.extracted.lock();
-        extracted.map_or(Ok(0), |position| Ok(self.head()?.changes_since(position)))
+        extracted.map_or(Ok(0), |position| Ok(self.feed_head()?.changes_since(position)))
     }
 
     /// The last position that precedes every version stored at or after a time.

@@ -145,7 +145,7 @@ impl Catalog {
             return Ok(None);
         }
 
-        match self.logged_share(record)? {
+        match self.load_logged_share(record)? {
             // A local copy may have no PUBLISH leaf.
             None if is_own => Ok(self.open_if_readable(&record.object)?.map(|view| view.share().clone())),
             share => Ok(share),
@@ -173,7 +173,7 @@ impl Catalog {
         }
 
         // Another hub's import carries a proof of its origin in the log.
-        let Some(share) = self.logged_share(record)? else { return Ok(None) };
+        let Some(share) = self.load_logged_share(record)? else { return Ok(None) };
         match self.verify_origin(roster, &record.origin, &share) {
             Ok(None) => Ok(None),
             Ok(Some((_, origin))) => Ok(Some(origin.country)),
@@ -234,7 +234,7 @@ impl Catalog {
         }
     }
 
-    fn logged_share(&self, record: &ObjectRecord) -> Result<Option<PublishShare>, StoreError> {
+    fn load_logged_share(&self, record: &ObjectRecord) -> Result<Option<PublishShare>, StoreError> {
         let opening = self.store.logs.opening(&record.object.log, record.object.index)?;
         Ok(opening.and_then(|opening| PublishShare::from_bytes(&opening.share).ok()))
     }

@@ -14,11 +14,11 @@ use cresset_provenance::{Store, StoreError};
 
 use super::{Catalog, audiences, history};
 
-pub(crate) use imported::{ImportRecord, returnable_row};
+pub(crate) use imported::{ImportRecord, reimport_permission_row};
 pub(crate) use register::Claimant;
-pub use register::{Owner, source_organisation};
+pub use register::{Owner, derive_source_organisation_id};
 pub use seniority::OwnershipResolver;
-pub use stix::{ReplacedContent, content_hash, is_owned};
+pub use stix::{ReplacedContent, can_have_owner, content_hash};
 
 /// The root in the record of a lost version that went to nobody. Only views state a root.
 pub(crate) const UNKNOWN_ROOT: ObjectRoot = ObjectRoot([0; 32]);
@@ -53,7 +53,7 @@ pub(crate) fn is_redacted_here(record: &ObjectRecord) -> bool {
 }
 
 /// The record of which hub got which parts of a local object, from its RELEASE log entry. `None` if it is lost or erased.
-pub(crate) fn release_table(catalog: &Catalog, record: &ObjectRecord) -> Result<Option<ReleaseAudit>, StoreError> {
+pub(crate) fn load_release_table(catalog: &Catalog, record: &ObjectRecord) -> Result<Option<ReleaseAudit>, StoreError> {
     load_release_table_at(catalog, &record.object)
 }
 
@@ -65,19 +65,22 @@ pub(super) fn load_release_table_at(
     Ok(audit.and_then(|audit| ReleaseAudit::from_bytes(&audit.audit).ok()))
 }
 
-/// The [`release_table`] of a local copy, and those of its history releases. Together they name all its recipients.
-pub(crate) fn release_tables(catalog: &Catalog, record: &ObjectRecord) -> Result<Vec<ReleaseAudit>, StoreError> {
+/// The [`load_release_table`] of a local copy, and those of its history releases. Together they name all its recipients.
+pub(crate) fn load_release_tables(catalog: &Catalog, record: &ObjectRecord) -> Result<Vec<ReleaseAudit>, StoreError> {
     let later = history::load_history_releases(&catalog.store, record)?;
-    std::iter::once(record).chain(&later).filter_map(|release| release_table(catalog, release).transpose()).collect()
+    std::iter::once(record)
+        .chain(&later)
+        .filter_map(|release| load_release_table(catalog, release).transpose())
+        .collect()
 }
 
 /// Who was given a local copy. Restrictions ask this, so that a lost record never reads as "nobody".
 pub(crate) fn load_recipients(catalog: &Catalog, record: &ObjectRecord) -> Result<Recipients, StoreError> {
     let mut tables = Vec::new();
     for release in history::load_history_releases(&catalog.store, record)? {
-        tables.extend(release_table(catalog, &release)?);
+        tables.extend(load_release_table(catalog, &release)?);
     }
-    if let Some(first) = release_table(catalog, record)? {
+    if let Some(first) = load_release_table(catalog, record)? {
         tables.insert(0, first);
         return Ok(Recipients::Recorded(tables));
     }
@@ -117,17 +120,17 @@ pub(crate) fn is_complete_copy(catalog: &Catalog, record: &ObjectRecord) -> Resu
     if record.standing != ObjectStatus::Own {
         return Ok(true);
     }
-    Ok(release_table(catalog, record)?.is_none_or(|table| has_all_units(record, &table)))
+    Ok(load_release_table(catalog, record)?.is_none_or(|table| has_all_units(record, &table)))
 }
 
 /// Whether a local copy was stored without being released to any other hub.
 pub fn was_released_to_nobody(catalog: &Catalog, record: &ObjectRecord) -> Result<bool, StoreError> {
-    Ok(release_table(catalog, record)?.is_some_and(|table| table.groups_of_recipients().is_empty()))
+    Ok(load_release_table(catalog, record)?.is_some_and(|table| table.groups_of_recipients().is_empty()))
 }
 
 /// Whether an operator named hubs or groups for the newest local version.
 pub fn has_named_recipients(catalog: &Catalog, uuid: &ObjectUuid) -> Result<bool, StoreError> {
     let Some(newest) = own_versions(catalog, uuid)?.pop() else { return Ok(false) };
-    let table = release_table(catalog, &newest)?;
+    let table = load_release_table(catalog, &newest)?;
     Ok(table.is_some_and(|table| !table.named.is_empty() || !table.situation.addressed_groups.is_empty()))
 }

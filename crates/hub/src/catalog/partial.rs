@@ -10,7 +10,7 @@ use cresset_provenance::StoreError;
 use cresset_provenance::chunks::element_path;
 use cresset_provenance::objects::ObjectRecord;
 
-use super::collector::is_listed_heading;
+use super::collector::is_heading_in_list_member;
 use super::{Catalog, SearchTerm};
 
 /// The beginning of a view is this many units, and the object's own fields, title, creator and tags.
@@ -21,7 +21,7 @@ pub(crate) fn is_in_beginning(schema: &dyn Schema, position: usize, unit: &Unit)
     position < BEGINNING_UNITS
         || unit.kind == UnitKind::Container
         || element_path(unit).is_none()
-        || is_listed_heading(schema, unit)
+        || is_heading_in_list_member(schema, unit)
 }
 
 /// Some or all units of a stored version, without any policy applied.
@@ -34,7 +34,7 @@ pub struct PartialView {
 
 impl PartialView {
     /// The position in the whole view of the unit at `index`.
-    pub fn position(&self, index: usize) -> usize {
+    pub fn position_in_whole_view(&self, index: usize) -> usize {
         self.positions.as_ref().and_then(|positions| positions.get(index)).copied().unwrap_or(index)
     }
 }
@@ -72,7 +72,7 @@ impl Catalog {
     /// `None` if the whole version has to be opened.
     fn open_elements(&self, record: &ObjectRecord, any_of: &[SearchTerm]) -> Result<Option<PartialView>, StoreError> {
         // Hashing the terms of a bulk look-up must not cost more than opening the object.
-        if any_of.len() as u64 >= record.units || !any_of.iter().all(SearchTerm::locates_units) {
+        if any_of.len() as u64 >= record.units || !any_of.iter().all(SearchTerm::is_indexed_per_unit) {
             return Ok(None);
         }
 

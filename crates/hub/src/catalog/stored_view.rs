@@ -81,7 +81,7 @@ fn to_recorded_digest(verified: Option<VerificationRecord>) -> Option<ViewDigest
 }
 
 /// [`open`] for bytes in memory.
-pub fn read(catalog: &Catalog, stored: &[u8]) -> Result<VerifiedView, StoredViewError> {
+pub fn open_from_bytes(catalog: &Catalog, stored: &[u8]) -> Result<VerifiedView, StoredViewError> {
     read_with_recorded_digest(catalog, stored, || None)
 }
 
@@ -147,7 +147,7 @@ impl From<StoredViewError> for ServiceError {
     fn from(error: StoredViewError) -> Self {
         match error {
             StoredViewError::Store(error) => error.into(),
-            error => Self::integrity(format!("a stored object does not verify: {error}")),
+            error => Self::integrity_error(format!("a stored object does not verify: {error}")),
         }
     }
 }

@@ -243,7 +243,7 @@ impl CatalogSummary {
             title: title(schema, units),
             title_class: title_class.unwrap_or(container),
             source: of_object(schema, units, FieldRoles::CREATOR_ID).filter(|id| id.len() <= NAME_BYTES_MAX),
-            source_name: source_name(schema, units),
+            source_name: creator_organisation_name(schema, units),
             kind: stated_kind_in(schema, units),
             classes,
             container,
@@ -255,7 +255,7 @@ impl CatalogSummary {
     }
 
     /// Whether the version is an edition of a named feed.
-    pub fn is_edition(&self) -> bool {
+    pub fn is_feed_edition(&self) -> bool {
         self.tags.iter().any(|tag| tag.on_container && tag.name == FEED_TAG)
     }
 
@@ -291,16 +291,16 @@ pub fn title(schema: &dyn Schema, units: &Units) -> String {
 }
 
 /// The name of the organisation that created an object; empty if it does not say.
-pub fn source_name(schema: &dyn Schema, units: &Units) -> String {
-    to_printable(of_object(schema, units, FieldRoles::CREATOR_NAME).unwrap_or_default().trim())
+pub fn creator_organisation_name(schema: &dyn Schema, units: &Units) -> String {
+    strip_controls_and_truncate(of_object(schema, units, FieldRoles::CREATOR_NAME).unwrap_or_default().trim())
 }
 
-fn to_printable(text: &str) -> String {
+fn strip_controls_and_truncate(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).take(TITLE_CHARS_MAX).collect()
 }
 
 fn shorten_title(text: &str) -> String {
-    let mut short = to_printable(text);
+    let mut short = strip_controls_and_truncate(text);
     if text.chars().filter(|c| !c.is_control()).nth(TITLE_CHARS_MAX).is_some() {
         short.pop();
         short.push('…');

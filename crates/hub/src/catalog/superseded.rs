@@ -44,7 +44,7 @@ pub(crate) fn hidden_key(copy: &ObjectRef) -> String {
 }
 
 /// Whether this hub has read in the log that a view is superseded or, for an own view, withdrawn.
-pub(crate) fn has_ended(store: &Store, view: &NodeHash) -> Result<bool, StoreError> {
+pub(crate) fn is_superseded_or_withdrawn(store: &Store, view: &NodeHash) -> Result<bool, StoreError> {
     Ok(store.cursors.cursor(&format!("{ENDED}{view}"))?.is_some())
 }
 
@@ -68,7 +68,7 @@ pub(crate) struct UnservedSuccessor {
 impl UnservedSuccessor {
     /// The successor of a copy. It must also come later in the log, so that one excessive version number cannot block an object.
     pub(crate) fn find_for_copy(store: &Store, copy: &ObjectRef) -> Result<Option<Self>, StoreError> {
-        let newest: Option<Self> = read(store, &Self::key(copy))?;
+        let newest: Option<Self> = load_decoded_row(store, &Self::key(copy))?;
         Ok(newest.filter(|newest| newest.version > copy.version && newest.index > copy.index))
     }
 
@@ -91,7 +91,7 @@ pub(crate) struct DeliveredSuccessor {
 
 impl DeliveredSuccessor {
     /// Journals it, unless it replaces nothing or has been overtaken.
-    pub(crate) fn record(&self, store: &Store) -> Result<(), StoreError> {
+    pub(crate) fn journal_if_needed(&self, store: &Store) -> Result<(), StoreError> {
         let ObjectRef { uuid, version, log, .. } = self.object;
         // The earlier version may be hidden already, because its supersession in the log can arrive first.
         let versions = store.catalog.version_history(&uuid)?;
@@ -139,12 +139,12 @@ pub(crate) struct SupersededScope {
 impl SupersededScope {
     /// Everything that was decided about an object.
     pub(crate) fn load_decided(store: &Store, uuid: &ObjectUuid) -> Result<Option<Self>, StoreError> {
-        read(store, &format!("{DECIDED}{uuid}"))
+        load_decoded_row(store, &format!("{DECIDED}{uuid}"))
     }
 
     /// The part of it that is known to be logged. A new log generation starts without, since it may have cut those leaves off.
     pub(crate) fn load_logged(store: &Store, log: &LogId, uuid: &ObjectUuid) -> Result<Option<Self>, StoreError> {
-        read(store, &format!("{LOGGED}{log}/{uuid}"))
+        load_decoded_row(store, &format!("{LOGGED}{log}/{uuid}"))
     }
 
     /// The decisions that are not known to be logged.
@@ -186,7 +186,7 @@ impl SupersededScope {
     }
 
     /// Whether a version may need leaves under this scope that it did not need under `other`.
-    pub(crate) fn exceeds(&self, other: &Self, version: ObjectVersion) -> bool {
+    pub(crate) fn may_need_more_leaves(&self, other: &Self, version: ObjectVersion) -> bool {
         let adds_unshared = self.unshared >= Some(version) && other.unshared < Some(version);
         let adds_direct =
             !self.hubs_where_direct_superseded(version).is_subset(&other.hubs_where_direct_superseded(version));
@@ -196,7 +196,7 @@ impl SupersededScope {
     }
 
     /// Whether a view needs a leaf. Unknown recipients may be any hub.
-    pub(crate) fn covers(&self, view: &ReleasedView) -> bool {
+    pub(crate) fn requires_leaf_for_view(&self, view: &ReleasedView) -> bool {
         if view.envelope.is_none() {
             return self.unshared >= Some(view.version);
         }
@@ -225,7 +225,7 @@ impl SupersededViews {
     }
 }
 
-fn read<T: for<'b> Decode<'b, ()>>(store: &Store, name: &str) -> Result<Option<T>, StoreError> {
+fn load_decoded_row<T: for<'b> Decode<'b, ()>>(store: &Store, name: &str) -> Result<Option<T>, StoreError> {
     store.cursors.cursor(name)?.map(|row| decode(&row)).transpose()
 }
 

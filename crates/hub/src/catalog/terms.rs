@@ -58,12 +58,12 @@ pub enum SearchTerm {
 
 impl SearchTerm {
     /// Whether the index knows every unit that has the term. For other terms it knows only that the object has them.
-    pub(crate) const fn locates_units(&self) -> bool {
+    pub(crate) const fn is_indexed_per_unit(&self) -> bool {
         matches!(self, Self::Value(_) | Self::Exact(_) | Self::Tag(_) | Self::Element(_) | Self::ElementPrefix(_))
     }
 
     /// Whether the term needs the word index, which must be backfilled for objects stored by earlier releases.
-    pub(super) const fn needs_words(&self) -> bool {
+    pub(super) const fn needs_word_index(&self) -> bool {
         matches!(self, Self::Words(_) | Self::Headline(_) | Self::Topic(_) | Self::Sector(_))
     }
 }

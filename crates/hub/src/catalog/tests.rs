@@ -45,7 +45,7 @@ fn value(text: &str) -> SearchTerm {
 }
 
 fn live(hub: &TestHub, n: u8) -> ObjectRecord {
-    hub.services.catalog.current(&uuid(n)).unwrap().live().unwrap()
+    hub.services.catalog.current_version(&uuid(n)).unwrap().live().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -145,7 +145,7 @@ async fn a_common_value_does_not_make_a_search_look_into_all_of_its_objects() {
     let values = ["203.0.114.0/24", "host59.evil.example", "absent.example"].map(|text| vec![value(text)]);
     for order in [CandidateOrder::Uuid, CandidateOrder::NewestFirst] {
         let mut looked = BTreeSet::new();
-        let found = catalog.find(&values, 2, order, |records, matcher| {
+        let found = catalog.find_matches_per_value(&values, 2, order, |records, matcher| {
             let mut results = Vec::new();
             for record in records {
                 assert!(looked.insert(record.object.uuid));
@@ -183,7 +183,7 @@ async fn the_verification_of_a_view_is_recorded_at_origin_and_recipient() {
     replicate(&hub.services, &peer);
     let hub = hub.restart().await;
     for catalog in [&hub.services.catalog, &peer.catalog] {
-        let object = catalog.current(&uuid(1)).unwrap().live().unwrap().object;
+        let object = catalog.current_version(&uuid(1)).unwrap().live().unwrap().object;
         let (share, payload) =
             stored_view::split_share_and_payload(catalog.store.objects.read_payload(&object).unwrap().unwrap())
                 .unwrap();
@@ -192,10 +192,13 @@ async fn the_verification_of_a_view_is_recorded_at_origin_and_recipient() {
             stored_view::load_verification_record(catalog, &object),
             Some(summary::VerificationRecord::Digest(digest))
         );
-        let small = catalog.current(&uuid(2)).unwrap().live().unwrap().object;
+        let small = catalog.current_version(&uuid(2)).unwrap().live().unwrap().object;
         assert_eq!(stored_view::load_verification_record(catalog, &small), Some(summary::VerificationRecord::Small));
         let stored = catalog.store.objects.payload(&small).unwrap().unwrap();
-        assert_eq!(stored_view::read_small_view(&stored).unwrap(), stored_view::read(catalog, &stored).unwrap());
+        assert_eq!(
+            stored_view::read_small_view(&stored).unwrap(),
+            stored_view::open_from_bytes(catalog, &stored).unwrap()
+        );
     }
 }
 
@@ -274,14 +277,14 @@ async fn the_feed_is_paged_in_both_directions_and_resumed_from_a_stored_position
     }
     let numbers = |changes: &[Change]| Vec::from_iter(changes.iter().map(|change| change.record.object.uuid.0[3]));
     let pages = |feed: Feed<'_>| Vec::from_iter(feed.map(|page| numbers(&page.unwrap().items)));
-    let head = catalog.head().unwrap();
-    assert_eq!(pages(catalog.feed(Cursor::START, 2)), [vec![1, 2], vec![3]]);
-    assert_eq!(pages(catalog.feed(head, 2).newest_first()), [vec![3, 2], vec![1]]);
-    assert_eq!(pages(catalog.feed(Cursor::START, 3).only_removals()), [Vec::<u8>::new()]);
-    assert_eq!(pages(catalog.feed(head, 2)), [Vec::<u8>::new()]);
+    let head = catalog.feed_head().unwrap();
+    assert_eq!(pages(catalog.changes_after(Cursor::START, 2)), [vec![1, 2], vec![3]]);
+    assert_eq!(pages(catalog.changes_after(head, 2).newest_first()), [vec![3, 2], vec![1]]);
+    assert_eq!(pages(catalog.changes_after(Cursor::START, 3).only_removals()), [Vec::<u8>::new()]);
+    assert_eq!(pages(catalog.changes_after(head, 2)), [Vec::<u8>::new()]);
 
     // Every release stores a position as this text.
-    let position = catalog.encode_cursor(catalog.feed(Cursor::START, 2).next_page().unwrap().next).unwrap();
+    let position = catalog.encode_cursor(catalog.changes_after(Cursor::START, 2).next_page().unwrap().next).unwrap();
     let HubServices { log, policy, .. } = &hub.services;
     let access =
         AccessService::new(log.clone(), policy.clone(), catalog.clone(), Default::default(), Default::default());
@@ -291,9 +294,9 @@ async fn the_feed_is_paged_in_both_directions_and_resumed_from_a_stored_position
     catalog.store.cursors.set_cursor("follower/test", position.as_bytes()).unwrap();
     let follower = Follower::new(catalog.clone(), "test");
     let busy = crate::error::ServiceError::busy;
-    assert!(matches!(follower.advance(|_| Err(busy())), Err(error) if error.kind == busy().kind));
+    assert!(matches!(follower.process_next_page(|_| Err(busy())), Err(error) if error.kind == busy().kind));
     let mut seen = Vec::new();
-    let has_more = follower.advance(|changes| {
+    let has_more = follower.process_next_page(|changes| {
         seen = numbers(changes);
         Ok(())
     });

@@ -46,13 +46,13 @@ impl Catalog {
 
         // A store that was empty at start-up only needs to be marked as done.
         if !self.has_words.load(Ordering::Acquire) {
-            self.renew_entries_from(ObjectUuid(progress.try_into().unwrap_or_default())).await?;
+            self.reindex_versions_from(ObjectUuid(progress.try_into().unwrap_or_default())).await?;
         }
         block_in_place(|| cursors.set_cursor(PROGRESS, &DONE))
     }
 
     /// Indexes the versions from the UUID `first` to the end, batch by batch, and logs the progress.
-    async fn renew_entries_from(&self, first: ObjectUuid) -> Result<(), StoreError> {
+    async fn reindex_versions_from(&self, first: ObjectUuid) -> Result<(), StoreError> {
         let mut next_uuid = Some(first);
         let mut versions = 0_usize;
         let mut last_logged = Instant::now();
@@ -68,7 +68,7 @@ impl Catalog {
 
             let records = block_in_place(|| self.store.catalog.records_from(&start, BATCH))?;
             versions += records.len();
-            next_uuid = self.renew_batch(records).await?;
+            next_uuid = self.reindex_batch_and_save_position(records).await?;
         }
 
         if versions > 0 {
@@ -78,10 +78,13 @@ impl Catalog {
     }
 
     /// Indexes one batch, and returns where the next begins. That is saved too, so that a restart repeats little.
-    async fn renew_batch(&self, records: Vec<ObjectRecord>) -> Result<Option<ObjectUuid>, StoreError> {
+    async fn reindex_batch_and_save_position(
+        &self,
+        records: Vec<ObjectRecord>,
+    ) -> Result<Option<ObjectUuid>, StoreError> {
         let next_uuid = records.last().and_then(|last| increment_uuid(&last.object.uuid));
         for record in records {
-            block_in_place(|| self.renew_entry(&record))?;
+            block_in_place(|| self.reindex_version(&record))?;
             yield_now().await;
         }
 
@@ -92,7 +95,7 @@ impl Catalog {
     }
 
     /// Replaces the entry of a version, unless it is erased or will be indexed anyway.
-    fn renew_entry(&self, record: &ObjectRecord) -> Result<(), StoreError> {
+    fn reindex_version(&self, record: &ObjectRecord) -> Result<(), StoreError> {
         let catalog = &self.store.catalog;
         if record.data_key.is_none() || catalog.is_unindexed(&record.object)? {
             return Ok(());
@@ -106,7 +109,7 @@ impl Catalog {
         // If an erasure has replaced the content meanwhile, the entry must not keep what was erased.
         let is_replacement = |now: &ObjectRecord| now.object == record.object && now.data_key != record.data_key;
         let replacement = catalog.object_records(&record.object.uuid)?.into_iter().find(is_replacement);
-        replacement.map_or(Ok(()), |replacement| self.renew_entry(&replacement))
+        replacement.map_or(Ok(()), |replacement| self.reindex_version(&replacement))
     }
 }
 

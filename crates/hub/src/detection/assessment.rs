@@ -137,7 +137,7 @@ pub fn assess_reports(
 
     // Only valid reports count as sources.
     if periods.has_valid {
-        assessment.count_sources(reports.filter(|(_, report)| is_valid(report)));
+        assessment.set_hub_and_source_counts(reports.filter(|(_, report)| is_valid(report)));
     }
     assessment
 }
@@ -168,7 +168,7 @@ impl ValueAssessment {
     }
 
     /// Sets `hubs` and `sources` from the valid reports, except those that are a full lifetime older than the newest.
-    fn count_sources(&mut self, valid: impl Iterator<Item = (Option<Reporter>, IndicatorReport)> + Clone) {
+    fn set_hub_and_source_counts(&mut self, valid: impl Iterator<Item = (Option<Reporter>, IndicatorReport)> + Clone) {
         let oldest = if self.ages { self.seen.saturating_sub(DecayModel::DEFAULT.lifetime_s() as u64) } else { 0 };
         let mut counted = valid.filter(|(_, report)| u64::from(report.seen) >= oldest);
         let reporters = counted.clone().filter_map(|(reporter, _)| reporter);
@@ -202,7 +202,8 @@ impl ValueAssessment {
         match (self.invalid, self.ages) {
             (Some(_), _) => 0.0,
             (None, true) => {
-                model.base_score_for_sources(self.sources) * model.remaining_share(self.now.saturating_sub(self.seen))
+                model.base_score_for_sources(self.sources)
+                    * model.remaining_score_fraction(self.now.saturating_sub(self.seen))
             }
             (None, false) => model.base_score_for_sources(self.sources),
         }

@@ -107,7 +107,7 @@ impl<'a> IndicatorAssessor<'a> {
             now: sightings.log.now().0,
             min_score: 0,
             has_scores: false,
-            false_positives: sightings.false_positives()?,
+            false_positives: sightings.load_false_positives()?,
             disputed: BTreeSet::new(),
             disputes: OnceCell::new(),
             assessed: RefCell::default(),
@@ -215,7 +215,9 @@ impl<'a> IndicatorAssessor<'a> {
         handle: &ObjectHandle,
     ) -> Result<HashMap<ObjectUuid, LatestSightingTimes>, StoreError> {
         let all = self.sightings.summarise_for_all_organisations(&self.reader, handle)?;
-        if !all.is_empty() && !self.reader.visibility(handle)?.grant().is_some_and(|grant| grant.shows_all()) {
+        if !all.is_empty()
+            && !self.reader.resolve_visibility(handle)?.grant().is_some_and(|grant| grant.shows_all_unchanged())
+        {
             return self.sightings.summarise_for_reader(&self.reader, handle);
         }
 
@@ -307,7 +309,7 @@ impl<'a> IndicatorAssessor<'a> {
         let found = self.sightings.catalog.find_candidates_per_term(&terms)?;
         let scan = |term: SearchTerm| -> Result<BTreeSet<ObjectUuid>, StoreError> {
             let query = Query { terms: vec![vec![term]], ..Query::default() };
-            self.reader.scan(&query).map(|handle| handle.map(|handle| handle.object.uuid)).collect()
+            self.reader.scan_candidates(&query).map(|handle| handle.map(|handle| handle.object.uuid)).collect()
         };
         found.into_iter().zip(terms).map(|(objects, term)| objects.map_or_else(|| scan(term), Ok)).collect()
     }

@@ -34,11 +34,11 @@ impl DecayModel {
     }
 
     /// The share of the base score that is left at an age.
-    pub(super) fn remaining_share(&self, age_s: u64) -> f64 {
+    pub(super) fn remaining_score_fraction(&self, age_s: u64) -> f64 {
         (1.0 - (age_s as f64 / self.lifetime_s()).powf(self.decay_speed.recip())).max(0.0)
     }
 
-    /// The inverse of [`Self::remaining_share`].
+    /// The inverse of [`Self::remaining_score_fraction`].
     pub(super) fn age_at_remaining_share(&self, remaining: f64) -> u64 {
         (self.lifetime_s() * (1.0 - remaining).max(0.0).powf(self.decay_speed)) as u64
     }

@@ -60,7 +60,7 @@ pub(super) struct Counts {
 
 impl HistoryJob {
     /// The stored job of a grant, or a new one. Later rosters can only narrow it; a wider grant has a job of its own.
-    pub(super) fn load(store: &Store, request: &HistoryRequest) -> Result<Self, StoreError> {
+    pub(super) fn load_or_create(store: &Store, request: &HistoryRequest) -> Result<Self, StoreError> {
         let stored = store.cursors.cursor(&row_name(request))?.and_then(|row| minicbor::decode::<Self>(&row).ok());
         Ok(match stored {
             Some(job) => Self { hubs: &job.hubs & &request.hubs, since: job.since.max(request.since), ..job },

@@ -90,7 +90,7 @@ impl HistoryProgress {
 
         // Outgoing: one entry for each grant in the roster and each of its recipients.
         for request in &snapshot.history {
-            let job = HistoryJob::load(&log.store, request)?;
+            let job = HistoryJob::load_or_create(&log.store, request)?;
             progress.running |= !job.pass.is_finished;
             for hub in other_hubs.iter().filter(|hub| job.hubs.contains(&hub.id)) {
                 progress.add_outgoing(&snapshot, request, &job, hub);
@@ -176,7 +176,7 @@ impl HistoryProgress {
     }
 
     /// Keeps only what is unfinished, or arrived within the last day.
-    pub fn retain_recent(mut self, now: UnixSeconds) -> Self {
+    pub fn retain_unfinished_or_recent(mut self, now: UnixSeconds) -> Self {
         self.outgoing.retain(|outgoing| outgoing.state != HistoryState::Done);
         self.incoming
             .retain(|incoming| incoming.last_arrival.is_some_and(|time| now.0.saturating_sub(time) < RECENT_SECONDS));

@@ -13,7 +13,7 @@ use cresset_protocol::log::slot::LeafRef;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
-use crate::catalog::ownership::{own_versions, release_table};
+use crate::catalog::ownership::{load_release_table, own_versions};
 use crate::catalog::{Catalog, history};
 use crate::publish::plan::backfill::HistoryCandidate;
 
@@ -131,21 +131,21 @@ impl Selector<'_> {
     fn load_releases(&self, examined: &ObjectRecord, copies: &[ObjectRecord]) -> Result<VersionReleases, StoreError> {
         let mut releases = VersionReleases::default();
         for copy in copies {
-            if let Some(table) = release_table(self.catalog, copy)? {
-                if self.covers(&table) {
+            if let Some(table) = load_release_table(self.catalog, copy)? {
+                if self.is_eligible_release(&table) {
                     releases.selected = if copy.object == examined.object { Some(table.clone()) } else { None };
                 }
                 releases.tables.push(table);
             }
 
             for later in history::load_history_releases(&self.catalog.store, copy)? {
-                releases.tables.extend(release_table(self.catalog, &later)?);
+                releases.tables.extend(load_release_table(self.catalog, &later)?);
             }
         }
         Ok(releases)
     }
 
-    fn covers(&self, table: &ReleaseAudit) -> bool {
+    fn is_eligible_release(&self, table: &ReleaseAudit) -> bool {
         !table.is_history()
             && !self.find_newcomers(table).is_empty()
             && !self.scope_if_approved().eligible_classes(table).is_empty()

@@ -55,22 +55,22 @@ impl HistoryService {
     }
 
     /// Approves the release of a group's earlier TLP:AMBER objects, to its present members and from its present date.
-    pub fn approve(&self, name: &str, user: u32) -> Result<(), ServiceError> {
+    pub fn approve_amber_history(&self, name: &str, user: u32) -> Result<(), ServiceError> {
         let store = self.publisher.store();
         let snapshot = self.publisher.membership().snapshot();
 
         let group = snapshot.groups.values().find(|group| group.name == name || group.id.to_string() == name);
         let group = group.ok_or_else(|| {
-            ServiceError::usage(format!("this hub is in no sharing group `{name}`"))
-                .hint("`cresset status` lists its groups")
+            ServiceError::usage_error(format!("this hub is in no sharing group `{name}`"))
+                .with_hint("`cresset status` lists its groups")
         })?;
         let request = snapshot.history.iter().find(|request| request.group == Some(group.id)).ok_or_else(|| {
-            ServiceError::usage(format!("no roster grants the history of `{name}`"))
-                .hint("the officers grant it with `cresset-pki roster next --history-from NAME=DATE`")
+            ServiceError::usage_error(format!("no roster grants the history of `{name}`"))
+                .with_hint("the officers grant it with `cresset-pki roster next --history-from NAME=DATE`")
         })?;
 
         let _jobs = self.jobs.lock();
-        let job = HistoryJob::load(store, request)?;
+        let job = HistoryJob::load_or_create(store, request)?;
         if job.approver.is_none() {
             let approver = Some(Approver { user, at: self.publisher.log().now() });
             HistoryJob { approver, pass: Pass::default(), ..job }.save(store, request)?;
@@ -80,11 +80,11 @@ impl HistoryService {
     }
 
     /// Decides again on everything that was withheld.
-    pub fn retry(&self) -> Result<(), ServiceError> {
+    pub fn retry_withheld(&self) -> Result<(), ServiceError> {
         let store = self.publisher.store();
         let _jobs = self.jobs.lock();
         for request in &self.publisher.membership().snapshot().history {
-            HistoryJob { pass: Pass::default(), ..HistoryJob::load(store, request)? }.save(store, request)?;
+            HistoryJob { pass: Pass::default(), ..HistoryJob::load_or_create(store, request)? }.save(store, request)?;
         }
         self.wake.notify_one();
         Ok(())
@@ -124,7 +124,7 @@ impl HistoryService {
         let mut has_worked = false;
         for request in &snapshot.history {
             let _jobs = self.jobs.lock();
-            let mut job = HistoryJob::load(store, request)?;
+            let mut job = HistoryJob::load_or_create(store, request)?;
             if job.pass.is_finished {
                 if !job.pass.skipped.iter().any(|hub| snapshot.may_receive(hub)) {
                     continue;
@@ -133,7 +133,7 @@ impl HistoryService {
             }
 
             self.wait_for_turn()?;
-            let copies = self.next_page(&mut job)?;
+            let copies = self.take_next_page(&mut job)?;
             self.send_page(&snapshot, request, &mut job, copies)?;
             job.save(store, request)?;
             has_worked = true;
@@ -155,7 +155,7 @@ impl HistoryService {
             return Err(ServiceError::retryable_error("this hub is still recovering its objects from other hubs"));
         }
         let sync = &self.lifecycle.sync;
-        while sync.withdrawals.scan_logs(&sync.ingest.ingest_lock)? {}
+        while sync.withdrawals.apply_withdrawals_from_logs(&sync.ingest.ingest_lock)? {}
         Ok(())
     }
 
@@ -166,10 +166,10 @@ impl HistoryService {
     }
 
     /// Moves a job past its next page, and returns the local copies in that page, newest first.
-    fn next_page(&self, job: &mut HistoryJob) -> Result<Vec<ObjectRecord>, StoreError> {
+    fn take_next_page(&self, job: &mut HistoryJob) -> Result<Vec<ObjectRecord>, StoreError> {
         let catalog = self.publisher.catalog();
-        let position = self.resume_pass(&mut job.pass)?;
-        let page = catalog.feed(position, PAGE_CHANGES).newest_first().next_page()?;
+        let position = self.resolve_resume_cursor(&mut job.pass)?;
+        let page = catalog.changes_after(position, PAGE_CHANGES).newest_first().next_page()?;
 
         job.pass.position = Some(catalog.encode_cursor(page.next)?);
         job.pass.is_finished = !page.more || page.next <= catalog.cursor_at(job.since)?;
@@ -182,7 +182,7 @@ impl HistoryService {
     }
 
     /// Where a pass goes on. Without a usable position, it starts again from the newest change.
-    fn resume_pass(&self, pass: &mut Pass) -> Result<Cursor, StoreError> {
+    fn resolve_resume_cursor(&self, pass: &mut Pass) -> Result<Cursor, StoreError> {
         let catalog = self.publisher.catalog();
         if let Some(text) = &pass.position
             && let Some(position) = catalog.decode_cursor(text)?
@@ -191,7 +191,7 @@ impl HistoryService {
         }
 
         *pass = Pass::default();
-        catalog.head()
+        catalog.feed_head()
     }
 
     /// Releases the local copies of one page to the new members that they are due to, and updates the job's counts.

@@ -55,7 +55,7 @@ impl Group {
         let file = self.origin.signed_encoded_roster(version, extensions.append_to(&codec::encode(&body)).unwrap());
         self.origin.adopt_roster(&file).unwrap();
         let log = &self.newcomer.log;
-        log.membership.accept(&RosterFile::from_bytes(&file).unwrap().rosters, log.now()).unwrap();
+        log.membership.verify_and_apply_rosters(&RosterFile::from_bytes(&file).unwrap().rosters, log.now()).unwrap();
     }
 
     async fn publish(&self, number: u8, version: u64, labels: [&str; 2]) {
@@ -77,7 +77,7 @@ impl Group {
     /// How many of an event's two attributes LU serves.
     fn served(&self, number: u8) -> usize {
         let catalog = &self.newcomer.catalog;
-        let Some(record) = catalog.current(&id(number)).unwrap().live() else { return 0 };
+        let Some(record) = catalog.current_version(&id(number)).unwrap().live() else { return 0 };
         let view = catalog.open(&record.object).unwrap().unwrap();
         view.units().iter().filter(|unit| unit.attributes.iter().any(|field| field.value.contains(".evil-"))).count()
     }
@@ -100,23 +100,23 @@ async fn green_needs_a_grant_and_amber_an_approval_too() {
     group.publish(4, 10, ["green", "amber+strict"]).await;
     group.publish(5, 10, ["green", "green"]).await;
     withdraw(origin, 5, Class::Error);
-    let feed_head = origin.catalog.head().unwrap();
+    let feed_head = origin.catalog.feed_head().unwrap();
     let served = || [1, 2, 3, 4, 5].map(|number| group.served(number));
 
     group.change_roster(&ALL, None);
     assert_eq!((group.settle(), served()), (None, [0; 5]));
-    assert!(origin.history.approve("energy", 7).is_err());
+    assert!(origin.history.approve_amber_history("energy", 7).is_err());
 
     group.change_roster(&ALL, Some(UnixSeconds(NOW.0 + 5)));
     assert_eq!((group.settle(), served()), (Some((NeedsApproval, [2, 0, 2])), [0, 1, 0, 1, 0]));
-    let leaf = |number| group.newcomer.catalog.current(&id(number)).unwrap().live().unwrap().object.index;
+    let leaf = |number| group.newcomer.catalog.current_version(&id(number)).unwrap().live().unwrap().object.index;
     assert!(leaf(4) < leaf(2), "the newest object comes first");
 
-    block_in_place(|| origin.history.approve("energy", 7)).unwrap();
+    block_in_place(|| origin.history.approve_amber_history("energy", 7)).unwrap();
     assert_eq!((group.settle(), served()), (Some((Done, [3, 0, 0])), [0, 2, 1, 1, 0]));
     let incoming = group.newcomer.history.progress().unwrap().incoming;
     assert_eq!((incoming[0].received, incoming[0].oldest), (3, Some(NOW.0 + 10)));
-    assert_eq!(origin.catalog.head().unwrap(), feed_head, "the origin's readers see no change");
+    assert_eq!(origin.catalog.feed_head().unwrap(), feed_head, "the origin's readers see no change");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -124,7 +124,7 @@ async fn an_approval_does_not_cover_a_later_grant() {
     let group = Group::start().await;
     group.publish(1, 10, ["amber", "amber"]).await;
     group.change_roster(&ALL, Some(UnixSeconds(NOW.0 + 5)));
-    block_in_place(|| group.origin.services.history.approve("energy", 7)).unwrap();
+    block_in_place(|| group.origin.services.history.approve_amber_history("energy", 7)).unwrap();
     group.change_roster(&ALL, Some(NOW));
     assert_eq!((group.settle(), group.served(1)), (Some((NeedsApproval, [0, 0, 1])), 0));
 }
@@ -144,7 +144,7 @@ async fn later_versions_and_withdrawals_reach_the_new_holder() {
     assert!(withdraw(origin, 1, Class::PersonalData).hubs.contains(&newcomer));
     group.publish(2, 20, ["green", "red"]).await;
     group.publish(3, 20, ["red", "red"]).await;
-    block_in_place(|| while origin.withdrawals.examine_new_versions().unwrap() {});
+    block_in_place(|| while origin.withdrawals.withdraw_overshared_in_next_page().unwrap() {});
     group.settle();
     assert_eq!([1, 2, 3].map(|number| group.served(number)), [0, 1, 0]);
     for number in 1..=3 {
@@ -165,7 +165,7 @@ async fn history_outlasts_a_suspension_and_a_restart_and_is_sent_once() {
     group.origin.pass(31);
     group.origin = group.origin.restart().await;
     assert_eq!((group.settle(), group.served(1)), (Some((Done, [1, 0, 0])), 2));
-    block_in_place(|| group.origin.services.history.retry()).unwrap();
+    block_in_place(|| group.origin.services.history.retry_withheld()).unwrap();
     assert_eq!((group.settle(), group.published_views()), (Some((Done, [1, 0, 0])), 2));
 }
 

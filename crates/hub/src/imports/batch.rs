@@ -122,17 +122,19 @@ impl ImportService {
         }
 
         // If the partner withdrew content and now resends it, that is its decision, so the suppression list does not block it.
-        imported::screen_imports(publisher, &mut plans, &|uuid, _| self.withdrawals.is_withdrawn_by_partner(uuid))?;
-        self.prepare_store(&plans, &mut planned_imports)?;
+        imported::flag_suppressed_imports(publisher, &mut plans, &|uuid, _| {
+            self.withdrawals.is_withdrawn_by_partner(uuid)
+        })?;
+        self.record_owners_and_drop_replaced(&plans, &mut planned_imports)?;
 
         for (import, execution) in planned_imports.iter().zip(publish::execute_plans(publisher, plans, &parameters)) {
-            outcomes.insert(import.position, self.handle_execution(import, execution)?);
+            outcomes.insert(import.position, self.resolve_import_outcome(import, execution)?);
         }
         Ok(outcomes)
     }
 
     /// Turns the result of publishing an import into its outcome.
-    fn handle_execution(
+    fn resolve_import_outcome(
         &self,
         import: &PendingImport,
         execution: ExecutionOutcome,
@@ -196,7 +198,7 @@ impl ImportService {
 
         // Otherwise it is published.
         let update = self.build_store_update(partner, identity, &own, &mut foreign)?;
-        let has_earlier = own.iter().any(|record| record.object.version < version && is_live(record));
+        let has_earlier = own.iter().any(|record| record.object.version < version && has_own_status(record));
         Ok(ImportDecision::Publish(Box::new(foreign), PendingImport { position, update, has_earlier }))
     }
 
@@ -214,12 +216,12 @@ impl ImportService {
 
         // A withdrawn version comes back only if its withdrawal allows that.
         let copies = Vec::from_iter(own.iter().filter(|record| record.object.version == version));
-        if copies.iter().any(|copy| !is_live(copy)) && !catalog.may_import_again(&uuid, version)? {
+        if copies.iter().any(|copy| !has_own_status(copy)) && !catalog.may_import_again(&uuid, version)? {
             return Ok(Some(PublishError::Withdrawn { uuid: uuid.hyphenated(), version }.into()));
         }
 
         // A served copy with units that the new view lacks is withdrawn, unless the partner still sends them.
-        for copy in copies.iter().filter(|copy| is_live(copy)) {
+        for copy in copies.iter().filter(|copy| has_own_status(copy)) {
             let Some(stored) = catalog.open_if_readable(&copy.object)? else { continue };
             if !has_all_fields_of(&foreign.view, &stored) {
                 if is_repeat {
@@ -307,7 +309,7 @@ impl ImportService {
 
         match rejection {
             ImportRejection::Forbidden(cause) => {
-                if own.iter().any(is_live) {
+                if own.iter().any(has_own_status) {
                     self.withdraw_overshared_copies(identity, "the partner's later update of it may not be imported")?;
                 }
                 Ok(ImportOutcome::Refused(cause))
@@ -322,8 +324,12 @@ impl ImportService {
 
     /// Records the objects' owners, and drops the withdrawn copies that they replace. If an object will not be published, its
     /// withdrawn copies are kept, because they are the only record of who owns the UUID.
-    fn prepare_store(&self, plans: &[PlannedPublish], imports: &mut [PendingImport]) -> Result<(), ServiceError> {
-        let is_stopped = self.publisher.log().may_log_release().is_err();
+    fn record_owners_and_drop_replaced(
+        &self,
+        plans: &[PlannedPublish],
+        imports: &mut [PendingImport],
+    ) -> Result<(), ServiceError> {
+        let is_stopped = self.publisher.log().check_may_log_release().is_err();
         let mut update = WithdrawalBatch::default();
         for (planned, import) in plans.iter().zip(imports) {
             update.cursors.append(&mut import.update.cursors);
@@ -375,6 +381,6 @@ impl ImportService {
     }
 }
 
-fn is_live(record: &ObjectRecord) -> bool {
+fn has_own_status(record: &ObjectRecord) -> bool {
     record.standing == ObjectStatus::Own
 }

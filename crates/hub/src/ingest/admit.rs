@@ -52,7 +52,7 @@ enum AdmissionDecision {
 
 impl IngestBatch<'_> {
     /// Admits a verified view, holds it for review or refuses it, and fills `reception` with what must be stored.
-    pub(super) fn admit(
+    pub(super) fn admit_hold_or_refuse(
         &mut self,
         received: &ReceivedEnvelope,
         opened: OpenedView,
@@ -78,8 +78,8 @@ impl IngestBatch<'_> {
         }
 
         // Check the content and then its origin, which may have to wait for a roster.
-        self.commit_other_version(uuid)?;
-        let decision = check_content(ingest, &received.leaf, &object.record, &view, erased, format_fault)?;
+        self.commit_if_other_version_pending(uuid)?;
+        let decision = decide_content_admission(ingest, &received.leaf, &object.record, &view, erased, format_fault)?;
         let Some(decision) = apply_origin_check(ingest, decision, &object.record, &view)? else {
             return Ok(IngestOutcome::Postponed);
         };
@@ -100,7 +100,7 @@ impl IngestBatch<'_> {
     }
 
     /// Commits the batch if it has another version of this object, because the checks read the store.
-    fn commit_other_version(&mut self, uuid: ObjectUuid) -> Result<(), StoreError> {
+    fn commit_if_other_version_pending(&mut self, uuid: ObjectUuid) -> Result<(), StoreError> {
         if !self.uuids.insert(uuid) {
             self.commit()?;
             self.uuids.insert(uuid);
@@ -237,7 +237,7 @@ fn record_hold(
 }
 
 /// Checks a view against the stored objects, the ingress policy, the erased values and this hub's limits.
-fn check_content(
+fn decide_content_admission(
     ingest: &IngestService,
     leaf: &Leaf,
     record: &ObjectRecord,
@@ -246,7 +246,7 @@ fn check_content(
     format_fault: Option<String>,
 ) -> Result<AdmissionDecision, StoreError> {
     let share = view.share();
-    let decision = match find_contradiction(ingest, record.origin, &record.object, share.object_root)? {
+    let decision = match find_conflict_with_stored(ingest, record.origin, &record.object, share.object_root)? {
         Some((reason, explanation)) => AdmissionDecision::Hold(reason, explanation.to_owned()),
         None => apply_ingress_policy(ingest, record.origin, leaf, view),
     };
@@ -278,7 +278,7 @@ fn apply_earlier_review(decision: AdmissionDecision, status: ObjectStatus) -> Ad
 
 /// The conflict, if any, between an object and what is stored: a forked log, another owner, or other content for its
 /// version.
-pub fn find_contradiction(
+pub fn find_conflict_with_stored(
     ingest: &IngestService,
     origin: HubId,
     object: &ObjectRef,
@@ -361,7 +361,7 @@ fn decide_marking_classes(
 
     let mut admission = AdmissionDecision::Admit;
     for class in classes {
-        let decision = decide_class(engine, &DecisionInput::admit(class, principal.clone(), context.clone()));
+        let decision = decide_class_admission(engine, &DecisionInput::admit(class, principal.clone(), context.clone()));
         if matches!(decision, AdmissionDecision::Refuse(..)) {
             return decision;
         }
@@ -388,7 +388,7 @@ fn collect_marking_classes(schema: &dyn Schema, units: &Units) -> Option<BTreeSe
 }
 
 /// Asks the ingress policy about one marking class.
-fn decide_class(engine: &Engine, input: &DecisionInput) -> AdmissionDecision {
+fn decide_class_admission(engine: &Engine, input: &DecisionInput) -> AdmissionDecision {
     let decision = engine.decide(input);
     if decision.is_permit() {
         return AdmissionDecision::Admit;

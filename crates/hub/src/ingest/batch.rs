@@ -67,7 +67,7 @@ impl<'a> IngestBatch<'a> {
             drop(received);
         }
 
-        self.queue_write(reception, &outcome)?;
+        self.queue_and_maybe_commit(reception, &outcome)?;
         outcome
     }
 
@@ -97,7 +97,7 @@ impl<'a> IngestBatch<'a> {
         reception: &mut ProcessedLeaf,
     ) -> Result<(), StoreError> {
         if let Err(error) = outcome {
-            self.handle_failure(received, error)?;
+            self.count_failure_and_delete_damaged(received, error)?;
         }
         if let Some(reason) = retry_reason(outcome) {
             reception.awaits = Some(inbox::next_retry_entry(self.ingest, &received.log, received.index, reason)?);
@@ -112,8 +112,12 @@ impl<'a> IngestBatch<'a> {
     }
 
     /// Counts an envelope that can never be opened, and deletes a stored one that is damaged.
-    fn handle_failure(&self, received: &ReceivedEnvelope, error: &ReceiveError) -> Result<(), StoreError> {
-        if error.is_final() {
+    fn count_failure_and_delete_damaged(
+        &self,
+        received: &ReceivedEnvelope,
+        error: &ReceiveError,
+    ) -> Result<(), StoreError> {
+        if error.is_permanent() {
             self.ingest.not_accepted.increment(NotAcceptedReason::NotOpened);
         }
         if received.arrival == ArrivalRoute::Stored && matches!(error, ReceiveError::Open(OpenError::Layout(_))) {
@@ -137,7 +141,7 @@ impl<'a> IngestBatch<'a> {
 
     /// Adds a result to the next write. Writes at once if the batch is full, or if later envelopes may need the result:
     /// a key, or a partner's rosters.
-    fn queue_write(
+    fn queue_and_maybe_commit(
         &mut self,
         reception: ProcessedLeaf,
         outcome: &Result<IngestOutcome, ReceiveError>,
@@ -170,7 +174,7 @@ impl<'a> IngestBatch<'a> {
 
             // A background task expands the patch, and submits the whole view.
             DecryptionOutcome::Patch(waiting, _) => {
-                waiting.enqueue(self.ingest)?;
+                waiting.save_if_absent(self.ingest)?;
                 IngestOutcome::Postponed
             }
 
@@ -264,7 +268,7 @@ impl<'a> IngestBatch<'a> {
 
         // A version supersedes the earlier ones even while it is held for review.
         for version in &held_versions {
-            self.ingest.withdrawals.examine_successor(version)?;
+            self.ingest.withdrawals.cascade_successor_to_derived(version)?;
         }
 
         // Retry all rows that wait for a key in a log that has just granted one.
@@ -309,7 +313,7 @@ const fn retry_reason(outcome: &Result<IngestOutcome, ReceiveError>) -> Option<I
     match outcome {
         Ok(IngestOutcome::AwaitsKey) => Some(InboxWaitReason::Key),
         Ok(IngestOutcome::Postponed) => Some(InboxWaitReason::Opening),
-        Err(error) if !error.is_final() => Some(InboxWaitReason::Opening),
+        Err(error) if !error.is_permanent() => Some(InboxWaitReason::Opening),
         _ => None,
     }
 }

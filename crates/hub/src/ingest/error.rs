@@ -43,7 +43,7 @@ pub enum ReceiveError {
 
 impl ReceiveError {
     /// Whether a retry can never succeed. A missing roster, key file or disk may still come back.
-    pub(crate) const fn is_final(&self) -> bool {
+    pub(crate) const fn is_permanent(&self) -> bool {
         matches!(self, Self::NoHeader | Self::LeafKind(_) | Self::Open(_)) && !self.is_damaged_copy()
     }
 

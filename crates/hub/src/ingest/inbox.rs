@@ -124,11 +124,11 @@ impl InboxRound {
     }
 }
 
-/// Like [`inspect_entry`], but an unreadable row counts as damaged, so that it does not block the others.
+/// Like [`classify_or_discard_entry`], but an unreadable row counts as damaged, so that it does not block the others.
 fn inspect_or_log_error(ingest: &IngestService, leaf: LeafPosition, entry: Option<Entry>) -> InboxItemState {
     let LeafPosition { log, index } = leaf;
     let Some(entry) = entry else { return InboxItemState::Damaged };
-    inspect_entry(ingest, &log, index, entry).unwrap_or_else(|error| {
+    classify_or_discard_entry(ingest, &log, index, entry).unwrap_or_else(|error| {
         tracing::error!(%log, %index, %error, "cannot process an inbox entry");
         InboxItemState::Damaged
     })
@@ -242,7 +242,7 @@ enum InboxItemState {
 }
 
 /// Finds out what a log entry in the inbox still needs. Removes its row if there is nothing to open.
-fn inspect_entry(
+fn classify_or_discard_entry(
     ingest: &IngestService,
     log: &LogId,
     index: LeafIndex,
@@ -258,11 +258,11 @@ fn inspect_entry(
         return Ok(InboxItemState::DealtWith);
     };
 
-    inspect_envelope(ingest, log, index, header, HeaderDigest(entry.leaf.binding.0))
+    classify_envelope_state(ingest, log, index, header, HeaderDigest(entry.leaf.binding.0))
 }
 
 /// Finds out whether an envelope, the encrypted payload of a log entry, must be fetched or can be opened.
-fn inspect_envelope(
+fn classify_envelope_state(
     ingest: &IngestService,
     log: &LogId,
     index: LeafIndex,

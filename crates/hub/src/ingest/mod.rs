@@ -44,7 +44,7 @@ use crate::sightings::ReportedSighting;
 use crate::suppression::SuppressionService;
 use crate::withdrawal::Withdrawals;
 
-pub use admit::{find_contradiction, find_refusal_reason};
+pub use admit::{find_conflict_with_stored, find_refusal_reason};
 pub use batch::receive_envelope;
 pub(crate) use batch::receive_large_envelope;
 pub use checks::find_format_fault;
@@ -54,7 +54,7 @@ pub(crate) use inbox::{ENVELOPE_BYTES_MAX, build_fetch_request, process_inbox, r
 pub(crate) use open::is_content_stored;
 pub(crate) use patch::OpenedPatch;
 pub(crate) use receive::receive_envelopes;
-pub(crate) use upgrade::{defer_until_upgrade, resume_deferred, revisit_refusals};
+pub(crate) use upgrade::{defer_until_upgrade, requeue_legacy_refusals_once, resume_deferred};
 pub use waiting::{PatchFailure, WaitingPatch};
 
 /// Envelope bytes per write; a larger envelope is written alone.

@@ -16,7 +16,7 @@ use zeroize::Zeroizing;
 
 use super::decrypted::{DecryptionOutcome, ErasedValues, OpenedView};
 use super::keys::{AudienceKeys, active_hub_ids, find_own_key, find_stanza_roster, is_excluded};
-use super::payload::{parse_contact_card, verify_payload};
+use super::payload::{parse_contact_card, verify_payload_or_defer_patch};
 use super::{ArrivalRoute, IngestService, ReceiveError, ReceivedEnvelope, blocked};
 use crate::catalog::ownership::is_complete_copy;
 use crate::publish::erasure::redaction::{RedactedView, has_value};
@@ -161,7 +161,7 @@ fn decrypt_for_audience(
 
     let body = received.body.reader(ingest)?;
     let opened = open_for_audience(&received.header, &received.leaf, body, key)?;
-    verify_payload(ingest, received, opened, key.object_key(&received.header).ok(), tee)
+    verify_payload_or_defer_patch(ingest, received, opened, key.object_key(&received.header).ok(), tee)
 }
 
 pub(super) fn is_erased(ingest: &IngestService, received: &ReceivedEnvelope) -> Result<bool, StoreError> {
@@ -251,14 +251,14 @@ fn decrypt_direct(
     };
 
     match open_direct(&received.header, &received.leaf, received.body.reader(ingest)?, choice, &pair) {
-        Ok(opened) if is_contacts(&received.leaf, &opened.opening) => parse_contact_card(opened),
-        Ok(opened) => verify_payload(ingest, received, opened, None, tee),
+        Ok(opened) if is_private_contact_card(&received.leaf, &opened.opening) => parse_contact_card(opened),
+        Ok(opened) => verify_payload_or_defer_patch(ingest, received, opened, None, tee),
         Err(OpenError::NotAddressed) => Ok(DecryptionOutcome::NotForUs),
         Err(error) => Err(error.into()),
     }
 }
 
 /// A contact card is accepted only with a PRIVATE leaf, because any other leaf would announce and relay it.
-fn is_contacts(leaf: &Leaf, opening: &Opening) -> bool {
+fn is_private_contact_card(leaf: &Leaf, opening: &Opening) -> bool {
     leaf.kind == LeafKind::Private && RecordKind::of_share(&opening.share) == Some(RecordKind::Contacts)
 }

@@ -30,7 +30,10 @@ impl OpenedPatch {
     }
 
     /// The whole view's payload, or `None` without a usable base.
-    pub(crate) fn expand(&self, ingest: &IngestService) -> Result<Option<Zeroizing<Vec<u8>>>, StoreError> {
+    pub(crate) fn reconstruct_whole_payload(
+        &self,
+        ingest: &IngestService,
+    ) -> Result<Option<Zeroizing<Vec<u8>>>, StoreError> {
         let base = self.patch.base;
         for record in ingest.store.catalog.object_records(&self.object.uuid)? {
             // This hub's own copy is at its RELEASE leaf, and serves as the base of an unredacted view.

@@ -25,7 +25,7 @@ use crate::catalog::stored_view;
 ///
 /// With its `key`, the envelope is relayed from the stored view instead of being stored too. The view is also
 /// written to `tee`.
-pub(super) fn verify_payload(
+pub(super) fn verify_payload_or_defer_patch(
     ingest: &IngestService,
     received: &ReceivedEnvelope,
     opened: OpenedEnvelope<impl Read>,
@@ -49,7 +49,7 @@ pub(super) fn verify_payload(
         let waiting = WaitingPatch { object: object_ref(received, &share), marking: share.marking, failure: None };
         return parse_patch(waiting, OpenedEnvelope { opening, payload });
     } else if is_compressed {
-        return verify_compressed(ingest, received, &share, OpenedEnvelope { opening, payload }, tee);
+        return decompress_and_verify(ingest, received, &share, OpenedEnvelope { opening, payload }, tee);
     } else {
         ViewSource { len: payload.len(), reader: Box::new(payload), key }
     };
@@ -67,7 +67,7 @@ fn share_error_outcome(error: PublishShareError, opening: Opening) -> Decryption
 }
 
 /// Decompresses a view in memory, and then verifies it.
-fn verify_compressed(
+fn decompress_and_verify(
     ingest: &IngestService,
     received: &ReceivedEnvelope,
     share: &PublishShare,
@@ -175,7 +175,7 @@ fn build_object(
         retain_until: share.retention,
     };
 
-    Ok(ingest.catalog.new_object(record, view.units(), payload, Some(digest))?)
+    Ok(ingest.catalog.index_and_prepare_object(record, view.units(), payload, Some(digest))?)
 }
 
 const fn object_ref(received: &ReceivedEnvelope, share: &PublishShare) -> ObjectRef {

@@ -18,7 +18,7 @@ impl IngestBatch<'_> {
         reception: &mut ProcessedLeaf,
     ) -> Result<IngestOutcome, ReceiveError> {
         let share = opened.view.share().clone();
-        let outcome = self.admit(received, opened, reception);
+        let outcome = self.admit_hold_or_refuse(received, opened, reception);
 
         // If hiding fails, nothing of the outcome may be stored, so that the envelope is handled again.
         let mut decided = std::mem::replace(reception, ProcessedLeaf::nothing(received.log, received.index));
@@ -44,7 +44,7 @@ impl IngestBatch<'_> {
     ) -> Result<(), ReceiveError> {
         if matches!(received.arrival, ArrivalRoute::Delivered) && outcome.is_ok() {
             let object = self.prepare_successor(received, share)?;
-            DeliveredSuccessor { object, marking: share.marking.clone() }.record(&self.ingest.store)?;
+            DeliveredSuccessor { object, marking: share.marking.clone() }.journal_if_needed(&self.ingest.store)?;
         }
 
         match outcome {

@@ -19,7 +19,7 @@ use tokio::task::yield_now;
 use super::IngestService;
 use super::keys::is_excluded;
 
-/// Cursor that is set once [`revisit_refusals`] has finished.
+/// Cursor that is set once [`requeue_legacy_refusals_once`] has finished.
 const REVISITED: &str = "receive/refusals-revisited";
 const PAGE: usize = 1_024;
 
@@ -42,7 +42,7 @@ pub(crate) fn resume_deferred(ingest: &IngestService) -> Result<(), StoreError> 
 
 /// Once per data directory, queues what a release of wire version 1 dropped because it could not read it. Those releases kept no
 /// list, so the logs are searched.
-pub(crate) async fn revisit_refusals(ingest: Arc<IngestService>) {
+pub(crate) async fn requeue_legacy_refusals_once(ingest: Arc<IngestService>) {
     let once = async {
         if ingest.store.cursors.cursor(REVISITED)?.is_none() {
             requeue_unread_objects(&ingest).await?;
@@ -58,7 +58,7 @@ pub(crate) async fn revisit_refusals(ingest: Arc<IngestService>) {
 /// Searches all logs for objects that an earlier release refused as invalid or never opened, and queues them again.
 async fn requeue_unread_objects(ingest: &IngestService) -> Result<(), StoreError> {
     // Read the queued receipts before the log, so that a receipt which is logged meanwhile is not missed.
-    block_in_place(|| revisit_queued_receipts(ingest))?;
+    block_in_place(|| requeue_from_queued_receipts(ingest))?;
 
     let roster = ingest.membership.snapshot().roster.clone();
     for log in ingest.store.logs.logs()?.into_iter().map(|log| log.id) {
@@ -67,7 +67,7 @@ async fn requeue_unread_objects(ingest: &IngestService) -> Result<(), StoreError
 
         for first in (0..size).step_by(PAGE) {
             let page = first..size.min(first + PAGE as u64);
-            block_in_place(|| revisit_page(ingest, &log, page, is_own))?;
+            block_in_place(|| requeue_unread_in_page(ingest, &log, page, is_own))?;
 
             // Lets a stopping node cancel the search.
             yield_now().await;
@@ -77,11 +77,16 @@ async fn requeue_unread_objects(ingest: &IngestService) -> Result<(), StoreError
 }
 
 /// Searches one page of a log. This hub's logs have its receipts, and the other logs have the envelopes.
-fn revisit_page(ingest: &IngestService, log: &LogId, page: Range<u64>, is_own: bool) -> Result<(), StoreError> {
+fn requeue_unread_in_page(
+    ingest: &IngestService,
+    log: &LogId,
+    page: Range<u64>,
+    is_own: bool,
+) -> Result<(), StoreError> {
     let entries = ingest.store.logs.entries(log, page.clone())?;
     for (index, entry) in page.map(LeafIndex).zip(&entries) {
         if is_own {
-            revisit_logged_receipts(ingest, log, index)?;
+            requeue_from_logged_receipts(ingest, log, index)?;
         } else {
             queue_if_unopened(ingest, log, index, entry)?;
         }
@@ -89,26 +94,28 @@ fn revisit_page(ingest: &IngestService, log: &LogId, page: Range<u64>, is_own: b
     Ok(())
 }
 
-fn revisit_queued_receipts(ingest: &IngestService) -> Result<(), StoreError> {
+fn requeue_from_queued_receipts(ingest: &IngestService) -> Result<(), StoreError> {
     for (_, bytes) in ingest.store.queues.statements(usize::MAX)? {
         if let Ok(statement) = codec::decode(&bytes, SLOT_AUDIT_BYTES_MAX) {
-            reopen_if_invalid(ingest, &statement)?;
+            requeue_if_rejected_as_invalid(ingest, &statement)?;
         }
     }
     Ok(())
 }
 
-fn revisit_logged_receipts(ingest: &IngestService, log: &LogId, index: LeafIndex) -> Result<(), StoreError> {
+fn requeue_from_logged_receipts(ingest: &IngestService, log: &LogId, index: LeafIndex) -> Result<(), StoreError> {
     let kind = ingest.store.logs.opening(log, index)?.and_then(|opening| RecordKind::of_share(&opening.share));
     if kind != Some(RecordKind::Slot) {
         return Ok(());
     }
     let slot = ingest.store.logs.audit_part(log, index)?.and_then(|part| SlotAudit::decode(&part.audit).ok());
-    slot.iter().flat_map(|slot| &slot.statements).try_for_each(|statement| reopen_if_invalid(ingest, statement))
+    slot.iter()
+        .flat_map(|slot| &slot.statements)
+        .try_for_each(|statement| requeue_if_rejected_as_invalid(ingest, statement))
 }
 
 /// Requeues an object rejected as invalid, perhaps for an unknown unit kind or marking field. Other rejections are final.
-fn reopen_if_invalid(ingest: &IngestService, statement: &SlotStatement) -> Result<(), StoreError> {
+fn requeue_if_rejected_as_invalid(ingest: &IngestService, statement: &SlotStatement) -> Result<(), StoreError> {
     let SlotStatement::Receive { target, outcome: ReceiptOutcome::RefusedInvalid, .. } = statement else {
         return Ok(());
     };

@@ -30,7 +30,7 @@ pub async fn discover_from_peers(
             let Some(log) = fetch_listed_log(membership, network, peer.hub, clock).await else { continue };
 
             // The manifest on this disk may be the right one already.
-            let stored_manifest = data_dir.manifest()?;
+            let stored_manifest = data_dir.load_manifest()?;
             if LogManifest::log_id(&stored_manifest) == log {
                 return data_dir.mark_log_begun(&stored_manifest.value().origin);
             }
@@ -69,7 +69,7 @@ pub(crate) async fn fetch_listed_log(
         let response = network.roster(peer, RosterRequest::After(current_version)).await.ok()?;
         let RosterResponse::Rosters(rosters) = response else { return None };
 
-        let accepted = cresset_tasks::block_in_place(|| membership.accept(&rosters, clock()));
+        let accepted = cresset_tasks::block_in_place(|| membership.verify_and_apply_rosters(&rosters, clock()));
         match accepted {
             // One response holds only a few versions.
             Ok(true) => continue,

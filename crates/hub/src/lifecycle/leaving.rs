@@ -33,13 +33,13 @@ const STATEMENTS_PER_READ: usize = 1_024;
 const STATED: &str = "leaving/stated";
 
 /// Waits for a request to leave, and carries it out.
-pub async fn run(lifecycle: Arc<LifecycleService>) {
+pub async fn await_request_and_leave(lifecycle: Arc<LifecycleService>) {
     let Some(decision) = lifecycle.log.leaving.wait_for_decision().await else { return };
 
     loop {
         let service = lifecycle.clone();
         let decision = decision.clone();
-        let outcome = cresset_tasks::spawn_blocking(move || leave(&service, &decision)).await;
+        let outcome = cresset_tasks::spawn_blocking(move || destroy_received_and_close_log(&service, &decision)).await;
         let trouble = match outcome {
             Ok(Ok(())) => {
                 lifecycle.log.leaving.set_last_error(None);
@@ -74,7 +74,10 @@ pub fn own_logs(lifecycle: &LifecycleService) -> BTreeSet<LogId> {
 }
 
 /// Destroys the data of other hubs, logs that, and closes the log. Succeeds once the CLOSE leaf is signed.
-fn leave(lifecycle: &Arc<LifecycleService>, leaving: &LeaveDecision) -> Result<(), LeavingError> {
+fn destroy_received_and_close_log(
+    lifecycle: &Arc<LifecycleService>,
+    leaving: &LeaveDecision,
+) -> Result<(), LeavingError> {
     // Wait for a running ingest batch to be stored; no new one starts.
     drop(lifecycle.sync.ingest.ingest_lock.lock());
     let destruction = destroy_received_data(lifecycle, leaving)?;

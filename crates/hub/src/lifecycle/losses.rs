@@ -23,7 +23,7 @@ impl Loss {
         Self { description: what, count: 0, named: Vec::new() }
     }
 
-    fn add(&mut self, uuid: &ObjectUuid) {
+    fn record_incomplete_object(&mut self, uuid: &ObjectUuid) {
         tracing::warn!(object = uuid.hyphenated(), loss = self.description, "an object is incomplete after a restore");
         self.count += 1;
         if self.named.len() < NAMED_MAX {
@@ -49,11 +49,11 @@ pub(super) fn collect_warnings(catalog: &Catalog) -> Result<Vec<String>, StoreEr
         Loss::new("the record of the recipients is lost, so a restriction may miss hubs that got TLP:RED parts");
 
     for_each_own_object(catalog, |uuid, copies| {
-        match catalog.current(uuid)? {
-            CurrentVersion::Withdrawn(newest) if newest.is_content_lost() => lost.add(uuid),
-            _ if has_unknown_recipients(catalog, copies)? => unknown_recipients.add(uuid),
+        match catalog.current_version(uuid)? {
+            CurrentVersion::Withdrawn(newest) if newest.is_content_lost() => lost.record_incomplete_object(uuid),
+            _ if has_unknown_recipients(catalog, copies)? => unknown_recipients.record_incomplete_object(uuid),
             CurrentVersion::Live(newest) if newest.header.is_none() && !is_complete_copy(catalog, &newest)? => {
-                partial.add(uuid);
+                partial.record_incomplete_object(uuid);
             }
             _ => {}
         }

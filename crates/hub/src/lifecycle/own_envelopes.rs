@@ -76,7 +76,7 @@ pub fn last_search_result(lifecycle: &LifecycleService) -> Result<Option<Recover
 
 /// Fetches this hub's lost envelopes from peers while the node runs. Each hub is asked once for each pending range
 /// of leaves, when it is connected.
-pub async fn run(lifecycle: Arc<LifecycleService>) {
+pub async fn run_envelope_recovery(lifecycle: Arc<LifecycleService>) {
     let mut queried_hubs = BTreeSet::new();
     loop {
         let has_new_range = tokio::time::timeout(LOOK_PERIOD, lifecycle.log.state.envelopes.notified()).await.is_ok();
@@ -120,7 +120,9 @@ async fn recover_range(
     queried_hubs: &BTreeSet<HubId>,
 ) -> Result<(), StoreError> {
     let (recovered, missing) = recover_envelopes(lifecycle, &leaves).await?;
-    cresset_tasks::block_in_place(|| rebuild_queue::push(&lifecycle.log, &lifecycle.log.id, leaves.clone()))?;
+    cresset_tasks::block_in_place(|| {
+        rebuild_queue::enqueue_own_leaves(&lifecycle.log, &lifecycle.log.id, leaves.clone())
+    })?;
 
     // Missing envelopes stay pending until every active hub has been asked.
     let others_may_have_it = has_unasked_hub(lifecycle, queried_hubs);

@@ -1,7 +1,7 @@
 //! The recovery path: pulls this hub's own log back from peers after a restore or a disk loss, without a restart
 //! (`protocol-spec/08-storage.md` section 8.5). A hub that signed on from an old copy of its log would fork it.
 //!
-//! [`run`] pauses the log writer and repeats `recover_log`, the entry function, until it succeeds. The writer then
+//! [`run_log_recovery`] pauses the log writer and repeats `recover_log`, the entry function, until it succeeds. The writer then
 //! resumes and asks the peers again. After a disk loss, [`super::recover`] also fetches the private data behind the leaves.
 //!
 //! # Steps
@@ -64,7 +64,7 @@ pub fn is_recovery_needed(lifecycle: &LifecycleService) -> Result<bool, StoreErr
 }
 
 /// Recovers the log whenever the start-up check finds that a peer has more of it.
-pub async fn run(lifecycle: Arc<LifecycleService>) {
+pub async fn run_log_recovery(lifecycle: Arc<LifecycleService>) {
     loop {
         lifecycle.log.state.peer_is_ahead.notified().await;
 
@@ -154,9 +154,9 @@ async fn recover_log(lifecycle: &Arc<LifecycleService>) -> Result<(), PullError>
     clear_lost_mark(&lifecycle.store)?;
 
     // The restored database is older than these leaves, and has to catch up with what they record.
-    cresset_tasks::block_in_place(|| erasures::apply(&lifecycle.log))?;
+    cresset_tasks::block_in_place(|| erasures::apply_new_erasures(&lifecycle.log))?;
     let settled = cresset_tasks::block_in_place(|| lifecycle.store.settle_queue(&lifecycle.log.id))?;
-    cresset_tasks::block_in_place(|| policy::on_log_recovered(lifecycle.publisher.policy()))?;
+    cresset_tasks::block_in_place(|| policy::reapply_policy_after_recovery(lifecycle.publisher.policy()))?;
 
     let recovered_size = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
     tracing::info!(from = initial_size.0, to = recovered_size.0, ?settled, "recovered this hub's log from peers");

@@ -22,7 +22,7 @@ enum Progress {
     Done,
 }
 
-/// Begins to repair a store that an earlier release may have recovered. [`run`] continues, and retries after an error.
+/// Begins to repair a store that an earlier release may have recovered. [`run_rebuild_loop`] continues, and retries after an error.
 pub(crate) fn rebuild_first_pages(lifecycle: &LifecycleService) {
     if let Err(error) = rebuild_pages(lifecycle, PAGES_AT_START_MAX) {
         tracing::warn!(%error, "the records of recovered publishes cannot be rebuilt yet");
@@ -30,7 +30,7 @@ pub(crate) fn rebuild_first_pages(lifecycle: &LifecycleService) {
 }
 
 /// Rebuilds whatever is queued, for as long as the node runs.
-pub(crate) async fn run(lifecycle: Arc<LifecycleService>) {
+pub(crate) async fn run_rebuild_loop(lifecycle: Arc<LifecycleService>) {
     loop {
         match cresset_tasks::block_in_place(|| rebuild_next_page(&lifecycle)) {
             Ok(Progress::More) => tokio::task::yield_now().await,
@@ -46,7 +46,7 @@ pub(crate) async fn run(lifecycle: Arc<LifecycleService>) {
 
 /// Rebuilds the rows of all of this hub's logs now.
 pub(crate) fn rebuild_all(lifecycle: &LifecycleService) -> Result<(), StoreError> {
-    rebuild_queue::repeat_backfill(&lifecycle.log)?;
+    rebuild_queue::reset_backfill_marker(&lifecycle.log)?;
     rebuild_pages(lifecycle, usize::MAX)?;
 
     // Whatever this leaves is done by `run`, also after the next start.
@@ -74,7 +74,7 @@ fn rebuild_next_page(lifecycle: &LifecycleService) -> Result<Progress, ServiceEr
 
 /// Rebuilds up to `limit` pages, and returns whether there may be more.
 fn rebuild_pages(lifecycle: &LifecycleService, limit: usize) -> Result<bool, StoreError> {
-    rebuild_queue::backfill(&lifecycle.log)?;
+    rebuild_queue::enqueue_own_logs_once(&lifecycle.log)?;
 
     for _ in 0..limit {
         let has_page = rebuild_queue::process_next_page(&lifecycle.log, |log, range| {

@@ -190,7 +190,7 @@ async fn recover_openings(
 
     // A backup may hold what was erased after it was made.
     erasures::rewind_cursors(&lifecycle.log, TreeSize(0))?;
-    erasures::apply(&lifecycle.log)?;
+    erasures::apply_new_erasures(&lifecycle.log)?;
 
     count_openings(lifecycle, &mut report)?;
     Ok(report)

@@ -21,7 +21,7 @@ const PERIOD: Duration = Duration::from_secs(5);
 const FILL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Periodically retries a full disk and fills the gaps in stored logs, until the node stops.
-pub async fn run(lifecycle: Arc<LifecycleService>) {
+pub async fn run_repair_loop(lifecycle: Arc<LifecycleService>) {
     let mut tick = tokio::time::interval(PERIOD);
     loop {
         tick.tick().await;
@@ -54,7 +54,7 @@ async fn repair_gap(lifecycle: &LifecycleService, log: LogId, range: Range<u64>)
     }
 
     // The recovered leaves may include a WITHDRAW or ERASE.
-    if let Err(error) = cresset_tasks::block_in_place(|| erasures::apply(&lifecycle.log)) {
+    if let Err(error) = cresset_tasks::block_in_place(|| erasures::apply_new_erasures(&lifecycle.log)) {
         tracing::error!(%error, "cannot apply the erasures in the recovered leaves");
     }
 }

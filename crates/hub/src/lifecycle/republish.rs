@@ -23,7 +23,7 @@ const GATE_PERIOD: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_secs(10);
 
 /// Repeats such publishes whenever there are any.
-pub async fn run(lifecycle: Arc<LifecycleService>) {
+pub async fn run_republish_loop(lifecycle: Arc<LifecycleService>) {
     loop {
         let is_open = lifecycle.log.writer.status().gate_open;
         let waiting = if is_open { cresset_tasks::block_in_place(|| republish_pending(&lifecycle)) } else { Ok(0) };
@@ -72,7 +72,7 @@ fn republish_pending(lifecycle: &LifecycleService) -> Result<usize, StoreError> 
 /// A publish is cut off if its log has ended, or a restored hub decided it under an outdated policy. Its audit
 /// record still says how it was released.
 fn republish_object(lifecycle: &LifecycleService, closed: &ClosedPublish) -> Result<(), RepublishError> {
-    let view = stored_view::read(lifecycle.publisher.catalog(), &closed.object).map_err(permanent_error)?;
+    let view = stored_view::open_from_bytes(lifecycle.publisher.catalog(), &closed.object).map_err(permanent_error)?;
     let original = ReleaseAudit::from_bytes(&closed.audit.audit).map_err(permanent_error)?;
     let parameters = PublishParameters::from_release_audit(&original, Overrides::of_record(&closed.audit.audit));
 

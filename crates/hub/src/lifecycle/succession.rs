@@ -16,7 +16,7 @@ use thiserror::Error;
 
 use super::LifecycleService;
 use crate::lifecycle::common_prefix::{self, CommonPrefixError};
-use crate::lifecycle::renewal::connection_keys::authentication_name;
+use crate::lifecycle::renewal::connection_keys::authentication_key_name;
 use crate::log::log_keys;
 use crate::log::status::LogStatus;
 use crate::state::data_dir::{DataDir, DataDirError};
@@ -46,7 +46,7 @@ pub async fn request_next_generation(
     // Set first, so that nothing resumes the writer.
     lifecycle.log.state.set_status(LogStatus::Ending);
     cresset_tasks::block_in_place(|| lifecycle.log.writer.pause());
-    let result = build_request(lifecycle, keys, reason).await;
+    let result = create_next_generation(lifecycle, keys, reason).await;
 
     // If no request was stored, the log goes on as before.
     if !lifecycle.log.data_dir.awaits_next_generation()? {
@@ -63,7 +63,7 @@ pub async fn request_next_generation(
 ///
 /// A hub that cannot continue its log starts a new one, its next generation. The manifest names the new log's
 /// keys and the point at which the old log ends.
-async fn build_request(
+async fn create_next_generation(
     lifecycle: &Arc<LifecycleService>,
     keys: &dyn KeyStore,
     reason: EndReason,
@@ -84,14 +84,14 @@ async fn build_request(
         created: lifecycle.log.now(),
     });
 
-    let request = sign_manifest(lifecycle, keys, &names, &manifest)?;
+    let request = sign_succession_request(lifecycle, keys, &names, &manifest)?;
 
     lifecycle.log.data_dir.add_next_manifest(&manifest)?;
     Ok(NextGeneration { request: request.to_bytes(), manifest, before })
 }
 
 /// Signs the request for the log that `manifest` describes, whose keys have these `names`.
-fn sign_manifest(
+fn sign_succession_request(
     lifecycle: &LifecycleService,
     keys: &dyn KeyStore,
     names: &LogKeyNames,
@@ -99,7 +99,7 @@ fn sign_manifest(
 ) -> Result<SuccessionRequest, SuccessionError> {
     // The listed authentication key shows who asks, and the new log keys prove their possession.
     let message = SuccessionRequest::signing_bytes(manifest.bytes());
-    let authentication = cresset_tasks::block_in_place(|| authentication_name(lifecycle, keys))?;
+    let authentication = cresset_tasks::block_in_place(|| authentication_key_name(lifecycle, keys))?;
     let request = cresset_tasks::block_in_place(|| -> Result<SuccessionRequest, KeyStoreError> {
         Ok(SuccessionRequest {
             manifest: manifest.bytes().to_vec(),
@@ -137,7 +137,7 @@ fn find_listed_manifest(
     me: &HubId,
 ) -> Result<Option<Canonical<LogManifest>>, DataDirError> {
     let current = roster.hub(me).and_then(|hub| hub.current_log());
-    current.map_or(Ok(None), |log| data_dir.next_manifest(&log.id))
+    current.map_or(Ok(None), |log| data_dir.load_next_manifest(&log.id))
 }
 
 /// The largest signed tree that neither a connected peer nor fork evidence contradicts.

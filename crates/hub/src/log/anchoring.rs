@@ -73,7 +73,7 @@ impl LogConfirmations {
 
     /// The anchoring level of a leaf, as reported to clients.
     pub fn client_level(&self, index: LeafIndex) -> AnchoringLevel {
-        match self.level(index) {
+        match self.anchoring_level(index) {
             None => AnchoringLevel::Held,
             Some(Anchoring::Pending) => AnchoringLevel::Pending,
             Some(Anchoring::Signed) => AnchoringLevel::Signed,
@@ -82,7 +82,7 @@ impl LogConfirmations {
     }
 
     /// How widely other hubs have witnessed a leaf; `None` if it comes after a fork in the log.
-    pub fn level(&self, index: LeafIndex) -> Option<Anchoring> {
+    pub fn anchoring_level(&self, index: LeafIndex) -> Option<Anchoring> {
         if self.frozen_at.is_some_and(|size| index.0 >= size) {
             return None;
         }
@@ -132,13 +132,13 @@ mod tests {
         let sizes = [("EE", 1), ("FI", 2), ("FR", 2), ("LU", 3), ("NL", 3)];
         let confirmed = sizes.into_iter().map(|(country, size)| (Country::parse(country).unwrap(), size)).collect();
         let log = LogConfirmations { others: 6, confirmed, signed: 4, frozen_at: Some(5) };
-        let levels: Vec<_> = (0..6).map(|index| log.level(LeafIndex(index))).collect();
+        let levels: Vec<_> = (0..6).map(|index| log.anchoring_level(LeafIndex(index))).collect();
         let expected = [Anchoring::Full, Anchoring::Majority, Anchoring::Any, Anchoring::Signed, Anchoring::Pending];
         assert_eq!(levels, expected.map(Some).into_iter().chain([None]).collect::<Vec<_>>());
         assert_eq!(
             (log.majority_threshold(), [1, 4, 6].map(|states| log.size_confirmed_by(states))),
             (Some(4), [3, 2, 0])
         );
-        assert_eq!(LogConfirmations { others: 2, ..log }.level(LeafIndex(2)), Some(Anchoring::Any));
+        assert_eq!(LogConfirmations { others: 2, ..log }.anchoring_level(LeafIndex(2)), Some(Anchoring::Any));
     }
 }

@@ -70,12 +70,12 @@ impl AudienceKeyManager {
         now: UnixSeconds,
         audiences: impl Iterator<Item = &'a [HubId]>,
     ) -> Option<MutexGuard<'_, ()>> {
-        let in_force = self.are_in_force(snapshot, me, now, audiences);
+        let in_force = self.all_have_logged_keys(snapshot, me, now, audiences);
         (!in_force).then(|| self.granting.lock())
     }
 
     /// Whether each of these sets of recipient hubs has a key whose distribution is already logged.
-    pub(crate) fn are_in_force<'a>(
+    pub(crate) fn all_have_logged_keys<'a>(
         &self,
         snapshot: &MembershipSnapshot,
         me: HubId,
@@ -173,7 +173,7 @@ impl AudienceKeyState {
 }
 
 /// The keys of all active hubs in one period, each marked as a member or not.
-pub fn recipients<'a>(
+pub fn collect_recipient_keys<'a>(
     snapshot: &'a MembershipSnapshot,
     members: &BTreeSet<HubId>,
     now: UnixSeconds,
@@ -195,7 +195,7 @@ pub(crate) fn encryption_keys_of_hubs(
     now: UnixSeconds,
 ) -> Result<(KeyPeriod, Vec<EncryptionPublicKey>), AudienceError> {
     let members: BTreeSet<HubId> = hubs.iter().copied().collect();
-    let (period, all) = recipients(snapshot, &members, now)?;
+    let (period, all) = collect_recipient_keys(snapshot, &members, now)?;
     Ok((period, all.into_iter().filter(|recipient| recipient.member).map(|recipient| recipient.key.clone()).collect()))
 }
 
@@ -212,7 +212,7 @@ fn build_grant_leaf(
     members: &BTreeSet<HubId>,
     use_until: UnixSeconds,
 ) -> Result<NewLeaf, AudienceError> {
-    let (period, recipients) = recipients(snapshot, members, maker.time)?;
+    let (period, recipients) = collect_recipient_keys(snapshot, members, maker.time)?;
 
     let share = KeyGrantShare {
         kind: KindTag,

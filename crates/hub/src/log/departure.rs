@@ -44,7 +44,9 @@ impl DepartureState {
     pub fn check_not_leaving(&self) -> Result<(), ServiceError> {
         match self.leave_decision() {
             None => Ok(()),
-            Some(leaving) => Err(ServiceError::usage(format!("this hub is leaving the consortium: {}", leaving.order))),
+            Some(leaving) => {
+                Err(ServiceError::usage_error(format!("this hub is leaving the consortium: {}", leaving.order)))
+            }
         }
     }
 

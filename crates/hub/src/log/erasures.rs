@@ -19,7 +19,7 @@ pub(crate) const FOLLOWED: &str = "withdrawal/followed";
 const ENTRIES_PER_READ: u64 = 1_024;
 
 /// Applies the leaves since the last call.
-pub fn apply(local: &LocalLog) -> Result<(), StoreError> {
+pub fn apply_new_erasures(local: &LocalLog) -> Result<(), StoreError> {
     let size = local.store.logs.log_size(&local.id)?;
     let mut at = read_progress_mark(local, DONE)?;
     while at < size.0 {

@@ -60,7 +60,7 @@ impl LocalLog {
     }
 
     /// Whether a release may be logged now. A temporary suspension allows logging, and only delays delivery.
-    pub(crate) fn may_log_release(&self) -> Result<(), ReleaseHaltReason> {
+    pub(crate) fn check_may_log_release(&self) -> Result<(), ReleaseHaltReason> {
         match self.may_release() {
             Err(ReleaseHaltReason::SuspendedTemporarily(_)) => Ok(()),
             decision => decision,

@@ -55,7 +55,7 @@ pub fn encrypt_next_backup(local: &LocalLog, slot: &BlindedRecord) -> Result<Nex
         std::iter::once(&own.recovery_key).chain(auditors.map(|auditor| &auditor.encryption)).cloned().collect();
     let mut body = Vec::new();
     let header = encrypt_direct(&draft, &roster, DirectRecipients::Named(&keys), &mut body)?;
-    Ok(NextLogBackup { header, body, keepers: keepers_of(local, &local.id), to: backup.to, more })
+    Ok(NextLogBackup { header, body, keepers: backup_hubs_for_log(local, &local.id), to: backup.to, more })
 }
 
 /// Records that a backup is durably logged. If the record is lost, the next backup is only longer.
@@ -64,12 +64,12 @@ pub fn mark_backed_up(local: &LocalLog, backup: &NextLogBackup) -> Result<(), St
 }
 
 /// Makes the next backup start at `first` or earlier.
-pub(super) fn rewind(local: &LocalLog, first: LeafIndex) -> Result<(), StoreError> {
+pub(super) fn rewind_backup_start(local: &LocalLog, first: LeafIndex) -> Result<(), StoreError> {
     write_progress_mark(local, DONE, read_progress_mark(local, DONE)?.min(first.0))
 }
 
 /// Hubs that keep a log's backups under the current roster.
-pub(crate) fn keepers_of(local: &LocalLog, log: &LogId) -> Vec<HubId> {
+pub(crate) fn backup_hubs_for_log(local: &LocalLog, log: &LogId) -> Vec<HubId> {
     let snapshot = local.membership.snapshot();
     let owner = snapshot.roster.hub_by_log(log).map(|hub| hub.id);
     let active = snapshot.active_hubs();

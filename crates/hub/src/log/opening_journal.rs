@@ -84,7 +84,7 @@ pub(crate) fn restore_lost_openings(local: &LocalLog) -> Result<(), StoreError> 
         if let Some(first) = lost.iter().map(|leaf| leaf.index).min() {
             // A backup since the restore has skipped these leaves.
             let _backing_up = local.state.backing_up.lock();
-            opening_backup::rewind(local, first)?;
+            opening_backup::rewind_backup_start(local, first)?;
             logs.put_backed_up(&local.id, &lost)?;
         }
     }
@@ -92,7 +92,7 @@ pub(crate) fn restore_lost_openings(local: &LocalLog) -> Result<(), StoreError> 
 }
 
 /// Drops the openings whose backup another hub has acknowledged. The backups before the signed leaf `slot` reach up to `covered`.
-pub(crate) fn prune(local: &LocalLog, covered: TreeSize, slot: LeafIndex) -> Result<(), StoreError> {
+pub(crate) fn prune_backed_up_openings(local: &LocalLog, covered: TreeSize, slot: LeafIndex) -> Result<(), StoreError> {
     if local.store.cursors.cursors_from(ROWS, "", 1)?.is_empty() {
         return Ok(());
     }
@@ -121,7 +121,7 @@ pub(super) fn erase(local: &LocalLog, leaf: &NodeHash) -> Result<(), StoreError>
 /// The index after which one hub has acknowledged every backup before `slot`.
 fn acknowledged_from(local: &LocalLog, slot: LeafIndex) -> Result<u64, StoreError> {
     let mut lowest = slot.0;
-    for keeper in opening_backup::keepers_of(local, &local.id) {
+    for keeper in opening_backup::backup_hubs_for_log(local, &local.id) {
         let deliveries = local.store.queues.deliveries_to(&keeper, DELIVERIES_MAX)?;
         if deliveries.len() == DELIVERIES_MAX {
             continue;

@@ -74,7 +74,7 @@ impl ObjectDeliveries {
     /// Adds those of the entries that deliver an object.
     fn add_entries(&mut self, local: &LocalLog, entries: Vec<(QueueNumber, Delivery)>) -> Result<(), StoreError> {
         for (number, delivery) in entries {
-            if let Some(object) = object_of(local, &delivery)? {
+            if let Some(object) = find_delivered_object(local, &delivery)? {
                 self.numbers.push(number.0);
                 self.objects.push((object, delivery));
             }
@@ -85,7 +85,7 @@ impl ObjectDeliveries {
 
 /// Drops an acknowledged delivery. The header of a view is kept, so that the view can be delivered again.
 pub(crate) fn complete_delivery(local: &LocalLog, number: QueueNumber, delivery: &Delivery) -> Result<(), StoreError> {
-    if object_of(local, delivery)?.is_some()
+    if find_delivered_object(local, delivery)?.is_some()
         && let Some(index) = delivery.index
         && let Some((_, _, digest)) = find_leaf(local, index, &delivery.body)
     {
@@ -110,7 +110,7 @@ pub(crate) fn find_leaf(local: &LocalLog, index: LeafIndex, header: &[u8]) -> Op
 }
 
 /// The object that a delivery carries; `None` for backups, contact cards and destroyed content.
-fn object_of(local: &LocalLog, delivery: &Delivery) -> Result<Option<ObjectUuid>, StoreError> {
+fn find_delivered_object(local: &LocalLog, delivery: &Delivery) -> Result<Option<ObjectUuid>, StoreError> {
     let Some(index) = delivery.index else { return Ok(None) };
     let Some((log, _, digest)) = find_leaf(local, index, &delivery.body) else { return Ok(None) };
     if local.store.envelopes.is_erased(&digest)? {

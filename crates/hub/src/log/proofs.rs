@@ -109,5 +109,6 @@ fn append_until_signed(local: &LocalLog, leaves: Vec<NewLeaf>) -> Result<LeafInd
 }
 
 fn unsigned_error() -> ServiceError {
-    ServiceError::retryable_error("this hub is not signing its log at the moment").hint("`cresset status` says why")
+    ServiceError::retryable_error("this hub is not signing its log at the moment")
+        .with_hint("`cresset status` says why")
 }

@@ -44,7 +44,7 @@ impl<'a> ReadOnlyLogs<'a> {
     }
 
     /// The tree heads of a log that other hubs have reported.
-    pub fn observations(self, log: &LogId) -> Result<Vec<(HubId, HeadObservation)>, StoreError> {
+    pub fn observed_heads(self, log: &LogId) -> Result<Vec<(HubId, HeadObservation)>, StoreError> {
         self.0.logs.observations(log)
     }
 

@@ -26,7 +26,7 @@ struct QueuedRange {
 }
 
 /// Queues leaves of one of this hub's logs. Does nothing for another hub's log.
-pub(crate) fn push(local: &LocalLog, log: &LogId, leaves: Range<u64>) -> Result<(), StoreError> {
+pub(crate) fn enqueue_own_leaves(local: &LocalLog, log: &LogId, leaves: Range<u64>) -> Result<(), StoreError> {
     let Some(generation) = generations(local).iter().position(|own| own == log) else { return Ok(()) };
     if leaves.is_empty() {
         return Ok(());
@@ -43,14 +43,14 @@ pub(crate) fn push(local: &LocalLog, log: &LogId, leaves: Range<u64>) -> Result<
 }
 
 /// Queues all of this hub's logs, unless that was done before.
-pub(crate) fn backfill(local: &LocalLog) -> Result<(), StoreError> {
+pub(crate) fn enqueue_own_logs_once(local: &LocalLog) -> Result<(), StoreError> {
     if local.store.cursors.cursor(IS_BACKFILLED)?.is_some() {
         return Ok(());
     }
 
     for log in generations(local) {
         match local.store.logs.log_size(&log) {
-            Ok(size) => push(local, &log, 0..size.0)?,
+            Ok(size) => enqueue_own_leaves(local, &log, 0..size.0)?,
             // A hub that was recovered without a backup may lack an earlier generation.
             Err(StoreError::UnknownLog { .. }) => {}
             Err(error) => return Err(error),
@@ -59,8 +59,8 @@ pub(crate) fn backfill(local: &LocalLog) -> Result<(), StoreError> {
     local.store.cursors.set_cursor(IS_BACKFILLED, &[1])
 }
 
-/// Makes the next [`backfill`] queue all logs again.
-pub(crate) fn repeat_backfill(local: &LocalLog) -> Result<(), StoreError> {
+/// Makes the next [`enqueue_own_logs_once`] queue all logs again.
+pub(crate) fn reset_backfill_marker(local: &LocalLog) -> Result<(), StoreError> {
     local.store.cursors.change_cursors([(IS_BACKFILLED.to_owned(), None)])
 }
 

@@ -94,7 +94,7 @@ impl LogState {
     }
 
     /// Advances the round-robin counter that selects the next peer to ask for its checkpoint of this log.
-    pub fn next_peer_index(&self) -> usize {
+    pub fn advance_peer_index(&self) -> usize {
         self.turn.fetch_add(1, Ordering::Relaxed)
     }
 

@@ -41,12 +41,12 @@ impl SecondPersonRule {
     }
 
     /// Fails unless the sign-in method [counts](Self::accepts_method).
-    pub fn check(self, method: SignInMethod) -> Result<(), ServiceError> {
+    pub fn require_accepted_method(self, method: SignInMethod) -> Result<(), ServiceError> {
         if !self.accepts_method(method) {
-            return Err(ServiceError::usage(
+            return Err(ServiceError::usage_error(
                 "the two-person rule counts only people who signed in by OIDC or certificate",
             )
-            .hint("sign in to the console in one of these ways; `second_person` in [policy] requires it"));
+            .with_hint("sign in to the console in one of these ways; `second_person` in [policy] requires it"));
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Accepting a roster, the signed list of a consortium's hubs, keys and officers. The entry is [`Membership::accept`].
+//! Accepting a roster, the signed list of a consortium's hubs, keys and officers. The entry is [`Membership::verify_and_apply_rosters`].
 //!
 //! See `protocol-spec/05-membership.md`, 5.3 to 5.5. It does not matter who brings a roster: only its signatures count.
 //!
@@ -42,7 +42,11 @@ impl Membership {
     /// Verifies rosters in order, and puts the valid ones in force. Returns whether any was new.
     ///
     /// The first refusal is returned as the error, after the rosters before it have been accepted.
-    pub fn accept(&self, rosters: &[SignedRoster], now: UnixSeconds) -> Result<bool, MembershipError> {
+    pub fn verify_and_apply_rosters(
+        &self,
+        rosters: &[SignedRoster],
+        now: UnixSeconds,
+    ) -> Result<bool, MembershipError> {
         let mut state = self.state.lock();
 
         // 1. Verify the rosters on a copy, so that a failure below changes nothing.
@@ -61,7 +65,7 @@ impl Membership {
         let snapshots = snapshots?;
 
         // 4. Store the chain before it grants any right.
-        self.data_dir.set_chain(&next.chain)?;
+        self.data_dir.save_roster_chain(&next.chain)?;
 
         // 5. Put it in force.
         let version = next.chain.effective().version();

@@ -24,7 +24,7 @@ impl FirstContactCheck {
 
     /// Fails until a majority has confirmed the roster. After that it always succeeds, since the roster only moves
     /// forward.
-    pub fn check(&self, now: UnixSeconds) -> Result<(), ServiceError> {
+    pub fn require_confirmed_roster(&self, now: UnixSeconds) -> Result<(), ServiceError> {
         let awaits = self.membership.data_dir.awaits_first_contact();
         if !awaits.map_err(|error| ServiceError::retryable_error(error.to_string()))? {
             return Ok(());
@@ -33,7 +33,7 @@ impl FirstContactCheck {
         let agreeing = self.network.peers().into_iter().filter(|peer| !peer.limited).map(|peer| peer.hub);
         let named_by: Vec<HubId> = agreeing.chain([self.membership.me]).collect();
         self.membership.check_first_contact(&named_by, now).map_err(|error| {
-            ServiceError::retryable_error(format!("the roster is not confirmed yet: {error}")).hint(
+            ServiceError::retryable_error(format!("the roster is not confirmed yet: {error}")).with_hint(
                 "the hub continues automatically once enough other hubs are connected; `cresset peers` shows them",
             )
         })?;

@@ -79,7 +79,7 @@ impl Membership {
         }
 
         let suspensions = load_suspensions(&data_dir, &chain)?;
-        let state = StoredMembership { suspensions, restrictions: data_dir.operator_restrictions()?, chain };
+        let state = StoredMembership { suspensions, restrictions: data_dir.load_operator_restrictions()?, chain };
         let root = CertificateDer::from(root);
         let revocations = Arc::new(revocation::load(&data_dir));
 
@@ -228,7 +228,7 @@ impl Membership {
     }
 
     /// Whether any version names this policy bundle, in which case members may have it.
-    pub(crate) fn names_policy(&self, bundle: &PolicyDigest) -> bool {
+    pub(crate) fn any_roster_names_policy(&self, bundle: &PolicyDigest) -> bool {
         self.state.lock().chain.iter().any(|roster| roster.body().policy.as_ref() == Some(bundle))
     }
 
@@ -363,7 +363,7 @@ fn add_new_suspensions(
 /// The stored suspensions that still verify; officers may have changed since.
 pub fn load_suspensions(data_dir: &DataDir, chain: &RosterChain) -> Result<Suspensions, DataDirError> {
     let mut suspensions = Suspensions::new();
-    for statement in data_dir.suspensions()? {
+    for statement in data_dir.load_suspensions()? {
         let verified = statement.verify(chain, LATER, &Verifier);
         if let Err(error) = verified.and_then(|suspension| suspensions.accept(suspension)) {
             tracing::info!(%error, "ignoring a stored suspension that no longer verifies");

@@ -51,18 +51,18 @@ pub fn load(data_dir: &DataDir) -> Revocations {
 }
 
 /// When the next list is due; `None` without a list.
-pub fn next_update(data_dir: &DataDir, now: UnixSeconds) -> Option<UnixSeconds> {
+pub fn next_update_time(data_dir: &DataDir, now: UnixSeconds) -> Option<UnixSeconds> {
     let Ok(Some(stored)) = load_stored(data_dir) else { return None };
     Some(verify_list(data_dir, &stored.list, now).ok()?.next_update)
 }
 
 pub(super) fn load_stored(data_dir: &DataDir) -> Result<Option<StoredRevocations>, RevocationError> {
-    let Some(bytes) = data_dir.revocations(KEPT_BYTES_MAX)? else { return Ok(None) };
+    let Some(bytes) = data_dir.load_revocations(KEPT_BYTES_MAX)? else { return Ok(None) };
     Ok(Some(codec::decode(&bytes, KEPT_BYTES_MAX)?))
 }
 
 pub(super) fn verify_list(data_dir: &DataDir, der: &[u8], now: UnixSeconds) -> Result<RevocationList, RevocationError> {
-    let certificates = data_dir.certificates()?;
+    let certificates = data_dir.load_certificates()?;
     let issuing = certificates.chain.get(1).ok_or(ListError::Issuer)?;
     Ok(RevocationList::read(der, &CertificateDer::from(issuing.as_slice()), SIGNATURES, now)?)
 }

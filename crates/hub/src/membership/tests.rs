@@ -84,7 +84,7 @@ fn scene() -> MembershipFixture {
             KeyStoreConfig::File(FileConfig { directory: directory.path().join(format!("{country}-keys")) }),
         );
         let data_dir = DataDir::new(&config);
-        data_dir.create().unwrap();
+        data_dir.create_directories().unwrap();
         data_dir.set_consortium(&consortium).unwrap();
         let domain = format!("{}.hub.example", country.to_lowercase());
         let request = Request {
@@ -125,7 +125,7 @@ fn scene() -> MembershipFixture {
     };
     let rosters = vec![scene.sign_roster(&scene.founding), scene.sign_roster(&scene.listed)];
     let chain = RosterChain::verify_file(&consortium, &RosterFile { rosters }, NOW, &Verifier).unwrap();
-    scene.data_dir.set_chain(&chain).unwrap();
+    scene.data_dir.save_roster_chain(&chain).unwrap();
     scene
 }
 
@@ -256,7 +256,7 @@ fn an_officer_whose_keys_change_has_no_say_any_more() {
         predecessors: vec![roster_digest(&codec::encode(&scene.listed))],
         ..scene.listed.clone()
     };
-    assert!(membership.accept(&[scene.sign_roster(&next)], NOW).unwrap());
+    assert!(membership.verify_and_apply_rosters(&[scene.sign_roster(&next)], NOW).unwrap());
     assert_eq!(standing(&membership, &scene.other), SUSPENDED, "a mere new version ends none");
     let replaced = RosterBody {
         version: RosterVersion(3),
@@ -264,7 +264,7 @@ fn an_officer_whose_keys_change_has_no_say_any_more() {
         officers: vec![officer(&scene.next_officer)],
         ..next
     };
-    assert!(membership.accept(&[scene.sign_roster(&replaced)], NOW).unwrap());
+    assert!(membership.verify_and_apply_rosters(&[scene.sign_roster(&replaced)], NOW).unwrap());
     assert_eq!(standing(&membership, &scene.other), ACTIVE);
     assert_eq!(standing(&scene.open(NOW), &scene.other), ACTIVE);
 }
@@ -308,7 +308,7 @@ fn whoever_asks_for_rosters_gets_the_next_message_and_not_the_whole_chain() {
     let membership = scene.open(NOW);
     let later = std::iter::successors(Some(after(&scene.listed)), |body| Some(after(body)));
     let later: Vec<_> = later.take(ROSTERS_PER_MESSAGE_MAX).map(|body| scene.sign_roster(&body)).collect();
-    membership.accept(&later, NOW).unwrap();
+    membership.verify_and_apply_rosters(&later, NOW).unwrap();
     assert!(membership.next_rosters(RosterVersion(1)) == later);
     let all = membership.rosters_after(RosterVersion(0));
     assert!(all.len() > ROSTERS_PER_MESSAGE_MAX && membership.next_rosters(RosterVersion(0)) == all[..all.len() - 1]);
@@ -320,11 +320,14 @@ fn a_twin_is_kept_though_its_successor_is_refused() {
     let scene = scene();
     let membership = scene.open(NOW);
     let ours = after(&scene.listed);
-    assert!(membership.accept(&[scene.sign_roster(&ours)], NOW).unwrap());
+    assert!(membership.verify_and_apply_rosters(&[scene.sign_roster(&ours)], NOW).unwrap());
     let mut theirs = after(&scene.listed);
     theirs.hubs.iter_mut().filter(|hub| hub.id == scene.other).for_each(|hub| hub.status = HubStatus::Removed);
     let history = [&scene.listed, &theirs, &after(&theirs)].map(|body| scene.sign_roster(body));
-    assert!(matches!(membership.accept(&history, NOW), Err(MembershipError::Roster(RosterError::UnresolvedTwin(_)))));
+    assert!(matches!(
+        membership.verify_and_apply_rosters(&history, NOW),
+        Err(MembershipError::Roster(RosterError::UnresolvedTwin(_)))
+    ));
     for membership in [membership, scene.open(NOW)] {
         assert_eq!(membership.snapshot().roster.version(), RosterVersion(1));
         assert_eq!(standing(&membership, &scene.other), SUSPENDED);
@@ -356,10 +359,10 @@ fn a_standing_tells_of_twins() {
     let theirs = scene.open(NOW);
     let remove = |hub: &mut HubEntry| hub.status = HubStatus::Removed;
     let twins = [scene.successor(|_| {}), scene.successor(remove)].map(|body| scene.sign_roster(&body));
-    ours.accept(&twins, NOW).unwrap();
+    ours.verify_and_apply_rosters(&twins, NOW).unwrap();
     assert_eq!(ours.snapshot().roster.digest(), theirs.snapshot().roster.digest());
     assert_ne!(ours.roster_state(), theirs.roster_state());
-    theirs.accept(&ours.rosters_after(RosterVersion(0)), NOW).unwrap();
+    theirs.verify_and_apply_rosters(&ours.rosters_after(RosterVersion(0)), NOW).unwrap();
     assert_eq!((ours.roster_state(), standing(&theirs, &scene.other)), (theirs.roster_state(), SUSPENDED));
 }
 
@@ -374,7 +377,9 @@ fn a_twin_that_was_set_aside_changes_no_key_of_the_hello() {
     predecessors.sort();
     let resolution = RosterBody { version: RosterVersion(3), predecessors, ..scene.listed.clone() };
     let membership = scene.open(NOW);
-    membership.accept(&[&plain, &altered, &resolution].map(|body| scene.sign_roster(body)), NOW).unwrap();
+    membership
+        .verify_and_apply_rosters(&[&plain, &altered, &resolution].map(|body| scene.sign_roster(body)), NOW)
+        .unwrap();
     let listed = scene.listed.hubs.iter().find(|hub| hub.id == scene.other).map(|hub| &hub.authentication_key);
     for version in 1..=3 {
         assert_eq!(

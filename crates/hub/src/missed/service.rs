@@ -51,7 +51,7 @@ impl MissedUpdateService {
 
         // The queue may lag behind the change feed, so the changes that it has not seen correct it below.
         let position = self.follower.position()?.unwrap_or(Cursor::START);
-        let page = publisher.catalog().feed(position, UNSEEN_CHANGES_MAX).next_page()?;
+        let page = publisher.catalog().changes_after(position, UNSEEN_CHANGES_MAX).next_page()?;
         let unseen = queue::find_owed_updates(publisher, &page.items)?;
 
         let snapshot = publisher.membership().snapshot();
@@ -139,8 +139,8 @@ impl MissedUpdateService {
         }
 
         let mut has_more =
-            self.follower.advance(|changes| self.enqueue(&queue::find_owed_updates(publisher, changes)?))?;
-        if publisher.log().may_log_release().is_err() {
+            self.follower.process_next_page(|changes| self.enqueue(&queue::find_owed_updates(publisher, changes)?))?;
+        if publisher.log().check_may_log_release().is_err() {
             return Ok(has_more);
         }
 
@@ -167,7 +167,7 @@ impl MissedUpdateService {
         }
 
         self.check_ready(snapshot)?;
-        resend::send_versions(publisher, &objects)?;
+        resend::resend_newest_versions(publisher, &objects)?;
 
         self.check_ready(snapshot)?;
         resend::send_notices(publisher, &objects)?;
@@ -188,7 +188,7 @@ impl MissedUpdateService {
         }
 
         let sync = &self.lifecycle.sync;
-        while sync.withdrawals.scan_logs(&sync.ingest.ingest_lock)? {}
+        while sync.withdrawals.apply_withdrawals_from_logs(&sync.ingest.ingest_lock)? {}
 
         // A hub that has just returned must be offered the version before a notice, and one that was just blocked got neither.
         if !Arc::ptr_eq(snapshot, &publisher.membership().snapshot()) {

@@ -65,7 +65,7 @@ fn settle(hub: &HubServices) -> Vec<(String, usize, MissedUpdatesState)> {
 /// The version that `to` serves once it has everything from `from`.
 fn served(from: &HubServices, to: &HubServices, uuid: ObjectUuid) -> Option<u64> {
     (0..2).for_each(|_| replicate(from, to));
-    to.catalog.current(&uuid).unwrap().live().map(|record| record.object.version.0)
+    to.catalog.current_version(&uuid).unwrap().live().map(|record| record.object.version.0)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -141,7 +141,7 @@ async fn a_hub_that_may_not_even_get_a_notice_stops_serving_its_version() {
     assert_eq!(settle(at), []);
     while !block_in_place(|| at.withdrawals.log_supersessions()).unwrap() {}
     assert_eq!(served(at, &ee, id(1)), None);
-    assert!(at.catalog.current(&id(1)).unwrap().live().is_some());
+    assert!(at.catalog.current_version(&id(1)).unwrap().live().is_some());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -216,6 +216,7 @@ async fn objects_of_a_blocked_origin_wait_while_its_withdrawals_apply() {
     // The inbox alone must admit them, and the clock stands still.
     unblock(at, ee.log.me);
     block_in_place(|| ingest::process_inbox(&at.ingest, &mut EnvelopeQueue::default(), drop)).unwrap();
-    let version = |number| at.catalog.current(&id(number)).unwrap().live().map(|record| record.object.version.0);
+    let version =
+        |number| at.catalog.current_version(&id(number)).unwrap().live().map(|record| record.object.version.0);
     assert_eq!([1, 2, 3, 4].map(version), [Some(200), None, Some(200), None]);
 }

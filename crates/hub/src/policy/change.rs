@@ -29,7 +29,7 @@ const HISTORY_PERIOD: Duration = Duration::from_secs(60);
 
 /// Keeps the policy in force in line with the roster and the log, and fetches a missing consortium bundle. Runs
 /// until dropped.
-pub async fn run(policy: Arc<PolicyService>, network: NetworkHandle) {
+pub async fn keep_policy_current(policy: Arc<PolicyService>, network: NetworkHandle) {
     let mut rosters = policy.membership.subscribe();
     let mut gate_was_open = false;
     let mut fetcher = BundleFetcher { network, last_fetch: None };

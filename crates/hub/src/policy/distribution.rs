@@ -44,7 +44,8 @@ pub fn serve_bundle(policy: &PolicyService, digest: &PolicyDigest) -> Result<Vec
         tracing::error!(%error, "a policy bundle cannot be read");
         RequestRejection::Failed
     })?;
-    let is_public = |bundle: &PolicyBundle| bundle.layer == Layer::Consortium && policy.membership.names_policy(digest);
+    let is_public =
+        |bundle: &PolicyBundle| bundle.layer == Layer::Consortium && policy.membership.any_roster_names_policy(digest);
     bundle.filter(is_public).map(|bundle| bundle.to_bytes()).ok_or(RequestRejection::NotFound)
 }
 

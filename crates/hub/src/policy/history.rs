@@ -63,7 +63,7 @@ impl LoggedPolicyChange {
         let Some(highest) = self.highest_bundle() else { return Ok(None) };
         let is_national = match load_stored_bundle(&policy.store, highest)? {
             Some(bundle) => bundle.layer == Layer::National,
-            None => !policy.membership.names_policy(highest),
+            None => !policy.membership.any_roster_names_policy(highest),
         };
         Ok(is_national.then_some(*highest))
     }

@@ -81,18 +81,19 @@ async fn what_an_old_disk_decided_is_decided_anew_when_the_log_is_back() {
     let size = policy.store.logs.log_size(&policy.log.id).unwrap();
     policy.store.logs.commit_mirror(&policy.log.id, LeafIndex(size.0), &[leaf.entry], None, &[]).unwrap();
 
-    on_log_recovered(policy).unwrap();
+    reapply_policy_after_recovery(policy).unwrap();
     assert_eq!(policy.store.closed_publishes().unwrap().len(), 1, "the decision of the old disk stands");
     assert_eq!(policy.current_engine().bundles(), engine.bundles());
     assert_eq!(reached(&alone.services.publisher, 2).await, ["EE"]);
-    on_log_recovered(policy).unwrap();
+    reapply_policy_after_recovery(policy).unwrap();
     assert_eq!(policy.store.closed_publishes().unwrap().len(), 1, "a decision under the policy of the log falls");
 }
 
 /// The disk loses the leaf that put the national policy in force, and the cached history. Meanwhile the roster changes.
 #[tokio::test(flavor = "multi_thread")]
 async fn repaired_hub_starts_under_the_policy_in_its_lost_leaves() {
-    let address = std::net::SocketAddr::from(([127, 0, 0, 1], cresset_test_support::ports::take().unwrap()));
+    let address =
+        std::net::SocketAddr::from(([127, 0, 0, 1], cresset_test_support::ports::reserve_free_port().unwrap()));
     let at = TestHub::start(|config| config.network.listen = vec![address]).await;
     let ee = at.start_peer("EE", Default::default()).await;
     let own = ee.log.id;

@@ -29,11 +29,11 @@ use crate::log::two_person::TwoPersonRule;
 use crate::membership::{Membership, MembershipSnapshot};
 
 pub use crate::policy::error::PolicyError;
-pub use change::{apply_required_policy, build_policy_share, run};
+pub use change::{apply_required_policy, build_policy_share, keep_policy_current};
 pub use distribution::{ImportError, import_bundle, is_stored, serve_bundle};
 pub use history::load_stored_bundle;
 pub use outdated::dequeue_outdated_publishes;
-pub(crate) use outdated::on_log_recovered;
+pub(crate) use outdated::reapply_policy_after_recovery;
 pub(crate) use selection::reinstate_bundles;
 
 /// The policy in force.

@@ -57,7 +57,7 @@ pub fn adopt_bundle(
     }
 
     // Store the policy bundle before the log refers to it.
-    selection::store_national(&policy.store, &bundle.digest(), &bytes)?;
+    selection::store_national_bundle(&policy.store, &bundle.digest(), &bytes)?;
     log_and_activate(policy, &policy.decision_lock.write(), &selection, engine.into(), approval.at)?;
     Ok(PolicyChangeOutcome::Done(bundle))
 }

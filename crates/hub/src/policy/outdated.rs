@@ -30,7 +30,7 @@ pub fn dequeue_outdated_publishes(store: &Store, log: &LogId) -> Result<(), Stor
 }
 
 /// After the log is pulled back: applies its last policy, also to queued publishes, before anything is written.
-pub(crate) fn on_log_recovered(policy: &PolicyService) -> Result<(), StoreError> {
+pub(crate) fn reapply_policy_after_recovery(policy: &PolicyService) -> Result<(), StoreError> {
     let _changing = policy.change_lock.lock();
     let write_guard = policy.decision_lock.write();
     // An error is kept, and blocks releases.

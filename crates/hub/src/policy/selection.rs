@@ -92,17 +92,17 @@ fn load_national_bundle(
     log: &LogId,
     membership: &Membership,
 ) -> Result<Option<PolicyBundle>, PolicyError> {
-    let change = last_change(store, log)?;
+    let change = load_last_policy_change(store, log)?;
     let Some(highest) = change.as_ref().and_then(LoggedPolicyChange::highest_bundle) else { return Ok(None) };
     match load_stored_bundle(store, highest)? {
         Some(bundle) => Ok(Some(bundle).filter(|bundle| bundle.layer == Layer::National)),
         // A roster names the missing bundle, so fetch it from peers. Only its content shows whether it is a national bundle.
-        None if membership.names_policy(highest) => Err(PolicyError::ConsortiumMissing(*highest)),
+        None if membership.any_roster_names_policy(highest) => Err(PolicyError::ConsortiumMissing(*highest)),
         None => Err(PolicyError::NationalMissing(*highest)),
     }
 }
 
-pub(super) fn last_change(store: &Store, log: &LogId) -> Result<Option<LoggedPolicyChange>, PolicyError> {
+pub(super) fn load_last_policy_change(store: &Store, log: &LogId) -> Result<Option<LoggedPolicyChange>, PolicyError> {
     if let Some(change) = history::load_changes(store, log)?.pop() {
         return Ok(Some(change));
     }
@@ -137,7 +137,7 @@ pub(super) fn build_fallback_engine(store: &Store, log: &LogId) -> Result<(Engin
 }
 
 /// Stores a national policy bundle so that it survives a restore.
-pub(super) fn store_national(store: &Store, digest: &PolicyDigest, bytes: &[u8]) -> Result<(), StoreError> {
+pub(super) fn store_national_bundle(store: &Store, digest: &PolicyDigest, bytes: &[u8]) -> Result<(), StoreError> {
     store.cursors.set_cursor(&format!("{NATIONAL}{digest}"), bytes)?;
     store.policies.put_policy(digest, bytes)
 }

@@ -91,7 +91,7 @@ fn a_new_generation_goes_on_with_the_national_policy_and_never_silently_without(
         let manifest = Canonical::new(LogManifest { origin, prologue: Some(before), ..manifest.value().clone() });
         let id = LogManifest::log_id(&manifest);
         store.logs.register_log(&id, manifest.value().origin.as_str(), manifest.bytes()).unwrap();
-        selection::last_change(&store, &id)
+        selection::load_last_policy_change(&store, &id)
     };
     let expected = national(1).digest();
     assert_eq!(next(log, 1).unwrap().unwrap().highest_bundle(), Some(&expected));

@@ -23,7 +23,7 @@ impl PublishDocument {
     pub fn bytes(&self) -> Arc<Vec<u8>> {
         match &*self.0.lock() {
             DocumentStorage::Plain(bytes) => bytes.clone(),
-            DocumentStorage::Compressed(buffer) => Arc::new(buffer.to_bytes()),
+            DocumentStorage::Compressed(buffer) => Arc::new(buffer.decompress()),
         }
     }
 

@@ -321,8 +321,8 @@ impl From<PublishError> for ServiceError {
         match error {
             PublishError::Store(fault) | PublishError::Audience(AudienceError::Store(fault)) => fault.into(),
             PublishError::Randomness(_) | PublishError::Encrypt(_) => Self::internal(error.to_string()),
-            PublishError::Intake(fault) => Self::usage(fault.to_string()).hint(fault.hint),
-            PublishError::Parse(ParseError::Json(fault)) => Self::usage(format!("invalid JSON: {fault}")),
+            PublishError::Intake(fault) => Self::usage_error(fault.to_string()).with_hint(fault.hint),
+            PublishError::Parse(ParseError::Json(fault)) => Self::usage_error(format!("invalid JSON: {fault}")),
             // Gateways must not report transient errors as an invalid document.
             PublishError::HoldsFull => Self::with_hint_in_message(ErrorKind::Busy, &error),
             _ if error.is_transient() => Self::with_hint_in_message(ErrorKind::Busy, &error),

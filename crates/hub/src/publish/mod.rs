@@ -74,10 +74,10 @@ pub use error::{InputError, InputErrorKind, PublishError};
 pub use hold::embargo;
 pub use locks::{ObjectLockGuard, ObjectLocks};
 pub(crate) use plan::saved_plan::build_plan_file;
-pub use plan::saved_plan::{ApprovedPlan, plan_again};
+pub use plan::saved_plan::{ApprovedPlan, replan_and_require_unchanged};
 pub use release::{report, unconfirmed};
 pub use revise::republish::MarkingAnswers;
-pub(crate) use supersede::restriction::preview_supersession;
+pub(crate) use supersede::restriction::attach_supersession_preview;
 pub use versions::history;
 
 /// An imported view, which this hub stores and redacts for other hubs. Its share contains the origin proof.
@@ -346,7 +346,7 @@ pub struct PlannedPublish {
 }
 
 impl PlannedPublish {
-    fn interventions(&self) -> Option<Interventions> {
+    fn collect_interventions(&self) -> Option<Interventions> {
         let answered_signs = self.parsed.warnings.iter().find_map(|warning| match warning {
             Warning::AnsweredSigns(signs) => Some(*signs as u64),
             _ => None,

@@ -85,7 +85,7 @@ pub struct PublishQuery {
 
 impl PublishQuery {
     /// Whether it names recipients or a lane.
-    pub fn is_addressed(&self) -> bool {
+    pub fn names_recipients_or_lane(&self) -> bool {
         self.group.is_some() || self.to.is_some() || self.only || self.lane != Lane::Normal
     }
 }

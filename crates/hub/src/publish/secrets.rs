@@ -15,7 +15,7 @@ impl PublishSecrets {
 
     /// The secret behind the UUIDs that this hub assigns, such as those of feeds.
     pub(super) fn derive_uuid_secret(&self) -> [u8; 32] {
-        self.derive(b"uuids\0")
+        self.derive_hmac_secret(b"uuids\0")
     }
 
     /// The root of a version's seed tree.
@@ -30,10 +30,12 @@ impl PublishSecrets {
 
     /// Covers the digest of the whole document, so the key alone opens nothing that was withheld or destroyed.
     fn derive_seed(&self, scheme: &[u8], object: &CtiObject) -> [u8; 32] {
-        self.derive(&[scheme, &object.uuid.0, &object.version.0.to_be_bytes(), &object.native_digest].concat())
+        self.derive_hmac_secret(
+            &[scheme, &object.uuid.0, &object.version.0.to_be_bytes(), &object.native_digest].concat(),
+        )
     }
 
-    fn derive(&self, input: &[u8]) -> [u8; 32] {
+    fn derive_hmac_secret(&self, input: &[u8]) -> [u8; 32] {
         let mut secret = [0; 32];
         secret.copy_from_slice(hmac::sign(&self.0, input).as_ref());
         secret

@@ -49,7 +49,7 @@ impl RetentionService {
 
     pub(crate) async fn run(self: Arc<Self>) {
         loop {
-            match cresset_tasks::block_in_place(|| self.enforce_once()) {
+            match cresset_tasks::block_in_place(|| self.schedule_and_destroy_due()) {
                 Ok(true) => tokio::task::yield_now().await,
                 Ok(false) => tokio::time::sleep(TICK).await,
                 Err(error) => {
@@ -61,9 +61,9 @@ impl RetentionService {
     }
 
     /// Schedules new versions and destroys what is due; returns whether there is more to do.
-    fn enforce_once(&self) -> Result<bool, ServiceError> {
+    fn schedule_and_destroy_due(&self) -> Result<bool, ServiceError> {
         let now = self.publisher.log().now();
-        let has_more = self.follower.advance(|changes| Ok(self.schedule_stored(changes)?))?;
+        let has_more = self.follower.process_next_page(|changes| Ok(self.schedule_stored(changes)?))?;
         self.schedule_reviewed(now)?;
 
         // Usually nothing is due, which the first row of the schedule shows.
@@ -86,7 +86,7 @@ impl RetentionService {
         for uuid in to_retry {
             // Add jitter, so that an object that always fails does not keep blocking the same batch.
             let jitter = uuid.0.last().map_or(0, |byte| u64::from(*byte) % 16);
-            self.schedule(&uuid, UnixSeconds(now.0 + RETRY_S - jitter))?;
+            self.schedule_expiry(&uuid, UnixSeconds(now.0 + RETRY_S - jitter))?;
         }
 
         self.publisher.store().cursors.change_cursors(due.iter().map(|name| (format!("{DUE}{name}"), None)))
@@ -98,15 +98,15 @@ impl RetentionService {
         Ok(names.filter(|name| parse_schedule_key(name).is_none_or(|(time, _)| time <= now)).collect())
     }
 
-    fn schedule(&self, uuid: &ObjectUuid, time: UnixSeconds) -> Result<(), StoreError> {
+    fn schedule_expiry(&self, uuid: &ObjectUuid, time: UnixSeconds) -> Result<(), StoreError> {
         self.publisher.store().cursors.set_cursor(&format!("{DUE}{:020}/{}", time.0, uuid.hyphenated()), &[])
     }
 
-    fn schedule_record(&self, record: &ObjectRecord) -> Result<(), StoreError> {
+    fn schedule_record_expiry(&self, record: &ObjectRecord) -> Result<(), StoreError> {
         if record.data_key.is_some()
             && let Some(time) = record.retain_until
         {
-            self.schedule(&record.object.uuid, time)?;
+            self.schedule_expiry(&record.object.uuid, time)?;
         }
         Ok(())
     }
@@ -114,7 +114,7 @@ impl RetentionService {
     fn schedule_stored(&self, changes: &[Change]) -> Result<(), StoreError> {
         // A version may enter the feed as withdrawn, and still have its content.
         let mut kept = changes.iter().filter(|change| change.kind != ChangeKind::Erased);
-        kept.try_for_each(|change| self.schedule_record(&change.record))
+        kept.try_for_each(|change| self.schedule_record_expiry(&change.record))
     }
 
     fn schedule_reviewed(&self, now: UnixSeconds) -> Result<(), StoreError> {
@@ -126,7 +126,7 @@ impl RetentionService {
         for (_, case) in review::load_cases(self.publisher.review())? {
             if let ReviewQueueCase::Received(case) = case {
                 let records = self.publisher.store().catalog.object_records(&case.object.uuid)?;
-                records.iter().try_for_each(|record| self.schedule_record(record))?;
+                records.iter().try_for_each(|record| self.schedule_record_expiry(record))?;
             }
         }
         *reviewed = Some(now);
@@ -152,7 +152,7 @@ impl RetentionService {
         }
 
         // Hide first, because this hub's own copy is destroyed only after the destruction is logged.
-        expired.iter().try_for_each(|record| self.withdrawals.hide(record))?;
+        expired.iter().try_for_each(|record| self.withdrawals.hide_version(record))?;
         let outcomes = self.withdrawals.destroy(&expired, EraseCause::Retention)?;
 
         // What is under a legal hold stays, and is tried again later.
@@ -194,7 +194,7 @@ impl RetentionService {
     /// withdrawals.
     fn expire_own_version(&self, uuid: &ObjectUuid, now: UnixSeconds) -> Result<bool, ServiceError> {
         let publisher = &*self.publisher;
-        let current = publisher.catalog().current(uuid)?.live();
+        let current = publisher.catalog().current_version(uuid)?.live();
         let Some(current) = current.filter(|record| record.origin == publisher.me() && is_expired(record, now)) else {
             return Ok(false);
         };

@@ -101,10 +101,10 @@ async fn what_expires_is_destroyed_also_after_a_restart_and_the_rest_stays() {
     hub.pass(3_600);
     until(|| scheduled(&hub) == 1).await;
     assert!(is_destroyed(&hub, 1) && !is_destroyed(&hub, 2));
-    assert!(matches!(hub.services.catalog.current(&uuid(1)).unwrap(), CurrentVersion::Withdrawn(_)));
+    assert!(matches!(hub.services.catalog.current_version(&uuid(1)).unwrap(), CurrentVersion::Withdrawn(_)));
     let kept: Vec<_> = records(&hub, 3).iter().map(|one| (one.object.version.0, one.data_key.is_some())).collect();
     assert_eq!(kept, [(10, false), (12, true)]);
-    let rest = PublishedVersion::find(&hub.services.publisher, &uuid(3)).unwrap().units;
+    let rest = PublishedVersion::load_newest(&hub.services.publisher, &uuid(3)).unwrap().units;
     let rest = format!("{:?}", rest.iter().map(|unit| unit.into_owned()).collect::<Vec<_>>());
     assert!(rest.contains("host1") && !rest.contains("host0") && !rest.contains("destroy-by"), "{rest}");
 }
@@ -121,7 +121,7 @@ async fn a_legal_hold_delays_destruction_but_not_the_end_of_serving() {
         due.len() == 1 && parse_schedule_key(&due[0]).unwrap().0 > hub.services.log.now()
     };
     until(is_postponed).await;
-    assert!(hub.services.catalog.current(&uuid(1)).unwrap().live().is_none() && !is_destroyed(&hub, 1));
+    assert!(hub.services.catalog.current_version(&uuid(1)).unwrap().live().is_none() && !is_destroyed(&hub, 1));
     cresset_tasks::block_in_place(|| withdrawals.release_hold(&uuid(1))).unwrap();
     hub.pass(RETRY_S);
     until(|| is_destroyed(&hub, 1)).await;

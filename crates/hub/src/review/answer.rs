@@ -45,7 +45,7 @@ pub struct AppliedAnswer {
 }
 
 /// The fingerprints of text that may restrict sharing, such as "do not forward", and awaits a reviewer's decision.
-pub fn unresolved_signs(parsed: &ParsedObject) -> &[Fingerprint] {
+pub fn unresolved_restriction_fingerprints(parsed: &ParsedObject) -> &[Fingerprint] {
     let open = parsed.warnings.iter().find_map(|warning| match warning {
         Warning::OpenSigns(units) => Some(units.as_slice()),
         _ => None,
@@ -85,7 +85,7 @@ fn correct_document(
     entry: &mut RememberedAnswer,
 ) -> Result<Option<CorrectedDocument>, AnswerError> {
     // Signs are passages of text that hint at a restriction.
-    let signs = unresolved_signs(parsed);
+    let signs = unresolved_restriction_fingerprints(parsed);
 
     match answer {
         // A label settles all of them.
@@ -258,6 +258,6 @@ pub enum AnswerError {
 
 impl From<AnswerError> for ServiceError {
     fn from(error: AnswerError) -> Self {
-        Self::usage(error.to_string())
+        Self::usage_error(error.to_string())
     }
 }

@@ -65,13 +65,13 @@ impl LocalReviewCase {
     }
 
     /// The units that any question refers to.
-    pub fn units(&self) -> BTreeSet<u32> {
+    pub fn questioned_units(&self) -> BTreeSet<u32> {
         self.questions.iter().flat_map(|question| &question.units).copied().collect()
     }
 
     /// The units with an unknown identifier role.
     pub fn units_of_unknown_role(&self, object: &CtiObject) -> BTreeSet<u32> {
-        let in_question = self.units();
+        let in_question = self.questioned_units();
         let unknown = Some(IdentifierRole::Unknown);
         let open = object.units.numbered(&in_question).filter(|(_, unit)| unit.marking.identifier_role == unknown);
         open.map(|(position, _)| position).collect()

@@ -22,7 +22,7 @@ use crate::config::ReviewConfig;
 use crate::log::LocalLog;
 use crate::review::not_accepted::NotAcceptedReason;
 
-pub use answer::{AnswerError, AppliedAnswer, ReviewerAnswer, apply_answer, unresolved_signs};
+pub use answer::{AnswerError, AppliedAnswer, ReviewerAnswer, apply_answer, unresolved_restriction_fingerprints};
 pub use local_case::LocalReviewCase;
 pub use own::{OpenCaseError, ReviewCandidate, mark_reviewed, open_review_cases};
 pub(crate) use own::{ResolvedCases, find_open_case_number, is_reviewed};

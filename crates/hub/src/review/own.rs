@@ -14,7 +14,7 @@ use cresset_provenance::queues::{NewQueueEntry, Queue, QueueNumber};
 use super::local_case::{DISTRIBUTION, LocalReviewCase, RuleQuestion};
 use super::{CASES_MAX, ReviewQueue, ReviewQueueCase};
 use crate::catalog::ownership::accepted_versions;
-use crate::catalog::{source_name, title};
+use crate::catalog::{creator_organisation_name, title};
 use crate::order::{PublishParameters, describe_misp_distribution};
 
 const PREFETCHED: usize = 1_024;
@@ -102,7 +102,7 @@ pub fn open_review_cases(
         _prefetch = queue.store.prefetch_cursors(rows);
 
         for candidate in batch {
-            if let Some(case) = examine_candidate(queue, candidate, parameters, operator, &mut resolved)? {
+            if let Some(case) = plan_case_changes(queue, candidate, parameters, operator, &mut resolved)? {
                 new_cases.insert(candidate.plan.object, (case, candidate));
             }
         }
@@ -113,7 +113,7 @@ pub fn open_review_cases(
 }
 
 /// Returns the review case to open for one object, if any. Adds its earlier case to `resolved` if that is obsolete.
-fn examine_candidate(
+fn plan_case_changes(
     queue: &ReviewQueue,
     candidate: &ReviewCandidate<'_>,
     parameters: &PublishParameters,
@@ -229,7 +229,7 @@ fn build_case(
         uuid: object.uuid,
         version: object.version,
         title: title(candidate.format.schema(), &object.units),
-        source: source_name(candidate.format.schema(), &object.units),
+        source: creator_organisation_name(candidate.format.schema(), &object.units),
         questions,
         order: parameters.without_amendments(),
         since: opened_at.unwrap_or_else(|| queue.log.now()),

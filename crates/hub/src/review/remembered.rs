@@ -69,7 +69,11 @@ impl RememberedAnswers {
     }
 
     /// Applies the restrictions indicated in an object's text, unless an answer dismisses them.
-    pub(crate) fn apply_signs(&self, format: &dyn Format, parsed: &mut ParsedObject) -> Result<(), ParseError> {
+    pub(crate) fn apply_text_restrictions(
+        &self,
+        format: &dyn Format,
+        parsed: &mut ParsedObject,
+    ) -> Result<(), ParseError> {
         let verdict = |entry: &RememberedAnswer| entry.label.map_or(SignVerdict::FalseAlarm, SignVerdict::Label);
         let verdicts = self.0.iter().flat_map(|entry| entry.signs.iter().map(move |unit| (*unit, verdict(entry))));
         signs::restrict(format, parsed, &verdicts.collect())

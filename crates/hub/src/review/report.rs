@@ -36,7 +36,7 @@ fn summarise_source(source: &str, cases: &[&LocalReviewCase]) -> SourceBacklog {
     SourceBacklog {
         source: source.to_owned(),
         objects: cases.len() as u64,
-        units: cases.iter().map(|case| case.units().len() as u64).sum(),
+        units: cases.iter().map(|case| case.questioned_units().len() as u64).sum(),
         oldest: cases.iter().map(|case| case.since.0).min().unwrap_or_default(),
         rules: rules.into_values().collect(),
         request: format_label_request(source, cases),

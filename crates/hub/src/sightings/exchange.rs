@@ -34,8 +34,8 @@ const AUDIENCES_MAX: usize = 16;
 const HOUR_S: u64 = 3_600;
 
 /// Forwards sightings while the node runs.
-pub async fn run(service: Arc<SightingService>) {
-    if let Err(error) = cresset_tasks::block_in_place(|| service.backfill_values()) {
+pub async fn run_forwarding_loop(service: Arc<SightingService>) {
+    if let Err(error) = cresset_tasks::block_in_place(|| service.backfill_false_positive_values()) {
         tracing::warn!(%error, "cannot store the values of earlier false positives; the next start tries again");
     }
 
@@ -91,13 +91,13 @@ pub(super) fn forward_due_sightings(
     if due.is_empty() {
         return Ok(());
     }
-    service.publisher.first_contact().check(service.log.now())?;
+    service.publisher.first_contact().require_confirmed_roster(service.log.now())?;
     service.log.leaving.check_not_leaving()?;
 
     // Find the audience of each sighting, opening each event once.
     let mut round = ForwardingRound::default();
     for names in due.chunk_by(|one, next| one.event == next.event) {
-        round.route_event(service, names)?;
+        round.route_event_sightings(service, names)?;
     }
 
     // Those that go nowhere are done.
@@ -116,7 +116,7 @@ struct ForwardingRound {
 
 impl ForwardingRound {
     /// Sorts the sightings of one event. If its recipients cannot be found, they stay due.
-    fn route_event(&mut self, service: &SightingService, names: &[SightingName]) -> Result<(), ServiceError> {
+    fn route_event_sightings(&mut self, service: &SightingService, names: &[SightingName]) -> Result<(), ServiceError> {
         let Some(first) = names.first() else { return Ok(()) };
         let stored = names.iter().map(|name| find(&service.store, name)).collect::<Result<Vec<_>, _>>()?;
         let sighted =
@@ -174,14 +174,14 @@ fn publish_batch(
     planned.retain(|planned| !planned.plan.releases_nothing());
 
     for outcome in publish::execute_plans(&service.publisher, planned, &parameters) {
-        check_outcome(outcome)?;
+        fail_if_transient(outcome)?;
     }
 
     Ok(service.store.sightings.settle_sightings(&names)?)
 }
 
 /// Fails after a temporary failure, so that the sightings stay due. After a final refusal they are not tried again.
-fn check_outcome(outcome: ExecutionOutcome) -> Result<(), ServiceError> {
+fn fail_if_transient(outcome: ExecutionOutcome) -> Result<(), ServiceError> {
     match outcome {
         ExecutionOutcome::Published(published) if !is_append_accepted(&published.answer) => Err(ServiceError::busy()),
         ExecutionOutcome::Refused(_, error) if error.is_transient() => Err(error.into()),
@@ -308,7 +308,7 @@ fn build_attribute_routes(
     };
 
     for (index, unit) in units.filter(|(_, unit)| unit.kind == UnitKind::Attribute) {
-        let planned = part.position(index) + usize::from(index < container_index);
+        let planned = part.position_in_whole_view(index) + usize::from(index < container_index);
         routes.extend(unit.uuid.map(|uuid| (uuid, (unit.marking.merge(&container.marking), hubs(planned)))));
     }
     Ok(routes)

@@ -81,7 +81,7 @@ impl FalsePositive {
 
 impl SightingService {
     /// The values that are reported now.
-    pub fn false_positives(&self) -> Result<FalsePositives, StoreError> {
+    pub fn load_false_positives(&self) -> Result<FalsePositives, StoreError> {
         Ok(FalsePositives { index: self.reported_values.load_index()?, key: self.publisher.suppressions().key.clone() })
     }
 

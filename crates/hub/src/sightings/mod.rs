@@ -28,7 +28,7 @@ use crate::log::LocalLog;
 use crate::membership::Membership;
 use crate::publish::Publisher;
 
-pub use exchange::run;
+pub use exchange::run_forwarding_loop;
 pub use false_positives::FalsePositives;
 pub(crate) use false_positives::canonical_values;
 pub use reported::{ReportedSighting, SightingAuthority, SightingReporter};

@@ -22,7 +22,7 @@ const BACKFILLED: &str = "sightings/values-backfilled";
 
 impl SightingService {
     /// Stores the values of the false positives among sightings that are about to be added.
-    pub(super) fn store_values(&self, sightings: &[ReportedSighting]) -> Result<(), StoreError> {
+    pub(super) fn store_false_positive_values(&self, sightings: &[ReportedSighting]) -> Result<(), StoreError> {
         let mut by_event = BTreeMap::<ObjectUuid, Vec<&ReportedSighting>>::new();
         for reported in sightings.iter().filter(|reported| is_binding_false_positive(reported)) {
             if find(&self.store, &reported.name())?.is_none() {
@@ -38,7 +38,7 @@ impl SightingService {
     }
 
     /// Stores the values of the false positives that earlier releases kept only as sightings.
-    pub(super) fn backfill_values(&self) -> Result<(), StoreError> {
+    pub(super) fn backfill_false_positive_values(&self) -> Result<(), StoreError> {
         if self.store.cursors.cursor(BACKFILLED)?.is_some() {
             return Ok(());
         }
@@ -81,7 +81,7 @@ impl SightingService {
         event: &ObjectUuid,
         sightings: &[&ReportedSighting],
     ) -> Result<Vec<FalsePositive>, StoreError> {
-        let Some(record) = self.catalog.current(event)?.live() else { return Ok(Vec::new()) };
+        let Some(record) = self.catalog.current_version(event)?.live() else { return Ok(Vec::new()) };
         let indicators = self.sighted_indicators(&record, sightings)?;
 
         let mut values = Vec::new();

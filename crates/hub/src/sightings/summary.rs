@@ -75,7 +75,7 @@ impl SightingService {
         handle: &ObjectHandle,
     ) -> Result<HashMap<ObjectUuid, LatestSightingTimes>, StoreError> {
         let organisation = &reader.principal().organisation;
-        let all = self.summarise(reader, handle, HiddenAttributes::Excluded)?.into_iter();
+        let all = self.latest_sightings_by_attribute(reader, handle, HiddenAttributes::Excluded)?.into_iter();
         let own = all.map(|(attribute, sightings)| (attribute, sightings.for_organisation(organisation)));
         Ok(own.filter(|(_, times)| *times != LatestSightingTimes::default()).collect())
     }
@@ -87,11 +87,11 @@ impl SightingService {
         reader: &Reader<'_>,
         handle: &ObjectHandle,
     ) -> Result<HashMap<ObjectUuid, AttributeSightings>, StoreError> {
-        self.summarise(reader, handle, HiddenAttributes::Tolerated)
+        self.latest_sightings_by_attribute(reader, handle, HiddenAttributes::Tolerated)
     }
 
     /// For each attribute of an object, the newest sighting of each kind that counts for readers with these rights.
-    fn summarise(
+    fn latest_sightings_by_attribute(
         &self,
         reader: &Reader<'_>,
         handle: &ObjectHandle,
@@ -104,7 +104,7 @@ impl SightingService {
         let has_seen = sightings.iter().any(|reported| reported.sighting.kind == SightingKind::Seen);
         let shows_all_times = has_seen
             && hidden == HiddenAttributes::Tolerated
-            && reader.visibility(handle)?.grant().is_some_and(|grant| grant.keeps_all_times());
+            && reader.resolve_visibility(handle)?.grant().is_some_and(|grant| grant.keeps_all_times());
         let timed = if has_seen && !shows_all_times { reader.attributes_with_visible_times(handle)? } else { None };
 
         let mut summaries = HashMap::<ObjectUuid, AttributeSightings>::new();

@@ -68,7 +68,7 @@ fn told(service: &SightingService) -> BTreeSet<(String, usize)> {
     cresset_tasks::block_in_place(|| forward_due_sightings(service, &mut RecentAudiences::default())).unwrap();
     let mut heard = BTreeSet::new();
     for batch in &batches() - &before {
-        let published = PublishedVersion::find(&service.publisher, &batch).unwrap();
+        let published = PublishedVersion::load_newest(&service.publisher, &batch).unwrap();
         assert!(!format!("{:?}", published.units).contains("cellar"));
         for release in &published.releases {
             for (at, recipient) in release.table.recipients.iter().enumerate() {

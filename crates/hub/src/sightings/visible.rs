@@ -104,7 +104,7 @@ impl SightingService {
         });
         let mut reported: Vec<ReportedSighting> = reported.collect();
 
-        self.store_values(&reported)?;
+        self.store_false_positive_values(&reported)?;
         let added: HashSet<ObjectUuid> = super::add(&self.log.store, &reported)?.into_iter().collect();
         reported.retain(|reported| added.contains(&reported.sighting.uuid));
         Ok(reported)
@@ -112,7 +112,7 @@ impl SightingService {
 
     /// Scans from `from` while `accepts` holds, and removes the first sighting that the principal may remove. Returns whether it
     /// did.
-    pub fn remove_own(
+    pub fn remove_first_permitted(
         &self,
         principal: &Principal,
         from: &ObjectUuid,

@@ -50,14 +50,17 @@ impl SiteDeclarationService {
         let removed = normalise_sites(values)?;
         self.update_declaration(|sites| match removed.difference(sites).next() {
             None => Ok(sites - &removed),
-            Some(site) => Err(ServiceError::not_found_text(format!("this hub has not declared `{site}`"))
-                .hint("for a site of another hub, use `cresset sites refuse`")),
+            Some(site) => Err(ServiceError::not_found_with_message(format!("this hub has not declared `{site}`"))
+                .with_hint("for a site of another hub, use `cresset sites refuse`")),
         })
         .map(|recipients| recipients.len())
     }
 
     /// Retracts the sites that contain a data subject's value. Returns the countries of the hubs that get the new version.
-    pub(crate) fn erase(&self, needle: &SubjectValueMatcher) -> Result<BTreeSet<String>, ServiceError> {
+    pub(crate) fn retract_matching_sites(
+        &self,
+        needle: &SubjectValueMatcher,
+    ) -> Result<BTreeSet<String>, ServiceError> {
         let recipients = self
             .update_declaration(|sites| Ok(sites.iter().filter(|site| !needle.is_in_text(site)).cloned().collect()))?;
         let membership = self.publisher.membership().snapshot();
@@ -102,20 +105,20 @@ impl SiteDeclarationService {
         let mut checker = SiteChecker::new(country);
         for site in sites {
             if let Err(error) = checker.check(&Observable::read(site)) {
-                return Err(ServiceError::usage(format!("cannot declare `{site}`: {error}"))
-                    .hint("nothing was changed; `cresset benign add` guards a value at this hub alone"));
+                return Err(ServiceError::usage_error(format!("cannot declare `{site}`: {error}"))
+                    .with_hint("nothing was changed; `cresset benign add` guards a value at this hub alone"));
             }
         }
         Ok(())
     }
 
     /// Releases the current version again, for hubs that joined or were reinstated since. With the same recipients it logs nothing.
-    fn resend(&self) -> Result<(), ServiceError> {
+    fn resend_declaration(&self) -> Result<(), ServiceError> {
         let _changing = self.changing.lock();
         self.check_ready()?;
         let Some(current) = self.publisher.benign().own_declaration() else { return Ok(()) };
         let (parsed, _) =
-            PublishedVersion::find(&self.publisher, &current.record.object.uuid)?.to_object_and_parameters()?;
+            PublishedVersion::load_newest(&self.publisher, &current.record.object.uuid)?.to_object_and_parameters()?;
         self.publish_declaration(parsed).map(drop)
     }
 
@@ -125,7 +128,7 @@ impl SiteDeclarationService {
         if !log.writer.status().gate_open {
             return Err(ServiceError::retryable_error("this hub is still comparing its log with the other hubs"));
         }
-        self.publisher.first_contact().check(log.now())?;
+        self.publisher.first_contact().require_confirmed_roster(log.now())?;
         log.leaving.check_not_leaving()
     }
 
@@ -172,7 +175,7 @@ impl SiteDeclarationService {
                 publisher.release_rule_fingerprints(),
             ));
             if state != sent {
-                match block_in_place(|| self.resend()) {
+                match block_in_place(|| self.resend_declaration()) {
                     Ok(()) => sent = state,
                     Err(error) => tracing::debug!(%error, "cannot resend the declared sites yet"),
                 }
@@ -183,7 +186,7 @@ impl SiteDeclarationService {
 
 fn normalise_sites(values: &[String]) -> Result<BTreeSet<String>, ServiceError> {
     if values.is_empty() {
-        return Err(ServiceError::usage("name at least one site"));
+        return Err(ServiceError::usage_error("name at least one site"));
     }
     values.iter().map(|value| Ok(parse_site(value)?.to_string())).collect()
 }

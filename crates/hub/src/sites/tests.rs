@@ -28,7 +28,7 @@ fn values(text: &str) -> Vec<String> {
 fn deliver(from: &HubServices, to: &HubServices) {
     // Replicate twice, because a view is not admitted until earlier withdrawals are applied.
     (0..2).for_each(|_| replicate(from, to));
-    to.publisher.benign().reload().unwrap();
+    to.publisher.benign().reload_if_changed().unwrap();
 }
 
 /// The subset of `values` that the hub treats as benign.
@@ -98,11 +98,11 @@ async fn a_refusal_outlasts_a_restart_and_other_forms_of_the_site() {
     assert_eq!(guarded(at, PROBES), "bank.example");
     benign.refuse_sites(&ee.log.me, &[], &terms).unwrap();
     assert_eq!(guarded(at, PROBES), "");
-    assert!(benign.entries().is_empty());
-    benign.accept_sites(&ee.log.me, &[]).unwrap();
-    assert!(benign.accept_sites(&ee.log.me, &values("c2.bad.example absent.example")).is_err());
+    assert!(benign.entries_in_force().is_empty());
+    benign.remove_site_refusals(&ee.log.me, &[]).unwrap();
+    assert!(benign.remove_site_refusals(&ee.log.me, &values("c2.bad.example absent.example")).is_err());
     assert_eq!(guarded(at, PROBES), "bank.example");
-    benign.accept_sites(&ee.log.me, &refused).unwrap();
+    benign.remove_site_refusals(&ee.log.me, &refused).unwrap();
     assert_eq!(guarded(at, PROBES), PROBES);
 }
 
@@ -113,10 +113,10 @@ async fn an_inactive_hub_guards_nothing_and_a_reinstated_one_gets_what_it_missed
     set_blocked(&ee, at, true);
     assert_eq!(ee.sites.declare(&values("bank.example")).unwrap(), 1);
     set_blocked(&ee, at, false);
-    ee.sites.resend().unwrap();
-    let sent = ee.catalog.head().unwrap();
-    ee.sites.resend().unwrap();
-    assert_eq!(ee.catalog.head().unwrap(), sent);
+    ee.sites.resend_declaration().unwrap();
+    let sent = ee.catalog.feed_head().unwrap();
+    ee.sites.resend_declaration().unwrap();
+    assert_eq!(ee.catalog.feed_head().unwrap(), sent);
     deliver(&ee, at);
     assert_eq!(guarded(at, "bank.example"), "bank.example");
 
@@ -160,7 +160,7 @@ async fn an_uploaded_document_declares_nothing() {
     let as_declaration = PublishQuery { media_type: Some(SIGHTINGS_MEDIA_TYPE.into()), ..PublishQuery::default() };
     assert!(publisher.publish(None, document.to_string().into_bytes(), as_declaration).await.is_err());
     publisher.publish(None, document.to_string().into_bytes(), PublishQuery::default()).await.unwrap();
-    publisher.benign().reload().unwrap();
+    publisher.benign().reload_if_changed().unwrap();
     assert!(publisher.benign().declared_sites().is_empty());
 }
 
@@ -170,12 +170,12 @@ async fn a_refusal_leaves_the_row_that_earlier_releases_read_unchanged() {
     let at = &hub.services;
     let row = |name: &str| at.log.store.cursors.cursor(name).unwrap().unwrap();
     let terms = BenignEntryOptions { by: "a test".into(), reason: "checked".into(), lifetime_s: None };
-    at.publisher.benign().add(&values("bank.example"), false, &terms).unwrap();
+    at.publisher.benign().mark_benign_or_allowed(&values("bank.example"), false, &terms).unwrap();
     let entries = row("benign/entries");
     let revision = row("benign/revision");
     at.publisher.benign().refuse_sites(&at.log.me, &[], &terms).unwrap();
     assert_eq!(row("benign/entries"), entries);
     assert_ne!(row("benign/revision"), revision, "gateway processes must notice the refusal");
-    at.publisher.benign().accept_sites(&at.log.me, &[]).unwrap();
+    at.publisher.benign().remove_site_refusals(&at.log.me, &[]).unwrap();
     assert_eq!(row("benign/entries-refused"), b"[]");
 }

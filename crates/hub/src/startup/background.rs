@@ -34,49 +34,55 @@ pub(super) fn spawn_loops(tasks: &mut Supervisor, services: &HubServices, config
 
     let relay_bytes = config.storage.relay_bytes;
     tasks.spawn_restarting("housekeeping", bind_task(log, move |log| run_housekeeping(log, relay_bytes)));
-    tasks.spawn_restarting("policy", bind_task(policy, move |policy| policy::run(policy, peers.clone())));
-    tasks.spawn_restarting("holds", bind_task(publisher, queue::run));
+    tasks.spawn_restarting(
+        "policy",
+        bind_task(policy, move |policy| policy::keep_policy_current(policy, peers.clone())),
+    );
+    tasks.spawn_restarting("holds", bind_task(publisher, queue::run_hold_releases));
 
     // Taking objects back, and destroying them.
     tasks.spawn_restarting("withdrawals", bind_task(sync, withdrawals::apply_withdrawals));
     tasks.spawn_restarting("receipts", bind_task(sync, withdrawals::collect_receipts));
     tasks.spawn_restarting("destruction", bind_task(withdrawals, withdrawal::destroy_when_due));
-    tasks.spawn_restarting("clean-up", bind_task(publisher, cleanup::run));
+    tasks.spawn_restarting("clean-up", bind_task(publisher, cleanup::run_erasure_cleanup));
     let retention = Arc::new(RetentionService::new(publisher.clone(), withdrawals.clone()));
     tasks.spawn_restarting("retention", bind_task(&retention, RetentionService::run));
     tasks.spawn_restarting("erasures", bind_task(subjects, DataSubjectService::enforce_erasures));
-    tasks.spawn_restarting("stricter versions", bind_task(withdrawals, withdrawal::withdraw_too_wide));
+    tasks.spawn_restarting("stricter versions", bind_task(withdrawals, withdrawal::run_overshare_withdrawal_loop));
     tasks.spawn_restarting("superseded versions", bind_task(withdrawals, withdrawal::finish_supersessions));
-    tasks.spawn_restarting("derived objects", bind_task(withdrawals, withdrawal::withdraw_derived));
+    tasks.spawn_restarting("derived objects", bind_task(withdrawals, withdrawal::run_cascade_loop));
 
     // Publishing without a request.
-    tasks.spawn_restarting("related objects", bind_task(publisher, crate::publish::revise::republish::run));
-    tasks.spawn_restarting("embargoes", bind_task(publisher, embargo::run));
-    tasks.spawn_restarting("sightings", bind_task(sightings, sightings::run));
+    tasks.spawn_restarting(
+        "related objects",
+        bind_task(publisher, crate::publish::revise::republish::run_marking_propagation),
+    );
+    tasks.spawn_restarting("embargoes", bind_task(publisher, embargo::run_embargo_releases));
+    tasks.spawn_restarting("sightings", bind_task(sightings, sightings::run_forwarding_loop));
     tasks.spawn_restarting("declared sites", bind_task(&services.sites, SiteDeclarationService::reload_on_changes));
     tasks.spawn_restarting("own sites", bind_task(&services.sites, SiteDeclarationService::resend_on_changes));
 
     // Exchanges with peers.
     tasks.spawn_restarting("start-up check", bind_task(sync, gate::watch_own_log));
-    tasks.spawn_restarting("direct deliveries", bind_task(sync, deliver::run));
-    tasks.spawn_restarting("patches", bind_task(sync, patches::run));
+    tasks.spawn_restarting("direct deliveries", bind_task(sync, deliver::run_outbox_loop));
+    tasks.spawn_restarting("patches", bind_task(sync, patches::run_patch_expansion));
     tasks.spawn_restarting("whole views", bind_task(publisher, whole_views::serve));
-    tasks.spawn_restarting("contacts", bind_task(sync, contacts::run));
+    tasks.spawn_restarting("contacts", bind_task(sync, contacts::distribute_and_prune_cards));
 
     // Making up for what this hub or another one has lost or missed.
-    tasks.spawn_restarting("own envelopes", bind_task(lifecycle, own_envelopes::run));
-    tasks.spawn_restarting("rebuilding", bind_task(lifecycle, rebuild::run));
-    tasks.spawn_restarting("republishing", bind_task(lifecycle, republish::run));
+    tasks.spawn_restarting("own envelopes", bind_task(lifecycle, own_envelopes::run_envelope_recovery));
+    tasks.spawn_restarting("rebuilding", bind_task(lifecycle, rebuild::run_rebuild_loop));
+    tasks.spawn_restarting("republishing", bind_task(lifecycle, republish::run_republish_loop));
     tasks.spawn_restarting("history", bind_task(&services.history, HistoryService::run));
     tasks.spawn_restarting("missed updates", bind_task(&services.missed, MissedUpdateService::run));
-    tasks.spawn_restarting("repair", bind_task(lifecycle, repair::run));
+    tasks.spawn_restarting("repair", bind_task(lifecycle, repair::run_repair_loop));
 
     // Keys and certificates.
-    tasks.spawn_restarting("key renewal", bind_task(lifecycle, renewal::run));
+    tasks.spawn_restarting("key renewal", bind_task(lifecycle, renewal::run_key_rotation));
     let desk = renewal::issuing_service::DeskSettings::from_config(config);
-    let renew_certificate = move |service| renewal::issuing_service::run(service, desk.clone());
+    let renew_certificate = move |service| renewal::issuing_service::poll_issuing_service(service, desk.clone());
     tasks.spawn_restarting("issuing service", bind_task(lifecycle, renew_certificate));
-    tasks.spawn_restarting("certificate", bind_task(lifecycle, renewal::certificate::run));
+    tasks.spawn_restarting("certificate", bind_task(lifecycle, renewal::certificate::watch_certificate));
 }
 
 /// Starts the tasks that end when their work is done. `unapplied` names the journaled withdrawals to complete.
@@ -84,11 +90,11 @@ pub(super) fn spawn_jobs(tasks: &mut Supervisor, services: &HubServices, unappli
     let HubServices { catalog, ingest, withdrawals, lifecycle, .. } = services;
 
     tasks.spawn_job("search index", bind_task(catalog, Catalog::index_remaining));
-    tasks.spawn_job("earlier refusals", bind_task(ingest, ingest::revisit_refusals));
+    tasks.spawn_job("earlier refusals", bind_task(ingest, ingest::requeue_legacy_refusals_once));
     let finish_unapplied = move |service| withdrawal::finish_unapplied(service, unapplied.clone());
     tasks.spawn_job("journaled withdrawals", bind_task(withdrawals, finish_unapplied));
-    tasks.spawn_job("log recovery", bind_task(lifecycle, pull::run));
-    tasks.spawn_job("leaving", bind_task(lifecycle, leaving::run));
+    tasks.spawn_job("log recovery", bind_task(lifecycle, pull::run_log_recovery));
+    tasks.spawn_job("leaving", bind_task(lifecycle, leaving::await_request_and_leave));
 }
 
 /// Binds a task to its service, so that it can be started again.

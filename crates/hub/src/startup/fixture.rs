@@ -82,7 +82,7 @@ impl TestConsortium {
         let rosters = [&founding, &listed].map(|body| sign(&officer, &founding, body)).to_vec();
         let consortium = consortium_id(&codec::encode(&founding));
         let chain = RosterChain::verify_file(&consortium, &RosterFile { rosters }, NOW, &Verifier).unwrap();
-        DataDir::new(&config).set_chain(&chain).unwrap();
+        DataDir::new(&config).save_roster_chain(&chain).unwrap();
         Self { config, now: Arc::new(AtomicU64::new(NOW.0)), officer, founding, chain, directory }
     }
 
@@ -95,7 +95,7 @@ impl TestConsortium {
     /// Starts EE or LU beside AT, on the same clock. They connect to AT only if that is configured to listen.
     pub async fn start_peer(&self, country: &str, formats: Formats) -> HubServices {
         let config = config(self.directory.path(), country);
-        DataDir::new(&config).set_chain(&self.chain).unwrap();
+        DataDir::new(&config).save_roster_chain(&self.chain).unwrap();
         start_services(&config, self.clock(), formats).await
     }
 
@@ -195,7 +195,7 @@ impl TestHub {
     /// Accepts a roster file, as if a peer had sent it.
     pub fn adopt_roster(&self, file: &[u8]) -> Result<bool, MembershipError> {
         let log = &self.services.log;
-        log.membership.accept(&RosterFile::from_bytes(file).unwrap().rosters, log.now())
+        log.membership.verify_and_apply_rosters(&RosterFile::from_bytes(file).unwrap().rosters, log.now())
     }
 
     /// Adopts a roster with this wire version, here and at `peers`.
@@ -207,7 +207,7 @@ impl TestHub {
         body.versions.max = version;
         let file = RosterFile::from_bytes(&self.signed_roster(&body)).unwrap();
         for log in peers.iter().map(|peer| &peer.log).chain([&self.services.log]) {
-            assert!(log.membership.accept(&file.rosters, log.now()).unwrap());
+            assert!(log.membership.verify_and_apply_rosters(&file.rosters, log.now()).unwrap());
         }
     }
 
@@ -308,7 +308,7 @@ fn enrol(
 ) -> HubEntry {
     let config = if country == "AT" { own.clone() } else { config(directory, country) };
     let data_dir = DataDir::new(&config);
-    data_dir.create().unwrap();
+    data_dir.create_directories().unwrap();
     data_dir.set_consortium(&consortium_id(&codec::encode(founding))).unwrap();
     let domain = format!("{}.hub.example", country.to_lowercase());
     // Nobody answers on the discard port.

@@ -34,7 +34,7 @@ use crate::policy;
 use crate::publish::hold::queue;
 use crate::state::backend::StorageBackend;
 use crate::state::clock::system_clock;
-use crate::state::data_dir::{DataDir, ensure_wrapping_key, wrapping_key};
+use crate::state::data_dir::{DataDir, ensure_wrapping_key, wrapping_key_name};
 use crate::state::shared_keys::StandbyKeySync;
 use crate::supervisor::Supervisor;
 use crate::sync::heartbeat::HeartbeatWriter;
@@ -65,15 +65,15 @@ impl HubServices {
         let shared_keys = StandbyKeySync::restore(&dependencies.backend, config)?;
         if config.former_keys.is_some() {
             // What the former token wrapped is rewrapped under the new one. Signing keys change through the roster.
-            ensure_wrapping_key(&*keys, &wrapping_key()?)?;
-            data_dir.rewrap(&*keys)?;
+            ensure_wrapping_key(&*keys, &wrapping_key_name()?)?;
+            data_dir.rewrap_all_files(&*keys)?;
         }
 
         // The roster decides which generation of the log is opened.
         let mut credentials = HubCredentials::read(data_dir.clone(), &*keys, &dependencies.clock)?;
         let snapshot = credentials.membership.snapshot();
         succession::adopt_listed_generation(&credentials.data_dir, &snapshot.roster, &credentials.me)?;
-        let manifest = credentials.data_dir.manifest()?;
+        let manifest = credentials.data_dir.load_manifest()?;
         let store = store::open(config, &dependencies.backend, &*keys, snapshot.consortium(), &manifest)?;
 
         // Replay the journal, which has the restrictions that a restored database may lack.
@@ -106,7 +106,7 @@ impl HubServices {
         let unapplied = replay::reapply_restrictions(&services)?;
         ingest::resume_deferred(&services.ingest)?;
         replay::stop_holds_after_restore(&mut tasks, &services, config)?;
-        server.attach(services.sync.clone());
+        server.attach_replicator(services.sync.clone());
         writer::start(&services.lifecycle, &manifest)?;
 
         // Start the background work.
@@ -116,7 +116,8 @@ impl HubServices {
         if let Some(shared_keys) = shared_keys {
             shared_keys.store_snapshot_if_changed(log.now())?;
             let clock = log.clock.clone();
-            tasks.spawn_essential("software keys", async move { shared_keys.run(clock).await });
+            tasks
+                .spawn_essential("software keys", async move { shared_keys.store_snapshots_periodically(clock).await });
         }
 
         // Wait briefly, so that even the first response can report unreadable objects.
@@ -140,20 +141,23 @@ impl HubServices {
         let lanes = FetchLanes::start(sync, status.clone(), tasks);
         let replicating = ReplicationTask::resume(sync.clone(), lanes, noteworthy, status)?;
         tasks.spawn_essential("replication", replicating.run(network_events, seen_notes));
-        tasks.spawn_essential("announcements", announce::run(sync.clone(), writer_events, self.sign_us.clone()));
+        tasks.spawn_essential(
+            "announcements",
+            announce::handle_writer_events(sync.clone(), writer_events, self.sign_us.clone()),
+        );
         tasks.spawn_essential("heartbeat", HeartbeatWriter::new(sync.clone()).run(changes));
 
         let (keys_checked, key_check) = oneshot::channel();
         tasks.spawn_essential(
             "data key check",
-            unreadable::watch_for_lost_data(self.store.clone(), config.erase_dir(), keys_checked),
+            unreadable::watch_for_lost_data(self.store.clone(), config.data_keys_dir(), keys_checked),
         );
         Ok(key_check)
     }
 
     /// The services over a [`StorageBackend::Replica`], for a process that only serves reads. It starts no task, connects to no hub and has no
     /// log key; whatever would write fails. It does not follow changes of the roster: build it again then.
-    pub fn read_only(config: &HubConfig, dependencies: HubDependencies) -> Result<Self, StartError> {
+    pub fn open_read_only(config: &HubConfig, dependencies: HubDependencies) -> Result<Self, StartError> {
         self_test()?;
         let credentials = HubCredentials::read(
             DataDir::from_backend(&dependencies.backend, config),
@@ -161,7 +165,7 @@ impl HubServices {
             &dependencies.clock,
         )?;
         let consortium = credentials.membership.snapshot().consortium();
-        let manifest = credentials.data_dir.manifest()?;
+        let manifest = credentials.data_dir.load_manifest()?;
         let store = store::open(config, &dependencies.backend, &*dependencies.keys, consortium, &manifest)?;
 
         let (services, _) =
@@ -189,7 +193,11 @@ impl HubServices {
 }
 
 /// Learns from peers which log this hub writes now, before anything of it is opened.
-pub async fn find_log(config: &HubConfig, backend: &StorageBackend, keys: Arc<dyn KeyStore>) -> Result<(), StartError> {
+pub async fn discover_current_log(
+    config: &HubConfig,
+    backend: &StorageBackend,
+    keys: Arc<dyn KeyStore>,
+) -> Result<(), StartError> {
     let clock = system_clock();
     let credentials = HubCredentials::read(DataDir::from_backend(backend, config), &*keys, &clock)?;
 

@@ -28,8 +28,8 @@ pub(super) fn attach_journal(
     clock: &Clock,
 ) -> Result<bool, StartError> {
     let folders = [("national", accounts_folder.clone()), ("roster", data_dir.roster_folder().clone())];
-    let secret = data_dir.pseudonym_key(keys)?;
-    Ok(Journal::new(&config.fence_dir(), &secret, folders.into(), clock.clone())?.attach(store)?)
+    let secret = data_dir.load_or_create_pseudonym_key(keys)?;
+    Ok(Journal::new(&config.fence_dir(), &secret, folders.into(), clock.clone())?.reconcile_and_observe_store(store)?)
 }
 
 /// Hides and erases again what the log, the journal and the erasure ledger record. Returns the names of the journaled
@@ -37,8 +37,8 @@ pub(super) fn attach_journal(
 pub(super) fn reapply_restrictions(services: &HubServices) -> Result<Vec<String>, StartError> {
     let HubServices { log, publisher, withdrawals, subjects, lifecycle, .. } = services;
 
-    publisher.suppressions().load()?;
-    erasures::apply(log)?;
+    publisher.suppressions().load_and_reconcile()?;
+    erasures::apply_new_erasures(log)?;
     rebuild::rebuild_first_pages(lifecycle);
 
     let unapplied = withdrawals.hide_unapplied()?;
@@ -54,7 +54,7 @@ pub(super) fn stop_holds_after_restore(
     config: &HubConfig,
 ) -> Result<(), StartError> {
     let HubServices { store, log, .. } = services;
-    store.after_restore(&config.erase_dir(), || queue::stop_restored_holds(store))?;
+    store.after_restore(&config.data_keys_dir(), || queue::stop_restored_holds(store))?;
 
     // PostgreSQL is restored with its own tools, so the hub has to detect that.
     let Some(detector) = RestoreDetector::from_backend(&services.backend, config) else { return Ok(()) };
@@ -65,6 +65,6 @@ pub(super) fn stop_holds_after_restore(
 
     detector.advance_counters(log.now())?;
     let clock = log.clock.clone();
-    tasks.spawn_essential("restore detection", async move { detector.run(clock).await });
+    tasks.spawn_essential("restore detection", async move { detector.advance_counters_periodically(clock).await });
     Ok(())
 }

@@ -12,7 +12,7 @@ use cresset_token::KeyStore;
 
 use crate::config::HubConfig;
 use crate::state::backend::StorageBackend;
-use crate::state::data_dir::wrapping_key;
+use crate::state::data_dir::wrapping_key_name;
 
 /// Opens the store on `backend` and attaches its data keys. Unless the store is a read-only replica, what is
 /// missing is created.
@@ -27,8 +27,8 @@ pub(super) fn open(
     manifest: &Canonical<LogManifest>,
 ) -> Result<Arc<Store>, StoreError> {
     let path = config.database_dir();
-    let key_dir = config.erase_dir();
-    let wrapping = wrapping_key()?;
+    let key_dir = config.data_keys_dir();
+    let wrapping = wrapping_key_name()?;
 
     let store = match backend {
         StorageBackend::Embedded => Store::create(&path, &StoreOptions::default())?,

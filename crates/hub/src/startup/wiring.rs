@@ -75,7 +75,7 @@ pub(super) fn build_services(
     peers: NetworkHandle,
 ) -> Result<(HubServices, TaskChannels), StartError> {
     let HubDependencies { backend, keys, clock, formats, detectors, checks, drafts } = dependencies;
-    let secret = credentials.data_dir.pseudonym_key(&*keys)?;
+    let secret = credentials.data_dir.load_or_create_pseudonym_key(&*keys)?;
 
     // The hub's own log, and the publisher that writes to it.
     let (events, writer_events) = mpsc::channel(WRITER_EVENTS_MAX);
@@ -151,7 +151,7 @@ fn build_local_log(
         membership,
         audiences: AudienceKeyManager::default(),
         state: LogState::default(),
-        leaving: DepartureState::resume(data_dir.leave_decision()?),
+        leaving: DepartureState::resume(data_dir.load_leave_decision()?),
         data_dir,
         outbox: Notify::new(),
         urgency: UrgentWorkTracker::default(),

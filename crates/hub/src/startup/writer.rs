@@ -76,7 +76,7 @@ fn build_writer_timing(config: &HubConfig) -> WriterTiming {
 /// Starts the log writer, unless the log has to be recovered from peers first, or waits for its next generation.
 pub(super) fn start(lifecycle: &LifecycleService, manifest: &Canonical<LogManifest>) -> Result<(), StartError> {
     let previous_generation = manifest.value().prologue.as_ref();
-    detect_lost_log(lifecycle, previous_generation)?;
+    mark_log_if_lost(lifecycle, previous_generation)?;
 
     if pull::is_recovery_needed(lifecycle)? {
         // The recovery task resumes the writer when the log is complete.
@@ -99,7 +99,7 @@ pub(super) fn start(lifecycle: &LifecycleService, manifest: &Canonical<LogManife
 }
 
 /// Marks the log as lost if the database has no head of it, although the data directory remembers that it has begun.
-fn detect_lost_log(
+fn mark_log_if_lost(
     lifecycle: &LifecycleService,
     previous_generation: Option<&PreviousGeneration>,
 ) -> Result<(), StartError> {

@@ -29,7 +29,7 @@ use crate::config::HubConfig;
 use crate::state::backend::StorageBackend;
 pub use crate::state::error::DataDirError;
 use crate::state::folder::StateDirectory;
-pub use crate::state::folder::{create_private_directory, read, write};
+pub use crate::state::folder::{create_private_directory, read, write_atomically};
 use crate::state::orders::{LeaveDecision, OperatorRestrictions};
 use crate::state::past_suspensions;
 use crate::state::software_keys::SoftwareKeys;
@@ -108,12 +108,12 @@ impl DataDir {
     }
 
     /// Creates the directories, readable only by the hub's user.
-    pub fn create(&self) -> Result<(), DataDirError> {
+    pub fn create_directories(&self) -> Result<(), DataDirError> {
         [&self.roster, &self.keys].into_iter().try_for_each(|folder| create_private_directory(folder.directory()))
     }
 
     /// The consortium that this hub belongs to, as told out of band.
-    pub fn consortium(&self) -> Result<ConsortiumId, DataDirError> {
+    pub fn load_consortium_id(&self) -> Result<ConsortiumId, DataDirError> {
         let path = self.roster.path("consortium");
         let text = self.roster.read("consortium", 256)?;
         let text = String::from_utf8_lossy(&text);
@@ -122,7 +122,7 @@ impl DataDir {
 
     /// Stores the consortium id. It can never change.
     pub fn set_consortium(&self, id: &ConsortiumId) -> Result<(), DataDirError> {
-        match self.consortium() {
+        match self.load_consortium_id() {
             Ok(known) if known != *id => Err(DataDirError::OtherConsortium(known)),
             Ok(_) => Ok(()),
             Err(DataDirError::Missing { .. }) => self.roster.write("consortium", format!("{id}\n").as_bytes()),
@@ -137,10 +137,10 @@ impl DataDir {
         verifier: &dyn SignatureVerifier,
     ) -> Result<RosterChain, DataDirError> {
         let file = RosterFile::from_bytes(&self.roster.read("chain.cbor", ROSTER_CHAIN_BYTES_MAX)?)?;
-        Ok(RosterChain::verify_file(&self.consortium()?, &file, now, verifier)?)
+        Ok(RosterChain::verify_file(&self.load_consortium_id()?, &file, now, verifier)?)
     }
 
-    pub(crate) fn set_chain(&self, chain: &RosterChain) -> Result<(), DataDirError> {
+    pub(crate) fn save_roster_chain(&self, chain: &RosterChain) -> Result<(), DataDirError> {
         self.roster.write("chain.cbor", &chain.to_file().to_bytes())
     }
 
@@ -158,7 +158,7 @@ impl DataDir {
     }
 
     /// Officers' suspensions that were accepted, not yet verified again.
-    pub fn suspensions(&self) -> Result<Vec<SignedSuspension>, DataDirError> {
+    pub fn load_suspensions(&self) -> Result<Vec<SignedSuspension>, DataDirError> {
         Ok(self.roster.decode(SUSPENSIONS, SUSPENSIONS_BYTES_MAX)?.unwrap_or_default())
     }
 
@@ -167,26 +167,26 @@ impl DataDir {
     }
 
     /// Every suspension that this hub acted on, as auditors get it; empty if there was none.
-    pub fn past_suspensions(&self) -> Result<Vec<u8>, DataDirError> {
+    pub fn load_past_suspensions(&self) -> Result<Vec<u8>, DataDirError> {
         Ok(self.roster.read_optional(PAST_SUSPENSIONS, bundle::SUSPENSIONS_BYTES_MAX)?.unwrap_or_default())
     }
 
     /// Appends to the suspension history for auditors.
     pub(crate) fn add_past_suspensions(&self, new: &[SignedSuspension]) -> Result<(), DataDirError> {
-        let known = self.past_suspensions()?;
+        let known = self.load_past_suspensions()?;
         let mut all: Vec<SignedSuspension> = match known.as_slice() {
             [] => Vec::new(),
             known => codec::decode(known, bundle::SUSPENSIONS_BYTES_MAX)?,
         };
 
-        past_suspensions::add(&mut all, new);
+        past_suspensions::add_and_compact(&mut all, new);
         let bytes = codec::encode(&all);
         // Even stolen officer keys would take years to fill this; when it is full, the oldest are kept.
         if bytes.len() > bundle::SUSPENSIONS_BYTES_MAX { Ok(()) } else { self.roster.write(PAST_SUSPENSIONS, &bytes) }
     }
 
     /// The operators' blocks and emergency stop.
-    pub fn operator_restrictions(&self) -> Result<OperatorRestrictions, DataDirError> {
+    pub fn load_operator_restrictions(&self) -> Result<OperatorRestrictions, DataDirError> {
         Ok(self.roster.decode(BRAKE, BRAKE_BYTES_MAX)?.unwrap_or_default())
     }
 
@@ -195,7 +195,7 @@ impl DataDir {
     }
 
     /// The request to leave the consortium, if there is one.
-    pub fn leave_decision(&self) -> Result<Option<LeaveDecision>, DataDirError> {
+    pub fn load_leave_decision(&self) -> Result<Option<LeaveDecision>, DataDirError> {
         self.roster.decode(LEAVING, LEAVING_BYTES_MAX)
     }
 
@@ -205,7 +205,7 @@ impl DataDir {
     }
 
     /// This hub's certificates.
-    pub fn certificates(&self) -> Result<HubCertificates, DataDirError> {
+    pub fn load_certificates(&self) -> Result<HubCertificates, DataDirError> {
         let path = self.roster.path("certificates.cbor");
         let bytes = self.roster.read("certificates.cbor", CERTIFICATES_BYTES_MAX)?;
         let chain: Vec<CertificateDer> = codec::decode(&bytes, CERTIFICATES_BYTES_MAX)?;
@@ -223,7 +223,7 @@ impl DataDir {
         self.roster.write("certificates.cbor", &codec::encode(&certificates.to_vec()))
     }
 
-    pub(crate) fn revocations(&self, bytes_max: usize) -> Result<Option<Vec<u8>>, DataDirError> {
+    pub(crate) fn load_revocations(&self, bytes_max: usize) -> Result<Option<Vec<u8>>, DataDirError> {
         self.roster.read_optional("revocations.cbor", bytes_max)
     }
 
@@ -242,7 +242,7 @@ impl DataDir {
     }
 
     /// The manifest of the log that this hub writes.
-    pub fn manifest(&self) -> Result<Canonical<LogManifest>, DataDirError> {
+    pub fn load_manifest(&self) -> Result<Canonical<LogManifest>, DataDirError> {
         Ok(LogManifest::decode(&self.keys.read(MANIFEST, LOG_MANIFEST_BYTES_MAX)?)?)
     }
 
@@ -252,7 +252,7 @@ impl DataDir {
     }
 
     /// The manifest of a next generation that this hub asked for, by its log's id.
-    pub(crate) fn next_manifest(&self, log: &LogId) -> Result<Option<Canonical<LogManifest>>, DataDirError> {
+    pub(crate) fn load_next_manifest(&self, log: &LogId) -> Result<Option<Canonical<LogManifest>>, DataDirError> {
         let bytes = self.keys.read_optional(&next_manifest_name(log), LOG_MANIFEST_BYTES_MAX)?;
         Ok(bytes.map(|bytes| LogManifest::decode(&bytes)).transpose()?)
     }
@@ -275,7 +275,7 @@ impl DataDir {
 
     /// Switches to the next log generation. The previous manifest is kept under its generation number.
     pub(crate) fn adopt_next_manifest(&self, next: &Canonical<LogManifest>) -> Result<(), DataDirError> {
-        let before = self.manifest()?;
+        let before = self.load_manifest()?;
         if before.bytes() != next.bytes() {
             let generation = before.value().origin.generation();
             self.keys.write(&format!("manifest-{generation}.cbor"), before.bytes())?;
@@ -306,12 +306,12 @@ impl DataDir {
         period: KeyPeriod,
         pair: &EncryptionKeyPair,
     ) -> Result<(), DataDirError> {
-        let wrapped = keys.wrap(wrapping, &wrap_context(period), &*pair.to_secret_bytes())?;
+        let wrapped = keys.wrap(wrapping, &encryption_key_wrap_context(period), &*pair.to_secret_bytes())?;
         self.keys.write(&encryption_key_name(period), &wrapped)
     }
 
     /// Unwraps all encryption keys that are kept, ascending by period.
-    pub fn encryption_keys(
+    pub fn unwrap_encryption_keys(
         &self,
         keys: &dyn KeyStore,
         wrapping: &KeyName,
@@ -325,7 +325,11 @@ impl DataDir {
             let period =
                 period.map_err(|_| DataDirError::Damaged { path: self.keys.path(&name), what: "a key period" })?;
 
-            let secret = keys.unwrap(wrapping, &wrap_context(period), &self.keys.read(&name, WRAPPED_BYTES_MAX)?)?;
+            let secret = keys.unwrap(
+                wrapping,
+                &encryption_key_wrap_context(period),
+                &self.keys.read(&name, WRAPPED_BYTES_MAX)?,
+            )?;
             out.push((period, EncryptionKeyPair::from_secret_bytes(&secret)?));
         }
 
@@ -334,15 +338,15 @@ impl DataDir {
     }
 
     /// Rewraps every wrapped file, after which the former token is no longer needed.
-    pub(crate) fn rewrap(&self, keys: &dyn KeyStore) -> Result<(), DataDirError> {
-        let wrapping = wrapping_key()?;
-        for (period, pair) in self.encryption_keys(keys, &wrapping)? {
+    pub(crate) fn rewrap_all_files(&self, keys: &dyn KeyStore) -> Result<(), DataDirError> {
+        let wrapping = wrapping_key_name()?;
+        for (period, pair) in self.unwrap_encryption_keys(keys, &wrapping)? {
             self.add_encryption_key(keys, &wrapping, period, &pair)?;
         }
         if let Some(key) = self.load_pseudonym_key(keys)? {
             self.store_pseudonym_key(keys, &key)?;
         }
-        match self.group_documents(keys)?.as_slice() {
+        match self.load_group_documents(keys)?.as_slice() {
             [] => Ok(()),
             documents => self.set_group_documents(keys, documents),
         }
@@ -358,7 +362,7 @@ impl DataDir {
     }
 
     /// The key for pseudonyms, generated on first use. If it is lost, pseudonyms change and the suppression list matches nothing.
-    pub(crate) fn pseudonym_key(&self, keys: &dyn KeyStore) -> Result<DataKey, DataDirError> {
+    pub(crate) fn load_or_create_pseudonym_key(&self, keys: &dyn KeyStore) -> Result<DataKey, DataDirError> {
         if let Some(key) = self.load_pseudonym_key(keys)? {
             return Ok(key);
         }
@@ -369,22 +373,22 @@ impl DataDir {
 
     fn load_pseudonym_key(&self, keys: &dyn KeyStore) -> Result<Option<DataKey>, DataDirError> {
         let Some(wrapped) = self.keys.read_optional(PSEUDONYMS, WRAPPED_BYTES_MAX)? else { return Ok(None) };
-        let secret = keys.unwrap(&wrapping_key()?, &pseudonyms_context(), &wrapped)?;
+        let secret = keys.unwrap(&wrapping_key_name()?, &pseudonyms_context(), &wrapped)?;
         Ok(Some(DataKey::from_secret_bytes(&secret)?))
     }
 
     fn store_pseudonym_key(&self, keys: &dyn KeyStore, key: &DataKey) -> Result<(), DataDirError> {
-        self.keys.write(PSEUDONYMS, &keys.wrap(&wrapping_key()?, &pseudonyms_context(), key.secret_bytes())?)
+        self.keys.write(PSEUDONYMS, &keys.wrap(&wrapping_key_name()?, &pseudonyms_context(), key.secret_bytes())?)
     }
 
     /// The saved group documents, which stay readable after their encryption keys are destroyed.
-    pub(crate) fn group_documents(&self, keys: &dyn KeyStore) -> Result<Vec<GroupDocument>, DataDirError> {
+    pub(crate) fn load_group_documents(&self, keys: &dyn KeyStore) -> Result<Vec<GroupDocument>, DataDirError> {
         let path = self.keys.path(GROUPS);
         let Some(stored) = self.keys.decode::<StoredGroupDocuments>(GROUPS, GROUPS_BYTES_MAX)? else {
             return Ok(Vec::new());
         };
 
-        let key = keys.unwrap(&wrapping_key()?, &groups_context(), &stored.key)?;
+        let key = keys.unwrap(&wrapping_key_name()?, &groups_context(), &stored.key)?;
         let damaged = |_| DataDirError::Damaged { path, what: "group documents" };
         let documents =
             DataKey::from_secret_bytes(&key).and_then(|key| key.decrypt(&groups_context(), &stored.documents));
@@ -399,7 +403,7 @@ impl DataDir {
     ) -> Result<(), DataDirError> {
         let key = DataKey::generate()?;
         let stored = StoredGroupDocuments {
-            key: keys.wrap(&wrapping_key()?, &groups_context(), key.secret_bytes())?,
+            key: keys.wrap(&wrapping_key_name()?, &groups_context(), key.secret_bytes())?,
             documents: key.encrypt(&groups_context(), &codec::encode(&documents.to_vec()))?,
         };
         self.keys.write(GROUPS, &codec::encode(&stored))
@@ -418,7 +422,7 @@ struct StoredGroupDocuments {
 }
 
 /// The HSM token key under which everything secret at rest is wrapped.
-pub fn wrapping_key() -> Result<KeyName, KeyStoreError> {
+pub fn wrapping_key_name() -> Result<KeyName, KeyStoreError> {
     KeyName::new("wrap")
 }
 
@@ -449,6 +453,6 @@ fn groups_context() -> Vec<u8> {
     domain::KEY_WRAP.message(&[b"group documents"])
 }
 
-fn wrap_context(period: KeyPeriod) -> Vec<u8> {
+fn encryption_key_wrap_context(period: KeyPeriod) -> Vec<u8> {
     domain::KEY_WRAP.message(&[b"hub encryption ", &period.0.to_be_bytes()])
 }

@@ -36,7 +36,7 @@ impl StateDirectory {
     }
 
     /// Calls `observer` with the name of each file that is written through this value or one of its clones.
-    pub(super) fn on_write(&self, observer: impl Fn(&str) + Send + Sync + 'static) {
+    pub(super) fn register_write_observer(&self, observer: impl Fn(&str) + Send + Sync + 'static) {
         self.observer.get_or_init(|| Box::new(observer));
     }
 
@@ -52,7 +52,7 @@ impl StateDirectory {
     }
 
     /// Whether the files are in PostgreSQL.
-    pub const fn is_shared(&self) -> bool {
+    pub const fn is_in_postgres(&self) -> bool {
         self.shared.is_some()
     }
 
@@ -102,7 +102,8 @@ impl StateDirectory {
         };
 
         // After a migration or an upgrade, the secret may be in the wrong place for this back end.
-        let must_move = is_file == self.is_shared() && self.store.as_ref().is_some_and(|store| !store.is_read_only());
+        let must_move =
+            is_file == self.is_in_postgres() && self.store.as_ref().is_some_and(|store| !store.is_read_only());
         if must_move && let Some(secret) = &secret {
             self.write_secret(name, secret)?;
         }
@@ -113,7 +114,7 @@ impl StateDirectory {
     pub fn write_secret(&self, name: &str, secret: &[u8]) -> Result<(), DataDirError> {
         let Some(store) = &self.store else { return self.write(name, secret) };
         let row = format!("{SECRET_ROWS}{name}");
-        if self.is_shared() {
+        if self.is_in_postgres() {
             store.cursors.set_cursor(&row, secret).map_err(self.store_error_for(name))?;
             return self.remove(name);
         }
@@ -139,7 +140,7 @@ impl StateDirectory {
     pub fn write(&self, name: &str, bytes: &[u8]) -> Result<(), DataDirError> {
         match &self.shared {
             Some((files, folder)) => files.put(&format!("{folder}/{name}"), bytes)?,
-            None => write(&self.path(name), bytes)?,
+            None => write_atomically(&self.path(name), bytes)?,
         }
         if let Some(observer) = self.observer.get() {
             observer(name);
@@ -206,7 +207,7 @@ pub fn create_private_directory(directory: &Path) -> Result<(), DataDirError> {
 }
 
 /// Replaces a file atomically and durably: a crash leaves the old content or the new.
-pub fn write(path: &Path, bytes: &[u8]) -> Result<(), DataDirError> {
+pub fn write_atomically(path: &Path, bytes: &[u8]) -> Result<(), DataDirError> {
     let temporary = path.with_extension("new");
     let mut options = OpenOptions::new();
     let mut file = options

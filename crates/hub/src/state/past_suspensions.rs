@@ -6,7 +6,7 @@ use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionBody}
 
 /// Adds newly accepted suspensions. Per officer and hub, only the first and last within 30 days are kept: an officer may change the
 /// end time repeatedly, and a stolen key must not fill the disk.
-pub(super) fn add(all: &mut Vec<SignedSuspension>, new: &[SignedSuspension]) {
+pub(super) fn add_and_compact(all: &mut Vec<SignedSuspension>, new: &[SignedSuspension]) {
     for suspension in new {
         let Some(body) = decode_body(suspension) else { continue };
         if all.contains(suspension) {
@@ -57,7 +57,7 @@ mod tests {
     fn one_officer_leaves_two_statements_about_a_hub_in_thirty_days() {
         let mut all = Vec::new();
         for until in (100..200).rev() {
-            add(&mut all, &[suspension(1, "officer-1", 50, until)]);
+            add_and_compact(&mut all, &[suspension(1, "officer-1", 50, until)]);
         }
         assert_eq!(all, [suspension(1, "officer-1", 50, 199), suspension(1, "officer-1", 50, 100)]);
         let later = 50 + SUSPENSION_INTERVAL_SECONDS;
@@ -66,7 +66,7 @@ mod tests {
             suspension(1, "officer-2", 50, 99),
             suspension(1, "officer-1", later, later + 9),
         ];
-        add(&mut all, &others);
+        add_and_compact(&mut all, &others);
         assert_eq!(all.len(), 5);
     }
 }

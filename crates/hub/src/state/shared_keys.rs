@@ -44,7 +44,7 @@ impl StandbyKeySync {
     }
 
     /// Deletes the snapshot because this disk has or will get newer keys. If the snapshot is newer, its keys are restored first.
-    pub fn discard(backend: &StorageBackend, config: &HubConfig) -> Result<(), DataDirError> {
+    pub fn discard_snapshot(backend: &StorageBackend, config: &HubConfig) -> Result<(), DataDirError> {
         if backend.lease().is_none() {
             return Ok(());
         }
@@ -59,7 +59,7 @@ impl StandbyKeySync {
     /// Replaces the snapshot if the files have changed. An empty directory indicates a local failure, and is ignored.
     pub fn store_snapshot_if_changed(&self, now: UnixSeconds) -> Result<(), DataDirError> {
         let mut stored = self.stored.lock();
-        let found = self.local.snapshot(stored.as_ref().map_or(now, |stored| stored.taken))?;
+        let found = self.local.take_snapshot(stored.as_ref().map_or(now, |stored| stored.taken))?;
         if let Some(mut found) = found.filter(|found| Some(found) != stored.as_ref()) {
             found.taken = found.taken.max(now);
             self.folder.write(FILE, &codec::encode(&found))?;
@@ -68,7 +68,7 @@ impl StandbyKeySync {
         Ok(())
     }
 
-    pub(crate) async fn run(&self, clock: Clock) {
+    pub(crate) async fn store_snapshots_periodically(&self, clock: Clock) {
         loop {
             tokio::time::sleep(PERIOD).await;
             if let Err(error) = cresset_tasks::block_in_place(|| self.store_snapshot_if_changed(clock())) {

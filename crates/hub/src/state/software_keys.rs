@@ -14,7 +14,7 @@ use minicbor::{Decode, Encode};
 
 use crate::config::HubConfig;
 use crate::state::error::DataDirError;
-use crate::state::folder::{create_private_directory, io_error_at, read, write};
+use crate::state::folder::{create_private_directory, io_error_at, read, write_atomically};
 
 /// Names of the folders of `[keys]` and `[former_keys]` in backups and snapshots.
 const FOLDERS: [&str; 2] = ["software-keys", "former-software-keys"];
@@ -59,10 +59,10 @@ impl SoftwareKeys {
     }
 
     /// Reads all key files; `None` if there are none.
-    pub fn snapshot(&self, taken: UnixSeconds) -> Result<Option<KeySnapshot>, DataDirError> {
+    pub fn take_snapshot(&self, taken: UnixSeconds) -> Result<Option<KeySnapshot>, DataDirError> {
         let mut files = Vec::new();
         for (folder, directory) in self.folders() {
-            for (name, path) in key_files(directory)? {
+            for (name, path) in list_key_files(directory)? {
                 files.push((format!("{folder}/{name}"), read(&path, KEY_FILE_BYTES_MAX)?.into()));
             }
         }
@@ -85,7 +85,7 @@ impl SoftwareKeys {
 
         let mut written = 0;
         for (folder, directory) in self.folders() {
-            if keep_newer && key_files(directory)?.values().any(|path| is_modified_after(path, taken)) {
+            if keep_newer && list_key_files(directory)?.values().any(|path| is_modified_after(path, taken)) {
                 continue;
             }
             written += Self::write_folder(snapshot, folder, directory, taken)?;
@@ -107,13 +107,15 @@ impl SoftwareKeys {
                 Ok(existing) if existing == content => continue,
 
                 // This may be the only copy of another key, so it is kept under a new name.
-                Ok(existing) => write(&path.with_extension(format!("replaced-{}", snapshot.taken.0)), &existing)?,
+                Ok(existing) => {
+                    write_atomically(&path.with_extension(format!("replaced-{}", snapshot.taken.0)), &existing)?
+                }
                 Err(_) => create_private_directory(directory)?,
             }
 
             // With the snapshot's time on the file, the newest snapshot wins in whatever order they are
             // applied.
-            write(&path, content)?;
+            write_atomically(&path, content)?;
             File::open(&path).and_then(|file| file.set_modified(taken)).map_err(io_error_at(&path))?;
             written += 1;
         }
@@ -121,7 +123,7 @@ impl SoftwareKeys {
     }
 
     /// Whether the configuration has a directory for every key of a snapshot.
-    pub fn has_place_for(&self, snapshot: &KeySnapshot) -> bool {
+    pub fn has_directories_for(&self, snapshot: &KeySnapshot) -> bool {
         self.folders().map(|(folder, _)| snapshot.files_of(folder).count()).sum::<usize>() == snapshot.files.len()
     }
 }
@@ -146,7 +148,7 @@ fn is_key_file(name: &str) -> bool {
     name.ends_with(".key") && name.bytes().all(is_plain)
 }
 
-fn key_files(directory: &Path) -> Result<BTreeMap<String, PathBuf>, DataDirError> {
+fn list_key_files(directory: &Path) -> Result<BTreeMap<String, PathBuf>, DataDirError> {
     let entries = match fs::read_dir(directory) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeMap::new()),
         entries => entries.and_then(Iterator::collect::<io::Result<Vec<_>>>).map_err(io_error_at(directory))?,
@@ -175,7 +177,7 @@ mod tests {
             for snapshot in order {
                 keys.restore(snapshot).unwrap();
             }
-            assert_eq!(keys.snapshot(new.taken).unwrap().as_ref(), Some(&new));
+            assert_eq!(keys.take_snapshot(new.taken).unwrap().as_ref(), Some(&new));
         }
     }
 
@@ -186,7 +188,7 @@ mod tests {
         keys.restore(&snapshot(2_000, &[("auth.key", "stale"), ("own.key", "own")])).unwrap();
         keys.write_snapshot(&snapshot(1_000, &[("auth.key", "current")]), false).unwrap();
         let expected = snapshot(1, &[("auth.key", "current"), ("own.key", "own")]);
-        assert_eq!(keys.snapshot(expected.taken).unwrap(), Some(expected));
+        assert_eq!(keys.take_snapshot(expected.taken).unwrap(), Some(expected));
     }
 
     #[test]
@@ -194,7 +196,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let keys = SoftwareKeys::from_backup(|name| root.path().join(name));
         let odd = snapshot(1, &[("../outside.key", "x"), ("notes.txt", "x")]);
-        assert!(!keys.has_place_for(&odd));
+        assert!(!keys.has_directories_for(&odd));
         assert_eq!(keys.restore(&odd).unwrap(), 0);
         assert_eq!(fs::read_dir(root.path()).unwrap().count(), 0);
     }

@@ -47,7 +47,7 @@ impl RestoreDetector {
         self.disk.write(FILE, &codec::encode(&next))
     }
 
-    pub(crate) async fn run(&self, clock: Clock) {
+    pub(crate) async fn advance_counters_periodically(&self, clock: Clock) {
         loop {
             tokio::time::sleep(PERIOD).await;
             if let Err(error) = cresset_tasks::block_in_place(|| self.advance_counters(clock())) {

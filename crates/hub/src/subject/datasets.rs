@@ -16,7 +16,8 @@ const PAGE: usize = 256;
 impl DataSubjectService {
     /// The datasets that are declared as searched by their feature, but that no attached gateway covers.
     pub fn unattached_datasets(&self) -> Vec<Dataset> {
-        let is_attached = |dataset: &Dataset| self.features().any(|feature| feature.datasets().contains(dataset));
+        let is_attached =
+            |dataset: &Dataset| self.searchable_data_sources().any(|feature| feature.datasets().contains(dataset));
         datasets_declared_as(PersonalDataHandling::ErasedByFeature).filter(|dataset| !is_attached(dataset)).collect()
     }
 
@@ -46,7 +47,7 @@ impl DataSubjectService {
         needle: &SubjectValueMatcher,
         visit: SubjectItemVisitor<'_>,
     ) -> Result<(), ServiceError> {
-        self.features().try_for_each(|feature| feature.search(needle, visit))?;
+        self.searchable_data_sources().try_for_each(|feature| feature.search(needle, visit))?;
 
         for DatasetDeclaration { name, key, .. } in
             datasets_declared_as(PersonalDataHandling::RowsDeleted).map(Dataset::declaration)
@@ -81,7 +82,7 @@ impl DataSubjectService {
         Ok(())
     }
 
-    fn features(&self) -> impl Iterator<Item = &(dyn GatewayData + 'static)> {
+    fn searchable_data_sources(&self) -> impl Iterator<Item = &(dyn GatewayData + 'static)> {
         let benign: &(dyn GatewayData + 'static) = &**self.publisher.benign();
         self.gateways.iter().map(|gateway| &**gateway).chain([benign])
     }
@@ -122,6 +123,6 @@ impl GatewayData for BenignValueService {
                 chosen.push(entry);
             }
         }
-        if chosen.is_empty() { Ok(()) } else { self.erase(&chosen, needle) }
+        if chosen.is_empty() { Ok(()) } else { self.delete_or_redact_entries(&chosen, needle) }
     }
 }

@@ -23,8 +23,8 @@ const CHANGES_PAGE: usize = 1_024;
 impl DataSubjectService {
     pub(crate) async fn enforce_erasures(self: Arc<Self>) {
         let arrivals = Follower::new(self.publisher.catalog().clone(), "erased-values");
-        let erase_arrivals = arrivals.follow_changes(|changes| self.erase_arrivals(changes));
-        tokio::join!(self.reapply_ledger_on_changes(), erase_arrivals, self.withdraw_on_refusals());
+        let erase_arrivals = arrivals.follow_changes(|changes| self.erase_values_from_arrivals(changes));
+        tokio::join!(self.reapply_ledger_on_changes(), erase_arrivals, self.run_outdated_withdrawal_loop());
     }
 
     /// Erases listed versions that arrive again, or whose legal hold has ended.
@@ -39,13 +39,13 @@ impl DataSubjectService {
 
     /// Erases a value from the objects that arrived while the operator read the plan.
     pub(super) fn erase_arrivals_since_search(&self, value: &str) -> Result<(), ServiceError> {
-        let key = self.search_key(value);
+        let key = self.search_value_digest(value);
         let Some(after) = self.searches.get(&key) else { return Ok(()) };
 
-        let end = self.publisher.catalog().head()?;
-        for page in self.publisher.catalog().feed(after, CHANGES_PAGE) {
+        let end = self.publisher.catalog().feed_head()?;
+        for page in self.publisher.catalog().changes_after(after, CHANGES_PAGE) {
             let page = page?;
-            self.erase_arrivals(&page.items)?;
+            self.erase_values_from_arrivals(&page.items)?;
             if page.next >= end {
                 break;
             }
@@ -56,7 +56,7 @@ impl DataSubjectService {
     }
 
     /// Erases listed values from objects that were admitted before the listing, such as those restored from a backup.
-    fn erase_arrivals(&self, changes: &[Change]) -> Result<(), ServiceError> {
+    fn erase_values_from_arrivals(&self, changes: &[Change]) -> Result<(), ServiceError> {
         let needle = self.publisher.suppressions().erased_values();
         if needle.is_empty() {
             return Ok(());
@@ -64,7 +64,7 @@ impl DataSubjectService {
 
         let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
         for record in stored.filter(|record| record.standing == ObjectStatus::Admitted) {
-            if let Some(outcome) = self.erase_copy(&record.object, &needle, ErasureTrigger::Automatic)? {
+            if let Some(outcome) = self.redact_or_destroy_copy(&record.object, &needle, ErasureTrigger::Automatic)? {
                 let object = record.object.uuid.hyphenated();
                 let is_whole = matches!(outcome, CopyErasureOutcome::Whole(_));
                 tracing::warn!(object, is_whole, "removed an erased value from a received object");
@@ -80,7 +80,7 @@ impl DataSubjectService {
         Ok(())
     }
 
-    async fn withdraw_on_refusals(&self) {
+    async fn run_outdated_withdrawal_loop(&self) {
         loop {
             if let Err(error) = cresset_tasks::block_in_place(|| self.withdraw_outdated()) {
                 tracing::warn!(%error, "cannot yet withdraw a version that was shared too widely");

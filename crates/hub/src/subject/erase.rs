@@ -25,10 +25,13 @@ impl RemainderAction {
             Self::Replace(replacement)
                 if replacement.trim().is_empty() || replacement.len() > REPLACEMENT_BYTES_MAX =>
             {
-                Err(ServiceError::usage(format!("the correct value must have 1 to {REPLACEMENT_BYTES_MAX} bytes")))
+                Err(ServiceError::usage_error(format!(
+                    "the correct value must have 1 to {REPLACEMENT_BYTES_MAX} bytes"
+                )))
             }
             Self::Replace(replacement) if needle.is_in_text(replacement) => {
-                Err(ServiceError::usage("the correct value contains the wrong one").hint("give more of the wrong text"))
+                Err(ServiceError::usage_error("the correct value contains the wrong one")
+                    .with_hint("give more of the wrong text"))
             }
             _ => Ok(()),
         }
@@ -57,7 +60,7 @@ impl DataSubjectService {
         let mut report = ErasureReport::default();
         self.erase_items(&request.items, &needle, &mut report)?;
         for uuid in objects {
-            report.objects.push(self.erase_object(&uuid, &needle, request, user)?);
+            report.objects.push(self.erase_value_from_object(&uuid, &needle, request, user)?);
         }
 
         if !is_correction {
@@ -108,14 +111,14 @@ impl DataSubjectService {
         check_reason(&request.reason, &SubjectValueMatcher::new(&request.value)?)?;
         match self.publisher.suppressions().allow_value(&request.value)? {
             true => Ok(()),
-            false => Err(ServiceError::not_found_text("this value was not erased or corrected here")
-                .hint("give all of it, as it was given to `cresset subject erase`")),
+            false => Err(ServiceError::not_found_with_message("this value was not erased or corrected here")
+                .with_hint("give all of it, as it was given to `cresset subject erase`")),
         }
     }
 
     /// Erases or corrects the value in one object. Own versions are withdrawn and destroyed, after the rest is
     /// republished if the request asks for that. Received copies are redacted or destroyed.
-    fn erase_object(
+    fn erase_value_from_object(
         &self,
         uuid: &ObjectUuid,
         needle: &SubjectValueMatcher,
@@ -185,7 +188,7 @@ impl DataSubjectService {
             copy.origin == self.publisher.me() && copy.object.version <= last && copy.data_key.is_some()
         });
         for copy in &copies {
-            self.withdrawals.hide(copy)?;
+            self.withdrawals.hide_version(copy)?;
         }
 
         let outcomes = self.withdrawals.destroy(&copies, EraseCause::DataSubject)?;
@@ -202,7 +205,7 @@ impl DataSubjectService {
         erased: &mut ErasedObject,
     ) -> Result<(), ServiceError> {
         for copy in copies {
-            match self.erase_copy(&copy.object, needle, ErasureTrigger::Operator)? {
+            match self.redact_or_destroy_copy(&copy.object, needle, ErasureTrigger::Operator)? {
                 Some(CopyErasureOutcome::Redacted) => {
                     erased.redacted.insert(copy.object.version.0);
                 }
@@ -242,7 +245,7 @@ impl DataSubjectService {
         erased: &mut ErasedObject,
     ) -> Result<(), ServiceError> {
         if self.redeclares_sites(uuid, rest) {
-            erased.shared_with = self.sites.erase(needle)?;
+            erased.shared_with = self.sites.retract_matching_sites(needle)?;
             let declaration = self.publisher.benign().own_declaration();
             erased.republished = declaration.map(|own| (uuid.hyphenated(), own.record.object.version.0));
         } else if let Some(revised) = self.prepare_next_version(uuid, needle, rest)? {
@@ -261,12 +264,12 @@ impl DataSubjectService {
         let revised = match rest {
             RemainderAction::Withdraw => return Ok(None),
             RemainderAction::Replace(replacement) => {
-                self.edit_current_version(uuid, needle, ErasureMethod::Replace(replacement.trim()))?
+                self.build_revision_without_value(uuid, needle, ErasureMethod::Replace(replacement.trim()))?
             }
-            RemainderAction::Republish => match self.edit_current_version(uuid, needle, ErasureMethod::Blank) {
+            RemainderAction::Republish => match self.build_revision_without_value(uuid, needle, ErasureMethod::Blank) {
                 // Blanking keeps more, so removing is only the fallback. If both fail, the first error is reported.
                 Err(error) if error.kind == ErrorKind::Invalid => {
-                    self.edit_current_version(uuid, needle, ErasureMethod::Remove).map_err(|_| error)?
+                    self.build_revision_without_value(uuid, needle, ErasureMethod::Remove).map_err(|_| error)?
                 }
                 blanked => blanked?,
             },
@@ -275,7 +278,7 @@ impl DataSubjectService {
     }
 
     /// Builds a document from the current version of an own object, with the value erased by `method`.
-    fn edit_current_version(
+    fn build_revision_without_value(
         &self,
         uuid: &ObjectUuid,
         needle: &SubjectValueMatcher,
@@ -283,11 +286,12 @@ impl DataSubjectService {
     ) -> Result<RevisedDocument, ServiceError> {
         let publisher = &*self.publisher;
         if publisher.catalog().is_imported(uuid)? {
-            return Err(ServiceError::usage("it came by transfer, and only its origin can publish it again"));
+            return Err(ServiceError::usage_error("it came by transfer, and only its origin can publish it again"));
         }
 
-        let (_, view) = publisher.open_local_version(uuid)?.ok_or_else(|| ServiceError::usage("it is withdrawn"))?;
-        let view = view.ok_or_else(|| ServiceError::usage("only a part of it was recovered after a restore"))?;
+        let (_, view) =
+            publisher.open_local_version(uuid)?.ok_or_else(|| ServiceError::usage_error("it is withdrawn"))?;
+        let view = view.ok_or_else(|| ServiceError::usage_error("only a part of it was recovered after a restore"))?;
         let schema = publisher.catalog().formats.schema(&view.share().media_type);
         let eraser = ValueEraser::new(schema, view.units(), needle, method);
         // The view may be large, and the revision loads the object again.
@@ -295,7 +299,7 @@ impl DataSubjectService {
 
         let revised = revision::prepare_revision(publisher, uuid, |_, unit| eraser.plan_unit_edit(unit))?;
         if needle.is_in_document(&revised.document) {
-            return Err(ServiceError::usage("the value is in a part of the object that this hub cannot edit"));
+            return Err(ServiceError::usage_error("the value is in a part of the object that this hub cannot edit"));
         }
         Ok(revised)
     }
@@ -319,14 +323,15 @@ impl ErasedObject {
 
 fn check_reason(reason: &str, needle: &SubjectValueMatcher) -> Result<(), ServiceError> {
     match needle.is_in_text(reason) {
-        true => Err(ServiceError::usage("the reason is recorded permanently, and must not contain the value")
-            .hint("give the number of the request instead")),
+        true => Err(ServiceError::usage_error("the reason is recorded permanently, and must not contain the value")
+            .with_hint("give the number of the request instead")),
         false => Ok(()),
     }
 }
 
 /// Parses the UUIDs of the objects that `request` selects.
 fn parse_object_ids(request: &SubjectEraseRequest) -> Result<Vec<ObjectUuid>, ServiceError> {
-    let parse = |uuid: &String| ObjectUuid::parse_hyphenated(uuid).map_err(|_| ServiceError::usage("invalid UUID"));
+    let parse =
+        |uuid: &String| ObjectUuid::parse_hyphenated(uuid).map_err(|_| ServiceError::usage_error("invalid UUID"));
     request.objects.iter().map(parse).collect()
 }

@@ -66,7 +66,7 @@ impl MatchingVersion {
 impl DataSubjectService {
     /// Searches the stored objects for a data subject's value, for a few seconds. If the result has `next`,
     /// the caller continues there. The last step also searches everything that is not an object.
-    pub fn find(&self, request: &SubjectFindRequest) -> Result<SubjectSearchResults, ServiceError> {
+    pub fn search_for_value(&self, request: &SubjectFindRequest) -> Result<SubjectSearchResults, ServiceError> {
         let needle = SubjectValueMatcher::new(&request.value)?;
         let store = self.publisher.store();
         let started = Instant::now();
@@ -74,10 +74,12 @@ impl DataSubjectService {
 
         let mut findings = SubjectSearchResults::default();
         let from = match &request.from {
-            Some(from) => ObjectUuid::parse_hyphenated(from).map_err(|_| ServiceError::usage("invalid position"))?,
+            Some(from) => {
+                ObjectUuid::parse_hyphenated(from).map_err(|_| ServiceError::usage_error("invalid position"))?
+            }
             None => {
                 // An erasure that follows also has to cover what arrives from now on.
-                self.searches.insert(self.search_key(&request.value), self.publisher.catalog().head()?);
+                self.searches.insert(self.search_value_digest(&request.value), self.publisher.catalog().feed_head()?);
                 findings.total = Some(store.objects.object_count(usize::MAX)?);
                 ObjectUuid([0; 16])
             }
@@ -177,7 +179,7 @@ impl DataSubjectService {
     }
 
     pub(super) fn is_served(&self, uuid: &ObjectUuid, hits: &[MatchingVersion]) -> Result<bool, ServiceError> {
-        let current = self.publisher.catalog().current(uuid)?.live();
+        let current = self.publisher.catalog().current_version(uuid)?.live();
         Ok(current.is_some_and(|current| hits.iter().any(|hit| hit.record.object == current.object)))
     }
 

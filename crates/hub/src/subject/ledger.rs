@@ -15,14 +15,14 @@ use crate::withdrawal::{DestructionOutcome, is_withdrawn};
 impl DataSubjectService {
     /// Finishes an interrupted erasure, and erases the listed versions that are in the store.
     pub(crate) fn apply_ledger(&self) {
-        let finished = self.finish_interrupted(&mut self.ledger.erasing.lock());
+        let finished = self.finish_interrupted_replacement(&mut self.ledger.erasing.lock());
         if let Err(error) = finished {
             tracing::warn!(%error, "an interrupted erasure is not finished yet");
         }
 
         let pending = self.ledger.pending.lock().clone();
         for object in pending {
-            match self.erase_again(&object) {
+            match self.repeat_erasure(&object) {
                 Ok(true) => drop(self.ledger.pending.lock().remove(&object)),
                 Ok(false) => {}
                 Err(error) => {
@@ -44,7 +44,7 @@ impl DataSubjectService {
     }
 
     /// Repeats the erasure of a version. Returns `false` if it must be retried, because it is missing or under a legal hold.
-    fn erase_again(&self, object: &ObjectRef) -> Result<bool, ServiceError> {
+    fn repeat_erasure(&self, object: &ObjectRef) -> Result<bool, ServiceError> {
         let load_record = || {
             let records = self.publisher.store().catalog.object_records(&object.uuid)?;
             Ok::<_, ServiceError>(records.into_iter().find(|record| record.object == *object))
@@ -56,8 +56,11 @@ impl DataSubjectService {
             return Ok(true);
         }
 
-        let outcome =
-            self.erase_copy(object, &self.publisher.suppressions().erased_values(), ErasureTrigger::Automatic)?;
+        let outcome = self.redact_or_destroy_copy(
+            object,
+            &self.publisher.suppressions().erased_values(),
+            ErasureTrigger::Automatic,
+        )?;
         Ok(match (outcome, load_record()?) {
             (Some(CopyErasureOutcome::Whole(destruction)), _) => destruction == DestructionOutcome::Destroyed,
             // The hub no longer knows the value, or never did: releases before the suppression list kept nothing of it.

@@ -51,7 +51,7 @@ impl ErasureLedger {
         self.folder.write(FILE, &bytes)?;
         pending.insert(object);
 
-        if self.folder.is_shared()
+        if self.folder.is_in_postgres()
             && let Err(error) = write_copy(&self.folder, &bytes)
         {
             tracing::warn!(%error, "cannot copy the list of erased objects; a restore of the database would undo this erasure");

@@ -85,13 +85,13 @@ impl DataSubjectService {
         Self { gateways, ..self.clone() }
     }
 
-    fn search_key(&self, value: &str) -> u64 {
+    fn search_value_digest(&self, value: &str) -> u64 {
         self.publisher.suppressions().key.digest("search", value.as_bytes())
     }
 
     /// Visits everything but stored objects.
     fn search_items(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
-        queues::search(&self.publisher, needle, visit)?;
+        queues::search_and_erase_selected(&self.publisher, needle, visit)?;
         self.search_datasets(needle, visit)
     }
 }

@@ -20,21 +20,21 @@ pub type SubjectItemVisitor<'a> = &'a mut dyn FnMut(SubjectDataItem) -> Result<b
 
 /// Visits each publish on hold, review case and sighting that contains the value, and erases those that `visit`
 /// selects.
-pub(super) fn search(
+pub(super) fn search_and_erase_selected(
     publisher: &Publisher,
     needle: &SubjectValueMatcher,
     visit: SubjectItemVisitor<'_>,
 ) -> Result<(), ServiceError> {
-    search_held_publishes(publisher, needle, visit)?;
-    search_review_cases(publisher, needle, visit)?;
-    search_sightings(publisher, needle, visit)
+    search_and_redact_held_publishes(publisher, needle, visit)?;
+    search_and_redact_review_cases(publisher, needle, visit)?;
+    search_and_delete_sightings(publisher, needle, visit)
 }
 
 /// Visits the publishes on hold that contain the value. A selected one is cancelled, and what is left of it is held instead.
 ///
 /// A publish on hold is a document that waits to be sent. `needle` is the personal data to find, and `visit`
 /// selects a publish for erasure by returning `true`.
-fn search_held_publishes(
+fn search_and_redact_held_publishes(
     publisher: &Publisher,
     needle: &SubjectValueMatcher,
     visit: SubjectItemVisitor<'_>,
@@ -73,7 +73,7 @@ fn search_held_publishes(
 ///
 /// A review case is a document that waits for a person's approval. `needle` is the personal data to find, and
 /// `visit` selects a case for erasure by returning `true`.
-fn search_review_cases(
+fn search_and_redact_review_cases(
     publisher: &Publisher,
     needle: &SubjectValueMatcher,
     visit: SubjectItemVisitor<'_>,
@@ -113,7 +113,7 @@ fn search_review_cases(
 }
 
 /// Visits the sightings whose source contains the value, and deletes the selected ones.
-fn search_sightings(
+fn search_and_delete_sightings(
     publisher: &Publisher,
     needle: &SubjectValueMatcher,
     visit: SubjectItemVisitor<'_>,

@@ -43,7 +43,7 @@ pub(super) enum ErasureTrigger {
 
 impl DataSubjectService {
     /// Removes a value from a received copy, or else destroys the copy. `None` if the copy lacks the value or is unreadable.
-    pub(super) fn erase_copy(
+    pub(super) fn redact_or_destroy_copy(
         &self,
         object: &ObjectRef,
         needle: &SubjectValueMatcher,
@@ -52,7 +52,7 @@ impl DataSubjectService {
         // One erasure at a time. The flag under the lock says that the last one stopped halfway.
         let mut is_unfinished = self.ledger.erasing.lock();
         let catalog = self.publisher.catalog();
-        self.finish_interrupted(&mut is_unfinished)?;
+        self.finish_interrupted_replacement(&mut is_unfinished)?;
 
         // Open the copy, and try to build a version without the value.
         let Some(record) = catalog.store.objects.object(object)? else { return Ok(None) };
@@ -71,7 +71,7 @@ impl DataSubjectService {
         // No peer can resend the redacted copy, so it is stashed before the original is destroyed.
         *is_unfinished = true;
         self.stash_redacted_copy(&record, &rest)?;
-        let outcome = self.replace_copy(&record, &rest)?;
+        let outcome = self.replace_with_redacted_copy(&record, &rest)?;
         *is_unfinished = false;
         Ok(Some(outcome))
     }
@@ -106,11 +106,11 @@ impl DataSubjectService {
     }
 
     /// Repeats the replacement that a crash or an error has interrupted, if any. `is_unfinished` is the content of the ledger's lock.
-    pub(super) fn finish_interrupted(&self, is_unfinished: &mut bool) -> Result<(), ServiceError> {
+    pub(super) fn finish_interrupted_replacement(&self, is_unfinished: &mut bool) -> Result<(), ServiceError> {
         if *is_unfinished {
             let store = self.publisher.store();
             match store.cursors.stashed(REST)?.and_then(|stashed| decode_stashed_copy(&stashed)) {
-                Some((record, rest)) => drop(self.replace_copy(&record, &rest)?),
+                Some((record, rest)) => drop(self.replace_with_redacted_copy(&record, &rest)?),
                 None => store.cursors.discard_stashed(REST)?,
             }
             *is_unfinished = false;
@@ -126,7 +126,11 @@ impl DataSubjectService {
     }
 
     /// Destroys a copy, stores its redacted version, and empties the stash. Safe to repeat after any of these steps.
-    fn replace_copy(&self, record: &ObjectRecord, rest: &RedactedView) -> Result<CopyErasureOutcome, ServiceError> {
+    fn replace_with_redacted_copy(
+        &self,
+        record: &ObjectRecord,
+        rest: &RedactedView,
+    ) -> Result<CopyErasureOutcome, ServiceError> {
         let store = self.publisher.store();
         let copy = rest.to_object(self.publisher.catalog(), record)?;
         let destruction = match store.objects.object(&record.object)? {
@@ -142,7 +146,7 @@ impl DataSubjectService {
 
     pub(super) fn destroy_copy(&self, record: &ObjectRecord) -> Result<DestructionOutcome, ServiceError> {
         // This also closes the review case of a held version.
-        self.withdrawals.hide(record)?;
+        self.withdrawals.hide_version(record)?;
         let outcome = self.withdrawals.destroy(std::slice::from_ref(record), EraseCause::DataSubject)?.pop();
         Ok(outcome.unwrap_or(DestructionOutcome::Destroyed))
     }

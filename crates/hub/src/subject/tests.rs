@@ -123,7 +123,7 @@ fn find(hub: &HubServices, value: &str) -> SubjectSearchResults {
     let mut from = None;
     loop {
         let request = SubjectFindRequest { value: value.into(), rest: RemainderAction::Republish, from };
-        let step = block_in_place(|| hub.subjects.find(&request)).unwrap();
+        let step = block_in_place(|| hub.subjects.search_for_value(&request)).unwrap();
         objects.extend(step.objects);
         if step.next.is_none() {
             return SubjectSearchResults { objects, ..step };
@@ -153,14 +153,14 @@ fn withdraw(hub: &HubServices, uuid: ObjectUuid, class: Class) {
 
 /// The document of the served version; empty if there is none.
 fn served(hub: &HubServices, uuid: &ObjectUuid) -> String {
-    let record = hub.catalog.current(uuid).unwrap().live();
+    let record = hub.catalog.current_version(uuid).unwrap().live();
     let view = record.and_then(|record| hub.catalog.open_if_readable(&record.object).unwrap());
     view.map(|view| String::from_utf8(hub.catalog.formats.rebuild(&view).unwrap()).unwrap()).unwrap_or_default()
 }
 
 /// What a platform reads of an object over TAXII.
 fn as_stix(hub: &HubServices, uuid: &ObjectUuid) -> Vec<Value> {
-    let view = hub.catalog.open(&hub.catalog.current(uuid).unwrap().live().unwrap().object).unwrap().unwrap();
+    let view = hub.catalog.open(&hub.catalog.current_version(uuid).unwrap().live().unwrap().object).unwrap().unwrap();
     let objects = to_stix(&hub.catalog.formats, &view).unwrap().objects;
     objects.iter().map(|object| serde_json::from_str(&object.json).unwrap()).collect()
 }
@@ -220,7 +220,7 @@ async fn in_every_format_a_withdrawn_file_is_refused_and_a_corrected_one_is_not(
         for ((format, file), (_, corrected)) in files(NAME).into_iter().zip(files("a customer")) {
             let uuid = publish(owner, format, &file).await;
             withdraw(owner, uuid, class);
-            block_in_place(|| owner.withdrawals.confirm_destruction(DestructionScope::Object(uuid))).unwrap();
+            block_in_place(|| owner.withdrawals.confirm_and_destroy(DestructionScope::Object(uuid))).unwrap();
             // These two state their versions.
             if !["csaf", "misp"].contains(&format) {
                 publish(owner, format, &corrected).await;
@@ -253,7 +253,7 @@ async fn another_hub_refuses_the_echo_of_what_its_owner_erased() {
     erase(owner, NAME);
     replicate(owner, &peer);
     for uuid in [stix, misp] {
-        block_in_place(|| peer.withdrawals.confirm_destruction(DestructionScope::Object(uuid))).unwrap();
+        block_in_place(|| peer.withdrawals.confirm_and_destroy(DestructionScope::Object(uuid))).unwrap();
     }
 
     let mut renamed = indicator(7, &remark);
@@ -325,7 +325,7 @@ async fn the_rest_of_a_received_batch_survives_a_crash_after_any_step() {
     for steps in 1..=3 {
         let uuid = publish(&hub.services, "intelmq", &batch(10, &format!("batch {steps}"))).await;
         replicate(&hub.services, &peer);
-        let record = peer.catalog.current(&uuid).unwrap().live().unwrap();
+        let record = peer.catalog.current_version(&uuid).unwrap().live().unwrap();
         let view = peer.catalog.open(&record.object).unwrap().unwrap();
         block_in_place(|| {
             // True, as after a start.
@@ -335,7 +335,7 @@ async fn the_rest_of_a_received_batch_survives_a_crash_after_any_step() {
             subjects.stash_redacted_copy(&record, &rest).unwrap();
             match steps {
                 1 => {}
-                2 => peer.withdrawals.hide(&record).unwrap(),
+                2 => peer.withdrawals.hide_version(&record).unwrap(),
                 _ => drop(subjects.destroy_copy(&record).unwrap()),
             }
         });
@@ -353,7 +353,7 @@ async fn a_second_erasure_that_a_legal_hold_delays_is_done_when_that_ends() {
     replicate(&hub.services, &peer);
     erase(&peer, "203.0.113.7");
     block_in_place(|| peer.subjects.apply_ledger());
-    let object = peer.catalog.current(&uuid).unwrap().live().unwrap().object;
+    let object = peer.catalog.current_version(&uuid).unwrap().live().unwrap().object;
     let is_kept = || {
         peer.log
             .store
@@ -461,7 +461,7 @@ async fn an_indicator_or_a_rule_about_the_subject_goes_as_a_whole() {
 async fn in_every_format_an_erased_value_is_gone_before_the_change_feed_has_the_object() {
     let (hub, peer) = two_hubs().await;
     erase(&peer, NAME);
-    let start = peer.catalog.head().unwrap();
+    let start = peer.catalog.feed_head().unwrap();
     let mut objects = Vec::new();
     for (format, file) in files(NAME) {
         objects.push((format, publish(&hub.services, format, &file).await));
@@ -477,7 +477,13 @@ async fn in_every_format_an_erased_value_is_gone_before_the_change_feed_has_the_
     }
     assert!(find(&peer, NAME).objects.is_empty());
     assert!(
-        peer.catalog.feed(start, 100).next_page().unwrap().items.iter().all(|change| change.kind == ChangeKind::Stored)
+        peer.catalog
+            .changes_after(start, 100)
+            .next_page()
+            .unwrap()
+            .items
+            .iter()
+            .all(|change| change.kind == ChangeKind::Stored)
     );
 }
 
@@ -489,7 +495,7 @@ async fn an_object_with_an_erased_value_in_its_title_is_refused_with_its_envelop
     replicate(&hub.services, &peer);
     assert!(peer.log.store.catalog.object_records(&uuid).unwrap().is_empty());
     assert_eq!(peer.ingest.not_accepted.counts_by_code()["policy"], 1);
-    let record = hub.services.catalog.current(&uuid).unwrap().live().unwrap();
+    let record = hub.services.catalog.current_version(&uuid).unwrap().live().unwrap();
     let envelope = hub.services.catalog.views_of_copy(&record).unwrap()[0].envelope.unwrap();
     assert!(!peer.log.store.envelopes.holds_envelope(&envelope).unwrap());
 }
@@ -525,9 +531,15 @@ async fn benign_entries_are_erased_and_again_after_a_restore() {
     const MAILBOX: &str = "kim.sample@post.example";
     let hub = TestHub::start(|_| ()).await;
     let terms = BenignEntryOptions { by: "user 1".into(), reason: format!("asked by {MAILBOX}"), lifetime_s: None };
-    hub.services.publisher.benign().add(&[MAILBOX.into(), "kept.example".into()], false, &terms).unwrap();
+    hub.services
+        .publisher
+        .benign()
+        .mark_benign_or_allowed(&[MAILBOX.into(), "kept.example".into()], false, &terms)
+        .unwrap();
     let entries = |hub: &TestHub| {
-        Vec::from_iter(hub.services.publisher.benign().entries().iter().map(|it| format!("{} {}", it.value, it.reason)))
+        Vec::from_iter(
+            hub.services.publisher.benign().entries_in_force().iter().map(|it| format!("{} {}", it.value, it.reason)),
+        )
     };
     let cursors = &hub.services.log.store.cursors;
     let backup = cursors.cursor("benign/entries").unwrap().unwrap();
@@ -569,7 +581,7 @@ async fn erasing_a_declared_site_keeps_the_other_sites() {
     let guarded_at_peer = || {
         // Replicate twice, because a view is not admitted until earlier withdrawals are applied.
         (0..2).for_each(|_| replicate(&owner, &hub.services));
-        hub.services.publisher.benign().reload().unwrap();
+        hub.services.publisher.benign().reload_if_changed().unwrap();
         hub.services.publisher.benign().declared_sites().remove(0).guarded
     };
     owner.sites.declare(&["bank.example".into(), SITE.into()]).unwrap();

@@ -41,7 +41,7 @@ impl SuppressionService {
             return Ok(None);
         }
 
-        let head = self.catalog.head()?;
+        let head = self.catalog.feed_head()?;
         let objects = match since {
             Some(since) => self.find_changed_objects(since, head)?,
             None => self.list.read().personal.clone(),
@@ -54,7 +54,7 @@ impl SuppressionService {
 
     fn find_changed_objects(&self, since: Cursor, head: Cursor) -> Result<BTreeSet<ObjectUuid>, StoreError> {
         let mut changed = BTreeSet::new();
-        for page in self.catalog.feed(since, CHANGES_PAGE) {
+        for page in self.catalog.changes_after(since, CHANGES_PAGE) {
             let page = page?;
             let list = self.list.read();
             let objects = page.items.iter().map(|change| change.record.object.uuid);

@@ -94,14 +94,14 @@ impl SuppressionEntry {
     /// Its content, if it is about a version that was withdrawn for personal data.
     pub(super) fn as_personal_withdrawal(&self) -> Option<&WithdrawnVersionDigests> {
         match &self.content {
-            SuppressedContent::Withdrawn(withdrawn) if withdrawn.is_personal() => Some(withdrawn),
+            SuppressedContent::Withdrawn(withdrawn) if withdrawn.is_personal_data_withdrawal() => Some(withdrawn),
             _ => None,
         }
     }
 }
 
 impl WithdrawnVersionDigests {
-    pub(super) fn is_personal(&self) -> bool {
+    pub(super) fn is_personal_data_withdrawal(&self) -> bool {
         self.class.0 == WithdrawReason::PersonalData
     }
 

@@ -9,7 +9,7 @@ use cresset_protocol::codec;
 
 use super::entry::SuppressionEntry;
 use crate::state::data_dir::DataDirError;
-use crate::state::folder::{create_private_directory, write};
+use crate::state::folder::{create_private_directory, write_atomically};
 
 const FILE: &str = "suppressed.cbor";
 
@@ -61,7 +61,7 @@ impl SuppressionFile {
     }
 
     pub(super) fn replace(&self, entries: &[SuppressionEntry]) -> Result<(), DataDirError> {
-        create_private_directory(&self.0).and_then(|()| write(&self.path(), &encode(entries)))
+        create_private_directory(&self.0).and_then(|()| write_atomically(&self.path(), &encode(entries)))
     }
 }
 

@@ -105,7 +105,7 @@ impl SuppressionIndex {
         if let SuppressedContent::Withdrawn(withdrawn) = &entry.content {
             self.index.extend(withdrawn.indexed_digests().map(|digest| (digest, position)));
             self.digest_count += withdrawn.digest_count();
-            if withdrawn.is_personal() {
+            if withdrawn.is_personal_data_withdrawal() {
                 self.personal.insert(withdrawn.object);
             }
         }

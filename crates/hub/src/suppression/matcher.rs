@@ -52,7 +52,7 @@ enum SpellingContext {
 pub(super) fn derive_spellings(key: &SuppressionKey, value: &str) -> Result<Vec<ValueSpelling>, ServiceError> {
     let value = value.trim();
     if !(CHARS_MIN..=CHARS_MAX).contains(&value.chars().count()) || !value.contains(char::is_alphanumeric) {
-        return Err(ServiceError::usage(format!(
+        return Err(ServiceError::usage_error(format!(
             "the value must have {CHARS_MIN} to {CHARS_MAX} characters, with a letter or digit among them"
         )));
     }

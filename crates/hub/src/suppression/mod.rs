@@ -58,7 +58,7 @@ pub struct SuppressionService {
 }
 
 impl SuppressionService {
-    /// An empty list, until it is [loaded](Self::load).
+    /// An empty list, until it is [loaded](Self::load_and_reconcile).
     pub(crate) fn new(log: Arc<LocalLog>, catalog: Arc<Catalog>, key: SuppressionKey, fence_dir: &Path) -> Self {
         Self {
             log,
@@ -73,7 +73,7 @@ impl SuppressionService {
     }
 
     /// Reads both copies of the list, in the database and in the journal file, and merges each into the other.
-    pub(crate) fn load(&self) -> Result<(), StoreError> {
+    pub(crate) fn load_and_reconcile(&self) -> Result<(), StoreError> {
         let journal = self.journal.lock();
         let mut list = self.list.write();
 

@@ -151,7 +151,7 @@ impl ScreenedObject<'_> {
 
     /// Whether this is a feed, and something else was withdrawn for personal data.
     fn is_other_feed(&self, withdrawn: &WithdrawnVersionDigests) -> bool {
-        self.is_edition && !self.is_same_object(withdrawn) && withdrawn.is_personal()
+        self.is_edition && !self.is_same_object(withdrawn) && withdrawn.is_personal_data_withdrawal()
     }
 
     /// Whether it may be a copy of the newest withdrawn version, and has all of that one's content.
@@ -161,7 +161,7 @@ impl ScreenedObject<'_> {
             return false;
         }
 
-        let is_comparable = withdrawn.is_personal() || !self.has_source_version;
+        let is_comparable = withdrawn.is_personal_data_withdrawal() || !self.has_source_version;
         self.is_same_object(withdrawn) || (shared > 0 && is_comparable && !self.is_other_feed(withdrawn))
     }
 }
@@ -183,10 +183,10 @@ impl SuppressionService {
 
 impl SuppressionScreener<'_> {
     /// Checks one part of a request, so that a gateway can reject it and accept the others. Publishing checks them again.
-    pub fn check_part(&mut self, part: &CtiObject) -> Result<Option<SuppressionCause>, StoreError> {
+    pub fn find_part_suppression_cause(&mut self, part: &CtiObject) -> Result<Option<SuppressionCause>, StoreError> {
         let arrival =
             ScreeningContext { by_operator: false, has_stated_version: &|| Ok(true), may_return: &|_, _| Ok(false) };
-        Ok(self.check_object(part, arrival)?.map(|suppressed| suppressed.cause))
+        Ok(self.find_suppression_match(part, arrival)?.map(|suppressed| suppressed.cause))
     }
 
     /// The object with which a value or comment of a list was withdrawn as personal data. An edition leaves its row out.
@@ -212,7 +212,7 @@ impl SuppressionScreener<'_> {
     }
 
     /// Checks whether an object brings back an erased value or withdrawn content, and says which unit does.
-    pub(crate) fn check_object(
+    pub(crate) fn find_suppression_match(
         &mut self,
         object: &CtiObject,
         arrival: ScreeningContext<'_>,
@@ -261,7 +261,7 @@ impl SuppressionScreener<'_> {
         }
 
         let mut served = BTreeSet::new();
-        if let Some(record) = catalog.current(&object.uuid)?.live().filter(|record| record.origin == catalog.me)
+        if let Some(record) = catalog.current_version(&object.uuid)?.live().filter(|record| record.origin == catalog.me)
             && let Some(view) = catalog.open_if_readable(&record.object)?
         {
             view.units().iter().for_each(|unit| served.extend(matcher.find_digests_in_unit(&unit)));
@@ -299,7 +299,7 @@ impl SuppressionScreener<'_> {
                 continue;
             }
 
-            if let Some(returned) = self.compare_with_withdrawn(&screened, withdrawn, hits)? {
+            if let Some(returned) = self.find_returned_content(&screened, withdrawn, hits)? {
                 let cause = SuppressionCause::Withdrawn { object: withdrawn.object, version: withdrawn.version };
                 return Ok(Some((cause, returned.unit)));
             }
@@ -308,7 +308,7 @@ impl SuppressionScreener<'_> {
     }
 
     /// Finds what an object brings back of one withdrawn version. `hits` are the digests that the two share.
-    fn compare_with_withdrawn(
+    fn find_returned_content(
         &mut self,
         screened: &ScreenedObject<'_>,
         withdrawn: &WithdrawnVersionDigests,
@@ -321,7 +321,7 @@ impl SuppressionScreener<'_> {
                 return Ok(Some(ReturnedContent::WHOLE_OBJECT));
             }
             // A newer version from the source overrides a withdrawal, unless that was for personal data.
-            if !withdrawn.is_personal() {
+            if !withdrawn.is_personal_data_withdrawal() {
                 return Ok(None);
             }
         }
@@ -463,7 +463,7 @@ impl SuppressionScreener<'_> {
             return Ok(());
         }
 
-        let Some(record) = catalog.current(uuid)?.live() else { return Ok(()) };
+        let Some(record) = catalog.current_version(uuid)?.live() else { return Ok(()) };
         let Some(view) = catalog.open_if_readable(&record.object)? else { return Ok(()) };
         let schema = catalog.formats.schema(&record.format);
 

@@ -54,7 +54,7 @@ impl SuppressionService {
             // A correction is often stored before its withdrawal.
             *compared = None;
             // After a failure, the next call tries again.
-            self.add_pending().inspect_err(|_| self.mark_pending())?;
+            self.move_pending_into_list().inspect_err(|_| self.mark_pending())?;
         }
 
         *compared = self.record_corrections(*compared)?;
@@ -62,7 +62,7 @@ impl SuppressionService {
     }
 
     /// Moves the queued withdrawn versions into the suppression list, a page at a time.
-    fn add_pending(&self) -> Result<(), StoreError> {
+    fn move_pending_into_list(&self) -> Result<(), StoreError> {
         let store = &self.catalog.store;
         loop {
             let rows = store.cursors.cursors_from(PENDING, "", PAGE)?;
@@ -145,7 +145,7 @@ fn add_change(changes: &mut BTreeMap<String, SuppressedContent>, entry: Withdraw
 impl WithdrawnVersionDigests {
     /// Computes the digests by which the units of this withdrawn version are recognised if they come back.
     fn compute_digests(&mut self, key: &SuppressionKey, schema: &dyn Schema, units: &Units) {
-        let is_personal = self.is_personal();
+        let is_personal = self.is_personal_data_withdrawal();
         for unit in units.iter() {
             for fingerprint in fingerprint::in_unit(schema, &unit) {
                 self.add_fingerprint(key, &fingerprint);
@@ -177,7 +177,8 @@ impl WithdrawnVersionDigests {
         }
 
         // Values and texts are kept only after a withdrawal for personal data.
-        if self.is_personal() && matches!(fingerprint, Fingerprint::Value { .. } | Fingerprint::Text(_)) {
+        if self.is_personal_data_withdrawal() && matches!(fingerprint, Fingerprint::Value { .. } | Fingerprint::Text(_))
+        {
             self.content.push(digest);
         }
     }
@@ -193,7 +194,7 @@ impl WithdrawnVersionDigests {
             Fingerprint::Element { is_versioned, .. } | Fingerprint::Observation { is_versioned, .. } => {
                 !is_versioned || in_any_version
             }
-            Fingerprint::Value { is_personal, .. } => is_personal && self.is_personal(),
+            Fingerprint::Value { is_personal, .. } => is_personal && self.is_personal_data_withdrawal(),
             Fingerprint::Text(_) => false,
         }
     }

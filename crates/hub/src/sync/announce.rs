@@ -14,7 +14,11 @@ use crate::log::relay::may_gossip;
 use crate::log::status::LogStatus;
 
 /// Handles the events of the log writer: announces what it has signed, and reports why it cannot sign.
-pub(crate) async fn run(sync: Arc<Replicator>, mut events: mpsc::Receiver<WriterEvent>, sign_us: Arc<AtomicU64>) {
+pub(crate) async fn handle_writer_events(
+    sync: Arc<Replicator>,
+    mut events: mpsc::Receiver<WriterEvent>,
+    sign_us: Arc<AtomicU64>,
+) {
     while let Some(event) = events.recv().await {
         match event {
             WriterEvent::FlushSigned(flush) => announce_flush(&sync, flush, &sign_us).await,

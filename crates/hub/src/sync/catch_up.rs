@@ -18,7 +18,7 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 /// Waits until the mirrors are as long as the peers' and their withdrawals are applied. Gives up after `max_wait` without progress: in a
 /// crisis a hub that is cut off must still serve.
 pub(crate) async fn wait_for_withdrawals(sync: &Replicator, max_wait: Duration) {
-    if sync.ingest.catalog.head().is_ok_and(|head| head == Cursor::START) {
+    if sync.ingest.catalog.feed_head().is_ok_and(|head| head == Cursor::START) {
         return;
     }
 
@@ -79,7 +79,7 @@ impl LogSizeSurvey {
         let peers =
             sync.network.peers().into_iter().filter(|peer| !peer.limited && self.unanswered.contains(&peer.hub));
         let comparisons = peers.map(|peer| async move {
-            (peer.hub, tokio::time::timeout(COMPARISON_TIMEOUT, heads::compare_with_peer(sync, peer.hub)).await)
+            (peer.hub, tokio::time::timeout(COMPARISON_TIMEOUT, heads::find_differing_peer_heads(sync, peer.hub)).await)
         });
 
         for (hub, heads) in futures::future::join_all(comparisons).await {

@@ -59,7 +59,7 @@ struct ContactCardDeliveryState {
 }
 
 /// Sends this hub's contact card to whoever lacks it, and destroys those of hubs that have left, for as long as the node runs.
-pub async fn run(sync: Arc<Replicator>) {
+pub async fn distribute_and_prune_cards(sync: Arc<Replicator>) {
     let mut changes = sync.membership.subscribe();
     loop {
         let outcome = cresset_tasks::block_in_place(|| {
@@ -135,7 +135,7 @@ fn send_own_card(sync: &Replicator) -> Result<(), ContactsError> {
     let snapshot = sync.membership.snapshot();
 
     // Even while nothing may be sent, a replaced card must be destroyed.
-    if sync.log.may_release().is_err() || sync.first_contact.check(sync.log.now()).is_err() {
+    if sync.log.may_release().is_err() || sync.first_contact.require_confirmed_roster(sync.log.now()).is_err() {
         return Ok(erase_replaced(sync, &card)?);
     }
 

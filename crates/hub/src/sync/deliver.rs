@@ -37,7 +37,7 @@ const BACKOFF_S_MAX: u64 = 300;
 ///
 /// The outbox is the stored queue of messages for single hubs. This loop sends nothing itself: it wakes a sender
 /// task for each connected hub, whenever something is queued and at regular intervals.
-pub async fn run(sync: Arc<Replicator>) {
+pub async fn run_outbox_loop(sync: Arc<Replicator>) {
     let start = Instant::now();
     let mut connected = BTreeSet::new();
     let mut senders = BTreeMap::new();
@@ -84,7 +84,7 @@ fn refresh_connected_hubs(sync: &Replicator, connected: &mut BTreeSet<HubId>) {
 /// Starts the task that delivers to `hub`, and returns the signal that wakes it.
 fn spawn_sender(sync: &Arc<Replicator>, hub: HubId, tasks: &mut JoinSet<()>) -> Arc<Notify> {
     let wake = Arc::new(Notify::new());
-    tasks.spawn_boxed(send_due(sync.clone(), hub, wake.clone()));
+    tasks.spawn_boxed(run_sender_loop(sync.clone(), hub, wake.clone()));
     wake
 }
 
@@ -99,7 +99,7 @@ pub(crate) fn reset_backoff(sync: &Replicator, hub: &HubId) -> Result<(), StoreE
 }
 
 /// Sends one hub what is due, whenever it is woken.
-async fn send_due(sync: Arc<Replicator>, hub: HubId, wake: Arc<Notify>) {
+async fn run_sender_loop(sync: Arc<Replicator>, hub: HubId, wake: Arc<Notify>) {
     loop {
         wake.notified().await;
         let due = cresset_tasks::block_in_place(|| load_due_deliveries(&sync, &hub)).unwrap_or_else(|error| {
@@ -244,7 +244,11 @@ fn is_withdrawn(sync: &Replicator, queued: &Queued) -> bool {
 }
 
 /// Accepts a delivery if its leaf is under a verified checkpoint and binds its header.
-pub fn accept(sync: &Replicator, from: HubId, delivery: Delivery) -> Result<DeliveryAck, RequestRejection> {
+pub fn verify_and_accept_delivery(
+    sync: &Replicator,
+    from: HubId,
+    delivery: Delivery,
+) -> Result<DeliveryAck, RequestRejection> {
     // A leaving hub has declared that it holds no data of other hubs.
     if sync.log.leaving.is_requested() {
         return Err(RequestRejection::NotAllowed);
@@ -280,7 +284,7 @@ fn verify_delivery(
     let sender_log =
         snapshot.directory.log(&head.log).filter(|log| log.hub == from).ok_or(RequestRejection::NotAllowed)?;
 
-    let (header, leaf_binds_envelope) = inspect_envelope(sync, delivery)?;
+    let (header, leaf_binds_envelope) = check_direct_envelope(sync, delivery)?;
 
     // The leaf must be under a checkpoint that the sender has signed.
     let note = sender_log.parse_note(&head.note).map_err(|error| match error {
@@ -306,7 +310,7 @@ fn verify_delivery(
 
 /// Refuses an envelope that may not be delivered directly. Returns its header, if readable, and whether the
 /// delivery's leaf commits to this envelope.
-fn inspect_envelope(
+fn check_direct_envelope(
     sync: &Replicator,
     delivery: &Delivery,
 ) -> Result<(Option<EnvelopeHeader>, bool), RequestRejection> {
@@ -355,7 +359,8 @@ fn ingest_delivery(
 
     // If this hub keeps the sender's backups, it stores the envelope although it cannot decrypt it.
     let mut backup = None;
-    if opening_backup::may_be_backup(&header) && opening_backup::keepers_of(&sync.log, &log).contains(&sync.me) {
+    if opening_backup::may_be_backup(&header) && opening_backup::backup_hubs_for_log(&sync.log, &log).contains(&sync.me)
+    {
         backup = Some((header.digest(), opening_backup::to_stored_bytes(&header, &delivery.envelope)));
     }
 
@@ -376,7 +381,7 @@ fn ingest_delivery(
         }
         Err(error) => {
             tracing::warn!(%log, %index, %error, "cannot process a delivery");
-            Err(if error.is_final() { RequestRejection::DoesNotVerify } else { RequestRejection::Failed })
+            Err(if error.is_permanent() { RequestRejection::DoesNotVerify } else { RequestRejection::Failed })
         }
     }
 }

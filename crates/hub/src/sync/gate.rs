@@ -95,7 +95,7 @@ async fn query_all_peers(sync: &Arc<Replicator>) {
     let mut questions = JoinSet::new();
     for hub in queried.iter().copied() {
         let sync = sync.clone();
-        questions.spawn_boxed(async move { query_peer(&sync, hub).await });
+        questions.spawn_boxed(async move { fetch_and_report_peer_head(&sync, hub).await });
     }
     questions.join_all().await;
     tokio::time::sleep(GATHERING).await;
@@ -107,14 +107,14 @@ async fn query_all_peers(sync: &Arc<Replicator>) {
 /// Asks the next peer in turn. Later appends are signed only if that peer knows no newer head.
 pub(crate) async fn query_next_peer(sync: &Arc<Replicator>) {
     let peers = unrestricted_peers(sync);
-    let turn = sync.log.state.next_peer_index();
+    let turn = sync.log.state.advance_peer_index();
     if let Some(peer) = peers.get(turn % peers.len().max(1)) {
-        query_peer(sync, peer.hub).await;
+        fetch_and_report_peer_head(sync, peer.hub).await;
     }
 }
 
 /// Asks a peer for its newest tree head of this log and reports it. A missing response proves nothing.
-async fn query_peer(sync: &Replicator, hub: HubId) {
+async fn fetch_and_report_peer_head(sync: &Replicator, hub: HubId) {
     match tokio::time::timeout(ANSWER_TIMEOUT, fetch_own_head_from(sync, hub)).await {
         Ok(Ok(Some(head))) => cresset_tasks::block_in_place(|| report_head(sync, hub, &head)),
         Ok(Ok(None)) => cresset_tasks::block_in_place(|| sync.log.writer.peer_head(hub, PeerHeadReport::Nothing)),

@@ -56,7 +56,7 @@ struct LoggedHeads {
 
 impl LoggedHeads {
     /// Reads what the HEADS leaves in the next page of the log say, and returns whether there are more pages.
-    fn read_page(&mut self, sync: &Replicator) -> Result<bool, StoreError> {
+    fn ingest_next_heads_page(&mut self, sync: &Replicator) -> Result<bool, StoreError> {
         let size = sync.store.logs.log_size(&sync.log.id)?;
         let continues = self.frontier.size() <= size
             && sync.store.logs.tree(&sync.log.id)?.frontier_at(self.frontier.size())? == self.frontier;
@@ -170,7 +170,7 @@ impl HeartbeatWriter {
 
         let snapshot = self.sync.membership.snapshot();
         let mut logged = self.logged_heads.lock();
-        if logged.read_page(&self.sync)? {
+        if logged.ingest_next_heads_page(&self.sync)? {
             return Ok(true);
         }
 
@@ -260,7 +260,7 @@ impl HeartbeatWriter {
 
         // What earlier backups cover need not stay in the local journal.
         if let AppendResponse::Signed { first, .. } = response
-            && let Err(error) = opening_journal::prune(&self.sync.log, covered, first)
+            && let Err(error) = opening_journal::prune_backed_up_openings(&self.sync.log, covered, first)
         {
             tracing::warn!(%error, "backed-up openings stay in the journal until the next time slot");
         }
@@ -345,6 +345,6 @@ mod tests {
         let mut overdue = VecDeque::from([DueLeaf::Heads]);
         assert!(heartbeat.write_overdue(&mut overdue).now_or_never().is_none());
         assert_eq!((heartbeat.logged_heads.lock().frontier.size().0, overdue.len()), (ENTRIES_PER_READ, 1));
-        assert!(!heartbeat.logged_heads.lock().read_page(&heartbeat.sync).unwrap());
+        assert!(!heartbeat.logged_heads.lock().ingest_next_heads_page(&heartbeat.sync).unwrap());
     }
 }

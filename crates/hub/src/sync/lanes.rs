@@ -91,7 +91,7 @@ impl FetchLanes {
     }
 
     pub(super) async fn notify_peer_change(&self, input: QueueInput) {
-        self.send(vec![input.clone()], vec![input]).await;
+        self.send_to_lanes(vec![input.clone()], vec![input]).await;
     }
 
     /// Ingests the inline envelopes of committed leaves, and queues the others for fetching.
@@ -109,10 +109,10 @@ impl FetchLanes {
             // The leaves are stored, so the inbox will retry their envelopes.
             tracing::error!(%log, %error, "cannot store inline envelopes yet");
         }
-        self.send(urgent, bulk).await;
+        self.send_to_lanes(urgent, bulk).await;
     }
 
-    async fn send(&self, urgent: Vec<QueueInput>, bulk: Vec<QueueInput>) {
+    async fn send_to_lanes(&self, urgent: Vec<QueueInput>, bulk: Vec<QueueInput>) {
         for (lane, inputs) in [(&self.urgent, urgent), (&self.bulk, bulk)] {
             if !inputs.is_empty() {
                 // The tasks end only with the node.

@@ -82,7 +82,7 @@ struct PassProgress {
 ///
 /// A patch is a new version of an object that was sent as its difference from an earlier one. It waits in the
 /// store until the whole version has been rebuilt or fetched.
-pub(crate) async fn run(sync: Arc<Replicator>) {
+pub(crate) async fn run_patch_expansion(sync: Arc<Replicator>) {
     let expander =
         Arc::new(PatchExpander { sync: sync.clone(), turn: Mutex::new(()), downloads: Semaphore::new(DOWNLOADS_MAX) });
     let mut workers = BTreeMap::<LogId, Arc<Notify>>::new();
@@ -144,7 +144,7 @@ impl PatchExpander {
                 }
 
                 let is_newest = newest.get(&waiting.object.uuid) == Some(&waiting.object.index);
-                self.attempt_patch(log, waiting, is_newest, &mut progress).await?;
+                self.attempt_patch_expansion(log, waiting, is_newest, &mut progress).await?;
 
                 // Lets a stopping node cancel the task.
                 tokio::task::yield_now().await;
@@ -156,7 +156,7 @@ impl PatchExpander {
     ///
     /// A patch is the difference from an earlier version, so an object's patches form a chain. `progress` holds the
     /// objects for which this pass has already completed a patch, or downloaded a whole version (view).
-    async fn attempt_patch(
+    async fn attempt_patch_expansion(
         &self,
         log: &LogId,
         waiting: WaitingPatch,
@@ -171,7 +171,7 @@ impl PatchExpander {
         let is_dispensable = progress.fetched.contains(&uuid) && !is_newest && !is_log_owner(&sync.log, sync.me, log);
         let has_fetched = match self.expand_or_fetch(&waiting, is_dispensable).await {
             Ok(has_fetched) => has_fetched,
-            Err(error) => return block_in_place(|| record_failure(sync, waiting, &error)),
+            Err(error) => return block_in_place(|| handle_expansion_failure(sync, waiting, &error)),
         };
 
         if has_fetched {
@@ -180,7 +180,7 @@ impl PatchExpander {
         progress.advanced.insert(uuid);
 
         // The patch no longer waits.
-        block_in_place(|| rebuild_queue::push(&sync.log, log, index.0..index.0 + 1))?;
+        block_in_place(|| rebuild_queue::enqueue_own_leaves(&sync.log, log, index.0..index.0 + 1))?;
         block_in_place(|| waiting.remove(&sync.store))
     }
 
@@ -194,7 +194,7 @@ impl PatchExpander {
         // First try the stored base version. The lock bounds memory, and is not held during a download.
         let turn = self.turn.lock().await;
         let Some(opened) = block_in_place(|| open_patch(sync, waiting.object))? else { return Ok(false) };
-        if let Some(whole) = block_in_place(|| opened.expand(&sync.ingest))? {
+        if let Some(whole) = block_in_place(|| opened.reconstruct_whole_payload(&sync.ingest))? {
             block_in_place(|| admit_whole_view(sync, opened, whole))?;
             return Ok(false);
         }
@@ -267,7 +267,11 @@ fn seconds_waited(waiting: &WaitingPatch, now: UnixSeconds) -> u64 {
 
 /// Handles a failed attempt to expand a patch: hides the object's earlier version if that is due, and schedules the
 /// next attempt or gives up.
-fn record_failure(sync: &Replicator, mut waiting: WaitingPatch, error: &AttemptError) -> Result<(), StoreError> {
+fn handle_expansion_failure(
+    sync: &Replicator,
+    mut waiting: WaitingPatch,
+    error: &AttemptError,
+) -> Result<(), StoreError> {
     let ObjectRef { uuid, log, index, .. } = waiting.object;
     let now = sync.log.now();
 
@@ -287,7 +291,7 @@ fn record_failure(sync: &Replicator, mut waiting: WaitingPatch, error: &AttemptE
         return waiting.remove(&sync.store);
     }
 
-    waiting.failure = Some(schedule_retry(error, seconds_waited(&waiting, now), now));
+    waiting.failure = Some(failure_with_retry_time(error, seconds_waited(&waiting, now), now));
     waiting.save(&sync.store)
 }
 
@@ -331,7 +335,7 @@ fn should_give_up(
 }
 
 /// Sets the time of the next attempt for a patch that has `waited` seconds.
-fn schedule_retry(error: &AttemptError, waited: u64, now: UnixSeconds) -> PatchFailure {
+fn failure_with_retry_time(error: &AttemptError, waited: u64, now: UnixSeconds) -> PatchFailure {
     // The pause grows with the time waited, but stays short after an attempt that cost almost nothing.
     let pause_max = match error {
         AttemptError::BasePending

@@ -144,7 +144,9 @@ impl ReplicationTask {
             // Requests run in their own tasks, and their responses come back as inputs of the engine.
             SyncEngineOutput::AskHeads(hub) => self.request_heads(hub),
             SyncEngineOutput::AskNotes { peer, wanted } => self.request_checkpoints(peer, wanted),
-            SyncEngineOutput::Fetch { peer, log, from, to, head } => self.fetch_entries(peer, log, from, to, head),
+            SyncEngineOutput::Fetch { peer, log, from, to, head } => {
+                self.spawn_entries_fetch(peer, log, from, to, head)
+            }
             SyncEngineOutput::AskPath { peer, log, index, size, root } => {
                 self.request_leaf_path(peer, PathRequest { log, index, size, root });
             }
@@ -300,7 +302,7 @@ impl ReplicationTask {
             if !sync.log.writer.status().gate_open {
                 sync.log.state.heads_wanted.notify_one();
             }
-            match heads::compare_with_peer(&sync, hub).await {
+            match heads::find_differing_peer_heads(&sync, hub).await {
                 Ok(heads) if heads.is_empty() => {}
                 Ok(heads) => drop(arrived.send(SyncEngineInput::Heads { from: hub, heads }).await),
                 Err(error) => tracing::debug!(%hub, %error, "heads were not compared"),
@@ -333,7 +335,7 @@ impl ReplicationTask {
         });
     }
 
-    fn fetch_entries(&self, hub: HubId, log: LogId, from: LeafIndex, to: LeafIndex, head: TreeSize) {
+    fn spawn_entries_fetch(&self, hub: HubId, log: LogId, from: LeafIndex, to: LeafIndex, head: TreeSize) {
         let network = self.sync.network.clone();
         let arrived = self.response_sender.clone();
         cresset_tasks::spawn(async move {

@@ -146,7 +146,8 @@ impl RosterPusher {
         if peer_version >= own_version
             && let RosterResponse::Rosters(rosters) =
                 network.roster(self.hub, RosterRequest::After(start_after)).await?
-            && let Err(error) = cresset_tasks::block_in_place(|| membership.accept(&rosters, self.sync.log.now()))
+            && let Err(error) =
+                cresset_tasks::block_in_place(|| membership.verify_and_apply_rosters(&rosters, self.sync.log.now()))
         {
             tracing::warn!(hub = %self.hub, %error, "rejected a peer's roster");
         }

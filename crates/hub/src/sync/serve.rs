@@ -26,7 +26,7 @@ pub struct StoreServer {
 
 impl StoreServer {
     /// Begins to serve.
-    pub fn attach(&self, sync: Arc<Replicator>) {
+    pub fn attach_replicator(&self, sync: Arc<Replicator>) {
         let _ = self.sync.set(sync);
     }
 
@@ -95,7 +95,7 @@ impl Serve for StoreServer {
     }
 
     fn deliver(&self, peer: &Peer, delivery: Delivery) -> Result<DeliveryAck, RequestRejection> {
-        deliver::accept(self.replicator()?, peer.hub, delivery)
+        deliver::verify_and_accept_delivery(self.replicator()?, peer.hub, delivery)
     }
 
     fn receipts(&self, peer: &Peer, request: &ReceiptsRequest) -> Result<Vec<Receipt>, RequestRejection> {
@@ -152,7 +152,7 @@ fn handle_roster_request(sync: &Replicator, request: RosterRequest) -> Result<Ro
             Ok(RosterResponse::Rosters(first_message.unwrap_or_default()))
         }
         RosterRequest::Push(rosters) => {
-            if let Err(error) = membership.accept(&rosters, sync.log.now()) {
+            if let Err(error) = membership.verify_and_apply_rosters(&rosters, sync.log.now()) {
                 tracing::warn!(%error, "a pushed roster is refused");
                 return Err(RequestRejection::DoesNotVerify);
             }

@@ -30,10 +30,11 @@ pub(crate) async fn apply_withdrawals(sync: Arc<Replicator>) {
 
 /// Returns whether there are more leaves to read.
 pub(super) fn apply_next_withdrawals(sync: &Replicator) -> bool {
-    cresset_tasks::block_in_place(|| sync.withdrawals.scan_logs(&sync.ingest.ingest_lock)).unwrap_or_else(|error| {
-        tracing::error!(%error, "withdrawals cannot be applied");
-        false
-    })
+    cresset_tasks::block_in_place(|| sync.withdrawals.apply_withdrawals_from_logs(&sync.ingest.ingest_lock))
+        .unwrap_or_else(|error| {
+            tracing::error!(%error, "withdrawals cannot be applied");
+            false
+        })
 }
 
 /// Polls hubs for receipts until each has sent its final one.

@@ -44,15 +44,15 @@ impl Withdrawals {
         let partner = self.partner_of(origin, first)?;
         let counter_name = partner.map_or_else(|| origin.to_string(), |partner| partner.to_string());
         let mut recent = RecentWithdrawals::load(&self.store, &counter_name, now)?;
-        let was_mass = recent.is_mass(log_size);
+        let was_mass = recent.exceeds_mass_limit(log_size);
 
-        let mut cases = self.collect_cases(origin, withdrawn, now, &mut recent, &mut update)?;
+        let mut cases = self.start_or_escalate_cases(origin, withdrawn, now, &mut recent, &mut update)?;
         if cases.is_empty() {
             return Ok(());
         }
 
         // Crossing the limit also stops the destructions that were scheduled before.
-        if !was_mass && recent.is_mass(log_size) {
+        if !was_mass && recent.exceeds_mass_limit(log_size) {
             tracing::warn!(hub = %origin, "a mass withdrawal: nothing more is destroyed until a person confirms it");
             self.add_open_cases(origin, partner, &mut cases)?;
         }
@@ -61,10 +61,10 @@ impl Withdrawals {
         for case in cases.values_mut() {
             case.is_mass |= recent.requires_confirmation(case, log_size);
             case.save_as_open(&mut update);
-            self.queue_case(case, &mut update);
+            self.queue_cascade_for_case(case, &mut update);
         }
 
-        recent.save(&counter_name, &mut update);
+        recent.add_to_batch(&counter_name, &mut update);
         self.store.update(update)?;
 
         self.wake_background_tasks();
@@ -73,7 +73,7 @@ impl Withdrawals {
     }
 
     /// Starts or escalates a case for each withdrawal, and counts it in `recent`. Mere repeats are left out.
-    fn collect_cases(
+    fn start_or_escalate_cases(
         &self,
         origin: HubId,
         withdrawn: Vec<(LoggedWithdrawal, Option<ObjectRecord>)>,
@@ -157,7 +157,7 @@ impl Withdrawals {
         partner: Option<ConsortiumId>,
         batch: &mut CasesByLeaf,
     ) -> Result<(), StoreError> {
-        for case in self.open_cases()? {
+        for case in self.list_open_cases()? {
             if case.origin == origin && self.partner_of(origin, case.object)? == partner {
                 batch.entry((case.log, case.index)).or_insert(case);
             }
@@ -189,7 +189,7 @@ impl Withdrawals {
     }
 
     /// Stops serving one stored version, and keeps it.
-    pub fn hide(&self, record: &ObjectRecord) -> Result<(), StoreError> {
+    pub fn hide_version(&self, record: &ObjectRecord) -> Result<(), StoreError> {
         let mut update = WithdrawalBatch::default();
         self.hide_in_batch(record, &mut update)?;
         if update.standings.is_empty() && update.cursors.is_empty() { Ok(()) } else { self.store.update(update) }

@@ -19,13 +19,13 @@ impl Withdrawals {
     }
 
     /// Withdrawals since `withdrawn_since` of objects published by `published_until`, newest first. Skips tracked copies.
-    pub fn blind_withdrawals(
+    pub fn list_untracked_withdrawals(
         &self,
         withdrawn_since: UnixSeconds,
         published_until: UnixSeconds,
         is_tracked: impl Fn(&ObjectRef) -> Result<bool, StoreError>,
     ) -> Result<Vec<BlindWithdrawal>, StoreError> {
-        let mut cases = self.cases()?;
+        let mut cases = self.list_cases()?;
         cases.retain(|case| case.since >= withdrawn_since);
         cases.sort_by_key(|case| Reverse(case.since));
 

@@ -46,7 +46,7 @@ const INPUT_RESTRICTED: &str = "an input has a stricter marking now";
 const INPUT_UNSHARED: &str = "an input is no longer shared with this hub";
 
 /// Withdraws derived objects for as long as the node runs.
-pub async fn withdraw_derived(service: Arc<Withdrawals>) {
+pub async fn run_cascade_loop(service: Arc<Withdrawals>) {
     let mut changes = service.publisher.catalog().subscribe();
     loop {
         match cresset_tasks::block_in_place(|| service.run_cascade_round()) {
@@ -72,7 +72,7 @@ pub(super) fn queue_withdrawn_input(source: &LineageSource, class: Class, update
 }
 
 /// Queues the dependents of an object that has a later version which the change feed does not report.
-pub(super) fn queue_examination(uuid: &ObjectUuid, update: &mut WithdrawalBatch) {
+pub(super) fn queue_dependents_check(uuid: &ObjectUuid, update: &mut WithdrawalBatch) {
     update.cursors.push(rows::encode_row(format!("{QUEUED}{uuid}/superseded"), uuid));
 }
 
@@ -89,7 +89,7 @@ impl Withdrawals {
 
     /// Queues a case's copy. An unconfirmed mass withdrawal by another hub or a partner cascades as `Class::Error`, so that a
     /// stolen key cannot have copies destroyed in this hub's name.
-    pub(super) fn queue_case(&self, case: &WithdrawalCase, update: &mut WithdrawalBatch) {
+    pub(super) fn queue_cascade_for_case(&self, case: &WithdrawalCase, update: &mut WithdrawalBatch) {
         let Some(object) = case.object else { return };
         let is_own = || case.origin == self.log.me && matches!(self.partner_of(case.origin, case.object), Ok(None));
         let class = if case.awaits_confirmation() && !is_own() { Class::Error } else { case.class.0 };
@@ -104,18 +104,18 @@ impl Withdrawals {
     pub(super) fn run_cascade_round(&self) -> Result<bool, ServiceError> {
         // Run all steps even if one fails.
         let rebuilt = self.resolve_pending_inputs();
-        let stored = self.examine_stored_versions();
-        let withdrawn = self.examine_queued_inputs();
+        let stored = self.cascade_new_versions();
+        let withdrawn = self.cascade_queued_inputs();
         self.recheck_early_arrivals()?;
         Ok(rebuilt? | stored? | withdrawn?)
     }
 
-    fn examine_queued_inputs(&self) -> Result<bool, ServiceError> {
+    fn cascade_queued_inputs(&self) -> Result<bool, ServiceError> {
         let names = self.store.cursors.cursor_names(QUEUED)?;
         let mut last_error = None;
         for name in names.iter().map(|name| format!("{QUEUED}{name}")) {
             let Some(input) = rows::get::<ObjectUuid>(&self.store, &name)? else { continue };
-            match self.examine_dependents(&input, &ALL_VERSIONS) {
+            match self.propagate_to_direct_dependents(&input, &ALL_VERSIONS) {
                 Ok(()) => self.store.cursors.remove_cursor(&name)?,
                 Err(error) => last_error = Some(error),
             }
@@ -128,7 +128,7 @@ impl Withdrawals {
     }
 
     /// Checks new versions: each may restrict objects derived from it, or have an input that was withdrawn before it was signed.
-    fn examine_stored_versions(&self) -> Result<bool, ServiceError> {
+    fn cascade_new_versions(&self) -> Result<bool, ServiceError> {
         let catalog = self.publisher.catalog();
         let follower = Follower::with_key(catalog.clone(), FEED);
 
@@ -138,11 +138,11 @@ impl Withdrawals {
             self.store.cursors.change_cursors([rows::encode_row(REWOUND.to_owned(), &self.log.now())])?;
         }
 
-        follower.advance(|changes| self.examine_changes(changes))
+        follower.process_next_page(|changes| self.cascade_change_page(changes))
     }
 
     /// Checks the new versions in one page of the change feed, both as inputs and as derived objects.
-    fn examine_changes(&self, changes: &[Change]) -> Result<(), ServiceError> {
+    fn cascade_change_page(&self, changes: &[Change]) -> Result<(), ServiceError> {
         let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
         let (own, received): (Vec<_>, Vec<_>) = stored.clone().partition(|record| record.origin == self.log.me);
 
@@ -155,13 +155,13 @@ impl Withdrawals {
 
         // Read ahead the rows that link them to other objects.
         let uuids = stored.clone().map(|record| record.object.uuid);
-        let _declared = lineage::prefetch(&self.store, uuids.clone());
+        let _declared = lineage::prefetch_sources_and_dependents(&self.store, uuids.clone());
         let _discovered = dependents::prefetch(&self.store, uuids);
 
         // A new version may restrict what was derived from its predecessors.
         for record in stored {
             let ObjectRef { uuid, version, .. } = record.object;
-            self.examine_dependents(&uuid, &(version..=version))?;
+            self.propagate_to_direct_dependents(&uuid, &(version..=version))?;
         }
 
         // An input of an own version may have been withdrawn before that version was signed.
@@ -246,7 +246,7 @@ impl Withdrawals {
         // A hub that was away never opens an input that was taken back, and knows only its leaf.
         let parents = dependents::load_parents(&self.publisher, record)?;
         for parent in unopened_parents(record, &parents) {
-            if self.is_taken_back(parent)? {
+            if self.is_withdrawn_or_superseded(parent)? {
                 self.hide_received(record)?;
                 return Ok(true);
             }
@@ -262,16 +262,16 @@ impl Withdrawals {
     }
 
     /// Whether a parent's leaf is withdrawn or superseded.
-    fn is_taken_back(&self, parent: &Parent) -> Result<bool, StoreError> {
+    fn is_withdrawn_or_superseded(&self, parent: &Parent) -> Result<bool, StoreError> {
         if let Some(index) = parent.index
             && is_withdrawn(&self.store, &parent.log, index)?
         {
             return Ok(true);
         }
-        superseded::has_ended(&self.store, &parent.leaf)
+        superseded::is_superseded_or_withdrawn(&self.store, &parent.leaf)
     }
 
-    fn examine_dependents(
+    fn propagate_to_direct_dependents(
         &self,
         input: &ObjectUuid,
         among: &RangeInclusive<ObjectVersion>,
@@ -291,7 +291,7 @@ impl Withdrawals {
         // Many objects may share an input, whose versions are then compared only once.
         let mut raised_by_input = BTreeMap::new();
         for dependent in dependents {
-            if let Some(class) = self.withdrawal_of_input(&dependent)? {
+            if let Some(class) = self.input_withdrawal_class(&dependent)? {
                 self.withdraw_or_hide_dependent(&dependent, class, INPUT_WITHDRAWN)?;
                 continue;
             }
@@ -324,16 +324,20 @@ impl Withdrawals {
 
     /// Withdraws or hides a derived object if its input is stricter now, or no longer shared with this hub.
     fn apply_input_restriction(&self, dependent: &Dependent, raised: &RaisedParts) -> Result<(), ServiceError> {
-        if let Some(class) = self.restriction_of_input(dependent, raised)? {
+        if let Some(class) = self.withdrawal_class_for_restricted_input(dependent, raised)? {
             self.withdraw_or_hide_dependent(dependent, class, INPUT_RESTRICTED)?;
-        } else if self.has_lost_subject(dependent)? {
+        } else if self.has_lost_access_to_subject(dependent)? {
             self.withdraw_or_hide_dependent(dependent, Class::Error, INPUT_UNSHARED)?;
         }
         Ok(())
     }
 
     /// The class in which a later version of its input takes a dependent back. A mere assumption hides it, and destroys nothing.
-    fn restriction_of_input(&self, dependent: &Dependent, raised: &RaisedParts) -> Result<Option<Class>, StoreError> {
+    fn withdrawal_class_for_restricted_input(
+        &self,
+        dependent: &Dependent,
+        raised: &RaisedParts,
+    ) -> Result<Option<Class>, StoreError> {
         if self.lacks_container_marking(dependent)? {
             return Ok(Some(Class::SourceProtection));
         }
@@ -350,7 +354,7 @@ impl Withdrawals {
     }
 
     /// Whether a note is about another hub's object, of which this hub has since got the empty version that ends its access.
-    fn has_lost_subject(&self, Dependent { record, source, .. }: &Dependent) -> Result<bool, StoreError> {
+    fn has_lost_access_to_subject(&self, Dependent { record, source, .. }: &Dependent) -> Result<bool, StoreError> {
         if !is_annotation(&record.object.uuid) || source.origin == self.log.me {
             return Ok(false);
         }
@@ -373,7 +377,10 @@ impl Withdrawals {
         Ok(copies.iter().all(|copy| Some(copy.object.version) <= newest_then))
     }
 
-    fn withdrawal_of_input(&self, Dependent { record, source, .. }: &Dependent) -> Result<Option<Class>, StoreError> {
+    fn input_withdrawal_class(
+        &self,
+        Dependent { record, source, .. }: &Dependent,
+    ) -> Result<Option<Class>, StoreError> {
         let class = lineage::load_withdrawal_reason(&self.store, source)?;
         if class.is_none() || record.origin == self.log.me || source.origin != self.log.me {
             return Ok(class);
@@ -393,7 +400,7 @@ impl Withdrawals {
         }
 
         let catalog = self.publisher.catalog();
-        let current = catalog.current(&dependent.source.uuid)?.live();
+        let current = catalog.current_version(&dependent.source.uuid)?.live();
         let Some(later) = current.filter(|copy| copy.object.version > dependent.source.version) else {
             return Ok(false);
         };

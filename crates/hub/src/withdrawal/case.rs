@@ -86,12 +86,12 @@ pub fn is_withdrawn(store: &Store, log: &LogId, index: LeafIndex) -> Result<bool
 
 impl Withdrawals {
     /// All withdrawal cases.
-    pub fn cases(&self) -> Result<Vec<WithdrawalCase>, StoreError> {
+    pub fn list_cases(&self) -> Result<Vec<WithdrawalCase>, StoreError> {
         rows::load_all(&self.store, CASE)
     }
 
     /// The withdrawal cases in which something is still to be destroyed.
-    pub fn open_cases(&self) -> Result<Vec<WithdrawalCase>, StoreError> {
+    pub fn list_open_cases(&self) -> Result<Vec<WithdrawalCase>, StoreError> {
         let names = self.store.cursors.cursor_names(OPEN)?;
         names.iter().filter_map(|name| rows::get(&self.store, &format!("{CASE}{name}")).transpose()).collect()
     }
@@ -106,13 +106,13 @@ impl Withdrawals {
     }
 
     /// The class with which the newest withdrawn version of an object was withdrawn.
-    pub fn class_of(&self, uuid: &ObjectUuid) -> Result<Option<Class>, StoreError> {
+    pub fn latest_withdrawal_class(&self, uuid: &ObjectUuid) -> Result<Option<Class>, StoreError> {
         Ok(self.cases_of(uuid)?.pop().map(|case| case.class.0))
     }
 
     /// The receipt that this hub gives the owner of a leaf. What is served counts first, whatever the case says.
     pub(crate) fn receipt_for_leaf(&self, log: &LogId, index: LeafIndex) -> Result<Receipt, StoreError> {
-        if self.serves_up_to(log, index)? {
+        if self.serves_version_or_earlier(log, index)? {
             return Ok(Receipt::Unaware);
         }
         if let Some(case) = WithdrawalCase::get(&self.store, log, index)? {

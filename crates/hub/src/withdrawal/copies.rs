@@ -74,7 +74,8 @@ impl Withdrawals {
         versions: &WithdrawnVersions,
     ) -> Result<Vec<(LoggedWithdrawal, ObjectRecord)>, StoreError> {
         let Some((newest, withdrawal)) = versions.values().next_back() else { return Ok(Vec::new()) };
-        let served_version = self.publisher.catalog().current(&newest.uuid)?.live().map(|copy| copy.object.version);
+        let served_version =
+            self.publisher.catalog().current_version(&newest.uuid)?.live().map(|copy| copy.object.version);
 
         // A stricter version uses this class for selected views, and leaves other outdated versions alone.
         let is_selective = withdrawal.class == Class::SourceProtection;
@@ -91,9 +92,9 @@ impl Withdrawals {
     }
 
     /// Whether readers get a copy of the version at a leaf, or of an earlier one. Every reader starts from the current version.
-    pub(super) fn serves_up_to(&self, log: &LogId, index: LeafIndex) -> Result<bool, StoreError> {
+    pub(super) fn serves_version_or_earlier(&self, log: &LogId, index: LeafIndex) -> Result<bool, StoreError> {
         let Some(viewed) = self.version_of_view(log, index)? else { return Ok(false) };
-        let Some(served) = self.publisher.catalog().current(&viewed.uuid)?.live() else { return Ok(false) };
+        let Some(served) = self.publisher.catalog().current_version(&viewed.uuid)?.live() else { return Ok(false) };
 
         let is_later_release = served.object.log != *log || served.object.index > index;
         let has_returned = viewed.may_return && is_later_release && served.object.version == viewed.version;

@@ -105,7 +105,7 @@ pub async fn destroy_when_due(service: Arc<Withdrawals>) {
     loop {
         let pass = || {
             service.suppress_earlier_withdrawals()?;
-            service.destroy_due_copies(service.open_cases()?)
+            service.destroy_due_copies(service.list_open_cases()?)
         };
         let next = cresset_tasks::block_in_place(pass).unwrap_or_else(|error: ServiceError| {
             tracing::warn!(%error, "withdrawn copies cannot be destroyed yet");
@@ -168,7 +168,7 @@ impl Withdrawals {
         };
 
         if let Some(hold) = self.legal_hold(&copy.object.uuid)? {
-            self.state_legal_hold(&record, &hold.ground, erasure)?;
+            self.hide_and_record_legal_hold(&record, &hold.ground, erasure)?;
             return Ok(Some(DestructionOutcome::Held(hold.ground)));
         }
         if unheld == UnheldCopies::Keep {
@@ -186,7 +186,12 @@ impl Withdrawals {
     }
 
     /// Hides a copy under a legal hold, and states the ground for keeping it, unless that was done before.
-    fn state_legal_hold(&self, record: &ObjectRecord, ground: &str, erasure: &mut Erasure) -> Result<(), StoreError> {
+    fn hide_and_record_legal_hold(
+        &self,
+        record: &ObjectRecord,
+        ground: &str,
+        erasure: &mut Erasure,
+    ) -> Result<(), StoreError> {
         if self.is_ground_stated(record, ground)? {
             return Ok(());
         }
@@ -301,7 +306,7 @@ impl Withdrawals {
     }
 
     /// Confirms and performs the destruction of withdrawn copies, except under a legal hold. Returns the updated cases.
-    pub fn confirm_destruction(&self, selection: DestructionScope) -> Result<Vec<WithdrawalCase>, ServiceError> {
+    pub fn confirm_and_destroy(&self, selection: DestructionScope) -> Result<Vec<WithdrawalCase>, ServiceError> {
         let cases = self.mark_confirmed(selection)?;
         self.destroy_due_copies(cases.clone())?;
 
@@ -320,7 +325,7 @@ impl Withdrawals {
             DestructionScope::From(hub) => {
                 // A withdrawal for an error does not ask for the stored copy to be destroyed.
                 let is_requested = |case: &WithdrawalCase| case.object.is_none() || case.class.0 != Class::Error;
-                self.open_cases()?.into_iter().filter(|case| case.origin == hub && is_requested(case)).collect()
+                self.list_open_cases()?.into_iter().filter(|case| case.origin == hub && is_requested(case)).collect()
             }
         };
 
@@ -328,7 +333,7 @@ impl Withdrawals {
         for case in &mut cases {
             case.is_confirmed = true;
             case.save_as_open(&mut update);
-            self.queue_case(case, &mut update);
+            self.queue_cascade_for_case(case, &mut update);
         }
 
         self.store.update(update)?;

@@ -40,7 +40,7 @@ impl Withdrawals {
         let mut views: Vec<(LogId, LeafIndex)> = rows::load_all(&self.store, EXPECTED)?;
         let follower = Follower::with_key(catalog.clone(), FEED);
         let after = follower.position()?.unwrap_or(Cursor::START);
-        let page = catalog.feed(after, FEED_PAGE).next_page()?;
+        let page = catalog.changes_after(after, FEED_PAGE).next_page()?;
 
         // Only TLP:RED objects are delivered directly.
         for change in page.items.iter().filter(|change| change.kind == ChangeKind::Stored && is_red(&change.record)) {

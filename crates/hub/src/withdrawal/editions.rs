@@ -17,7 +17,7 @@ const BATCH_MIN: usize = 4;
 
 impl Withdrawals {
     /// The current edition of each feed, with the hub that publishes it.
-    pub fn feeds(&self) -> Result<Vec<(ObjectRef, HubId)>, StoreError> {
+    pub fn list_current_feed_editions(&self) -> Result<Vec<(ObjectRef, HubId)>, StoreError> {
         Ok(self.publisher.catalog().list_feeds()?.into_iter().map(|record| (record.object, record.origin)).collect())
     }
 

@@ -45,7 +45,7 @@ pub(super) fn scanned_size(store: &Store, log: &LogId) -> Result<u64, StoreError
 impl Withdrawals {
     /// Scans one batch of new leaves from each log; returns whether more remain. `intake` is the ingest lock, which prevents an
     /// object from being stored between its lookup and the recording of its withdrawal.
-    pub(crate) fn scan_logs(&self, intake: &CountedLock) -> Result<bool, StoreError> {
+    pub(crate) fn apply_withdrawals_from_logs(&self, intake: &CountedLock) -> Result<bool, StoreError> {
         let _following = self.following.lock();
         let mut more = false;
         let mut last_error = None;
@@ -61,7 +61,7 @@ impl Withdrawals {
         record_result(self.index_direct_views());
         for log in self.store.logs.logs()? {
             if let Some(origin) = snapshot.roster.hub_by_log(&log.id) {
-                record_result(self.scan_log(origin, &log.id, intake));
+                record_result(self.apply_withdrawals_from_log(origin, &log.id, intake));
             }
         }
 
@@ -72,7 +72,12 @@ impl Withdrawals {
     }
 
     /// Applies the withdrawals in the next batch of one log's leaves. Returns whether more leaves remain.
-    fn scan_log(&self, origin: &HubEntry, log: &LogId, intake: &CountedLock) -> Result<bool, StoreError> {
+    fn apply_withdrawals_from_log(
+        &self,
+        origin: &HubEntry,
+        log: &LogId,
+        intake: &CountedLock,
+    ) -> Result<bool, StoreError> {
         let size = self.store.logs.log_size(log)?.0;
         let start = scanned_size(&self.store, log)?;
         if start >= size {
@@ -87,7 +92,7 @@ impl Withdrawals {
         if origin.id != self.log.me {
             self.apply_received(origin.id, log, size, found, intake)?;
             self.stop_fetching_erased(log, &entries, intake)?;
-        } else if !self.try_apply_own(log, found, intake)? {
+        } else if !self.try_apply_own_withdrawals(log, found, intake)? {
             return Ok(false);
         }
 
@@ -106,7 +111,12 @@ impl Withdrawals {
     }
 
     /// Applies the withdrawals found in this hub's own log. Returns `false` if they must be scanned again later.
-    fn try_apply_own(&self, log: &LogId, found: Vec<FoundLeaf<'_>>, intake: &CountedLock) -> Result<bool, StoreError> {
+    fn try_apply_own_withdrawals(
+        &self,
+        log: &LogId,
+        found: Vec<FoundLeaf<'_>>,
+        intake: &CountedLock,
+    ) -> Result<bool, StoreError> {
         if found.is_empty() {
             return Ok(true);
         }

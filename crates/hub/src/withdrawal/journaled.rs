@@ -153,7 +153,7 @@ impl Withdrawals {
         });
 
         let withdrawn = self.log_missing_leaves(&request, &views)?;
-        self.register_withdrawal(&request, &withdrawn, journaled.at)?;
+        self.register_and_delete_envelopes(&request, &withdrawn, journaled.at)?;
 
         // A request with skipped views stays unapplied, so that it is tried again.
         if withdrawn.len() < views.len() {

@@ -41,13 +41,15 @@ impl Withdrawals {
     pub fn place_hold(&self, uuid: ObjectUuid, ground: &str) -> Result<LegalHold, ServiceError> {
         let ground = ground.trim();
         if ground.is_empty() || ground.len() > REASON_BYTES_MAX {
-            return Err(ServiceError::usage(format!("a legal hold needs a ground of 1 to {REASON_BYTES_MAX} bytes")));
+            return Err(ServiceError::usage_error(format!(
+                "a legal hold needs a ground of 1 to {REASON_BYTES_MAX} bytes"
+            )));
         }
 
         let _destroying = self.destroying.lock();
         if self.store.catalog.object_records(&uuid)?.iter().all(|record| record.data_key.is_none()) {
             let message = format!("this hub has no copy of object {}; it may have been destroyed", uuid.hyphenated());
-            return Err(ServiceError::not_found_text(message));
+            return Err(ServiceError::not_found_with_message(message));
         }
 
         let hold = LegalHold { uuid, ground: ground.to_owned(), since: self.log.now() };
@@ -60,8 +62,8 @@ impl Withdrawals {
     /// Ends a hold. Copies that became due meanwhile are destroyed.
     pub fn release_hold(&self, uuid: &ObjectUuid) -> Result<LegalHold, ServiceError> {
         let hold = self.legal_hold(uuid)?.ok_or_else(|| {
-            ServiceError::not_found_text(format!("object {} has no legal hold", uuid.hyphenated()))
-                .hint("`cresset legal-hold list` shows the holds")
+            ServiceError::not_found_with_message(format!("object {} has no legal hold", uuid.hyphenated()))
+                .with_hint("`cresset legal-hold list` shows the holds")
         })?;
 
         self.store

@@ -51,14 +51,14 @@ impl RecentWithdrawals {
     }
 
     /// Whether too many objects are to be destroyed.
-    pub(super) fn is_mass(&self, log_size: u64) -> bool {
+    pub(super) fn exceeds_mass_limit(&self, log_size: u64) -> bool {
         self.objects.len() as u64 > daily_limit(log_size)
     }
 
     /// Whether a case needs confirmation. Relayed envelopes count separately, so that routine corrections never delay an erasure.
     pub(super) fn requires_confirmation(&self, case: &WithdrawalCase, log_size: u64) -> bool {
         match case.object {
-            Some(_) => case.class.0 != Class::Error && self.is_mass(log_size),
+            Some(_) => case.class.0 != Class::Error && self.exceeds_mass_limit(log_size),
             None if case.class.0 == Class::Error => {
                 self.corrections.as_ref().map_or(0, Vec::len) as u64 > daily_limit(log_size)
             }
@@ -66,7 +66,7 @@ impl RecentWithdrawals {
         }
     }
 
-    pub(super) fn save(&self, origin: &str, update: &mut WithdrawalBatch) {
+    pub(super) fn add_to_batch(&self, origin: &str, update: &mut WithdrawalBatch) {
         update.cursors.push(rows::encode_row(format!("{RECENT}{origin}"), self));
     }
 }

@@ -46,7 +46,7 @@ use crate::log::LocalLog;
 use crate::publish::Publisher;
 use crate::review::ReviewQueue;
 
-pub use cascade::withdraw_derived;
+pub use cascade::run_cascade_loop;
 pub use case::{WithdrawalCase, is_withdrawn};
 pub use class::{CLASSES, Class, class_name, is_stronger_class, parse_class};
 pub use destruction::{DestructionOutcome, DestructionScope, destroy_when_due};
@@ -57,7 +57,7 @@ pub use legal_hold::LegalHold;
 pub use order::{LocalWithdrawalOutcome, LocalWithdrawalRequest};
 pub(crate) use pending_supersessions::finish_supersessions;
 pub use record::{ComplianceReport, ComplianceStatus, WithdrawalRecord};
-pub use too_wide::withdraw_too_wide;
+pub use too_wide::run_overshare_withdrawal_loop;
 pub use undelivered::{UndeliveredReason, UnnotifiedRecipient};
 
 /// Withdraws, hides and destroys objects. Every method blocks.

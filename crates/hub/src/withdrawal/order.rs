@@ -40,7 +40,7 @@ use cresset_provenance::{AppendResponse, NewLeaf, StoreError};
 
 use super::follow::LoggedWithdrawal;
 use super::{Class, Withdrawals};
-use crate::catalog::ownership::{accepted_versions, own_versions, returnable_row};
+use crate::catalog::ownership::{accepted_versions, own_versions, reimport_permission_row};
 use crate::catalog::views::ReleasedView;
 use crate::error::ServiceError;
 use crate::log::erasures::version_at;
@@ -150,7 +150,7 @@ impl Withdrawals {
     }
 
     /// What [`Self::withdraw`] would cover. Changes nothing.
-    pub fn preview(&self, uuid: &ObjectUuid) -> Result<LocalWithdrawalOutcome, ServiceError> {
+    pub fn preview_withdrawal(&self, uuid: &ObjectUuid) -> Result<LocalWithdrawalOutcome, ServiceError> {
         let records = self.publisher.catalog().own_copies(uuid)?;
         if records.is_empty() {
             return Err(self.not_withdrawable_error(uuid)?);
@@ -237,8 +237,8 @@ impl Withdrawals {
         let may_return = reimport == Reimport::Allowed;
         let mut rows = Vec::new();
         for copy in copies.iter().filter(|copy| !may_return || copy.standing == ObjectStatus::Own) {
-            if self.publisher.catalog().is_returnable(&copy.object)? != may_return {
-                rows.push(returnable_row(&copy.object, may_return));
+            if self.publisher.catalog().is_reimport_allowed(&copy.object)? != may_return {
+                rows.push(reimport_permission_row(&copy.object, may_return));
             }
         }
         if rows.is_empty() { Ok(()) } else { self.store.cursors.change_cursors(rows) }
@@ -264,7 +264,7 @@ impl Withdrawals {
 
         // Update the register last, because a replay of the log skips withdrawals that are already in it.
         self.hide_own_copies(own, request.class, self.log.now(), DestructionRule::ByClass)?;
-        self.register_withdrawal(request, &remaining, self.log.now())?;
+        self.register_and_delete_envelopes(request, &remaining, self.log.now())?;
 
         if let Some(name) = journal_entry {
             self.mark_applied(&name)?;
@@ -346,7 +346,7 @@ impl Withdrawals {
         }
 
         Err(ServiceError::retryable_error("the log does not accept entries at the moment")
-            .hint("`cresset status` says why; then repeat the command"))
+            .with_hint("`cresset status` says why; then repeat the command"))
     }
 
     /// Applies withdrawals found in the local log, with their reasons. This has an effect only after a crash or restore.
@@ -385,7 +385,7 @@ impl Withdrawals {
 
         let remaining = self.exclude_withdrawn_views(&request, views)?;
         self.hide_covered_copies(&request, &remaining, at)?;
-        self.register_withdrawal(&request, &remaining, at)
+        self.register_and_delete_envelopes(&request, &remaining, at)
     }
 
     /// Hides the local copies up to the newest version of these withdrawn per-recipient views.
@@ -437,22 +437,24 @@ impl Withdrawals {
             let owner = self.log.membership.snapshot().roster.hub(&record.origin).map(|hub| hub.domain.clone());
             let message =
                 format!("object {id} belongs to {}, and only its owner can withdraw it", owner.unwrap_or_default());
-            return Ok(ServiceError::usage(message).hint("ask that hub; `cresset contacts` shows whom to call"));
+            return Ok(
+                ServiceError::usage_error(message).with_hint("ask that hub; `cresset contacts` shows whom to call")
+            );
         }
 
         let holds = queue::list(&self.publisher)?;
         Ok(match holds.iter().find(|(_, held)| held.objects.iter().any(|(held, _)| held == uuid)) {
-            Some((number, _)) => ServiceError::usage(format!("object {id} is on hold and has not been sent"))
-                .hint(format!("cancel it with `cresset publish undo {}`", number.0)),
-            None => ServiceError::not_found_text(format!("this hub has not published object {id}"))
-                .hint("`cresset list --from self` shows its objects; a publish that is still queued appears once it is logged"),
+            Some((number, _)) => ServiceError::usage_error(format!("object {id} is on hold and has not been sent"))
+                .with_hint(format!("cancel it with `cresset publish undo {}`", number.0)),
+            None => ServiceError::not_found_with_message(format!("this hub has not published object {id}"))
+                .with_hint("`cresset list --from self` shows its objects; a publish that is still queued appears once it is logged"),
         })
     }
 }
 
 fn check_reason(reason: &str) -> Result<(), ServiceError> {
     if reason.trim().is_empty() || reason.len() > REASON_BYTES_MAX {
-        return Err(ServiceError::usage(format!("a withdrawal needs a reason of 1 to {REASON_BYTES_MAX} bytes")));
+        return Err(ServiceError::usage_error(format!("a withdrawal needs a reason of 1 to {REASON_BYTES_MAX} bytes")));
     }
     Ok(())
 }

@@ -18,7 +18,7 @@ impl Withdrawals {
     /// The caller holds the ingest lock.
     pub(crate) fn hide_predecessors(&self, successor: &ObjectRef, marking: &Marking) -> Result<(), StoreError> {
         self.record_successor(successor, marking)?;
-        self.examine_successor(successor)
+        self.cascade_successor_to_derived(successor)
     }
 
     /// The first half of [`Self::hide_predecessors`], which leaves derived objects alone.
@@ -44,7 +44,7 @@ impl Withdrawals {
     }
 
     /// The second half. A version that is held for review must be stored first, so that it can be compared.
-    pub(crate) fn examine_successor(&self, successor: &ObjectRef) -> Result<(), StoreError> {
+    pub(crate) fn cascade_successor_to_derived(&self, successor: &ObjectRef) -> Result<(), StoreError> {
         let snapshot = self.log.membership.snapshot();
         let Some(origin) = snapshot.roster.hub_by_log(&successor.log) else { return Ok(()) };
 
@@ -83,23 +83,23 @@ impl Withdrawals {
         }
 
         // The owner logs a version as superseded if the next one restricts something.
-        let is_restricted = self.has_view_ended(newest)? || superseded_up_to >= Some(newest.object.version);
+        let is_restricted = self.is_logged_as_superseded(newest)? || superseded_up_to >= Some(newest.object.version);
 
         // If both versions can be read, a comparison tells which derived objects are affected.
         let can_compare = self.has_readable_copy(origin, uuid, successor.map(|next| next.version))? && !is_cut_off;
         if !is_restricted || can_compare {
-            cascade::queue_examination(uuid, update);
+            cascade::queue_dependents_check(uuid, update);
             return Ok(());
         }
 
         // Without one, any part may be the restricted one.
-        self.queue_as_withdrawn(&versions, update)
+        self.queue_hiding_of_derived(&versions, update)
     }
 
     /// Whether its owner has logged a copy as superseded.
-    fn has_view_ended(&self, copy: &ObjectRecord) -> Result<bool, StoreError> {
+    fn is_logged_as_superseded(&self, copy: &ObjectRecord) -> Result<bool, StoreError> {
         match self.leaf_of(copy) {
-            Ok(view) => superseded::has_ended(&self.store, &view.leaf),
+            Ok(view) => superseded::is_superseded_or_withdrawn(&self.store, &view.leaf),
             // A direct delivery can arrive before its leaf is mirrored.
             Err(StoreError::OutOfRange { .. } | StoreError::Gap { .. }) => Ok(false),
             Err(error) => Err(error),
@@ -119,7 +119,11 @@ impl Withdrawals {
     }
 
     /// Queues the withdrawal of all that is derived from these versions, with a class that hides and destroys nothing.
-    fn queue_as_withdrawn(&self, versions: &[ObjectRecord], update: &mut WithdrawalBatch) -> Result<(), StoreError> {
+    fn queue_hiding_of_derived(
+        &self,
+        versions: &[ObjectRecord],
+        update: &mut WithdrawalBatch,
+    ) -> Result<(), StoreError> {
         for source in versions.iter().map(LineageSource::from_record) {
             if lineage::load_withdrawal_reason(&self.store, &source)?.is_none() {
                 cascade::queue_withdrawn_input(&source, Class::Error, update);

@@ -54,7 +54,7 @@ impl Withdrawals {
             }
 
             // A crash may have come between storing it and this step.
-            self.examine_successor(&held.object)?;
+            self.cascade_successor_to_derived(&held.object)?;
         }
         Ok(())
     }

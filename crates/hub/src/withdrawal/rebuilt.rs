@@ -53,7 +53,7 @@ impl Withdrawals {
         self.complete_waiting_requests()?;
         for uuid in BTreeSet::from_iter(copies.iter().map(|copy| copy.uuid)) {
             self.complete_withdrawals(&uuid)?;
-            self.examine_successors(&uuid, copies)?;
+            self.compare_successors_with_rebuilt(&uuid, copies)?;
         }
         Ok(())
     }
@@ -65,7 +65,7 @@ impl Withdrawals {
             self.rewind_scan_to(&self.log.id, first)?;
         }
         let size = self.store.logs.log_size(&self.log.id)?;
-        while self.scan_logs(intake)? {}
+        while self.apply_withdrawals_from_logs(intake)? {}
         Ok(scanned_size(&self.store, &self.log.id)? >= size.0)
     }
 
@@ -107,7 +107,11 @@ impl Withdrawals {
     }
 
     /// Compares each version that was published after a restore with the rebuilt one before it.
-    fn examine_successors(&self, uuid: &ObjectUuid, rebuilt: &BTreeSet<ObjectRef>) -> Result<(), ServiceError> {
+    fn compare_successors_with_rebuilt(
+        &self,
+        uuid: &ObjectUuid,
+        rebuilt: &BTreeSet<ObjectRef>,
+    ) -> Result<(), ServiceError> {
         let copies = own_versions(self.publisher.catalog(), uuid)?;
         let versions = copies.chunk_by(|one, other| one.object.version == other.object.version);
 
@@ -118,7 +122,7 @@ impl Withdrawals {
             // A rebuilt successor is in the change feed, and is examined like any new version.
             for copy in later.iter().filter(|copy| !rebuilt.contains(&copy.object)) {
                 if copy.standing == ObjectStatus::Own {
-                    self.examine_version(copy)?;
+                    self.withdraw_overshared_earlier_views(copy)?;
                 }
             }
         }

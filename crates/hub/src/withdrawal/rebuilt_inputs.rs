@@ -44,7 +44,7 @@ impl Withdrawals {
 
         // Find the inputs that have arrived. Writing `None` to a pending row deletes it.
         for PendingRow { name, input } in pending {
-            if let Some(source) = self.resolve_input(&derived, input)? {
+            if let Some(source) = self.resolve_input_or_withdraw_derived(&derived, input)? {
                 sources.insert(source);
                 resolved.push((name.clone(), None));
             }
@@ -58,14 +58,18 @@ impl Withdrawals {
         // Each input may have been withdrawn or restricted while the link was missing.
         let mut update = WithdrawalBatch { cursors: resolved, ..WithdrawalBatch::default() };
         for source in sources {
-            cascade::queue_examination(&source.uuid, &mut update);
+            cascade::queue_dependents_check(&source.uuid, &mut update);
         }
         self.store.update(update)?;
         Ok(true)
     }
 
     /// The version of an input, if it has arrived. If it was withdrawn meanwhile, it never will, and `derived` goes too.
-    fn resolve_input(&self, derived: &ObjectRef, input: &PendingInput) -> Result<Option<LineageSource>, ServiceError> {
+    fn resolve_input_or_withdraw_derived(
+        &self,
+        derived: &ObjectRef,
+        input: &PendingInput,
+    ) -> Result<Option<LineageSource>, ServiceError> {
         let log = input.leaf.log;
         let index = match self.store.logs.index_of(&log, &input.leaf.leaf) {
             Ok(Some(index)) => index,

@@ -144,7 +144,7 @@ impl Withdrawals {
     }
 
     /// Adds logged withdrawals to the register, and deletes their envelopes, so that nobody can fetch them or is sent them.
-    pub(super) fn register_withdrawal(
+    pub(super) fn register_and_delete_envelopes(
         &self,
         request: &LocalWithdrawalRequest,
         views: &[ReleasedView],

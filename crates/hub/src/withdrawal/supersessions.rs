@@ -31,7 +31,7 @@ impl Withdrawals {
 
         for view in views {
             // A log may be scanned twice, but each view is handled once.
-            if superseded::has_ended(&self.store, &view.leaf)? {
+            if superseded::is_superseded_or_withdrawn(&self.store, &view.leaf)? {
                 continue;
             }
 

@@ -36,7 +36,7 @@ impl Withdrawals {
         }
 
         let mut copies = Vec::new();
-        for case in self.cases()?.into_iter().filter(|case| case.destroyed.is_none()) {
+        for case in self.list_cases()?.into_iter().filter(|case| case.destroyed.is_none()) {
             if let Some(record) = case.load_copy(&self.store)? {
                 copies.push((record, case.class.0));
             }

@@ -90,8 +90,8 @@ fn mirror(from: &HubServices, to: &HubServices) {
 /// Does now what the background tasks would do.
 fn work(hub: &HubServices) {
     cresset_tasks::block_in_place(|| {
-        while hub.withdrawals.scan_logs(&hub.ingest.ingest_lock).unwrap() {}
-        hub.withdrawals.destroy_due_copies(hub.withdrawals.open_cases().unwrap()).unwrap();
+        while hub.withdrawals.apply_withdrawals_from_logs(&hub.ingest.ingest_lock).unwrap() {}
+        hub.withdrawals.destroy_due_copies(hub.withdrawals.list_open_cases().unwrap()).unwrap();
     });
 }
 
@@ -102,7 +102,7 @@ pub(crate) fn replicate(from: &HubServices, to: &HubServices) {
 }
 
 fn is_served(hub: &HubServices, number: u8) -> bool {
-    matches!(hub.catalog.current(&id(number)).unwrap(), CurrentVersion::Live(_))
+    matches!(hub.catalog.current_version(&id(number)).unwrap(), CurrentVersion::Live(_))
 }
 
 fn copies(hub: &HubServices, number: u8) -> usize {
@@ -172,7 +172,7 @@ async fn personal_data_is_hidden_at_once_and_destroyed_after_the_grace_period() 
     let stated = statements(&peer);
     assert_eq!(stated.iter().filter(|one| matches!(one, SlotStatement::Ack { .. })).count(), 2, "{stated:?}");
     assert_eq!(stated.iter().filter(|one| matches!(one, SlotStatement::Erase { kept_on: None, .. })).count(), 2);
-    assert!(peer.withdrawals.open_cases().unwrap().is_empty());
+    assert!(peer.withdrawals.list_open_cases().unwrap().is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -191,7 +191,7 @@ async fn an_error_is_kept_until_a_stronger_class_follows_and_only_a_newer_versio
     green(&hub, 1, 200).await;
     replicate(owner, &peer);
     work(owner);
-    peer.withdrawals.confirm_destruction(DestructionScope::Object(id(1))).unwrap();
+    peer.withdrawals.confirm_and_destroy(DestructionScope::Object(id(1))).unwrap();
     assert_eq!((is_served(owner, 1), is_served(&peer, 1), copies(&peer, 1)), (true, true, 1));
 }
 
@@ -204,7 +204,7 @@ async fn a_legal_hold_wins_is_stated_and_is_reported() {
     peer.withdrawals.place_hold(id(1), "court order 7").unwrap();
     withdraw(owner, 1, Class::PersonalData);
     replicate(owner, &peer);
-    peer.withdrawals.confirm_destruction(DestructionScope::Object(id(1))).unwrap();
+    peer.withdrawals.confirm_and_destroy(DestructionScope::Object(id(1))).unwrap();
     work(&peer);
     assert_eq!((is_served(&peer, 1), copies(&peer, 1)), (false, 1));
     assert_eq!(receipt(owner, &peer, 1), Receipt::Held("court order 7".to_owned()));
@@ -239,7 +239,7 @@ async fn a_mass_withdrawal_stops_serving_and_deletes_nothing_without_a_person() 
     let envelope = peer.log.store.catalog.object_records(&id(11)).unwrap()[0].header.unwrap();
     assert!(peer.log.store.envelopes.holds_envelope(&envelope).unwrap());
 
-    peer.withdrawals.confirm_destruction(DestructionScope::From(owner.log.me)).unwrap();
+    peer.withdrawals.confirm_and_destroy(DestructionScope::From(owner.log.me)).unwrap();
     assert!((1..=11).all(|number| copies(&peer, number) == 0));
     assert!(!peer.log.store.envelopes.holds_envelope(&envelope).unwrap());
 }
@@ -261,7 +261,7 @@ async fn a_red_withdrawal_is_recognised_by_its_recipient_alone_even_before_the_d
     replicate(owner, &peer);
     replicate(owner, &outsider);
     assert_eq!((is_served(&peer, 1), receipt(owner, &peer, 2)), (false, Receipt::NoCopy));
-    assert!(outsider.withdrawals.cases().unwrap().is_empty());
+    assert!(outsider.withdrawals.list_cases().unwrap().is_empty());
     assert!(owner.withdrawals.find_record(&id(1)).unwrap().unwrap().views_for(&outsider.log.me).is_empty());
 
     under_way.into_iter().for_each(|received| drop(receive_envelope(&peer.ingest, received)));
@@ -284,7 +284,8 @@ async fn an_envelope_that_arrives_after_its_withdrawal_is_not_opened() {
 async fn a_stricter_attribute_withdraws_the_earlier_versions_and_an_ordinary_edit_does_not() {
     let (hub, peer) = two_hubs().await;
     let owner = &hub.services;
-    let examine = || while cresset_tasks::block_in_place(|| owner.withdrawals.examine_new_versions()).unwrap() {};
+    let examine =
+        || while cresset_tasks::block_in_place(|| owner.withdrawals.withdraw_overshared_in_next_page()).unwrap() {};
     examine();
     green(&hub, 1, 100).await;
     green(&hub, 1, 200).await;
@@ -307,7 +308,8 @@ async fn a_stricter_attribute_withdraws_the_earlier_versions_and_an_ordinary_edi
 async fn a_stricter_edition_also_withdraws_the_editions_that_its_origin_has_pruned() {
     let (hub, peer) = two_hubs().await;
     let owner = &hub.services;
-    let examine = || while cresset_tasks::block_in_place(|| owner.withdrawals.examine_new_versions()).unwrap() {};
+    let examine =
+        || while cresset_tasks::block_in_place(|| owner.withdrawals.withdraw_overshared_in_next_page()).unwrap() {};
     let edition = |version: u64, second: &str| {
         let mut document: serde_json::Value = serde_json::from_slice(&event(1, version, "tlp:green", second)).unwrap();
         document["Event"]["Tag"] = json!([{ "name": "tlp:green" }, { "name": cresset_interop::feed::FEED_TAG }]);
@@ -377,7 +379,7 @@ async fn no_public_leaf_points_at_a_destroyed_red_view() {
     let record = owner.log.store.catalog.object_records(&id(1)).unwrap().remove(0);
     let view = owner.catalog.views_of_copy(&record).unwrap().remove(0);
     withdraw(owner, 1, Class::PersonalData);
-    cresset_tasks::block_in_place(|| owner.withdrawals.confirm_destruction(DestructionScope::Object(id(1)))).unwrap();
+    cresset_tasks::block_in_place(|| owner.withdrawals.confirm_and_destroy(DestructionScope::Object(id(1)))).unwrap();
     let entries = owner.log.store.logs.entries(&owner.log.id, 0..u64::MAX).unwrap();
     assert!(view.is_direct && entries.iter().all(|entry| entry.leaf.binding.0 != view.leaf.leaf.0));
     assert_eq!((copies(owner, 1), leaves(owner, LeafKind::Erase)), (0, 1));

@@ -10,7 +10,7 @@ use cresset_provenance::withdrawal::WithdrawalBatch;
 
 use super::{Class, LocalWithdrawalRequest, Withdrawals, cascade};
 use crate::catalog::lineage::LineageSource;
-use crate::catalog::ownership::release_table;
+use crate::catalog::ownership::load_release_table;
 use crate::catalog::views::{ReleasedView, to_planned_order};
 use crate::catalog::{ChangeKind, Follower};
 use crate::error::ServiceError;
@@ -31,10 +31,10 @@ enum Confirmation {
 }
 
 /// Examines each local version as it is stored, for as long as the node runs.
-pub async fn withdraw_too_wide(service: Arc<Withdrawals>) {
+pub async fn run_overshare_withdrawal_loop(service: Arc<Withdrawals>) {
     let mut changes = service.publisher.catalog().subscribe();
     loop {
-        match cresset_tasks::block_in_place(|| service.examine_new_versions()) {
+        match cresset_tasks::block_in_place(|| service.withdraw_overshared_in_next_page()) {
             Ok(true) => tokio::task::yield_now().await,
             Ok(false) => {
                 let _ = changes.changed().await;
@@ -50,28 +50,28 @@ pub async fn withdraw_too_wide(service: Arc<Withdrawals>) {
 
 impl Withdrawals {
     /// Processes one page of the change feed, and returns whether more remain.
-    pub(crate) fn examine_new_versions(&self) -> Result<bool, ServiceError> {
+    pub(crate) fn withdraw_overshared_in_next_page(&self) -> Result<bool, ServiceError> {
         let catalog = self.publisher.catalog();
         let follower = Follower::with_key(catalog.clone(), FEED);
         // Versions published before the upgrade must not be withdrawn without the operator's knowledge.
         if follower.position()?.is_none() {
-            follower.set_position(catalog.head()?)?;
+            follower.set_position(catalog.feed_head()?)?;
             return Ok(false);
         }
 
-        follower.advance(|changes| {
+        follower.process_next_page(|changes| {
             let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
             let mut own = stored.filter(|record| record.standing == ObjectStatus::Own);
             let _prefetch = catalog.store.prefetch_records(own.clone().map(|record| record.object.uuid));
-            own.try_for_each(|record| self.examine_version(record))
+            own.try_for_each(|record| self.withdraw_overshared_earlier_views(record))
         })
     }
 
     /// Carries out the withdrawals that wait for a confirmation, and returns their objects.
-    pub fn confirm_too_wide(&self) -> Result<Vec<ObjectUuid>, ServiceError> {
+    pub fn confirm_overshare_withdrawals(&self) -> Result<Vec<ObjectUuid>, ServiceError> {
         let objects = self.publisher.unconfirmed_withdrawals()?;
         for uuid in &objects {
-            if let Some(record) = self.publisher.catalog().current(uuid)?.live() {
+            if let Some(record) = self.publisher.catalog().current_version(uuid)?.live() {
                 self.withdraw_from_excluded_hubs(&record, Confirmation::Given)?;
             }
         }
@@ -84,7 +84,7 @@ impl Withdrawals {
     }
 
     /// Withdraws the earlier views that a local version shows to be too wide, unless that waits for a confirmation.
-    pub(super) fn examine_version(&self, new: &ObjectRecord) -> Result<(), ServiceError> {
+    pub(super) fn withdraw_overshared_earlier_views(&self, new: &ObjectRecord) -> Result<(), ServiceError> {
         self.withdraw_from_excluded_hubs(new, Confirmation::Absent)
     }
 
@@ -99,7 +99,7 @@ impl Withdrawals {
         }
 
         // Compare the recorded release decisions, to find the hubs that lose something.
-        let Some(table) = release_table(catalog, new)? else { return Ok(()) };
+        let Some(table) = load_release_table(catalog, new)? else { return Ok(()) };
         let load_units = || Ok(catalog.open_if_readable(&new.object)?.map(|view| to_planned_order(view.units())));
         let mut excluded = narrowing::find_excluded_hubs(catalog, &earlier, &table, load_units)?;
 
@@ -113,7 +113,10 @@ impl Withdrawals {
             // A later version resolves it: it either releases the units again, or they are withdrawn now.
             let before = Vec::from_iter(earlier.iter().filter(|old| old.object.version < waiting.version).cloned());
             excluded.extend(narrowing::find_excluded_hubs(catalog, &before, &table, load_units)?);
-        } else if confirmation == Confirmation::Absent && self.log.may_log_release().is_ok() && !excluded.is_empty() {
+        } else if confirmation == Confirmation::Absent
+            && self.log.check_may_log_release().is_ok()
+            && !excluded.is_empty()
+        {
             return self.postpone_withdrawal(new, &earlier, &excluded);
         }
 

@@ -5,7 +5,7 @@ use crate::formats::extract::{self, CodePage, LegacyText};
 use crate::formats::feed::FeedOptions;
 use crate::formats::files::{FILE_BYTES_MAX, FileKind, guess_rule_kind};
 use crate::formats::format::Format;
-use crate::formats::intake::{FileSample, IntakeError, decode, is_markup};
+use crate::formats::intake::{FileSample, IntakeError, decode, is_empty_json_or_xml};
 use crate::formats::misp::{self, MispFormat};
 use crate::formats::registry::Formats;
 
@@ -182,8 +182,8 @@ impl Formats {
         bytes_max: usize,
     ) -> Result<DetectedFile<'_>, IntakeError> {
         if name.eq_ignore_ascii_case(LIST) {
-            let content = if list::is_container(&file) { file } else { decode(file, bytes_max)? };
-            return list_to_document(list::read(&content, options)?).map(DetectedFile::Imported);
+            let content = if list::is_archive_document_or_mail(&file) { file } else { decode(file, bytes_max)? };
+            return list_to_document(list::import_list_file(&content, options)?).map(DetectedFile::Imported);
         }
         if options.feed.is_some() {
             return Err(IntakeError::new("a feed must be a list", "leave out `--format`"));
@@ -204,12 +204,12 @@ impl Formats {
         bytes_max: usize,
     ) -> Result<DetectedFile<'_>, IntakeError> {
         // Archives, office documents, PDF and mail are read as lists, also when they come out of gzip.
-        if list::is_container(&file) {
+        if list::is_archive_document_or_mail(&file) {
             return import_as_list(&file, options, true).map(DetectedFile::Imported);
         }
         refuse_known_binaries(&file)?;
         let text = decode(file, bytes_max)?;
-        if list::is_container(&text) {
+        if list::is_archive_document_or_mail(&text) {
             return import_as_list(&text, options, true).map(DetectedFile::Imported);
         }
 
@@ -236,9 +236,9 @@ impl Formats {
             return Ok(DetectedFile::Unwrapped(format, text));
         }
 
-        if list::has_records(&text) {
-            list_to_document(list::read(&text, options)?).map(DetectedFile::Imported)
-        } else if is_markup(&text) {
+        if list::is_n6_stix1_or_openioc(&text) {
+            list_to_document(list::import_list_file(&text, options)?).map(DetectedFile::Imported)
+        } else if is_empty_json_or_xml(&text) {
             Ok(DetectedFile::Unwrapped(&MispFormat, self.check_as_misp(text)?))
         } else {
             self.detect_list_or_rules(text, options)
@@ -247,7 +247,7 @@ impl Formats {
 
     fn refuse_document_as_feed(&self, text: &[u8]) -> Result<(), IntakeError> {
         // A document of any format can carry the fields of a record too.
-        if self.recognise(text).is_some() || (is_markup(text) && !list::has_records(text)) {
+        if self.recognise(text).is_some() || (is_empty_json_or_xml(text) && !list::is_n6_stix1_or_openioc(text)) {
             let cause = "it is not a list of indicators, but blank, a web page or a document of another format";
             return Err(IntakeError::new(cause, "check that the download is not an error page"));
         }
@@ -302,7 +302,7 @@ impl Formats {
 
         let name = match self.recognise(rest) {
             Some(format) => format.name(),
-            None if list::has_records(rest) => "n6",
+            None if list::is_n6_stix1_or_openioc(rest) => "n6",
             None => return Ok(()),
         };
         let cause = format!("unexpected text before a JSON document of the format `{name}`");
@@ -391,11 +391,11 @@ fn import_as_list(
     may_be_report: bool,
 ) -> Result<DocumentWithLayout<'static>, IntakeError> {
     refuse_known_binaries(text)?;
-    if text.contains(&0) && !list::is_container(text) {
+    if text.contains(&0) && !list::is_archive_document_or_mail(text) {
         return Err(IntakeError::new("it is binary data", AS_FILE));
     }
 
-    let list = list::read(text, options)?;
+    let list = list::import_list_file(text, options)?;
     refuse_prose(&list, options.feed, may_be_report)?;
     list_to_document(list)
 }

@@ -11,9 +11,9 @@ use ipnet::IpNet;
 
 use crate::formats::benign::Guard;
 use crate::formats::indicator::{Indicator, extract_observables, indicators};
-use crate::formats::misp::server::{RULE_VALUE_TYPES, RULES_PREFIX_MIN, has_rules, rules_for_value};
+use crate::formats::misp::server::{RULE_VALUE_TYPES, RULES_PREFIX_MIN, can_build_rules, rules_for_value};
 use crate::formats::misp::warninglist::WarningLists;
-use crate::values::labelling::narrowest_tlp;
+use crate::values::labelling::choose_tlp_to_write;
 use crate::values::observable::{DomainName, Observable, plain_value};
 
 pub use self::{BlockListEntry as Entry, BlockListForm as Form, BlockListSyntax as Syntax, BlockListValue as Value}; // former names
@@ -94,9 +94,11 @@ impl BlockListForm {
     /// malicious domain often resolves to a benign shared address.
     pub fn is_benign(self, text: &str, guard: &Guard) -> bool {
         let reason = match self.rule_type() {
-            Some(name) if self.kind() == "other" => {
-                guard.check_typed(name, text, &extract_observables(name, MispSchema::type_named(name), text))
-            }
+            Some(name) if self.kind() == "other" => guard.benign_reason_for_typed_value(
+                name,
+                text,
+                &extract_observables(name, MispSchema::type_named(name), text),
+            ),
             _ => {
                 // The general parser tries names last, which costs more than the check itself.
                 let domain = if self.kind() == "domain" { DomainName::new(text) } else { None };
@@ -130,7 +132,7 @@ pub fn values(indicator: &Indicator) -> Vec<BlockListValue> {
     if type_name == "domain|ip" {
         assign_rules_to_halves(&mut values);
     } else if let Some(pattern) = plain_value(type_name, &indicator.value)
-        && has_rules(type_name, &pattern)
+        && can_build_rules(type_name, &pattern)
     {
         assign_rules_to_first(&mut values, type_name, pattern);
     }
@@ -141,7 +143,7 @@ pub fn values(indicator: &Indicator) -> Vec<BlockListValue> {
 fn assign_rules_to_halves(values: &mut [BlockListValue]) {
     for value in values {
         let half_type = if value.form.kind() == "ip" { "ip-dst" } else { "domain" };
-        if has_rules(half_type, &value.text) {
+        if can_build_rules(half_type, &value.text) {
             value.form.rule_type = find_name_index(&RULE_VALUE_TYPES, half_type);
         }
     }
@@ -168,7 +170,7 @@ fn to_list_value(observable: &Observable, type_name: &str) -> Option<BlockListVa
 
     let form = BlockListForm {
         kind: find_name_index(&KINDS, kind),
-        in_text: is_plain_line(&text),
+        in_text: is_safe_list_line(&text),
         in_zone: kind == "ip" || (kind == "domain" && is_zone_name(&text)),
         covers_subdomains: kind == "domain" && !type_name.starts_with("hostname"),
         ..BlockListForm::NONE
@@ -244,12 +246,13 @@ impl BlockListSyntax {
 
 /// Whether machines must not act on an indicator: it is a local address, a very wide network, or on a warning list.
 pub fn is_false_positive(indicator: &Indicator, warnings: &WarningLists) -> bool {
-    indicator.observables.iter().any(is_harmless) || !warnings.find(&indicator.type_name, &indicator.value).is_empty()
+    indicator.observables.iter().any(is_reserved_or_too_wide)
+        || !warnings.find(&indicator.type_name, &indicator.value).is_empty()
 }
 
 /// The TLP of an indicator in a list, made stricter if it has other recipient limits, which a list cannot express.
 pub fn listed_tlp(indicator: &Indicator) -> Tlp {
-    narrowest_tlp(&indicator.marking, &[])
+    choose_tlp_to_write(&indicator.marking, &[])
 }
 
 fn strip_port(value: &Observable) -> Observable {
@@ -271,7 +274,7 @@ fn kind_of(value: &Observable) -> Option<&'static str> {
 }
 
 /// Whether the value is a local or reserved address, or a very wide network.
-fn is_harmless(value: &Observable) -> bool {
+fn is_reserved_or_too_wide(value: &Observable) -> bool {
     strip_port(value).to_network().is_some_and(|network| match network.network() {
         IpAddr::V4(first) => {
             let is_local =
@@ -285,7 +288,7 @@ fn is_harmless(value: &Observable) -> bool {
     })
 }
 
-fn is_plain_line(text: &str) -> bool {
+fn is_safe_list_line(text: &str) -> bool {
     // List loaders treat `#` and `;` as comments, and spreadsheets treat `=` and `+` as formulas.
     let starts_plainly = text.starts_with(|first: char| first.is_ascii_alphanumeric() || first == '_');
     starts_plainly && text.bytes().all(|byte| byte.is_ascii_graphic())

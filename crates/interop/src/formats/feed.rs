@@ -162,7 +162,8 @@ impl<'a> ListDocument<'a> {
         let owner = owner.map(|owner| owner.hyphenated()).unwrap_or_default();
         let uuid = derive_keyed_uuid(secret, &[owner.as_bytes(), header.name.as_bytes()]);
 
-        let EditionAttributes { values, members } = identify_attributes(&attributes, secret, uuid, &is_excluded)?;
+        let EditionAttributes { values, members } =
+            assign_stable_attribute_uuids(&attributes, secret, uuid, &is_excluded)?;
         let excluded = attributes.len() - members.len();
 
         // A tag tells recipients that the event is a feed.
@@ -191,7 +192,7 @@ struct EditionAttributes<'a> {
 
 /// Gives each attribute that is not excluded a UUID, derived from its value and the feed's `uuid`, so that it stays
 /// the same in every edition of the feed. Returns `None` if an attribute is malformed.
-fn identify_attributes<'a>(
+fn assign_stable_attribute_uuids<'a>(
     attributes: &[&'a RawValue],
     secret: &[u8; 32],
     uuid: ObjectUuid,

@@ -21,7 +21,7 @@ pub fn read_labels(native: &[u8]) -> Result<Vec<MarkedDocument>, ParseError> {
         return Err(ParseError::NotThisFormat { format: "JSON", reason: "it is XML" });
     }
     if intelmq::has_event_per_line(native) {
-        return intelmq::read_lines(native).map(|one| vec![one]);
+        return intelmq::read_ndjson_markings(native).map(|one| vec![one]);
     }
     let document = json::parse(native)?;
     let marked = match &document {

@@ -26,7 +26,7 @@ use crate::formats::format::{
     new_unit,
 };
 use crate::values::json::{DocumentBuilder, quote_json_string};
-use crate::values::labelling::no_limits;
+use crate::values::labelling::unrestricted_handling_rules;
 
 /// Media type of batches.
 pub const SIGHTINGS_MEDIA_TYPE: &str = "application/vnd.cresset.sightings+json";
@@ -130,7 +130,7 @@ pub struct MarkedSighting {
 /// Creates a batch. `exercise` applies to all of it, since exercise data is never mixed with real data.
 pub fn batch(uuid: ObjectUuid, created_at: UnixSeconds, exercise: bool, sightings: &[MarkedSighting]) -> CtiObject {
     // The container reveals only that a batch exists.
-    let empty = HandlingRules { exercise, ..no_limits() };
+    let empty = HandlingRules { exercise, ..unrestricted_handling_rules() };
     let marking = Marking::stated(empty).expect("a marking without lists or texts is within the limits");
 
     let key = |name: &str| PathStep::Key(name.into());

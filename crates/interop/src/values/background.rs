@@ -32,7 +32,7 @@ pub fn is_catalogue(units: &Units) -> bool {
             name if !ENTRY_TYPES.contains(&name) => return false,
             _ if unit.attributes.iter().any(is_mitre_field) => has_entries = true,
             // A catalogue's structure vouches for relationships and for entries with an ATT&CK id, but not for anything else.
-            name if name == "relationship" || unit.attributes.iter().any(is_attack_source) => has_additions = true,
+            name if name == "relationship" || unit.attributes.iter().any(is_mitre_source_name) => has_additions = true,
             _ => return false,
         }
     }
@@ -46,19 +46,20 @@ pub fn is_background(unit: &Unit) -> bool {
         "GalaxyCluster" => unit.kind == UnitKind::Other,
         "attack-pattern" | "course-of-action" => is_stix(unit),
         "campaign" | "intrusion-set" | "malware" | "relationship" | "threat-actor" | "tool" => {
-            is_stix(unit) && unit.attributes.iter().any(|field| is_mitre_field(field) || is_copied_text(unit, field))
+            is_stix(unit)
+                && unit.attributes.iter().any(|field| is_mitre_field(field) || is_mitre_or_galaxy_text(unit, field))
         }
         name => name.starts_with("x-mitre-") && is_stix(unit),
     }
 }
 
 /// Whether a unit bears the marks of ATT&CK. A technique or mitigation without them may be the author's own.
-pub(crate) fn is_from_attack(unit: &Unit) -> bool {
+pub(crate) fn is_from_mitre_attack(unit: &Unit) -> bool {
     let is_cited = |field: &Attribute| field.value.contains(CITATION);
-    unit.attributes.iter().any(|field| is_mitre_field(field) || is_attack_source(field) || is_cited(field))
+    unit.attributes.iter().any(|field| is_mitre_field(field) || is_mitre_source_name(field) || is_cited(field))
 }
 
-fn is_attack_source(field: &Attribute) -> bool {
+fn is_mitre_source_name(field: &Attribute) -> bool {
     keys(field).next_back() == Some("source_name") && field.value.starts_with("\"mitre-")
 }
 
@@ -73,7 +74,7 @@ fn is_mitre_field(field: &Attribute) -> bool {
 }
 
 /// Recognises ATT&CK's citations, and the forms in which MISP converts a galaxy cluster to STIX.
-fn is_copied_text(unit: &Unit, field: &Attribute) -> bool {
+fn is_mitre_or_galaxy_text(unit: &Unit, field: &Attribute) -> bool {
     // MISP writes the galaxy's description, a bar, and the cluster's. Only software also gets a phase.
     let is_joined = || field.value.split("\\n").next().is_some_and(|line| line.matches(" | ").count() == 1);
     let is_actor = matches!(unit.type_name.as_str(), "intrusion-set" | "threat-actor");

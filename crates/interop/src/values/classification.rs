@@ -76,7 +76,7 @@ impl HostRole {
     }
 
     /// Whether an event is about the machine at `source.ip`, whatever names it has.
-    pub(crate) const fn is_machine(self) -> bool {
+    pub(crate) const fn concerns_source_ip_host(self) -> bool {
         matches!(self, Self::Attacker | Self::Victim)
     }
 

@@ -9,7 +9,7 @@ use cresset_protocol::object::units::Units;
 
 use crate::values::background::is_background;
 use crate::values::fields::{find_field_by_key, text, texts};
-use crate::values::incidental::{describes_stock_file, is_incidental};
+use crate::values::incidental::{describes_publicly_available_file, is_incidental};
 use crate::values::json::keys;
 use crate::values::observable::{Observable, mentioned_in, of_typed_value, values_in};
 use crate::values::topic::{Topic, TopicKind, topics};
@@ -66,13 +66,14 @@ pub fn each_feature(schema: &dyn Schema, units: &Units, mut visit: impl FnMut(Ob
     let cited = citations(schema, units);
 
     // In STIX, an indicator's values are units of their own, without its description.
-    let described = units.of_kind(UnitKind::Object).filter(|unit| describes_stock_file(unit, "description"));
-    let tools = BTreeSet::from_iter(described.filter_map(|unit| stix_object_of(&unit).cloned()));
+    let described =
+        units.of_kind(UnitKind::Object).filter(|unit| describes_publicly_available_file(unit, "description"));
+    let tools = BTreeSet::from_iter(described.filter_map(|unit| stix_object_path_step(&unit).cloned()));
     let sections = units.of_kind(UnitKind::Object).filter(|unit| SECTION_OBJECTS.contains(&unit.type_name.as_str()));
     let sections = BTreeSet::from_iter(sections.filter_map(|unit| find_enclosing_member(&unit, "Object").cloned()));
     let is_stock = |unit: &Unit| {
-        describes_stock_file(unit, "comment")
-            || stix_object_of(unit).is_some_and(|object| tools.contains(object))
+        describes_publicly_available_file(unit, "comment")
+            || stix_object_path_step(unit).is_some_and(|object| tools.contains(object))
             || find_enclosing_member(unit, "Object").is_some_and(|object| sections.contains(object))
     };
 
@@ -107,19 +108,19 @@ pub fn citations(schema: &dyn Schema, units: &Units) -> BTreeSet<usize> {
     // In STIX, converters keep MISP's type and category as labels, which are units of their own.
     let is_citing = |unit: &Unit| texts(schema, unit, FieldRoles::LABEL).any(|label| CITING_LABELS.contains(&&*label));
     let labels = units.of_kind(UnitKind::Tag).filter(|unit| is_citing(unit));
-    let labelled = BTreeSet::from_iter(labels.filter_map(|unit| stix_object_of(&unit).cloned()));
+    let labelled = BTreeSet::from_iter(labels.filter_map(|unit| stix_object_path_step(&unit).cloned()));
     let is_citation = |unit: &Unit| match unit.type_name.as_str() {
         "link" => true,
         "url" | "uri" => {
             find_field_by_key(unit, "category").and_then(text).is_some_and(|category| category == "External analysis")
-                || stix_object_of(unit).is_some_and(|object| labelled.contains(object))
+                || stix_object_path_step(unit).is_some_and(|object| labelled.contains(object))
         }
         _ => false,
     };
     units.iter().enumerate().filter(|(_, unit)| is_citation(unit)).map(|(position, _)| position).collect()
 }
 
-fn stix_object_of(unit: &Unit) -> Option<&PathStep> {
+fn stix_object_path_step(unit: &Unit) -> Option<&PathStep> {
     match unit.attributes.first()?.path.as_slice() {
         [PathStep::Key(list), object, ..] if list == "objects" => Some(object),
         _ => None,
@@ -192,7 +193,7 @@ fn collect_stated_features(schema: &dyn Schema, unit: &Unit) -> Vec<(ObjectFeatu
 fn has_third_party_host(schema: &dyn Schema, unit: &Unit, value: &Observable) -> bool {
     match value {
         Observable::Mailbox(_) => true,
-        Observable::Url(_) => stix_object_of(unit).is_some() && !schema.is_for_detection(unit),
+        Observable::Url(_) => stix_object_path_step(unit).is_some() && !schema.is_for_detection(unit),
         _ => false,
     }
 }

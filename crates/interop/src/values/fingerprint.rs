@@ -131,7 +131,7 @@ impl ElementIdentity<'_> {
             && value.len() >= VALUE_BYTES_MIN
             && !is_common
         {
-            let value = Observable::read_value(&value).to_string();
+            let value = Observable::parse_possibly_composite(&value).to_string();
             if let Some(first_seen) = first_seen {
                 fingerprints.push(Fingerprint::Observation { value: value.clone(), first_seen, is_versioned });
             }
@@ -144,7 +144,7 @@ impl ElementIdentity<'_> {
 pub fn in_cell(text: &str) -> Vec<Fingerprint> {
     let mut found = fingerprint_text(FieldRoles::PROSE, text);
     if text.len() >= VALUE_BYTES_MIN {
-        let value = Observable::read_value(text);
+        let value = Observable::parse_possibly_composite(text);
         let is_personal = matches!(value, Observable::Mailbox(_));
         found.push(Fingerprint::Value { value: value.to_string(), is_personal });
     }

@@ -7,8 +7,8 @@ use cresset_protocol::object::marking::{Marking, Pap, Tlp};
 use crate::values::error::ParseError;
 use crate::values::json::{self, Kind, Value};
 use crate::values::labelling::{
-    LIMITS, LabelCollector, MarkedDocument, MarkingPart, WrittenLabels, four_level_tlp_loss, list_marking_losses,
-    narrowest_tlp, read_iep_term, to_four_level_tlp,
+    LIMITS, LabelCollector, MarkedDocument, MarkingPart, WrittenLabels, add_iep_term, choose_tlp_to_write,
+    four_level_tlp_loss, list_marking_losses, to_four_level_tlp,
 };
 
 /// Reads a policy.
@@ -38,7 +38,7 @@ pub(crate) fn read_policy(policy: &Value<'_>, reading: &mut LabelCollector<'_>) 
     let Kind::Object(fields) = &policy.kind else { return reading.hold_as_malformed("iep") };
     for (field, value) in fields {
         match value.text_or_number() {
-            Some(value) => read_iep_term(reading, field, &value),
+            Some(value) => add_iep_term(reading, field, &value),
             None if LIMITS.contains(&field.as_ref()) => reading.hold_as_malformed("iep"),
             None => {}
         }
@@ -68,7 +68,7 @@ pub const SAYABLE: [MarkingPart; 2] = [MarkingPart::Pap, MarkingPart::Attributio
 /// Converts a marking to IEP terms. Terms that the marking does not determine get the stricter value.
 pub fn write_labels(marking: &Marking) -> WrittenLabels<IepTerms> {
     // A limit on recipients that IEP cannot express makes the TLP stricter instead.
-    let tlp = narrowest_tlp(marking, &SAYABLE);
+    let tlp = choose_tlp_to_write(marking, &SAYABLE);
     let mut losses = list_marking_losses(marking, &SAYABLE);
     losses.extend(four_level_tlp_loss(tlp));
 

@@ -5,7 +5,7 @@ use cresset_protocol::object::schema::Schema;
 
 use crate::values::fields::{find_field_by_key, text};
 use crate::values::observable::{DomainName, Mailbox, Observable};
-use crate::values::public_tools::{is_public_program, is_stock_tool};
+use crate::values::public_tools::{is_public_program, is_tool_with_shared_hashes};
 
 /// MISP's types of the hashes that identify a compiler, a packer or a network library.
 #[rustfmt::skip] // A table.
@@ -36,7 +36,7 @@ pub(crate) fn is_incidental(schema: &dyn Schema, unit: &Unit, value: &Observable
         Observable::Digest(_) => type_name.split('|').any(|part| TOOLCHAIN_HASHES.contains(&part)),
         Observable::Domain(name) => {
             TEXT_TYPES.contains(&type_name)
-                || is_program(name)
+                || is_program_name(name)
                 || (is_name_server(name) && !schema.is_for_detection(unit))
         }
         Observable::FileName(path) => is_public_program(path),
@@ -46,16 +46,16 @@ pub(crate) fn is_incidental(schema: &dyn Schema, unit: &Unit, value: &Observable
 }
 
 /// Whether a unit's field describes a file that anybody can get, such as `Mimikatz x64` or `Legitimate signed driver`.
-pub(crate) fn describes_stock_file(unit: &Unit, key: &str) -> bool {
+pub(crate) fn describes_publicly_available_file(unit: &Unit, key: &str) -> bool {
     find_field_by_key(unit, key).and_then(text).is_some_and(|comment| {
         let first = comment.trim_start().split(|character: char| !character.is_alphabetic()).next().unwrap_or_default();
         HARMLESS_WORDS.iter().any(|word| word.eq_ignore_ascii_case(first))
-            || (comment.len() <= TOOL_COMMENT_BYTES_MAX && is_stock_tool(first))
+            || (comment.len() <= TOOL_COMMENT_BYTES_MAX && is_tool_with_shared_hashes(first))
     })
 }
 
 /// Whether a name is that of a program. In a field without a type, such as a command line, `cmd.exe` is read as a domain.
-fn is_program(name: &DomainName) -> bool {
+fn is_program_name(name: &DomainName) -> bool {
     name.as_str().rsplit_once('.').is_some_and(|(_, extension)| PROGRAM_EXTENSIONS.contains(&extension))
 }
 

@@ -46,7 +46,7 @@ pub(crate) fn is_public_program(file_name: &str) -> bool {
 }
 
 /// Whether unrelated attacks share the hashes of the tool with this name.
-pub(crate) fn is_stock_tool(name: &str) -> bool {
+pub(crate) fn is_tool_with_shared_hashes(name: &str) -> bool {
     STOCK_TOOLS.iter().any(|tool| tool.eq_ignore_ascii_case(name))
 }
 

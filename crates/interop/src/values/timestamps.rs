@@ -76,7 +76,7 @@ fn parse_iso_time(text: &str) -> Option<u64> {
 }
 
 /// Whether a text is a date, with or without a time, in the part of ISO 8601 that every client reads.
-pub(crate) fn is_iso(text: &str) -> bool {
+pub(crate) fn is_portable_iso_8601(text: &str) -> bool {
     const FORM: &str = r"(?-u)^\d{4}-\d\d-\d\d([T ]\d\d:\d\d(:[0-5]\d(\.\d+)?)?(Z|[+-][01]\d:?\d\d)?)?$";
     static ISO: LazyLock<Regex> = LazyLock::new(|| Regex::new(FORM).expect("a constant expression"));
     ISO.is_match(text) && !text.starts_with("0000") && parse_iso_time(text).is_some()
@@ -84,7 +84,7 @@ pub(crate) fn is_iso(text: &str) -> bool {
 
 /// Whether a text is a date and a time without an offset.
 pub(crate) fn is_local_time(text: &str) -> bool {
-    is_iso(text) && text.get(10..).is_some_and(|time| !time.is_empty() && !time.contains(['Z', '+', '-']))
+    is_portable_iso_8601(text) && text.get(10..).is_some_and(|time| !time.is_empty() && !time.contains(['Z', '+', '-']))
 }
 
 pub(crate) fn format_iso_time(seconds: u64) -> String {

@@ -50,7 +50,7 @@ impl HandshakeSlots {
     }
 
     /// Counts an inbound connection. Loopback is exempt, or a local proxy would make all hubs one source.
-    pub(crate) fn count_inbound(&self, from: &Multiaddr) -> Result<HandshakeCountGuard, HandshakeError> {
+    pub(crate) fn register_inbound_handshake(&self, from: &Multiaddr) -> Result<HandshakeCountGuard, HandshakeError> {
         let source = extract_source_ip(from).filter(|ip| !ip.is_loopback()).map(mask_to_subnet);
         if let Some(source) = source {
             let mut counts = self.sources.0.lock();
@@ -101,7 +101,7 @@ mod tests {
         places: &HandshakeSlots,
         from: impl Fn(usize) -> String,
     ) -> Result<Vec<HandshakeCountGuard>, HandshakeError> {
-        (0..=HANDSHAKES_PER_SOURCE_MAX).map(|n| places.count_inbound(&from(n).parse().unwrap())).collect()
+        (0..=HANDSHAKES_PER_SOURCE_MAX).map(|n| places.register_inbound_handshake(&from(n).parse().unwrap())).collect()
     }
 
     #[test]

@@ -99,7 +99,7 @@ impl Handshaker {
     }
 
     /// Runs TLS and the hello as the dialer. The caller must apply a timeout, as for the listener's two steps.
-    pub(crate) async fn dial<S: Socket>(&self, stream: S) -> HandshakeResult<S> {
+    pub(crate) async fn handshake_as_dialer<S: Socket>(&self, stream: S) -> HandshakeResult<S> {
         // rustls requires a server name. It is neither sent (SNI is off) nor checked.
         let name = ServerName::try_from("hub.invalid").map_err(|_| HandshakeError::Session)?;
         let credentials = self.credentials();
@@ -113,7 +113,10 @@ impl Handshaker {
     }
 
     /// Runs the rest of TLS and the hello as the listener.
-    pub(crate) async fn accept<S: Socket>(&self, client: StartHandshake<S>) -> HandshakeResult<S> {
+    pub(crate) async fn finish_handshake_as_listener<S: Socket>(
+        &self,
+        client: StartHandshake<S>,
+    ) -> HandshakeResult<S> {
         let credentials = self.credentials();
         let tls = client.into_stream(credentials.configs.server.clone()).await?;
         self.run_hello(tls.into(), Role::Listener, &credentials).await
@@ -125,7 +128,7 @@ impl Handshaker {
         role: Role,
         own: &LocalCredentials,
     ) -> HandshakeResult<S> {
-        let (peer, exporter) = inspect_tls_session(&tls)?;
+        let (peer, exporter) = validate_and_extract_tls_binding(&tls)?;
         let membership = self.membership.borrow().clone();
         let (hello, body) = Hello::start(membership, role, exporter, own.hub, own.own_key, peer);
         let outcome = self.exchange_hello_frames(&mut tls, role, hello, &body, own).await;
@@ -181,7 +184,9 @@ impl Handshaker {
 }
 
 /// Checks the ALPN and chain length, and returns the peer's certificate and the TLS exporter value.
-fn inspect_tls_session<S>(tls: &TlsStream<S>) -> Result<(ShownCertificate, [u8; EXPORTER_BYTES]), HandshakeError> {
+fn validate_and_extract_tls_binding<S>(
+    tls: &TlsStream<S>,
+) -> Result<(ShownCertificate, [u8; EXPORTER_BYTES]), HandshakeError> {
     let (_, common) = tls.get_ref();
     if common.alpn_protocol() != Some(ALPN) {
         return Err(HandshakeError::Alpn);

@@ -181,7 +181,7 @@ impl Hello {
     pub fn on_body(self, frame: &[u8], now: UnixSeconds) -> Result<HelloAgreed, HelloError> {
         let membership = &self.session.membership;
         let body: HelloBody = codec::decode(frame, HELLO_FRAME_BYTES_MAX)?;
-        let member = self.session.check_identity(&body)?;
+        let member = self.session.verify_and_get_member(&body)?;
         let version = negotiate_version(SUPPORTED_VERSIONS, body.versions)
             .ok_or(HelloError::Versions { min: body.versions.min, max: body.versions.max })?;
         self.session.check_key_age(&body, now)?;
@@ -279,11 +279,11 @@ impl AuthenticatedPeer {
         }
 
         // End a limited session if a new hello could give a full one.
-        !(is_active && self.may_share_roster(membership, has_same_roster))
+        !(is_active && self.could_upgrade_to_full_session(membership, has_same_roster))
     }
 
     /// Returns whether a new hello could find equal rosters, and so turn a limited session into a full one.
-    fn may_share_roster(&self, membership: &Membership, has_same_roster: bool) -> bool {
+    fn could_upgrade_to_full_session(&self, membership: &Membership, has_same_roster: bool) -> bool {
         // If we have overtaken the peer's roster, the peer may have advanced too, which only a new hello reveals.
         let is_overtaken = self.roster == RosterRelation::PeerAhead && membership.version > self.roster_version;
         self.roster == RosterRelation::Same || has_same_roster || is_overtaken
@@ -292,7 +292,7 @@ impl AuthenticatedPeer {
 
 impl HelloSession {
     /// Returns the hub that `body` names, if it is another admitted member and holds this session's TLS key.
-    fn check_identity(&self, body: &HelloBody) -> Result<&Member, HelloError> {
+    fn verify_and_get_member(&self, body: &HelloBody) -> Result<&Member, HelloError> {
         if body.suite != self.membership.suite {
             return Err(HelloError::Suite);
         }

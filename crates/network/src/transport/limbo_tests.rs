@@ -149,7 +149,7 @@ fn judge(case: &Case) -> Result<(), String> {
     }
     profile.check_leaf(&leaf, now).map_err(|rule| words(&rule))?;
     let roots = Roots { certificates: &certificates, anchors: &anchors };
-    profile.check_path(&end_entity, &intermediates, &roots, now, role).map_err(|rule| words(&rule))?;
+    profile.verify_path_to_root(&end_entity, &intermediates, &roots, now, role).map_err(|rule| words(&rule))?;
     for list in &case.crls {
         let list = CertificateRevocationListDer::from_pem_slice(list.as_bytes()).map_err(|_| "no PEM")?;
         let issuer = trusted.first().ok_or("no issuer")?;

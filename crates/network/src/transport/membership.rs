@@ -96,7 +96,7 @@ impl Membership {
         let trust = TrustStore::new(root).map_err(|_| MembershipError::BadRoot)?;
 
         let suite = *roster.suites.first().ok_or(MembershipError::NoSuite)?;
-        let versions = intersect(SUPPORTED_VERSIONS, roster.versions)
+        let versions = intersect_version_ranges(SUPPORTED_VERSIONS, roster.versions)
             .ok_or(MembershipError::NoCommonVersion { min: roster.versions.min, max: roster.versions.max })?;
 
         // TLS reveals only the peer's key, so hubs are also indexed by key.
@@ -259,7 +259,7 @@ pub(crate) fn sha256(bytes: &[u8]) -> [u8; 32] {
     cresset_protocol::hash::sha256(&[bytes])
 }
 
-fn intersect(a: VersionRange, b: VersionRange) -> Option<VersionRange> {
+fn intersect_version_ranges(a: VersionRange, b: VersionRange) -> Option<VersionRange> {
     let common = VersionRange { min: a.min.max(b.min), max: a.max.min(b.max) };
     (common.min <= common.max).then_some(common)
 }

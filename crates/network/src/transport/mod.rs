@@ -86,7 +86,7 @@ pub(crate) fn build(
     let slots = connection_limit::HandshakeSlots::new();
 
     let tcp = tcp::tokio::Transport::new(tcp::Config::default().nodelay(true));
-    let tcp = TransportTimeout::with_outgoing_timeout(tcp, CONNECT_TIMEOUT).map_err(connect_error);
+    let tcp = TransportTimeout::with_outgoing_timeout(tcp, CONNECT_TIMEOUT).map_err(explain_connect_error);
 
     // A proxy or carrier is not trusted, so tunnels get the same handshake as direct connections.
     let transport = tunnels
@@ -101,7 +101,7 @@ pub(crate) fn build(
 }
 
 /// Puts a failed TCP connection into words for an operator.
-fn connect_error(error: TransportTimeoutError<io::Error>) -> io::Error {
+fn explain_connect_error(error: TransportTimeoutError<io::Error>) -> io::Error {
     let cause = match error {
         TransportTimeoutError::Timeout => io::Error::from(io::ErrorKind::TimedOut),
         TransportTimeoutError::TimerError(cause) | TransportTimeoutError::Other(cause) => cause,
@@ -124,7 +124,7 @@ async fn upgrade_connection<S: handshake::Socket + 'static>(
     let handshake = authenticate(&handshaker, &slots, stream, &endpoint);
     let outcome = tokio::time::timeout(Duration::from_secs(HANDSHAKE_SECONDS_MAX), handshake).await;
     let (session, tls) =
-        outcome.unwrap_or(Err(HandshakeError::TimedOut)).inspect_err(|error| log_refusal(role, error))?;
+        outcome.unwrap_or(Err(HandshakeError::TimedOut)).inspect_err(|error| log_handshake_failure(role, error))?;
 
     // Yamux is fixed by the TLS handshake (ALPN), so there is no protocol name to negotiate.
     let tls = coalesce::CoalescingStream::new(tls, BUFFER_BYTES);
@@ -142,7 +142,7 @@ async fn upgrade_connection<S: handshake::Socket + 'static>(
 }
 
 /// Logs a failed handshake with its cause.
-fn log_refusal(role: Role, error: &HandshakeError) {
+fn log_handshake_failure(role: Role, error: &HandshakeError) {
     let cause = std::error::Error::source(error).map(ToString::to_string);
     tracing::debug!(?role, %error, cause, "connection refused");
 }
@@ -156,17 +156,17 @@ async fn authenticate<S: handshake::Socket>(
 ) -> handshake::HandshakeResult<S> {
     let ConnectedPoint::Listener { send_back_addr, .. } = endpoint else {
         let _slot = slots.acquire(Role::Dialer).await?;
-        return handshaker.dial(stream).await;
+        return handshaker.handshake_as_dialer(stream).await;
     };
 
-    let _source_guard = slots.count_inbound(send_back_addr)?;
+    let _source_guard = slots.register_inbound_handshake(send_back_addr)?;
     // A silent sender takes no handshake slot.
     let limit = Duration::from_secs(CLIENT_HELLO_SECONDS_MAX);
     let client = tokio::time::timeout(limit, handshaker.read_client_hello(stream)).await;
     let client = client.map_err(|_| HandshakeError::TimedOut).flatten()?;
 
     let _slot = slots.acquire(Role::Listener).await?;
-    handshaker.accept(client).await
+    handshaker.finish_handshake_as_listener(client).await
 }
 
 #[cfg(any(test, feature = "test-util"))]

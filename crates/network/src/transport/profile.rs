@@ -89,7 +89,7 @@ impl<'a> CertificateProfile<'a> {
     ///
     /// # Errors
     /// [`ProfileError::Path`], or the first rule that a certificate of the path breaks.
-    pub(crate) fn check_path(
+    pub(crate) fn verify_path_to_root(
         &self,
         leaf: &EndEntityCert<'_>,
         intermediates: &[CertificateDer<'_>],
@@ -156,7 +156,7 @@ impl Roots<'_> {
 }
 
 /// Whether `names` consists of exactly the DNS name `domain`.
-pub(crate) fn is_domain(names: &SubjectAltName, domain: &str) -> bool {
+pub(crate) fn has_only_dns_name(names: &SubjectAltName, domain: &str) -> bool {
     matches!(names.0.as_slice(), [GeneralName::DnsName(name)] if name.as_str().eq_ignore_ascii_case(domain))
 }
 

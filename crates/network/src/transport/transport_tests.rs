@@ -41,8 +41,8 @@ impl Handshaker {
         S: futures::AsyncRead + futures::AsyncWrite + Unpin + Send,
     {
         match role {
-            Role::Dialer => self.dial(stream).await,
-            Role::Listener => self.accept(self.read_client_hello(stream).await?).await,
+            Role::Dialer => self.handshake_as_dialer(stream).await,
+            Role::Listener => self.finish_handshake_as_listener(self.read_client_hello(stream).await?).await,
         }
     }
 }
@@ -124,7 +124,7 @@ async fn classical_and_other_hybrid_groups_are_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn openssl_cannot_complete_a_handshake() {
     if Command::new("openssl").arg("version").stdout(Stdio::null()).status().is_err() {
-        return cresset_test_support::skip("openssl", "the program `openssl`");
+        return cresset_test_support::report_skip_or_panic("openssl", "the program `openssl`");
     }
     let consortium = Consortium::found(2);
     let listener = consortium.handshaker(1, consortium.membership());

@@ -44,7 +44,7 @@ impl TrustStore {
     }
 
     /// The roots that are trusted at `now`.
-    pub(super) fn roots(&self, now: UnixSeconds) -> Roots<'_> {
+    pub(super) fn trusted_roots_at(&self, now: UnixSeconds) -> Roots<'_> {
         let count = if now < self.overlap_end { self.anchors.len() } else { 1 };
         Roots { certificates: &self.roots, anchors: self.anchors.get(..count).unwrap_or_default() }
     }

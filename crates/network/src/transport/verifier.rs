@@ -16,7 +16,7 @@ use webpki::{EndEntityCert, KeyUsage};
 use x509_cert::ext::pkix::SubjectAltName;
 
 use super::membership::{Member, Membership, MembershipReader, sha256};
-use super::profile::{CertificateProfile, ProfileError, is_domain};
+use super::profile::{CertificateProfile, ProfileError, has_only_dns_name};
 use super::revocation::Serial;
 
 /// Checks the chain to the consortium's root, the certificate profile, and that the roster admits the key's hub.
@@ -73,14 +73,14 @@ impl PeerVerifier {
         }
 
         // The leaf must name this hub's domain, and chain to the consortium's root.
-        let names_member = |names: &SubjectAltName| is_domain(names, &member.domain);
+        let names_member = |names: &SubjectAltName| has_only_dns_name(names, &member.domain);
         let profile = CertificateProfile::new_for_hub(ALL, &names_member);
         let profile_error = |rule| certificate_error(CertificateRefused::Profile(rule));
         profile.check_leaf(leaf, now).map_err(profile_error)?;
 
         let intermediates = membership.trust.complete_chain(intermediates);
-        let roots = membership.trust.roots(UnixSeconds(now.as_secs()));
-        profile.check_path(&certificate, &intermediates, &roots, now, usage).map_err(profile_error)?;
+        let roots = membership.trust.trusted_roots_at(UnixSeconds(now.as_secs()));
+        profile.verify_path_to_root(&certificate, &intermediates, &roots, now, usage).map_err(profile_error)?;
 
         // Checked after the path, so that a forged certificate cannot trigger this alarm. The hello then limits the session.
         report_if_revoked(&membership, member, Serial::new(certificate.serial()));

@@ -8,7 +8,7 @@ use axum::serve::IncomingStream;
 use cresset_hub::error::ServiceError;
 use tokio::net::UnixListener;
 
-use crate::users::is_person;
+use crate::users::is_non_subordinate_uid;
 
 /// The caller's identity, from the socket's peer credentials.
 #[derive(Clone, Copy, Debug)]
@@ -21,8 +21,9 @@ impl Caller {
     /// The caller's user id, required for actions that are recorded or need two people.
     pub fn require_uid(self) -> Result<u32, ServiceError> {
         self.uid.ok_or_else(|| {
-            ServiceError::usage("cannot identify the calling user")
-                .hint("run the command as a regular user of this machine, not under a subordinate id from /etc/subuid")
+            ServiceError::usage_error("cannot identify the calling user").with_hint(
+                "run the command as a regular user of this machine, not under a subordinate id from /etc/subuid",
+            )
         })
     }
 }
@@ -38,6 +39,6 @@ impl<S: Send + Sync> FromRequestParts<S> for Caller {
 impl Connected<IncomingStream<'_, UnixListener>> for Caller {
     fn connect_info(stream: IncomingStream<'_, UnixListener>) -> Self {
         let uid = stream.io().peer_cred().ok().map(|credentials| credentials.uid());
-        Self { uid: uid.filter(|uid| is_person(*uid)) }
+        Self { uid: uid.filter(|uid| is_non_subordinate_uid(*uid)) }
     }
 }

@@ -13,7 +13,7 @@ use data_encoding::HEXLOWER;
 use crate::command_error::CommandError;
 
 /// Reads a file, or standard input for `-`. Fails if it exceeds `bytes_max`.
-pub fn read(path: &Path, bytes_max: usize) -> Result<Vec<u8>, CommandError> {
+pub fn read_file_or_stdin(path: &Path, bytes_max: usize) -> Result<Vec<u8>, CommandError> {
     let file_error = |source| CommandError::file_error(path, source);
     let mut bytes = Vec::new();
     let limit = u64::try_from(bytes_max).unwrap_or(u64::MAX).saturating_add(1);
@@ -29,15 +29,15 @@ pub fn read(path: &Path, bytes_max: usize) -> Result<Vec<u8>, CommandError> {
 }
 
 /// Reads a list as editors and shells save it: in UTF-8 or UTF-16, with any line ends.
-pub fn read_list(path: &Path, bytes_max: usize) -> Result<String, CommandError> {
-    let bytes = intake::decode(read(path, bytes_max)?, bytes_max)
+pub fn read_and_decode_text(path: &Path, bytes_max: usize) -> Result<String, CommandError> {
+    let bytes = intake::decode(read_file_or_stdin(path, bytes_max)?, bytes_max)
         .map_err(|error| CommandError::input_error(path, error.to_string(), "save the list as a text file in UTF-8"))?;
     Ok(String::from_utf8_lossy(&bytes).replace("\r\n", "\n").replace('\r', "\n"))
 }
 
-/// Like [`read`], but says what the file is if it is recognisably not the wanted kind.
+/// Like [`read_file_or_stdin`], but says what the file is if it is recognisably not the wanted kind.
 pub fn read_expecting_kind(path: &Path, bytes_max: usize, wanted: FileKind) -> Result<Vec<u8>, CommandError> {
-    let bytes = read(path, bytes_max)?;
+    let bytes = read_file_or_stdin(path, bytes_max)?;
     match FileKind::detect(&bytes) {
         Some(found) if !wanted.matches_content(&bytes) => {
             Err(CommandError::WrongFile { path: path.to_owned(), found, wanted })
@@ -52,7 +52,7 @@ pub fn write(path: &Path, bytes: &[u8]) -> Result<(), CommandError> {
 }
 
 /// Writes a file that the hub has sent in hexadecimal.
-pub fn write_hex(path: &Path, hex: &str) -> Result<(), CommandError> {
+pub fn write_decoded_hex(path: &Path, hex: &str) -> Result<(), CommandError> {
     write(path, &HEXLOWER.decode(hex.as_bytes()).map_err(|_| CommandError::BadAnswer)?)
 }
 
@@ -104,7 +104,7 @@ mod tests {
         let list = |bytes: &[u8]| {
             let file = tempfile::NamedTempFile::new().unwrap();
             std::fs::write(file.path(), bytes).unwrap();
-            read_list(file.path(), 1_024)
+            read_and_decode_text(file.path(), 1_024)
         };
         let text = "\u{feff}192.0.2.1\r\nm\u{fc}ller.example\r192.0.2.2\n";
         let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();

@@ -30,7 +30,8 @@ impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Params<T> {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
-        let query = Query::<T>::try_from_uri(&parts.uri).map_err(|error| ServiceError::usage(error.body_text()))?;
+        let query =
+            Query::<T>::try_from_uri(&parts.uri).map_err(|error| ServiceError::usage_error(error.body_text()))?;
         Ok(Self(query.0))
     }
 }
@@ -52,19 +53,19 @@ impl UploadLimiter {
             ServiceError::retryable_error(format!(
                 "the hub is reading {UPLOADS_CONCURRENT_MAX} files at once, which is its limit"
             ))
-            .hint("try again when one of them is done")
+            .with_hint("try again when one of them is done")
         })
     }
 }
 
 /// Reads and parses a JSON body.
 pub async fn read_json<T: DeserializeOwned>(body: Body, bytes_max: usize) -> Result<T, ApiError> {
-    let body = read(body, bytes_max).await?;
-    Ok(serde_json::from_slice(&body).map_err(ServiceError::usage)?)
+    let body = read_body_within_limit(body, bytes_max).await?;
+    Ok(serde_json::from_slice(&body).map_err(ServiceError::usage_error)?)
 }
 
 /// Reads a body of at most `bytes_max` bytes.
-pub async fn read(body: Body, bytes_max: usize) -> Result<Vec<u8>, ApiError> {
+pub async fn read_body_within_limit(body: Body, bytes_max: usize) -> Result<Vec<u8>, ApiError> {
     let too_large =
         || new_api_error(ErrorCode::TooLarge, 413, format!("the body is longer than {bytes_max} bytes or incomplete"));
     axum::body::to_bytes(body, bytes_max).await.map(Vec::from).map_err(|_| too_large())
@@ -73,7 +74,7 @@ pub async fn read(body: Body, bytes_max: usize) -> Result<Vec<u8>, ApiError> {
 /// Requires an output path to be absolute, because the hub's working directory differs from the caller's.
 pub fn require_absolute_path(path: &str) -> Result<PathBuf, ServiceError> {
     let path = PathBuf::from(path);
-    if path.is_absolute() { Ok(path) } else { Err(ServiceError::usage("the directory must be an absolute path")) }
+    if path.is_absolute() { Ok(path) } else { Err(ServiceError::usage_error("the directory must be an absolute path")) }
 }
 
 /// Runs blocking work on the blocking thread pool.
@@ -129,8 +130,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_body_is_read_to_its_limit_and_no_further() {
-        assert_eq!(read(Body::from(vec![7; 10]), 10).await, Ok(vec![7; 10]));
-        let refused = read(Body::from(vec![7; 11]), 10).await.map_err(|refusal| refusal.status);
+        assert_eq!(read_body_within_limit(Body::from(vec![7; 10]), 10).await, Ok(vec![7; 10]));
+        let refused = read_body_within_limit(Body::from(vec![7; 11]), 10).await.map_err(|refusal| refusal.status);
         assert_eq!(refused, Err(413));
     }
 

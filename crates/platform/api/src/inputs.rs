@@ -22,7 +22,7 @@ pub fn parse_derived_from(values: &[String]) -> Result<Option<DerivationInputs>,
             "--derived-from takes UUID, UUID@VERSION, a file that lists them, or `none`",
         )),
     };
-    Ok(union(values.iter().map(read).collect::<Result<Vec<_>, _>>()?))
+    Ok(merge_input_lists(values.iter().map(read).collect::<Result<Vec<_>, _>>()?))
 }
 
 /// Reads the inputs from a file's sidecar file, if it has one.
@@ -42,7 +42,7 @@ pub fn exclude_sidecars(files: &mut Vec<PathBuf>) {
 }
 
 /// The union of several input lists; `None` if there are no lists.
-pub fn union(lists: impl IntoIterator<Item = DerivationInputs>) -> Option<DerivationInputs> {
+pub fn merge_input_lists(lists: impl IntoIterator<Item = DerivationInputs>) -> Option<DerivationInputs> {
     lists.into_iter().reduce(|mut all, list| {
         all.0.extend(list.0);
         all
@@ -57,7 +57,7 @@ pub fn sidecar_path(file: &Path) -> PathBuf {
 }
 
 fn read_list(path: &Path) -> Result<DerivationInputs, CommandError> {
-    let text = files::read_list(path, INPUT_LIST_BYTES_MAX)?;
+    let text = files::read_and_decode_text(path, INPUT_LIST_BYTES_MAX)?;
     text.parse::<DerivationInputs>().map_err(|error| CommandError::input_error(path, error.to_string(), HINT))
 }
 

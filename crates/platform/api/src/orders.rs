@@ -151,9 +151,12 @@ impl OperatorActionLog {
             }
             EmergencyStopRequest::Unblock { hub, reason } => self.unblock_hub(&hub, reason)?,
             EmergencyStopRequest::Stop { reason } => self.stop_releases(OperatorDecision { uid, at, reason })?,
-            EmergencyStopRequest::Start { reason } => self.start_releases(reason)?,
+            EmergencyStopRequest::Start { reason } => self.resume_releases(reason)?,
         };
-        self.record(OperatorActionRecord { order: description, by: OperatorAttribution { uid, reason, at: at.0 } });
+        self.append_to_access_log(OperatorActionRecord {
+            order: description,
+            by: OperatorAttribution { uid, reason, at: at.0 },
+        });
 
         self.missed.refresh_states(&mut missed);
         Ok(self.describe_restrictions(missed))
@@ -175,8 +178,8 @@ impl OperatorActionLog {
 
         let was_blocked = self.update_restrictions(|restrictions| restrictions.unblock(&hub.id))?;
         if !was_blocked {
-            return Err(ServiceError::usage(format!("{} is not blocked here", format_hub_name(&hub)))
-                .hint("`cresset peers` shows the status of every hub"));
+            return Err(ServiceError::usage_error(format!("{} is not blocked here", format_hub_name(&hub)))
+                .with_hint("`cresset peers` shows the status of every hub"));
         }
         Ok((format!("unblock {}", format_hub_name(&hub)), reason))
     }
@@ -189,12 +192,12 @@ impl OperatorActionLog {
     }
 
     /// Resumes releases. Returns the action's description and the validated reason.
-    fn start_releases(&self, reason: String) -> Result<(String, String), ServiceError> {
+    fn resume_releases(&self, reason: String) -> Result<(String, String), ServiceError> {
         let reason = validate_operator_reason(reason)?;
 
         let lifted_stop = self.update_restrictions(|restrictions| restrictions.releases.take())?;
         if lifted_stop.is_none() {
-            return Err(ServiceError::usage("releases are not stopped"));
+            return Err(ServiceError::usage_error("releases are not stopped"));
         }
         Ok(("start releases".to_owned(), reason))
     }
@@ -214,7 +217,7 @@ impl OperatorActionLog {
     /// Lists the most recent operator actions, oldest first.
     pub fn list_actions(&self) -> Result<OperatorActionList, ServiceError> {
         let mut orders = VecDeque::new();
-        self.for_each(|order| {
+        self.for_each_action(|order| {
             orders.push_back(order);
             // Keep the newest, so that filling the log cannot hide a later action.
             orders.drain(..orders.len().saturating_sub(ORDERS_MAX));
@@ -225,7 +228,7 @@ impl OperatorActionLog {
     /// Lists the recorded actions that contain a data subject's value, without repeating the value.
     pub fn find_actions_with_value(&self, needle: &SubjectValueMatcher) -> Result<Vec<String>, ServiceError> {
         let mut found = Vec::new();
-        self.for_each(|OperatorActionRecord { order, by }| {
+        self.for_each_action(|OperatorActionRecord { order, by }| {
             if needle.is_in_text(&order) || needle.is_in_text(&by.reason) {
                 let action = format!("the action of user {} at {}", by.uid, format_utc_time(by.at));
                 found.push(format!("{action} in `cresset orders`: auditors rely on that record"));
@@ -234,7 +237,7 @@ impl OperatorActionLog {
         Ok(found)
     }
 
-    fn for_each(&self, mut visit: impl FnMut(OperatorActionRecord)) -> Result<(), ServiceError> {
+    fn for_each_action(&self, mut visit: impl FnMut(OperatorActionRecord)) -> Result<(), ServiceError> {
         let mut next = 0;
         loop {
             let entries = self.store.policies.accesses(next, ORDERS_MAX)?;
@@ -247,12 +250,12 @@ impl OperatorActionLog {
     /// Records an operator action with the current time.
     pub fn record_action(&self, uid: u32, order: String, reason: String) -> OperatorActionRecord {
         let record = OperatorActionRecord { order, by: OperatorAttribution { uid, reason, at: self.log.now().0 } };
-        self.record(record.clone());
+        self.append_to_access_log(record.clone());
         record
     }
 
     /// Writes an action to the access log. A failure is only logged, so that a full disk cannot prevent an emergency action.
-    pub fn record(&self, record: OperatorActionRecord) {
+    pub fn append_to_access_log(&self, record: OperatorActionRecord) {
         tracing::warn!(order = record.order, uid = record.by.uid, reason = record.by.reason, "operator action");
         let entry = serde_json::to_vec(&record).unwrap_or_default();
         if let Err(error) = self.store.policies.put_access(&entry) {
@@ -282,10 +285,11 @@ impl OperatorActionLog {
 
     fn find_other_hub(&self, text: &str) -> Result<HubEntry, ServiceError> {
         let snapshot = self.log.membership.snapshot();
-        let hub = snapshot.roster.find(text).map_err(|error| ServiceError::not_found_text(error.to_string()))?;
+        let hub =
+            snapshot.roster.find(text).map_err(|error| ServiceError::not_found_with_message(error.to_string()))?;
         if hub.id == self.log.me {
-            return Err(ServiceError::usage("you named the local hub")
-                .hint("to stop this hub's sharing, use `cresset release stop`"));
+            return Err(ServiceError::usage_error("you named the local hub")
+                .with_hint("to stop this hub's sharing, use `cresset release stop`"));
         }
         Ok(hub.clone())
     }
@@ -334,7 +338,7 @@ pub fn to_operator_attribution(order: &OperatorDecision) -> OperatorAttribution 
 pub fn validate_operator_reason(text: String) -> Result<String, ServiceError> {
     let reason = text.trim();
     if reason.is_empty() || reason.len() > REASON_BYTES_MAX {
-        return Err(ServiceError::usage(format!("give a reason of 1 to {REASON_BYTES_MAX} bytes")));
+        return Err(ServiceError::usage_error(format!("give a reason of 1 to {REASON_BYTES_MAX} bytes")));
     }
     Ok(reason.to_owned())
 }

@@ -84,19 +84,19 @@ impl PlanApprovalService {
     }
 
     /// Reports a plan's status and what it would release, checking it against the document if that is supplied.
-    pub fn inspect_plan(&self, query: &PlanQuery, body: &[u8]) -> Result<PlanResponse, ServiceError> {
+    pub fn report_plan_status(&self, query: &PlanQuery, body: &[u8]) -> Result<PlanResponse, ServiceError> {
         let (file, native) = split_plan_and_document(query, body)?;
         let plan = self.publisher.read_plan(file)?;
         let approvals = self.publisher.load_approvals(&plan.digest())?;
         let Some(native) = native else {
-            check_size(&plan)?;
+            check_expanded_plan_size(&plan)?;
             return Ok(self.build_response(&plan, &approvals));
         };
 
         let approved = ApprovedPlan { file: plan, publisher: None, approvers: collect_approvers(&approvals) };
         let fault = self.check_document_matches(native, &approved).err();
         if fault.is_some() {
-            check_size(&approved.file)?;
+            check_expanded_plan_size(&approved.file)?;
         }
 
         let answer = self.build_response(&approved.file, &approvals);
@@ -109,20 +109,21 @@ impl PlanApprovalService {
 
     /// Records a Unix user's approval.
     pub fn approve_plan(&self, caller: Caller, query: PlanQuery, body: &[u8]) -> Result<PlanResponse, ServiceError> {
-        self.approve_as(caller.require_uid()?, SignInMethod::UnixUser, query, body)
+        self.record_approval_by_user(caller.require_uid()?, SignInMethod::UnixUser, query, body)
     }
 
     /// Records a person's approval. The document is required, so that nobody approves content unseen.
-    pub fn approve_as(
+    pub fn record_approval_by_user(
         &self,
         user: u32,
         method: SignInMethod,
         query: PlanQuery,
         body: &[u8],
     ) -> Result<PlanResponse, ServiceError> {
-        self.policy.second_person.check(method)?;
+        self.policy.second_person.require_accepted_method(method)?;
         let (file, native) = split_plan_and_document(&query, body)?;
-        let native = native.ok_or_else(|| ServiceError::usage("a plan is approved together with its document"))?;
+        let native =
+            native.ok_or_else(|| ServiceError::usage_error("a plan is approved together with its document"))?;
         self.check_and_record_approval(user, query.reason, file, |plan| self.check_document_matches(native, plan))
     }
 
@@ -134,9 +135,9 @@ impl PlanApprovalService {
         file: &[u8],
         manifest: &[u8],
     ) -> Result<PlanResponse, ServiceError> {
-        self.policy.second_person.check(SignInMethod::UnixUser)?;
+        self.policy.second_person.require_accepted_method(SignInMethod::UnixUser)?;
         self.check_and_record_approval(caller.require_uid()?, reason, file, |plan| {
-            publish::plan_again(&self.publisher, manifest, plan).map(drop)
+            publish::replan_and_require_unchanged(&self.publisher, manifest, plan).map(drop)
         })
     }
 
@@ -161,20 +162,20 @@ impl PlanApprovalService {
         check_plan(&approved)?;
 
         if is_new {
-            self.store_approval(digest, approval)?;
+            self.store_and_log_approval(digest, approval)?;
         }
 
         Ok(PlanResponse { fits: true, ..self.build_response(&approved.file, &approvals) })
     }
 
     /// Stores a new approval of the plan with `digest`, and records it as an operator's action.
-    fn store_approval(&self, digest: PlanDigest, approval: PlanApproval) -> Result<(), ServiceError> {
+    fn store_and_log_approval(&self, digest: PlanDigest, approval: PlanApproval) -> Result<(), ServiceError> {
         let Approver { user, at } = approval.by;
         let is_expired = |row: &[u8]| read_approval(row).is_none_or(|stored| stored.until <= at);
         self.store.policies.put_approval(&digest, user, &codec::encode(&approval), is_expired)?;
 
         let by = OperatorAttribution { uid: user, reason: approval.reason, at: at.0 };
-        self.orders.record(OperatorActionRecord { order: format!("approve plan {digest}"), by });
+        self.orders.append_to_access_log(OperatorActionRecord { order: format!("approve plan {digest}"), by });
         Ok(())
     }
 
@@ -188,7 +189,7 @@ impl PlanApprovalService {
             IntakeOptions::from_plan(&plan.file),
             None,
         )?;
-        publish::plan_again(&self.publisher, &native, plan).map(drop)
+        publish::replan_and_require_unchanged(&self.publisher, &native, plan).map(drop)
     }
 
     /// Reports a change of policy or roster since the plan was made.
@@ -238,10 +239,10 @@ fn add_approval_if_new(approvals: &mut Vec<PlanApproval>, approval: &PlanApprova
 
 /// Rejects a plan that would expand to a huge response, which its run-length encoding allows. Not needed with a matching document,
 /// whose size bounds the response.
-fn check_size(plan: &PlanFile) -> Result<(), ServiceError> {
+fn check_expanded_plan_size(plan: &PlanFile) -> Result<(), ServiceError> {
     if plan.answers() > DRAWN_MAX {
-        return Err(ServiceError::usage("the plan is too large to be shown by itself")
-            .hint("name its document too: `cresset plan show PLAN FILE`"));
+        return Err(ServiceError::usage_error("the plan is too large to be shown by itself")
+            .with_hint("name its document too: `cresset plan show PLAN FILE`"));
     }
     Ok(())
 }
@@ -253,6 +254,6 @@ fn split_plan_and_document<'a>(
 ) -> Result<(&'a [u8], Option<&'a [u8]>), ServiceError> {
     let Some(length) = query.plan_bytes else { return Ok((body, None)) };
     let parts = usize::try_from(length).ok().and_then(|length| body.split_at_checked(length));
-    let (plan, native) = parts.ok_or_else(|| ServiceError::usage("the body is shorter than the plan"))?;
+    let (plan, native) = parts.ok_or_else(|| ServiceError::usage_error("the body is shorter than the plan"))?;
     Ok((plan, Some(native)))
 }

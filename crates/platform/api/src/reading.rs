@@ -37,7 +37,7 @@ pub async fn read_as_account<T: Send + 'static>(
     let waiting = Arc::downgrade(&request);
     run_blocking(move || {
         let _permit = permit;
-        output.lane().run(|| work(&context, &context.access.reader(principal, output, waiting)))
+        output.lane().run_at_lane_priority(|| work(&context, &context.access.reader(principal, output, waiting)))
     })
     .await
 }
@@ -61,7 +61,9 @@ pub fn find_account_principal(context: &GatewayContext, name: &str) -> Result<Pr
     let mut named = accounts.all().filter(|account| account.name == name || account.id.to_string() == name);
     match (named.next(), named.next()) {
         (Some(account), None) => Ok(account.principal()),
-        (Some(_), Some(_)) => Err(ServiceError::usage("several accounts have this name").hint("give its id")),
-        (None, _) => Err(ServiceError::not_found("that account").hint("`cresset account list` shows them")),
+        (Some(_), Some(_)) => {
+            Err(ServiceError::usage_error("several accounts have this name").with_hint("give its id"))
+        }
+        (None, _) => Err(ServiceError::not_found("that account").with_hint("`cresset account list` shows them")),
     }
 }

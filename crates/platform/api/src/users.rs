@@ -9,7 +9,7 @@ use std::io::ErrorKind;
 const SUBORDINATE: &str = "/etc/subuid";
 
 /// Whether a Unix user id identifies one person, that is, it is nobody's subordinate id.
-pub(crate) fn is_person(uid: u32) -> bool {
+pub(crate) fn is_non_subordinate_uid(uid: u32) -> bool {
     match std::fs::read_to_string(SUBORDINATE) {
         Ok(ranges) => !is_subordinate(&ranges, uid),
         Err(error) => {

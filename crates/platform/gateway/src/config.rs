@@ -19,7 +19,7 @@ pub struct GatewayConfig {
     #[serde(deserialize_with = "origin")]
     pub url: Option<String>,
     /// Reverse proxies that may state the address of a client.
-    #[serde(deserialize_with = "crate::outbound::networks")]
+    #[serde(deserialize_with = "crate::outbound::deserialise_networks")]
     pub trusted_proxies: Vec<IpNet>,
     /// The oldest TLS version that clients may use.
     pub tls_min_version: TlsVersion,
@@ -115,7 +115,7 @@ pub struct OidcConfig {
     /// That server's certificate or authority in PEM; the system's authorities if absent.
     pub ca: Option<PathBuf>,
     /// Non-public networks that the server may be in.
-    #[serde(default, deserialize_with = "crate::outbound::networks")]
+    #[serde(default, deserialize_with = "crate::outbound::deserialise_networks")]
     pub networks: Vec<IpNet>,
     /// HTTP proxy for requests to that server.
     pub proxy: Option<String>,

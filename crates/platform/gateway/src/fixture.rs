@@ -120,14 +120,14 @@ impl TestGateway {
         let directory = hub.config.data_dir.join("national");
         let accounts = Arc::new(Accounts::open(&directory).unwrap());
         let context = GatewayContext::new(&hub.services, accounts, DefaultPap::default());
-        let router = crate::router(&context, None, &[]);
+        let router = crate::build_api_router(&context, None, &[]);
         Self { context, router, gateways: Vec::new(), peers: Mutex::default(), hub, directory }
     }
 
     /// Adds a gateway's routes. Its background work is not started.
     pub fn mount(&mut self, gateway: Arc<dyn HubFeature>) {
         self.gateways.push(gateway);
-        self.router = crate::router(&self.context, None, &self.gateways);
+        self.router = crate::build_api_router(&self.context, None, &self.gateways);
     }
 
     /// The directory for the files of gateways, inside the data directory.
@@ -185,7 +185,7 @@ impl TestGateway {
             days: 365,
         };
         let admin = AccountAdmin::new(self.context.accounts.clone(), self.context.hub.clone());
-        admin.apply_request(OPERATOR, request).unwrap().key.unwrap()
+        admin.apply_and_log_account_change(OPERATOR, request).unwrap().key.unwrap()
     }
 
     /// Replaces the assets of a constituent that has an account. Each entry is a network, a domain or a product; none clears them.

@@ -43,13 +43,13 @@ impl HubInfo {
     }
 
     /// Country and domain of a hub in the roster.
-    pub fn name_of(&self, hub: &HubId) -> Option<String> {
+    pub fn hub_display_name(&self, hub: &HubId) -> Option<String> {
         self.membership().roster.hub(hub).map(|hub| format!("{} {}", hub.country, hub.domain))
     }
 
     /// Country and domain of this hub; its log's origin if it is not in the roster.
     pub fn name(&self) -> String {
-        self.name_of(&self.id).unwrap_or_else(|| self.origin.clone())
+        self.hub_display_name(&self.id).unwrap_or_else(|| self.origin.clone())
     }
 
     /// The domain of this hub, if it is in the roster.

@@ -11,7 +11,7 @@ use crate::error::HttpError;
 
 /// Reads on a blocking thread, as this caller and for this output. Scans stop when the request is dropped.
 /// A public route has `None` as its caller: policy then decides what anybody may see.
-pub async fn read_as<T: Send + 'static>(
+pub async fn read_as_caller<T: Send + 'static>(
     access: &Arc<AccessService>,
     caller: impl Into<Option<Caller>>,
     output: OutputTarget,
@@ -28,7 +28,9 @@ pub async fn read_as<T: Send + 'static>(
         let principal = caller.as_ref().map_or_else(anonymous_principal, |caller| caller.principal());
         work(&access.reader(principal, output, waiting))
     };
-    cresset_tasks::spawn_blocking(move || output.lane().run(work)).await.map_err(|error| HttpError::internal(&error))?
+    cresset_tasks::spawn_blocking(move || output.lane().run_at_lane_priority(work))
+        .await
+        .map_err(|error| HttpError::internal(&error))?
 }
 
 fn anonymous_principal() -> Principal {

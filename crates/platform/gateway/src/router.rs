@@ -13,11 +13,11 @@ use tower_http::compression::{CompressionLayer, DefaultPredicate, Predicate};
 use tower_http::decompression::RequestDecompressionLayer;
 use utoipa::openapi::OpenApi;
 
-use crate::auth::{AnonymousLimits, Authenticator, RouteScopes, authenticate, close_connection, limit_anonymous};
+use crate::auth::{AnonymousLimits, Authenticator, RouteScopes, authenticate, limit_anonymous, with_connection_close};
 use crate::body::drain_body;
 use crate::error::{ErrorFormats, HttpError, render_errors};
 use crate::feature::HubFeature;
-use crate::limits::limit_time;
+use crate::limits::enforce_handler_timeout;
 use crate::oidc::TokenVerifier;
 use crate::routes::BuiltInRouteState;
 use crate::services::GatewayContext;
@@ -33,7 +33,11 @@ pub fn build_openapi_description(gateways: impl IntoIterator<Item = OpenApi>) ->
 }
 
 /// Builds the router of the HTTPS API from the built-in routes and those of each feature in `gateways`.
-pub fn router(context: &GatewayContext, tokens: Option<TokenVerifier>, gateways: &[Arc<dyn HubFeature>]) -> Router {
+pub fn build_api_router(
+    context: &GatewayContext,
+    tokens: Option<TokenVerifier>,
+    gateways: &[Arc<dyn HubFeature>],
+) -> Router {
     let GatewayContext { hub, access, accounts, .. } = context;
     let errors = ErrorFormats(gateways.iter().filter_map(|gateway| gateway.error_format()).collect());
 
@@ -54,14 +58,14 @@ pub fn router(context: &GatewayContext, tokens: Option<TokenVerifier>, gateways:
     let state = Arc::new(BuiltInRouteState::new(context, gateways.to_vec(), description));
     let authenticated = merge_protected_routes(protected, state)
         .layer(from_fn_with_state(errors.clone(), render_errors))
-        .layer(from_fn_with_state(access.clone(), routes::flag_incomplete))
+        .layer(from_fn_with_state(access.clone(), routes::flag_or_fail_incomplete_response))
         .layer(from_fn_with_state(Arc::new(authenticator), authenticate));
 
     // Callers without an account may not keep their connection open.
     let routes = Router::from(routes::public_routes())
         .with_state(access.clone())
         .merge(anonymous)
-        .layer(map_response(close_connection))
+        .layer(map_response(with_connection_close))
         .merge(authenticated);
     add_transport_layers(routes, errors)
 }
@@ -91,7 +95,7 @@ fn add_transport_layers(routes: Router, errors: ErrorFormats) -> Router {
         .layer(CompressionLayer::new().quality(CompressionLevel::Fastest).compress_when(is_compressible))
         // Handlers limit the size of a body after decompression.
         .layer(RequestDecompressionLayer::new())
-        .layer(from_fn_with_state((RESPONSE_TIMEOUT, errors), limit_time))
+        .layer(from_fn_with_state((RESPONSE_TIMEOUT, errors), enforce_handler_timeout))
         .layer(CatchPanicLayer::new())
         .layer(from_fn(drain_body))
 }

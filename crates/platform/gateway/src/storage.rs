@@ -52,30 +52,30 @@ impl GatewayStorage {
     }
 
     /// The key-value store of a dataset. Panics if the dataset declares no prefix, which would expose other datasets' rows.
-    pub fn key_values(&self, dataset: Dataset) -> KeyValueStore {
+    pub fn key_value_store(&self, dataset: Dataset) -> KeyValueStore {
         let prefix = dataset.declaration().key;
         assert!(prefix.ends_with('/'), "{dataset:?} declares no prefix");
         KeyValueStore { store: self.0.clone(), prefix: prefix.into() }
     }
 
     /// The queue of what accounts draft and submit: [`Dataset::MispContributions`].
-    pub fn contributions(&self) -> DocumentQueue {
+    pub fn contribution_queue(&self) -> DocumentQueue {
         DocumentQueue { store: self.0.clone(), queue: Queue::Contribution, prefix: Vec::new() }
     }
 
     /// The queue of a dataset. No two entries have the same number, whichever queue they are in.
     pub fn queue(&self, dataset: Dataset) -> DocumentQueue {
         let name = dataset.declaration().key;
-        DocumentQueue { prefix: [&[NAMED], name.as_bytes(), &[NAMED]].concat(), ..self.contributions() }
+        DocumentQueue { prefix: [&[NAMED], name.as_bytes(), &[NAMED]].concat(), ..self.contribution_queue() }
     }
 
     /// Erases deleted and replaced entries and encrypted values from the disk. This is slow, so call it once per erasure.
-    pub fn purge(&self) -> Result<(), StoreError> {
+    pub fn expunge_deleted_and_replaced(&self) -> Result<(), StoreError> {
         self.0.keys.purge_deleted_rows()
     }
 
     /// The hub's numeric ids: [`Dataset::MispIds`].
-    pub fn ids(&self) -> IdRegistry {
+    pub fn id_registry(&self) -> IdRegistry {
         IdRegistry(self.0.clone())
     }
 }
@@ -122,7 +122,10 @@ impl KeyValueStore {
     }
 
     /// Applies the changes atomically and durably. A value of `None` deletes the name.
-    pub fn apply(&self, changes: impl IntoIterator<Item = (String, Option<Vec<u8>>)>) -> Result<(), StoreError> {
+    pub fn commit_changes(
+        &self,
+        changes: impl IntoIterator<Item = (String, Option<Vec<u8>>)>,
+    ) -> Result<(), StoreError> {
         self.store
             .cursors
             .change_cursors(changes.into_iter().map(|(name, value)| (format!("{}{name}", self.prefix), value)))
@@ -180,12 +183,12 @@ impl DocumentQueue {
     }
 
     /// Replaces an entry and keeps its document.
-    pub fn update(&self, number: QueueNumber, entry: &[u8]) -> Result<(), StoreError> {
+    pub fn replace_entry(&self, number: QueueNumber, entry: &[u8]) -> Result<(), StoreError> {
         self.store.queues.replace_entry(self.queue, number, &self.prepend_prefix(entry))
     }
 
     /// Replaces an entry and destroys its document.
-    pub fn close(&self, number: QueueNumber, entry: &[u8]) -> Result<(), StoreError> {
+    pub fn update_and_destroy_document(&self, number: QueueNumber, entry: &[u8]) -> Result<(), StoreError> {
         self.store.queues.close_entry(self.queue, number, &self.prepend_prefix(entry))
     }
 
@@ -206,7 +209,7 @@ impl DocumentQueue {
 
 impl IdRegistry {
     /// Assigns each UUID the first free number that `candidate` proposes. Returns the UUIDs whose first candidate was taken.
-    pub fn claim(
+    pub fn assign_numbers(
         &self,
         uuids: &[ObjectUuid],
         candidate: impl Fn(&ObjectUuid, u32) -> u32,
@@ -220,7 +223,7 @@ impl IdRegistry {
     }
 
     /// The UUID to which a number is assigned.
-    pub fn owner(&self, number: u32) -> Result<Option<ObjectUuid>, StoreError> {
+    pub fn find_uuid_by_number(&self, number: u32) -> Result<Option<ObjectUuid>, StoreError> {
         self.0.cursors.number_owner(number)
     }
 }

@@ -83,7 +83,7 @@ pub struct Submission {
 
 impl Submission {
     /// Whether both are the same organisation's submissions of one version of an object.
-    fn replaces(&self, other: &Self) -> bool {
+    fn has_same_submitter_and_version(&self, other: &Self) -> bool {
         self.object == other.object && self.version == other.version && self.organisation == other.organisation
     }
 
@@ -138,7 +138,7 @@ impl SubmissionQueue {
             since: self.hub.now(),
             is_contested: false,
         };
-        submission.is_contested = self.is_contested(&submission, &document);
+        submission.is_contested = self.would_replace_foreign_object(&submission, &document);
 
         self.with_index(|index| self.insert_or_replace(index, submission, document))
     }
@@ -151,9 +151,12 @@ impl SubmissionQueue {
         document: Vec<u8>,
     ) -> Result<QueueNumber, ServiceError> {
         // The submissions that this one replaces do not count against the quota.
-        let replaced: Vec<_> =
-            index.iter().filter(|(_, entry)| submission.replaces(entry)).map(|(number, _)| *number).collect();
-        check_quota(index.values().filter(|entry| !submission.replaces(entry)), &submission)?;
+        let replaced: Vec<_> = index
+            .iter()
+            .filter(|(_, entry)| submission.has_same_submitter_and_version(entry))
+            .map(|(number, _)| *number)
+            .collect();
+        check_quota(index.values().filter(|entry| !submission.has_same_submitter_and_version(entry)), &submission)?;
 
         // Store the new document first, so that a failure cannot lose both.
         let number = self.stored.push(codec::encode(&submission), document)?;
@@ -203,23 +206,23 @@ impl SubmissionQueue {
             return Ok(true);
         }
         let document = if submission.is_contested { self.stored.document(number)? } else { None };
-        Ok(document.is_some_and(|document| self.is_contested(submission, &document)))
+        Ok(document.is_some_and(|document| self.would_replace_foreign_object(submission, &document)))
     }
 
     /// Whether the document would replace another owner's STIX object. Parse errors are ignored, so they cannot break the list.
-    fn is_contested(&self, submission: &Submission, document: &[u8]) -> bool {
+    fn would_replace_foreign_object(&self, submission: &Submission, document: &[u8]) -> bool {
         self.publisher.find_foreign_stix_id(&submission.to_ownership_claim(), document).is_ok_and(|id| id.is_some())
     }
 
     /// Destroys the submissions that are copies of an erased version. Runs until it is dropped.
-    pub async fn discard_erased(self: Arc<Self>, follower: Follower) {
+    pub async fn run_erased_copy_cleanup(self: Arc<Self>, follower: Follower) {
         let discard = |removals: &[RemovedVersion]| {
             let is_copy = |one: &Submission| {
                 removals.iter().any(|gone| gone.is_erased && gone.uuid == one.object && gone.version >= one.version)
             };
             let copies: Vec<_> = self.list_pending()?.into_iter().filter(|(_, one)| is_copy(one)).collect();
             copies.iter().try_for_each(|(number, _)| self.remove(*number))?;
-            if copies.is_empty() { Ok(()) } else { Ok(self.storage.purge()?) }
+            if copies.is_empty() { Ok(()) } else { Ok(self.storage.expunge_deleted_and_replaced()?) }
         };
         follower.follow_removals(discard).await;
     }
@@ -286,21 +289,23 @@ impl SubmissionQueue {
     ) -> Result<(), ServiceError> {
         let hint = format!("`cresset contribution refuse {}`", number.0);
         if let Some(id) = self.publisher.find_foreign_stix_id(&submission.to_ownership_claim(), document)? {
-            return Err(ServiceError::usage(format!("somebody else publishes {id} already")).hint(hint));
+            return Err(ServiceError::usage_error(format!("somebody else publishes {id} already")).with_hint(hint));
         }
-        self.publisher.claim_object(&submission.to_ownership_claim()).map_err(|error| error.hint(hint))
+        self.publisher.claim_object(&submission.to_ownership_claim()).map_err(|error| error.with_hint(hint))
     }
 
     /// Rejects a submission and destroys its document.
     pub fn refuse(&self, number: QueueNumber) -> Result<(), ServiceError> {
-        let busy = |_| ServiceError::retryable_error("a contribution is being published").hint("try again in a moment");
+        let busy =
+            |_| ServiceError::retryable_error("a contribution is being published").with_hint("try again in a moment");
         let _deciding = self.deciding.try_lock().map_err(busy)?;
         self.get_required(number)?;
         self.remove(number)
     }
 
     fn get_required(&self, number: QueueNumber) -> Result<Submission, ServiceError> {
-        self.get(number)?.ok_or_else(|| ServiceError::not_found_text(format!("no pending contribution {}", number.0)))
+        self.get(number)?
+            .ok_or_else(|| ServiceError::not_found_with_message(format!("no pending contribution {}", number.0)))
     }
 
     fn remove(&self, number: QueueNumber) -> Result<(), ServiceError> {
@@ -317,12 +322,12 @@ impl SubmissionQueue {
     ) -> Result<T, ServiceError> {
         match &mut *self.index.lock() {
             Some(index) => work(index),
-            unloaded => work(unloaded.insert(self.load()?)),
+            unloaded => work(unloaded.insert(self.load_index()?)),
         }
     }
 
     /// Loads the index. Logs and skips damaged entries.
-    fn load(&self) -> Result<SubmissionIndex, StoreError> {
+    fn load_index(&self) -> Result<SubmissionIndex, StoreError> {
         let decode = |(number, bytes): (QueueNumber, Vec<u8>)| {
             let log = |error: &_| tracing::error!(number = number.0, %error, "a submission cannot be read");
             Some((number, codec::decode(&bytes, ENTRY_BYTES_MAX).inspect_err(log).ok()?))
@@ -370,7 +375,10 @@ fn is_neither_held_nor_released(response: &PublishResponse, is_stix: bool) -> bo
 }
 
 /// Builds a publish request with no operator, and so no approvals. Content that no other hub may receive stays at this hub.
-pub fn unattended_release(native: impl Into<PublishDocument>, order: PublishParameters) -> ReleaseRequest {
+pub fn build_unattended_release_request(
+    native: impl Into<PublishDocument>,
+    order: PublishParameters,
+) -> ReleaseRequest {
     let terms = PublishMode::Order(order);
     ReleaseRequest { native: native.into(), mode: terms, publisher: None, hold_s: None, store_unreleased: true }
 }

@@ -13,7 +13,7 @@ use cresset_hub::log::two_person::SignInMethod;
 use tower::ServiceExt;
 use url::form_urlencoded::Serializer;
 
-use crate::frame::{ConsoleSite, Layout, SecretPurpose, router};
+use crate::frame::{ConsoleSite, Layout, SecretPurpose, build_guarded_router};
 
 /// A browser with or without a session.
 pub struct Browser {
@@ -42,14 +42,14 @@ impl Browser {
         let site = ConsoleSite::new(context, None, Layout::default());
         let session = site.sessions.issue_secret(SecretPurpose::Session, account, SignInMethod::Link).unwrap();
         let (_, cookie) = site.set_cookie("session", &session.reveal());
-        Self { router, cookie: cookie.split(';').next().unwrap().to_owned(), token: session.derive("form") }
+        Self { router, cookie: cookie.split(';').next().unwrap().to_owned(), token: session.derive_for_label("form") }
     }
 
     /// Signed in as a new person, to a console that has only the pages of one feature.
     pub fn for_feature(hub: &TestGateway, feature: Arc<dyn HubFeature>, rights: &[TestPermission]) -> Self {
         let site = Arc::new(ConsoleSite::new(&hub.context, None, Layout::new(&[], std::slice::from_ref(&feature))));
         let person = account(hub, AccountKind::Person, rights);
-        Self::signed_in(router(&site, feature.pages(), Router::new()), &hub.context, &person)
+        Self::signed_in(build_guarded_router(&site, feature.pages(), Router::new()), &hub.context, &person)
     }
 
     /// Opens a page.

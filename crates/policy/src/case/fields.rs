@@ -25,7 +25,7 @@ impl<'a> CaseTableReader<'a> {
 
     /// Returns a nested table, treating a missing one as empty.
     pub(super) fn read_table(&mut self, key: &'static str) -> Result<Self, CaseError> {
-        let values = self.read(key, "a table", Value::as_object)?;
+        let values = self.read_value_with(key, "a table", Value::as_object)?;
         Ok(Self { prefix: format!("{key}."), values, known_keys: Vec::new() })
     }
 
@@ -43,7 +43,7 @@ impl<'a> CaseTableReader<'a> {
     }
 
     pub(super) fn read_text(&mut self, key: &'static str) -> Result<Option<String>, CaseError> {
-        self.read(key, "text", |value| value.as_str().map(str::to_owned))
+        self.read_value_with(key, "text", |value| value.as_str().map(str::to_owned))
     }
 
     pub(super) fn read_flag(&mut self, key: &'static str) -> Result<bool, CaseError> {
@@ -51,58 +51,60 @@ impl<'a> CaseTableReader<'a> {
     }
 
     pub(super) fn read_optional_flag(&mut self, key: &'static str) -> Result<Option<bool>, CaseError> {
-        self.read(key, "true or false", Value::as_bool)
+        self.read_value_with(key, "true or false", Value::as_bool)
     }
 
     pub(super) fn read_tier(&mut self, key: &'static str) -> Result<Option<u64>, CaseError> {
         let known = format!("a tier from 0 to {CONTRIBUTION_TIER_MAX}");
-        self.read(key, &known, |value| value.as_u64().filter(|tier| *tier <= u64::from(CONTRIBUTION_TIER_MAX)))
+        self.read_value_with(key, &known, |value| {
+            value.as_u64().filter(|tier| *tier <= u64::from(CONTRIBUTION_TIER_MAX))
+        })
     }
 
     pub(super) fn read_time(&mut self, key: &'static str) -> Result<Option<UnixSeconds>, CaseError> {
-        Ok(self.read(key, "a time", Value::as_u64)?.map(UnixSeconds))
+        Ok(self.read_value_with(key, "a time", Value::as_u64)?.map(UnixSeconds))
     }
 
     pub(super) fn read_country(&mut self, key: &'static str) -> Result<Option<Country>, CaseError> {
-        self.read(key, COUNTRY, |value| Country::parse(value.as_str()?).ok())
+        self.read_value_with(key, COUNTRY, |value| Country::parse(value.as_str()?).ok())
     }
 
     pub(super) fn read_countries(&mut self, key: &'static str) -> Result<Option<BTreeSet<Country>>, CaseError> {
-        self.read(key, COUNTRY, |value| parse_set(value, |text| Country::parse(text).ok()))
+        self.read_value_with(key, COUNTRY, |value| parse_set(value, |text| Country::parse(text).ok()))
     }
 
     pub(super) fn read_hub(&mut self, key: &'static str) -> Result<Option<HubId>, CaseError> {
-        self.read(key, ID, |value| HubId::from_str(value.as_str()?).ok())
+        self.read_value_with(key, ID, |value| HubId::from_str(value.as_str()?).ok())
     }
 
     pub(super) fn read_hubs(&mut self, key: &'static str) -> Result<Option<BTreeSet<HubId>>, CaseError> {
-        self.read(key, ID, |value| parse_set(value, |text| HubId::from_str(text).ok()))
+        self.read_value_with(key, ID, |value| parse_set(value, |text| HubId::from_str(text).ok()))
     }
 
     pub(super) fn read_groups(&mut self, key: &'static str) -> Result<Option<BTreeSet<GroupId>>, CaseError> {
-        self.read(key, ID, |value| parse_set(value, |text| GroupId::from_str(text).ok()))
+        self.read_value_with(key, ID, |value| parse_set(value, |text| GroupId::from_str(text).ok()))
     }
 
-    pub(super) fn read_texts(&mut self, key: &'static str) -> Result<BTreeSet<String>, CaseError> {
+    pub(super) fn read_string_set(&mut self, key: &'static str) -> Result<BTreeSet<String>, CaseError> {
         Ok(self
-            .read(key, "a list of strings", |value| parse_set(value, |text| Some(text.to_owned())))?
+            .read_value_with(key, "a list of strings", |value| parse_set(value, |text| Some(text.to_owned())))?
             .unwrap_or_default())
     }
 
     pub(super) fn read_obligations(&mut self, key: &'static str) -> Result<Option<BTreeSet<Obligation>>, CaseError> {
         let known = Obligation::ALL.map(Obligation::name).join(", ");
-        self.read(key, &known, |value| parse_set(value, Obligation::from_name))
+        self.read_value_with(key, &known, |value| parse_set(value, Obligation::from_name))
     }
 
     pub(super) fn read_enum<T: PolicyEnum>(&mut self, key: &'static str) -> Result<Option<T>, CaseError> {
-        self.read(key, &T::WORDS.join(", "), |value| T::from_word(value.as_str()?))
+        self.read_value_with(key, &T::WORDS.join(", "), |value| T::from_word(value.as_str()?))
     }
 
     pub(super) fn read_enum_set<T: PolicyEnum + Ord>(&mut self, key: &'static str) -> Result<BTreeSet<T>, CaseError> {
-        Ok(self.read(key, &T::WORDS.join(", "), |value| parse_set(value, T::from_word))?.unwrap_or_default())
+        Ok(self.read_value_with(key, &T::WORDS.join(", "), |value| parse_set(value, T::from_word))?.unwrap_or_default())
     }
 
-    fn read<T>(
+    fn read_value_with<T>(
         &mut self,
         key: &'static str,
         expected: &str,

@@ -27,7 +27,7 @@ pub(super) fn find_one_sided_rules(policies: &[ParsedPolicy<'_>]) -> Vec<Unlocat
     for rule in &rules {
         let (named_action, missing_action, message, hint) = match (rule.forbids(SERVE), rule.forbids(EXPORT)) {
             (true, false) => (SERVE, EXPORT, SERVE_ONLY, SERVE_HINT),
-            (false, true) if !rule.is_about_exports() => (EXPORT, SERVE, EXPORT_ONLY, EXPORT_HINT),
+            (false, true) if !rule.condition_excludes_serve() => (EXPORT, SERVE, EXPORT_ONLY, EXPORT_HINT),
             _ => continue,
         };
 
@@ -40,7 +40,7 @@ pub(super) fn find_one_sided_rules(policies: &[ParsedPolicy<'_>]) -> Vec<Unlocat
             severity: Severity::Warning,
             message: message.to_owned(),
             hint: hint.to_owned(),
-            range: rule.parsed.statement.find_literal(named_action),
+            range: rule.parsed.statement.literal_or_keyword_range(named_action),
         });
     }
     faults
@@ -80,8 +80,8 @@ impl<'a> ForbidRule<'a> {
     }
 
     /// Whether its condition could not apply to `serve` anyway.
-    fn is_about_exports(&self) -> bool {
-        self.terms.iter().any(|term| reads_surface(&term.expr) || excludes_people(term))
+    fn condition_excludes_serve(&self) -> bool {
+        self.terms.iter().any(|term| reads_surface(&term.expr) || excludes_person_accounts(term))
     }
 }
 
@@ -90,7 +90,7 @@ fn reads_surface(expr: &Expr) -> bool {
 }
 
 /// Whether a term rules out accounts of the kind `person`, the only ones for which `serve` is asked.
-fn excludes_people(term: &ConditionTerm) -> bool {
+fn excludes_person_accounts(term: &ConditionTerm) -> bool {
     let Expr::BinaryOp { op: BinaryOp::Eq, left, right } = &*term.expr else { return false };
     let Expr::Literal(Literal::String(kind)) = &**right else { return false };
 

@@ -130,7 +130,7 @@ fn is_base64_data(text: &str) -> bool {
 }
 
 /// Finds a mark in a text. EU and NATO take precedence, because their marks contain national ones (`TRÈS SECRET UE`).
-pub(super) fn find_mark(text: &str) -> Option<ClassificationAuthority> {
+pub(super) fn find_classification_authority(text: &str) -> Option<ClassificationAuthority> {
     // Base64 spells a short mark such as `/vSNfd/` by chance, and nobody could remove it from signed data.
     if is_base64_data(text) {
         return None;
@@ -227,7 +227,7 @@ mod tests {
     #[test]
     fn every_mark_is_found_as_it_stands_in_the_list() {
         for (mark, _, _) in MARKS {
-            assert!(find_mark(mark).is_some() && may_have_mark(&mark.to_lowercase()), "{mark}");
+            assert!(find_classification_authority(mark).is_some() && may_have_mark(&mark.to_lowercase()), "{mark}");
         }
         assert!(ALONE.iter().all(|(mark, _)| may_have_mark(mark)));
         assert!(may_have_mark(r"VS-\u004efD") && may_have_mark("VS-N\u{200b}fD") && !may_have_mark("landing page"));
@@ -235,7 +235,7 @@ mod tests {
 
     #[test]
     fn marks_are_found_as_people_write_them() {
-        let check = |text, authority| assert_eq!(find_mark(text), Some(authority), "{text}");
+        let check = |text, authority| assert_eq!(find_classification_authority(text), Some(authority), "{text}");
         check("Lagebild (VS-NfD), Stand 12:00", ClassificationAuthority::Germany);
         check("VS – NUR FÜR DEN DIENSTGEBRAUCH", ClassificationAuthority::Germany);
         check("VS-Nur für den Dienstgebrauch", ClassificationAuthority::Germany);
@@ -263,12 +263,12 @@ mod tests {
     #[test]
     fn base64_data_is_no_mark_but_text_beside_it_is() {
         let data = "iBDxFRTm".repeat(BASE64_BYTES_MIN / 8);
-        assert_eq!(find_mark(&format!("{data}/vSNfd/m15==")), None);
+        assert_eq!(find_classification_authority(&format!("{data}/vSNfd/m15==")), None);
 
         let padded = format!("VSNfD{}", "=".repeat(BASE64_BYTES_MIN));
         let form = format!("VS+NfD{}", "+Lagebild".repeat(BASE64_BYTES_MIN));
         for text in [padded, form, format!("VSNfD {data}"), format!("{data}/VS-NfD"), "Ablage/VSNfD/Lage".to_owned()] {
-            assert_eq!(find_mark(&text), Some(ClassificationAuthority::Germany));
+            assert_eq!(find_classification_authority(&text), Some(ClassificationAuthority::Germany));
         }
     }
 
@@ -292,7 +292,7 @@ mod tests {
             "ARM-NATO_ENGLISH_30_NOV_2016.doc",
             "",
         ] {
-            assert_eq!(find_mark(text), None, "{text}");
+            assert_eq!(find_classification_authority(text), None, "{text}");
         }
     }
 }

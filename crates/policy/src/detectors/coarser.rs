@@ -19,7 +19,7 @@ pub(super) fn add_coarser_forms(schema: &dyn Schema, unit: &mut Unit, object: &O
         let is_subject = subject.as_ref() == Some(&attribute.path);
         let mut forms = Vec::new();
         for form in CoarserForm::ALL {
-            if is_applicable(form, is_subject)
+            if form_suits_field(form, is_subject)
                 // Proposals get no pseudonym: anyone could propose guesses and see which one matches the victim's.
                 && !(form == CoarserForm::Pseudonym && is_proposal)
                 && let Some(value) = generalise_value(form, &attribute, object, detectors)
@@ -34,7 +34,7 @@ pub(super) fn add_coarser_forms(schema: &dyn Schema, unit: &mut Unit, object: &O
 }
 
 /// Whether `form` suits a unit's main value (its subject), or one of its other fields.
-fn is_applicable(form: CoarserForm, is_subject: bool) -> bool {
+fn form_suits_field(form: CoarserForm, is_subject: bool) -> bool {
     match form {
         // A date that is a unit's main value is a date of birth, which rounding to the hour or day would not hide.
         CoarserForm::Hour | CoarserForm::Day => !is_subject,

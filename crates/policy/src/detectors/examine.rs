@@ -37,8 +37,11 @@ impl Detectors {
         // Rebuilding units is costly, so skip the leading ones that need no change.
         let detector = RoleDetector { schema, internal: &self.internal, known: &known };
         let dry_run = UnitSplitter::new(detector, &restricted, &role_tags);
-        let unchanged =
-            object.units.iter().take_while(|unit| !needs_coarser_forms(unit) && dry_run.leaves_unchanged(unit)).count();
+        let unchanged = object
+            .units
+            .iter()
+            .take_while(|unit| !needs_coarser_forms(unit) && dry_run.needs_no_marking_or_split(unit))
+            .count();
         if unchanged == object.units.len() {
             return Ok(RepeatedValueReport::default());
         }
@@ -47,13 +50,13 @@ impl Detectors {
         let known = known.into_owned();
         let detector = RoleDetector { schema, internal: &self.internal, known: &known };
         let splitter = UnitSplitter::new(detector, &restricted, &role_tags);
-        Ok(self.rewrite_units(schema, object, unchanged, splitter))
+        Ok(self.split_off_sensitive_fields(schema, object, unchanged, splitter))
     }
 
     /// Rebuilds the units (separately marked parts) of `object`, so that each sensitive field gets a unit with a
     /// stricter marking. The first `unchanged` units stay as they are. Reports the units that repeat a restricted
     /// value.
-    fn rewrite_units(
+    fn split_off_sensitive_fields(
         &self,
         schema: &dyn Schema,
         object: &mut CtiObject,
@@ -70,7 +73,7 @@ impl Detectors {
             new_positions.push(object.units.len() as u32);
             for MarkedUnit { mut unit, repeats } in splitter.mark_and_split(old_unit) {
                 if let Some((source, restriction)) = repeats {
-                    report_repeat(&mut report, &unit, object.units.len() as u32, source, &restriction);
+                    record_repeated_value(&mut report, &unit, object.units.len() as u32, source, &restriction);
                 }
                 if needs_coarser_forms(&unit) {
                     coarser::add_coarser_forms(schema, &mut unit, &object.uuid, self);
@@ -88,7 +91,13 @@ impl Detectors {
 }
 
 /// Reports that `unit`, at `position`, repeats a value of the unit at `source`. Only counts it if the list is full.
-fn report_repeat(report: &mut RepeatedValueReport, unit: &Unit, position: u32, source: u32, restriction: &Restriction) {
+fn record_repeated_value(
+    report: &mut RepeatedValueReport,
+    unit: &Unit,
+    position: u32,
+    source: u32,
+    restriction: &Restriction,
+) {
     if report.listed.len() >= REPEATS_LISTED_MAX {
         report.further += 1;
         return;

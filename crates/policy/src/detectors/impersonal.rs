@@ -9,7 +9,10 @@ use super::text::take_suffix;
 pub(super) fn is_impersonal_mailbox(mailbox: &str) -> bool {
     let mailbox = mailbox.to_ascii_lowercase();
     let Some((name, domain)) = mailbox.rsplit_once('@') else { return false };
-    is_role_address(name) || is_mailing_list(name, domain) || is_placeholder(name, domain) || is_ssh_name(name, domain)
+    is_role_address(name)
+        || is_mailing_list(name, domain)
+        || is_placeholder(name, domain)
+        || is_ssh_algorithm_or_extension(name, domain)
 }
 
 /// Whether a local part is a role address, from RFC 2142 or common among vendors and response teams.
@@ -46,7 +49,7 @@ fn is_placeholder(name: &str, domain: &str) -> bool {
 }
 
 /// SSH names its algorithms and extensions `name@domain` (RFC 4251, section 6).
-fn is_ssh_name(name: &str, domain: &str) -> bool {
+fn is_ssh_algorithm_or_extension(name: &str, domain: &str) -> bool {
     const DOMAINS: [&str; 5] = ["libssh.org", "lysator.liu.se", "openssh.com", "openssh.org", "ssh.com"];
     const EXTENSIONS: [&str; 7] = ["eow", "fsync", "hardlink", "keepalive", "ping", "statvfs", "zlib"];
     #[rustfmt::skip] // A table.
@@ -60,7 +63,7 @@ fn is_ssh_name(name: &str, domain: &str) -> bool {
 }
 
 /// Whether a telephone number is toll-free, or the preceding text describes it as a help desk.
-pub(super) fn is_desk_phone(phone: &str, before: &str) -> bool {
+pub(super) fn is_toll_free_or_helpdesk(phone: &str, before: &str) -> bool {
     const FREE: [&str; 8] = ["800", "1800", "1833", "1844", "1855", "1866", "1877", "1888"];
     const DESKS: [&str; 6] = ["customer service", "help desk", "helpdesk", "hotline", "service desk", "support"];
     const CONTEXT_BYTES: usize = 48;
@@ -71,7 +74,7 @@ pub(super) fn is_desk_phone(phone: &str, before: &str) -> bool {
 }
 
 /// Whether the detection rule text before an email address credits it as the author's. Licences require keeping the credit.
-pub(super) fn is_authors_mailbox(before: &str) -> bool {
+pub(super) fn follows_author_credit(before: &str) -> bool {
     const CONTEXT_BYTES: usize = 200;
     let context = take_suffix(before, CONTEXT_BYTES).to_ascii_lowercase();
     let line = context.rsplit('\n').next().unwrap_or_default();
@@ -87,7 +90,7 @@ pub(super) fn is_authors_mailbox(before: &str) -> bool {
 
 /// Whether a field was written for the public: any field of MITRE's catalogues, and prose and credits under TLP:CLEAR. Titles,
 /// indicators and their comments count as an analyst's working notes, whatever their label.
-pub(super) fn is_published(marking: &Marking, field: impl FnOnce() -> (UnitRole, FieldRoles)) -> bool {
+pub(super) fn is_written_for_public(marking: &Marking, field: impl FnOnce() -> (UnitRole, FieldRoles)) -> bool {
     let is_open = marking.tlp <= Tlp::Green || marking.tlp_is_default;
     let is_catalogue = is_open && marking.licences.iter().any(|terms| terms.contains("The MITRE Corporation"));
 
@@ -117,7 +120,7 @@ mod tests {
         ];
         let others =
             ["author = \"Jane\" // sent to ", "$author = \"", "email = \"", "note = \"contact us: ", "\n    Author: "];
-        assert_eq!((credits.map(is_authors_mailbox), others.map(is_authors_mailbox)), ([true; 5], [false; 5]));
+        assert_eq!((credits.map(follows_author_credit), others.map(follows_author_credit)), ([true; 5], [false; 5]));
     }
 
     #[test]

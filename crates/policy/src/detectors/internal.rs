@@ -31,7 +31,7 @@ impl InternalAssets {
     }
 
     /// Whether a text names a host or mailbox in an internal domain. `ministry.example.evil.example` does not match.
-    pub(super) fn is_named_in(&self, text: &str) -> bool {
+    pub(super) fn text_mentions_internal_domain(&self, text: &str) -> bool {
         !self.domains.is_empty() && find_host_names(text).any(|name| self.contains_host(&name))
     }
 
@@ -128,7 +128,7 @@ mod tests {
             "https://ministry.example/x",
             "at ministry.example, then",
         ] {
-            assert!(internal.is_named_in(inside), "{inside}");
+            assert!(internal.text_mentions_internal_domain(inside), "{inside}");
         }
         for outside in [
             "my-ministry.example",
@@ -137,7 +137,7 @@ mod tests {
             "xministry.example",
             "ministry",
         ] {
-            assert!(!internal.is_named_in(outside), "{outside}");
+            assert!(!internal.text_mentions_internal_domain(outside), "{outside}");
         }
     }
 

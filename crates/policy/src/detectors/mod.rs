@@ -104,7 +104,9 @@ pub fn refuse_classified(units: &Units) -> Result<(), DetectorError> {
         }
 
         for attribute in unit.attributes.iter().filter(|attribute| classified::may_have_mark(&attribute.value)) {
-            if let Some(authority) = field::decode_text(attribute).and_then(|text| classified::find_mark(&text)) {
+            if let Some(authority) =
+                field::decode_text(attribute).and_then(|text| classified::find_classification_authority(&text))
+            {
                 let place = format!("`{}` of a unit of type `{}`", last_path_key(attribute), unit.type_name);
                 return Err(DetectorError::classified_error(authority, &place));
             }

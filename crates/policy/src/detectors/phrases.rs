@@ -63,12 +63,17 @@ pub(super) struct PhraseIndex {
 }
 
 impl PhraseIndex {
-    pub(super) fn add(&mut self, phrase: &Phrase) {
+    pub(super) fn record_phrase_length(&mut self, phrase: &Phrase) {
         *self.lengths.entry(phrase.last_word).or_default() |= 1 << (phrase.words - 1);
     }
 
     /// Calls `candidate` with the key of every run of words, of at least `chars_min` letters and digits, that may be a known phrase.
-    pub(super) fn scan(&self, text: impl Iterator<Item = char>, chars_min: usize, candidate: &mut dyn FnMut(u64)) {
+    pub(super) fn for_each_candidate_phrase(
+        &self,
+        text: impl Iterator<Item = char>,
+        chars_min: usize,
+        candidate: &mut dyn FnMut(u64),
+    ) {
         let mut recent: VecDeque<HashedWord> = VecDeque::new();
         for word in hash_words(text) {
             recent.truncate(WORDS_MAX - 1);
@@ -211,8 +216,8 @@ mod tests {
         let phrase = Phrase::from_text(value).unwrap();
         let mut endings = PhraseIndex::default();
         let mut found = false;
-        endings.add(&phrase);
-        endings.scan(text.chars(), 0, &mut |key| found |= key == phrase.key);
+        endings.record_phrase_length(&phrase);
+        endings.for_each_candidate_phrase(text.chars(), 0, &mut |key| found |= key == phrase.key);
         found
     }
 

@@ -80,7 +80,7 @@ impl RestrictedValues {
                 && !restriction.is_empty()
             {
                 let source = RestrictionSource { restriction: restriction.clone(), unit: position };
-                restricted.add_unit(schema, &unit, &source, known)?;
+                restricted.index_unit_values(schema, &unit, &source, known)?;
             }
         }
 
@@ -116,14 +116,14 @@ impl RestrictedValues {
 
         let source = RestrictionSource { restriction: Rc::new(Restriction::own_organisation_only()), unit: 0 };
         for_each_creator_name(schema, &container, &mut |_, _, phrase| {
-            self.phrase_index.add(&phrase);
+            self.phrase_index.record_phrase_length(&phrase);
             self.creator.insert(phrase.key, source.clone());
         });
     }
 
     /// Indexes the values of a restricted unit, so that copies in other units can be found. Fails if the index is
     /// full.
-    fn add_unit(
+    fn index_unit_values(
         &mut self,
         schema: &dyn Schema,
         unit: &Unit,
@@ -142,7 +142,7 @@ impl RestrictedValues {
                 return;
             }
 
-            self.phrase_index.add(&phrase);
+            self.phrase_index.record_phrase_length(&phrase);
             self.record_source(occurrence, phrase.key, source);
         });
 
@@ -295,7 +295,7 @@ fn is_new_restriction(source: &RestrictionSource, merged: Option<&RestrictionSou
 /// Calls `on_candidate` with the key of each possible phrase in any decoded form of the text.
 fn scan_text(index: &PhraseIndex, text: &str, chars_min: usize, on_candidate: &mut dyn FnMut(u64)) {
     for reading in decode_variants(text) {
-        index.scan(reading.chars(), chars_min, on_candidate);
+        index.for_each_candidate_phrase(reading.chars(), chars_min, on_candidate);
         if reading.contains(':') {
             ipv6::find_addresses(&reading).for_each(|address| on_candidate(Phrase::from_ipv6(address).key));
         }

@@ -7,8 +7,10 @@ use cresset_protocol::object::marking::IdentifierRole;
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 
 use super::field::decode_text;
-use super::findings::classify_by_type;
-use super::impersonal::{is_authors_mailbox, is_desk_phone, is_impersonal_mailbox, is_published};
+use super::findings::personal_data_implied_by_type;
+use super::impersonal::{
+    follows_author_credit, is_impersonal_mailbox, is_toll_free_or_helpdesk, is_written_for_public,
+};
 use super::internal::{InternalAssets, is_private, is_range_bound};
 use super::known_roles::KnownRoles;
 use super::text::{IdentifierMatch, decode_variants, scan_identifiers};
@@ -74,15 +76,15 @@ impl RoleDetector<'_> {
             unit,
             attribute,
             is_version: is_subject && is_dotted_number(text) && self.has_version_type(unit),
-            is_judged_by_type: is_subject && classify_by_type(self.schema, unit).is_some(),
-            is_published: is_published(&unit.marking, look_up_roles),
+            is_judged_by_type: is_subject && personal_data_implied_by_type(self.schema, unit).is_some(),
+            is_published: is_written_for_public(&unit.marking, look_up_roles),
         }
     }
 
     /// The most protected role among the identifiers in one decoded form of a field's text.
     fn detect_role_in_text(&self, text: &str, field: &FieldContext<'_>) -> IdentifierRole {
         // Checked first: an internal name identifies a victim even when an attacker used it.
-        if self.internal.is_named_in(text) {
+        if self.internal.text_mentions_internal_domain(text) {
             return IdentifierRole::Victim;
         }
 
@@ -117,11 +119,12 @@ impl RoleDetector<'_> {
 
             // For the rest, a role that the document states wins over the heuristics.
             IdentifierMatch::Mailbox(mailbox) => {
-                let is_author = self.has_credits(field) && is_authors_mailbox(text_before(text, mailbox));
+                let is_author =
+                    self.is_detection_rule_source(field) && follows_author_credit(text_before(text, mailbox));
                 self.known.find_role(mailbox).unwrap_or(if is_author { Attacker } else { guess })
             }
             IdentifierMatch::Phone(phone) => {
-                let is_help_desk = is_desk_phone(phone, text_before(text, phone));
+                let is_help_desk = is_toll_free_or_helpdesk(phone, text_before(text, phone));
                 self.known.find_role(phone).unwrap_or(if is_help_desk { Attacker } else { guess })
             }
             IdentifierMatch::BankAccount(number) | IdentifierMatch::PaymentCard(number) => {
@@ -149,7 +152,7 @@ impl RoleDetector<'_> {
     }
 
     /// Whether the field is the source text of a detection rule, which names its author.
-    fn has_credits(&self, field: &FieldContext<'_>) -> bool {
+    fn is_detection_rule_source(&self, field: &FieldContext<'_>) -> bool {
         let roles = self.schema.roles(field.unit, field.attribute);
         roles.has(FieldRoles::BODY) && roles.has(FieldRoles::ATTRIBUTION) && !roles.has(FieldRoles::PROSE)
     }

@@ -47,7 +47,7 @@ impl<'a> UnitSplitter<'a> {
     }
 
     /// Whether a unit needs neither a stricter marking nor splitting. Valid only if the same was true of all earlier units.
-    pub(super) fn leaves_unchanged(&self, unit: &Unit) -> bool {
+    pub(super) fn needs_no_marking_or_split(&self, unit: &Unit) -> bool {
         let (unit_finding, separable) = self.find_restrictions(unit, common_prefix_len(&unit.attributes));
         unit_finding.restriction.is_empty() && separable.is_empty()
     }
@@ -86,7 +86,7 @@ impl<'a> UnitSplitter<'a> {
         let mut separable = Vec::new();
         for field in &fields {
             let attributes = unit.attributes.get(field.clone()).unwrap_or_default();
-            let finding = self.examine_field(unit, attributes, subject, tagged_role);
+            let finding = self.find_field_restriction(unit, attributes, subject, tagged_role);
             if !finding.restriction.tightens(&unit.marking) {
                 continue;
             }
@@ -112,7 +112,7 @@ impl<'a> UnitSplitter<'a> {
     }
 
     /// Returns the restriction that one field needs, for the identifiers in it and for any restricted value that it repeats.
-    fn examine_field(
+    fn find_field_restriction(
         &self,
         unit: &Unit,
         attributes: &[Attribute],

@@ -55,7 +55,8 @@ fn scan_bank_accounts(text: &str, found: &mut dyn FnMut(IdentifierMatch<'_>) -> 
 
 /// Calls `found` for each card number until it returns `true`.
 fn scan_payment_cards(text: &str, found: &mut dyn FnMut(IdentifierMatch<'_>) -> bool) -> bool {
-    find_whole_matches(&CARD, text).any(|card| is_card(card) && found(IdentifierMatch::PaymentCard(card)))
+    find_whole_matches(&CARD, text)
+        .any(|card| is_payment_card_number(card) && found(IdentifierMatch::PaymentCard(card)))
 }
 
 /// The length of the shortest E.164 numbers in use.
@@ -67,7 +68,7 @@ const CARD_DIGITS_MIN: usize = 14;
 /// Yields the text with defanging undone (`jane[@]ministry[.]example`), and then percent-decoded if that differs.
 pub(super) fn decode_variants(text: &str) -> impl Iterator<Item = Cow<'_, str>> {
     let plain = undo_defanging(text);
-    let decoded = percent_decoded(&plain);
+    let decoded = percent_decode_nested(&plain);
     [Some(plain), decoded.map(Cow::Owned)].into_iter().flatten()
 }
 
@@ -115,10 +116,10 @@ fn normalise_char(c: char) -> Option<char> {
 }
 
 /// Percent-decodes a text, including nested encodings. Returns `None` if it has no escapes.
-fn percent_decoded(text: &str) -> Option<String> {
-    let mut decoded = text.contains('%').then(|| decoded_once(text))??;
+fn percent_decode_nested(text: &str) -> Option<String> {
+    let mut decoded = text.contains('%').then(|| percent_decode_once(text))??;
     for _ in 1..DECODINGS_MAX {
-        let Some(next) = decoded_once(&decoded) else { break };
+        let Some(next) = percent_decode_once(&decoded) else { break };
         decoded = next;
     }
     Some(decoded)
@@ -127,12 +128,12 @@ fn percent_decoded(text: &str) -> Option<String> {
 /// Enough for URLs nested three deep.
 const DECODINGS_MAX: usize = 3;
 
-fn decoded_once(text: &str) -> Option<String> {
+fn percent_decode_once(text: &str) -> Option<String> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
     while let Some((first, after)) = rest.split_first() {
         let escape = if *first == b'%' { after.split_first_chunk::<2>() } else { None };
-        let decoded = escape.and_then(|(digits, after)| Some((hex_byte(*digits)?, after)));
+        let decoded = escape.and_then(|(digits, after)| Some((parse_hex_byte(*digits)?, after)));
         let (byte, left) = decoded.unwrap_or((*first, after));
         bytes.push(byte);
         rest = left;
@@ -140,7 +141,7 @@ fn decoded_once(text: &str) -> Option<String> {
     (bytes.len() < text.len()).then(|| String::from_utf8_lossy(&bytes).into_owned())
 }
 
-fn hex_byte(digits: [u8; 2]) -> Option<u8> {
+fn parse_hex_byte(digits: [u8; 2]) -> Option<u8> {
     let [high, low] = digits.map(|digit| char::from(digit).to_digit(16).and_then(|digit| u8::try_from(digit).ok()));
     Some(high? << 4 | low?)
 }
@@ -189,7 +190,7 @@ fn parse_ipv4_match<'t>(text: &'t str, found: regex::Match<'t>) -> Option<Identi
         return None;
     }
 
-    let is_version = is_version_prefix(before) || is_version_suffix(after);
+    let is_version = ends_with_version_prefix(before) || starts_with_version_suffix(after);
     Some(IdentifierMatch::Address(found.as_str().parse().ok()?, is_version))
 }
 
@@ -199,7 +200,7 @@ pub(super) fn take_suffix(text: &str, bytes: usize) -> &str {
 }
 
 /// Whether a text ends with `version`, `FileVersion="`, `build ` or the name of a product as in `Agent/`.
-fn is_version_prefix(before: &str) -> bool {
+fn ends_with_version_prefix(before: &str) -> bool {
     const CONTEXT_BYTES: usize = 40;
     let before = take_suffix(before, CONTEXT_BYTES);
     if let Some(product) = before.strip_suffix('/') {
@@ -216,7 +217,7 @@ fn is_version_prefix(before: &str) -> bool {
 }
 
 /// Whether a text starts with a phrase that follows a version number, such as `or later` or `and prior`.
-fn is_version_suffix(after: &str) -> bool {
+fn starts_with_version_suffix(after: &str) -> bool {
     let rest = after.strip_prefix(" or ").or_else(|| after.strip_prefix(" and ")).unwrap_or_default();
     ["earlier", "higher", "later", "newer", "older", "prior"].iter().any(|word| rest.starts_with(word))
 }
@@ -235,7 +236,7 @@ fn find_iban_prefix(text: &str) -> Option<&str> {
 /// The length of the shortest IBAN (Norway).
 const IBAN_CHARS_MIN: usize = 15;
 
-fn is_card(text: &str) -> bool {
+fn is_payment_card_number(text: &str) -> bool {
     let digits: Vec<u32> = text.chars().filter_map(|c| c.to_digit(10)).collect();
     let leading = |count: usize| digits.iter().take(count).fold(0, |number, digit| number * 10 + digit);
     let has_known_issuer = match digits.len() {

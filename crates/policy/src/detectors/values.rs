@@ -59,7 +59,7 @@ fn collect_mentions(schema: &dyn Schema, unit: &Unit, collector: &mut ValueColle
     }
 
     if let Some(name) = name.and_then(scalar_text) {
-        collector.add(ValueOccurrence::Mention, &name);
+        collector.add_spellings(ValueOccurrence::Mention, &name);
     }
 }
 
@@ -72,7 +72,7 @@ pub(super) fn for_each_creator_name(
     let mut collector = ValueCollector { on_value, chars_min: NAME_CHARS_MIN };
     for field in &container.attributes {
         if schema.roles(container, field).has(FieldRoles::CREATOR_NAME | FieldRoles::CREATOR_ID) {
-            collector.add(ValueOccurrence::Mention, &decode_text(field).unwrap_or_default());
+            collector.add_spellings(ValueOccurrence::Mention, &decode_text(field).unwrap_or_default());
         }
     }
 }
@@ -101,7 +101,7 @@ impl ValueCollector<'_> {
                 if value_type.is_name {
                     self.add_name(occurrence, part);
                 } else {
-                    self.add(occurrence, strip_scheme(part));
+                    self.add_spellings(occurrence, strip_scheme(part));
                 }
                 self.add_revealing_parts(part, occurrence, kind, is_labelled);
             }
@@ -111,9 +111,9 @@ impl ValueCollector<'_> {
     /// Adds a name, which may be shorter than other values. "Acme GmbH" also appears as "Acme".
     fn add_name(&mut self, occurrence: ValueOccurrence, name: &str) {
         self.chars_min = NAME_CHARS_MIN;
-        self.add(occurrence, strip_scheme(name));
+        self.add_spellings(occurrence, strip_scheme(name));
         if let Some(short_name) = strip_legal_form(name) {
-            self.add(ValueOccurrence::Mention, short_name);
+            self.add_spellings(ValueOccurrence::Mention, short_name);
         }
         self.chars_min = CHARS_MIN;
     }
@@ -128,9 +128,9 @@ impl ValueCollector<'_> {
             && let Some((_, domain)) = value.rsplit_once('@')
         {
             // An email address. Phishing links carry their recipient in Base64.
-            self.add(occurrence, &BASE64.encode(value.as_bytes()));
+            self.add_spellings(occurrence, &BASE64.encode(value.as_bytes()));
             if kind == ValueKind::TargetMailbox && !is_mail_provider(domain) {
-                self.add(ValueOccurrence::Mention, domain);
+                self.add_spellings(ValueOccurrence::Mention, domain);
             }
         } else if value.contains(['/', ':', '|']) {
             // A URL. A restricted link to a report does not make the hosting site sensitive.
@@ -141,9 +141,9 @@ impl ValueCollector<'_> {
         } else if let Some((first_label, parent_domain)) = value.split_once('.') {
             // A host name. It may be repeated without `www`, or as the bare name of the machine.
             if first_label.eq_ignore_ascii_case("www") {
-                self.add(ValueOccurrence::Mention, parent_domain);
+                self.add_spellings(ValueOccurrence::Mention, parent_domain);
             } else if !is_labelled && kind == ValueKind::HostName && is_machine_name(first_label) {
-                self.add(ValueOccurrence::Mention, first_label);
+                self.add_spellings(ValueOccurrence::Mention, first_label);
             }
         }
     }
@@ -161,7 +161,7 @@ impl ValueCollector<'_> {
             let words = reading.split(|c: char| c.is_whitespace() || "\"'`<>(),;".contains(c));
             for word in words.map(|word| word.trim_matches(|c: char| !c.is_alphanumeric())) {
                 if word.contains("://") {
-                    self.add(ValueOccurrence::Mention, strip_scheme(word));
+                    self.add_spellings(ValueOccurrence::Mention, strip_scheme(word));
                 } else if word.len() >= CHARS_MIN {
                     self.add_from_word(word);
                 }
@@ -176,12 +176,12 @@ impl ValueCollector<'_> {
         // The domain of an email address is shared with others, so it is not added by itself.
         if !has_personal_identifier {
             for host in find_host_names(word).filter(|host| is_host(host)) {
-                self.add(ValueOccurrence::Mention, &host);
+                self.add_spellings(ValueOccurrence::Mention, &host);
             }
         }
 
-        if is_token(word) {
-            self.add(ValueOccurrence::Mention, word);
+        if looks_like_opaque_identifier(word) {
+            self.add_spellings(ValueOccurrence::Mention, word);
         }
     }
 
@@ -190,13 +190,15 @@ impl ValueCollector<'_> {
         let mut has_personal_identifier = false;
         scan_identifiers(word, &mut |identifier| {
             match identifier {
-                IdentifierMatch::Address(address, _) => self.add(ValueOccurrence::Mention, &address.to_string()),
+                IdentifierMatch::Address(address, _) => {
+                    self.add_spellings(ValueOccurrence::Mention, &address.to_string())
+                }
                 IdentifierMatch::Mailbox(text)
                 | IdentifierMatch::Phone(text)
                 | IdentifierMatch::BankAccount(text)
                 | IdentifierMatch::PaymentCard(text) => {
                     has_personal_identifier = true;
-                    self.add(ValueOccurrence::Mention, text);
+                    self.add_spellings(ValueOccurrence::Mention, text);
                 }
             }
             // Keep searching.
@@ -205,7 +207,7 @@ impl ValueCollector<'_> {
         has_personal_identifier
     }
 
-    fn add(&mut self, occurrence: ValueOccurrence, value: &str) {
+    fn add_spellings(&mut self, occurrence: ValueOccurrence, value: &str) {
         for spelling in list_spellings(&value.to_lowercase()) {
             if let Some(phrase) = Phrase::from_text(&spelling).filter(|phrase| self.is_distinctive(&spelling, phrase)) {
                 (self.on_value)(occurrence, &spelling, phrase);
@@ -257,7 +259,7 @@ fn is_machine_name(label: &str) -> bool {
 }
 
 /// Whether a word looks like a hash, key or case number: long, with letters and digits. CVE ids are public and do not count.
-fn is_token(word: &str) -> bool {
+fn looks_like_opaque_identifier(word: &str) -> bool {
     let count = |is_counted: fn(&u8) -> bool| word.bytes().filter(is_counted).count();
     let letters = count(u8::is_ascii_alphabetic);
     let digits = count(u8::is_ascii_digit);

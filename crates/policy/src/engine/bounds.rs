@@ -20,7 +20,7 @@ pub(crate) fn find_exceeded_limit(policies: &str) -> Option<String> {
         return Some(format!("the policies are {} bytes long, but the limit is {BUNDLE_BYTES_MAX}", policies.len()));
     }
 
-    let most = mask_strings_and_comments(policies).split(';').map(count_operators).max().unwrap_or(0);
+    let most = mask_strings_and_comments(policies).split(';').map(count_nesting_tokens).max().unwrap_or(0);
     if most > OPERATORS_MAX {
         return Some(format!("a policy has {most} operators and brackets, but the limit is {OPERATORS_MAX}"));
     }
@@ -28,7 +28,7 @@ pub(crate) fn find_exceeded_limit(policies: &str) -> Option<String> {
 }
 
 /// Counts the tokens that can nest expressions: brackets, operators, `.` and `if`.
-fn count_operators(policy: &str) -> usize {
+fn count_nesting_tokens(policy: &str) -> usize {
     let mut count = 0;
     let mut previous = ' ';
     for symbol in policy.chars() {

@@ -25,14 +25,14 @@ const WITHDRAW: &str = PolicyAction::Withdraw.action();
 const RANK_DEFAULT: u32 = 1_000;
 
 pub(super) fn build_engine(bundles: &[PolicyBundle]) -> Result<Engine, EngineError> {
-    let mut builder = EngineBuilder::new(check_layers(bundles)?)?;
+    let mut builder = EngineBuilder::new(validate_bundle_layers(bundles)?)?;
     bundles.iter().try_for_each(|bundle| builder.add_bundle(bundle))?;
     Ok(Engine { bundles: bundles.iter().map(PolicyBundle::digest).collect(), ..builder.engine })
 }
 
 /// Requires the built-in baseline first, then ascending layers. Upper layers may carry an older schema as long as their policies
 /// validate against ours, so that hubs sharing a bundle can be upgraded one at a time.
-fn check_layers(bundles: &[PolicyBundle]) -> Result<&PolicyBundle, EngineError> {
+fn validate_bundle_layers(bundles: &[PolicyBundle]) -> Result<&PolicyBundle, EngineError> {
     let baseline = bundles.first().filter(|bundle| bundle.layer == Layer::Baseline).ok_or(EngineError::Layers)?;
     if !bundles.is_sorted_by(|a, b| a.layer < b.layer) {
         return Err(EngineError::Layers);
@@ -111,7 +111,7 @@ impl EngineBuilder {
         if let Some(error) = result.validation_errors().next() {
             return Err(policy_text_error(bundle, error));
         }
-        if let Some(warning) = result.validation_warnings().find(|warning| never_applies(warning)) {
+        if let Some(warning) = result.validation_warnings().find(|warning| is_impossible_policy_warning(warning)) {
             return Err(policy_text_error(bundle, warning));
         }
 
@@ -152,7 +152,7 @@ impl EngineBuilder {
 
     /// Reads a rule's metadata from the annotations of its policy. `@id` and `@words` are required.
     fn parse_rule(&self, layer: Layer, policy: &Policy) -> Result<Rule, RuleAnnotationError> {
-        let id = policy.annotation("id").filter(|id| is_rule_id(id)).ok_or(RuleAnnotationError::Id)?;
+        let id = policy.annotation("id").filter(|id| is_valid_rule_id(id)).ok_or(RuleAnnotationError::Id)?;
         let reason =
             policy.annotation("words").filter(|reason| !reason.is_empty()).ok_or(RuleAnnotationError::Words)?;
         let rank = match policy.annotation("rank") {
@@ -272,11 +272,11 @@ fn qualify_rule_id(layer: Layer, id: &str) -> String {
 }
 
 /// Whether Cedar reports that a policy can never apply. Such a `forbid` would silently protect nothing.
-pub(crate) fn never_applies(warning: &ValidationWarning) -> bool {
+pub(crate) fn is_impossible_policy_warning(warning: &ValidationWarning) -> bool {
     matches!(warning, ValidationWarning::ImpossiblePolicy(_) | ValidationWarning::InvalidActionApplication(_))
 }
 
-fn is_rule_id(id: &str) -> bool {
+fn is_valid_rule_id(id: &str) -> bool {
     let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     !id.is_empty() && id.len() <= 64 && id.chars().all(allowed)
 }

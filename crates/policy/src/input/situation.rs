@@ -39,7 +39,7 @@ pub struct DecisionContext {
     #[n(8)]
     pub owner: bool,
     /// Facts about the whole object.
-    #[cbor(n(9), skip_if = "ObjectFacts::is_plain")]
+    #[cbor(n(9), skip_if = "ObjectFacts::is_default")]
     pub object: ObjectFacts,
     /// The export channel (export only).
     #[n(10)]
@@ -150,7 +150,7 @@ pub struct ObjectFacts {
 }
 
 impl ObjectFacts {
-    fn is_plain(&self) -> bool {
+    fn is_default(&self) -> bool {
         *self == Self::default()
     }
 }

@@ -119,7 +119,7 @@ fn build_view(
             obligations.insert(index, class_obligations.clone());
         }
     }
-    spread_strip_attribution(&mut obligations, &indices);
+    propagate_strip_attribution_obligation(&mut obligations, &indices);
 
     // The view is handled as strictly as its strictest unit.
     let marking = merge_unit_markings(units, &indices);
@@ -129,7 +129,7 @@ fn build_view(
 }
 
 /// Strips attribution from all units if one requires it, because the container names the author.
-fn spread_strip_attribution(obligations: &mut BTreeMap<u32, BTreeSet<Obligation>>, indices: &[u32]) {
+fn propagate_strip_attribution_obligation(obligations: &mut BTreeMap<u32, BTreeSet<Obligation>>, indices: &[u32]) {
     if obligations.values().any(|unit_obligations| unit_obligations.contains(&Obligation::StripAttribution)) {
         for unit in indices {
             obligations.entry(*unit).or_default().insert(Obligation::StripAttribution);

@@ -33,7 +33,7 @@ pub(super) fn build_decision_table(
     let classes: BTreeMap<Vec<u8>, &MarkingClass> =
         unit_classes.numbers.keys().map(|class| (class.to_bytes(), class)).collect();
     let principals = build_principals(recipients, addressing, &classes);
-    check_size(&classes, &principals)?;
+    check_table_fits_record(&classes, &principals)?;
 
     // Decide who may read each class, and who may carry its ciphertext.
     let (answers, indices) = decide_all(engine, &classes, &principals, &situation);
@@ -123,7 +123,10 @@ impl UnitClasses {
 }
 
 /// Fails early if the table cannot fit in a record, counting each class's encoding and one byte per decision.
-fn check_size(classes: &BTreeMap<Vec<u8>, &MarkingClass>, principals: &[HubPrincipal]) -> Result<(), PlanError> {
+fn check_table_fits_record(
+    classes: &BTreeMap<Vec<u8>, &MarkingClass>,
+    principals: &[HubPrincipal],
+) -> Result<(), PlanError> {
     let class_bytes: usize = classes.keys().map(Vec::len).sum();
     let len = class_bytes + classes.len() * principals.len();
     if len > RELEASE_AUDIT_BYTES_MAX { Err(PlanError::TooLarge(ReleaseError::TooLarge { len })) } else { Ok(()) }

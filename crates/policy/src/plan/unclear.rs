@@ -37,7 +37,7 @@ impl ReleasePlan {
     /// Pairs each unit that a review could release with each rule that holds it.
     fn list_reviewable_holds(&self) -> Vec<(u32, &Arc<Rule>)> {
         // Each unit is listed for one hub at most, and not at all if any hub receives it.
-        let mut skip = self.flag_released_units();
+        let mut skip = self.released_unit_mask();
 
         let mut holds = Vec::new();
         for held in self.hubs.iter().flat_map(|hub| hub.held.iter()) {
@@ -47,7 +47,7 @@ impl ReleasePlan {
             // An unreadable label is treated as TLP:RED only pending review, so the TLP:RED rule is not a final denial here.
             let is_pending_review = unit.marking.held.is_some();
             let rules = held.rules.iter().filter(|rule| !(is_pending_review && rule.id == RED));
-            if !*is_skipped && rules.clone().all(|rule| is_reviewable(rule)) {
+            if !*is_skipped && rules.clone().all(|rule| holds_for_review(rule)) {
                 *is_skipped = true;
                 holds.extend(rules.map(|rule| (held.unit, rule)));
             }
@@ -56,7 +56,7 @@ impl ReleasePlan {
     }
 
     /// Returns, for each unit, whether any hub receives it.
-    fn flag_released_units(&self) -> Vec<bool> {
+    fn released_unit_mask(&self) -> Vec<bool> {
         let mut flags = vec![false; self.units.len()];
         for unit in self.hubs.iter().flat_map(|hub| hub.released.iter()) {
             if let Some(is_released) = flags.get_mut(*unit as usize) {
@@ -68,7 +68,7 @@ impl ReleasePlan {
 }
 
 /// Whether a rule holds content for review instead of denying it outright.
-fn is_reviewable(rule: &Rule) -> bool {
+fn holds_for_review(rule: &Rule) -> bool {
     rule.id == UNLABELLED || (rule.review && rule.id != EVALUATION_FAILED)
 }
 
@@ -80,7 +80,7 @@ mod tests {
     #[test]
     fn the_baseline_has_the_rule_for_what_nobody_labelled() {
         let engine = Engine::baseline().unwrap();
-        assert!(engine.rule(UNLABELLED).is_some_and(|rule| is_reviewable(rule)));
-        assert!(engine.rule(RED).is_some_and(|rule| !is_reviewable(rule)));
+        assert!(engine.rule(UNLABELLED).is_some_and(|rule| holds_for_review(rule)));
+        assert!(engine.rule(RED).is_some_and(|rule| !holds_for_review(rule)));
     }
 }

@@ -16,7 +16,7 @@ fn runs_python() -> bool {
     if Command::new("python3").arg("--version").stdout(Stdio::null()).status().is_ok_and(|status| status.success()) {
         return true;
     }
-    cresset_test_support::skip("python3", "python3");
+    cresset_test_support::report_skip_or_panic("python3", "python3");
     false
 }
 

@@ -104,7 +104,7 @@ fn parse_content(content: &[u8]) -> Option<(Opening, usize, u64)> {
 
 /// Length of a CBOR byte string with `len` bytes of content.
 const fn encoded_string_len(len: usize) -> usize {
-    crate::codec::head_bytes(len as u64) + len
+    crate::codec::cbor_head_len(len as u64) + len
 }
 
 /// Why a plaintext cannot be made or read.

@@ -57,8 +57,8 @@ pub(super) struct HeaderExtensions {
 pub(super) fn decode_map(bytes: &[u8]) -> Result<(HeaderMap, HeaderExtensions), HeaderError> {
     let map: HeaderMap = codec::decode(bytes, HEADER_BYTES_MAX)?;
     let known = codec::encode(&map);
-    let (count_known, known_entries) = split_map(&known)?;
-    let (count_all, all_entries) = split_map(bytes)?;
+    let (count_known, known_entries) = split_off_map_head(&known)?;
+    let (count_all, all_entries) = split_off_map_head(bytes)?;
     let entries = all_entries.get(known_entries.len()..).unwrap_or_default().to_vec();
     Ok((map, HeaderExtensions { count: count_all.saturating_sub(count_known), entries }))
 }
@@ -66,9 +66,9 @@ pub(super) fn decode_map(bytes: &[u8]) -> Result<(HeaderMap, HeaderExtensions), 
 /// Encodes a header map followed by its extensions.
 pub(super) fn encode_map(map: &HeaderMap, extensions: &HeaderExtensions) -> Vec<u8> {
     let known = codec::encode(map);
-    match split_map(&known) {
+    match split_off_map_head(&known) {
         Ok((count, entries)) if extensions.count > 0 => {
-            join_map(count + extensions.count, &[entries, &extensions.entries])
+            encode_map_from_parts(count + extensions.count, &[entries, &extensions.entries])
         }
         _ => known,
     }
@@ -81,7 +81,7 @@ pub(super) fn wire_to_full_form(wire: &[u8], consortium: &ConsortiumId, log: &Lo
     }
     codec::check_canonical(wire)?;
 
-    let (count, entries) = split_map(wire)?;
+    let (count, entries) = split_off_map_head(wire)?;
     // Keys are sorted, so a forbidden key 0 (consortium) or 1 (log) would be the first byte.
     if matches!(entries.first(), Some(0 | 1)) {
         return Err(HeaderError::ImpliedKey);
@@ -89,16 +89,16 @@ pub(super) fn wire_to_full_form(wire: &[u8], consortium: &ConsortiumId, log: &Lo
 
     // Each key is followed by 0x58 0x20, the CBOR head of a 32-byte string.
     let implied = [&[0x00, 0x58, 0x20], consortium.as_bytes().as_slice(), &[0x01, 0x58, 0x20], log.as_bytes()].concat();
-    Ok(join_map(count + 2, &[&implied, entries]))
+    Ok(encode_map_from_parts(count + 2, &[&implied, entries]))
 }
 
-fn split_map(bytes: &[u8]) -> Result<(u64, &[u8]), HeaderError> {
+fn split_off_map_head(bytes: &[u8]) -> Result<(u64, &[u8]), HeaderError> {
     let mut decoder = minicbor::Decoder::new(bytes);
     let count = decoder.map().ok().flatten().ok_or(HeaderError::NotAMap)?;
     Ok((count, bytes.get(decoder.position()..).unwrap_or_default()))
 }
 
-fn join_map(count: u64, parts: &[&[u8]]) -> Vec<u8> {
+fn encode_map_from_parts(count: u64, parts: &[&[u8]]) -> Vec<u8> {
     let mut out = Vec::with_capacity(9 + parts.iter().map(|part| part.len()).sum::<usize>());
     // Writing to a Vec cannot fail.
     let _ = minicbor::Encoder::new(&mut out).map(count);

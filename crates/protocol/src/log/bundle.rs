@@ -271,7 +271,7 @@ impl BundleManifest {
         let manifest: Self = codec::decode(&digested.manifest, BUNDLE_MANIFEST_BYTES_MAX)?;
         ensure(manifest.layout == LAYOUT_VERSION, BundleError::Layout(manifest.layout))?;
         ensure(manifest.files.len() <= BUNDLE_FILES_MAX, BundleError::Count(manifest.files.len()))?;
-        if let Some(file) = manifest.files.iter().find(|file| !is_plain_path(&file.path)) {
+        if let Some(file) = manifest.files.iter().find(|file| !is_safe_relative_path(&file.path)) {
             return Err(BundleError::Path(file.path.clone()));
         }
 
@@ -287,7 +287,7 @@ impl BundleManifest {
 }
 
 /// Whether `path` is relative and uses only safe names, which rules out directory traversal.
-fn is_plain_path(path: &str) -> bool {
+fn is_safe_relative_path(path: &str) -> bool {
     let plain = |part: &str| {
         !part.is_empty()
             && !part.starts_with('.')

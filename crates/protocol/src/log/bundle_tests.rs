@@ -34,7 +34,10 @@ fn paths_are_the_static_layout() {
     assert_eq!(below(paths.leaves(1234, 17)), "tile/entries/x001/234.p/17");
     assert_eq!(below(paths.sidecar(0, 256)), "beside/000");
     assert_eq!(below(paths.audit(LeafIndex(70_000))), "audit/000000000070000.cbor");
-    assert!(is_plain_path(&paths.leaves(1234, 17)) && is_plain_path(&policy_path(&PolicyDigest([0xcd; 32]))));
+    assert!(
+        is_safe_relative_path(&paths.leaves(1234, 17))
+            && is_safe_relative_path(&policy_path(&PolicyDigest([0xcd; 32])))
+    );
     assert_eq!(leaf_bundles(TreeSize(600)).collect::<Vec<_>>(), [(0, 256), (1, 256), (2, 88)]);
     assert_eq!(leaf_bundles(TreeSize(0)).count(), 0);
 }

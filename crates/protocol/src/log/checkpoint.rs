@@ -75,10 +75,10 @@ impl Origin {
 }
 
 fn is_domain(text: &str) -> bool {
-    text.len() <= DOMAIN_BYTES_MAX && text.split('.').all(is_label)
+    text.len() <= DOMAIN_BYTES_MAX && text.split('.').all(is_dns_label)
 }
 
-pub(crate) fn is_label(text: &str) -> bool {
+pub(crate) fn is_dns_label(text: &str) -> bool {
     const LABEL_BYTES_MAX: usize = 63;
     let allowed = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
     let has_outer_hyphen = text.starts_with('-') || text.ends_with('-');
@@ -283,7 +283,7 @@ impl SignedCheckpoint {
             line.name == checkpoint.origin.as_str() && line.payload.len() == 8 + MlDsa65Signature::LEN
         };
         let line = note.lines.iter().find(is_own_ml_dsa_line).ok_or(NoteError::MissingLine)?;
-        let (time, _) = split_payload(&line.payload)?;
+        let (time, _) = split_timestamp_and_signature(&line.payload)?;
         Ok((checkpoint, time))
     }
 }
@@ -303,13 +303,13 @@ fn find_signature<'n>(
 ) -> Result<(UnixSeconds, &'n [u8]), NoteError> {
     let mut key_lines = note.lines.iter().filter(|line| line.name == origin.as_str() && line.hint == hint);
     match (key_lines.next(), key_lines.next()) {
-        (Some(line), None) => split_payload(&line.payload),
+        (Some(line), None) => split_timestamp_and_signature(&line.payload),
         (None, _) => Err(NoteError::MissingLine),
         (Some(_), Some(_)) => Err(NoteError::DoubledLine),
     }
 }
 
-fn split_payload(payload: &[u8]) -> Result<(UnixSeconds, &[u8]), NoteError> {
+fn split_timestamp_and_signature(payload: &[u8]) -> Result<(UnixSeconds, &[u8]), NoteError> {
     let (time, signature) = payload.split_first_chunk::<8>().ok_or(NoteError::SignatureLength)?;
     Ok((UnixSeconds(u64::from_be_bytes(*time)), signature))
 }

@@ -107,7 +107,9 @@ impl EvidenceShare {
 
         // The contradiction is shown by a fork point or by a consistency proof, never by both.
         let common = match &self.fork {
-            Some(fork) if self.transcript.is_empty() => Some(fork.verify(&older.checkpoint, &newer.checkpoint)?),
+            Some(fork) if self.transcript.is_empty() => {
+                Some(fork.verify_first_divergence(&older.checkpoint, &newer.checkpoint)?)
+            }
             Some(_) => return Err(MerkleError::ProofLength.into()),
             None => {
                 self.verify_transcript(&older.checkpoint, &newer.checkpoint)?;
@@ -139,7 +141,7 @@ impl EvidenceShare {
 
 impl ForkPoint {
     /// Verifies that this is the first leaf in which the histories differ, and returns the frontier of their common prefix.
-    fn verify(&self, old: &Checkpoint, new: &Checkpoint) -> Result<Frontier, EvidenceError> {
+    fn verify_first_divergence(&self, old: &Checkpoint, new: &Checkpoint) -> Result<Frontier, EvidenceError> {
         if old.size > new.size {
             return Err(MerkleError::SizeOrder { from: old.size.0, to: new.size.0 }.into());
         }

@@ -348,7 +348,7 @@ impl PublicShare {
             Self::KeyEpoch(share) if share.log_keys.is_none() && share.encryption_period.is_none() => {
                 Err(ShareError::NothingChanges)
             }
-            Self::Heads(share) => share.check(log),
+            Self::Heads(share) => share.check_sorted_and_foreign(log),
             _ => Ok(()),
         }
     }
@@ -359,7 +359,7 @@ fn decode_share<T: Encode<()> + for<'b> Decode<'b, ()>>(leaf: &Leaf, share: &[u8
 }
 
 impl HeadsShare {
-    fn check(&self, own: &LogId) -> Result<(), ShareError> {
+    fn check_sorted_and_foreign(&self, own: &LogId) -> Result<(), ShareError> {
         let ascending = self.heads.is_sorted_by(|a, b| a.log < b.log);
         let foreign = self.heads.iter().all(|head| head.log != *own);
         if ascending && foreign && self.heads.len() <= HEADS_PER_LEAF_MAX { Ok(()) } else { Err(ShareError::Heads) }

@@ -112,7 +112,7 @@ impl RosterChain {
             return Ok(RosterChainPosition::from_predecessor(self.newest_accepted()));
         };
 
-        let has_twin = self.later.iter().any(|siblings| siblings.are_twins() && siblings.contains(&parent.digest()));
+        let has_twin = self.later.iter().any(|siblings| siblings.has_conflict() && siblings.contains(&parent.digest()));
         if has_twin {
             return Err(RosterError::UnresolvedTwin(parent.version()));
         }
@@ -150,7 +150,7 @@ impl RosterChain {
 
     /// Whether the newest version has an unresolved conflict, and therefore is not in force.
     pub fn is_disputed(&self) -> bool {
-        self.later.last().is_some_and(SameVersionRosters::are_twins)
+        self.later.last().is_some_and(SameVersionRosters::has_conflict)
     }
 
     /// The newest version, provided that it is undisputed. Use this before granting any right.

@@ -108,7 +108,7 @@ impl Contact {
         ensure(longest <= CONTACT_LIST_MAX, ContactError::Malformed("list (too many entries)"))?;
         ensure(phones.iter().all(|phone| is_phone(phone)), ContactError::Malformed("telephone number"))?;
         ensure(emails.iter().all(|email| is_email(email)), ContactError::Malformed("e-mail address"))?;
-        ensure(languages.iter().all(|language| is_language(language)), ContactError::Malformed("language"))?;
+        ensure(languages.iter().all(|language| is_language_code(language)), ContactError::Malformed("language"))?;
 
         if phones.is_empty() && emails.is_empty() { Err(ContactError::Unreachable) } else { Ok(()) }
     }
@@ -199,7 +199,7 @@ fn is_email(text: &str) -> bool {
     text.len() <= EMAIL_BYTES_MAX && text.split_once('@').is_some_and(|(local, domain)| plain(local) && plain(domain))
 }
 
-fn is_language(text: &str) -> bool {
+fn is_language_code(text: &str) -> bool {
     (2..=3).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_lowercase())
 }
 

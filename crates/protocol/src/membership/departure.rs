@@ -47,6 +47,6 @@ impl CheckedDeparture {
     /// and must be later than the log's last checkpoint.
     pub fn apply(&self, hub: &mut HubEntry, end: UnixSeconds) {
         hub.status = HubStatus::Left;
-        hub.end_log_keys(end);
+        hub.close_log_key_period(end);
     }
 }

@@ -4,7 +4,7 @@ use minicbor::{Decode, Encode};
 use thiserror::Error;
 
 use super::digest::p384_spki_digest;
-use super::request_checks::{self, RequestAgeError, check_possession};
+use super::request_checks::{self, RequestAgeError, require_all_keys_proven};
 use super::roster::{EncryptionKeyEntry, Endpoint, HubEntry, HubStatus, LogEntry, PqCustody};
 use super::rules::{RosterBodyError, check_new_keys, check_newcomer};
 use super::snapshot::VerifiedRoster;
@@ -170,7 +170,7 @@ impl EnrolmentRequest {
         if body.consortium != *consortium {
             return Err(EnrolmentError::Consortium { expected: *consortium, found: body.consortium });
         }
-        check_form(&body)?;
+        check_request_limits_and_rules(&body)?;
         check_age(body.created, now)?;
 
         // The roster entry that would result must be valid too.
@@ -199,7 +199,7 @@ impl EnrolmentRequest {
             ("authentication", verifier.verify_ml_dsa_65(&body.authentication_key, &message, authentication)),
             ("log", manifest.keys.verify(verifier, &message, log)),
         ];
-        check_possession(&proofs).map_err(EnrolmentError::Possession)
+        require_all_keys_proven(&proofs).map_err(EnrolmentError::Possession)
     }
 }
 
@@ -328,7 +328,7 @@ fn check_manifest(body: &EnrolmentBody) -> Result<Canonical<LogManifest>, Enrolm
 }
 
 /// Checks list limits and the rules that apply only to requests. Roster validation covers the rest.
-fn check_form(body: &EnrolmentBody) -> Result<(), EnrolmentError> {
+fn check_request_limits_and_rules(body: &EnrolmentBody) -> Result<(), EnrolmentError> {
     let is_within_limits = !body.csr.is_empty()
         && body.csr.len() <= CERTIFICATE_BYTES_MAX
         && (1..=KEYS_PER_HUB_MAX).contains(&body.encryption_keys.len())

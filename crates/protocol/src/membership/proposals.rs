@@ -57,13 +57,13 @@ pub struct ProposalMessage {
     #[n(0)]
     pub known_parts: BTreeSet<PartDigest>,
     /// Parts for the receiver.
-    #[cbor(n(1), decode_with = "read_list")]
+    #[cbor(n(1), decode_with = "decode_bounded_list")]
     pub parts: Vec<PacketPart>,
     /// The rosters that the sender has. Empty between hubs, which have their own protocol for rosters.
     #[n(2)]
     pub known_rosters: BTreeSet<RosterDigest>,
     /// Rosters for the receiver, in the order of the chain.
-    #[cbor(n(3), decode_with = "read_list")]
+    #[cbor(n(3), decode_with = "decode_bounded_list")]
     pub rosters: Vec<SignedRoster>,
     /// Present in a hub's response to an officer.
     #[n(4)]
@@ -75,7 +75,7 @@ pub struct ProposalMessage {
 #[cbor(map)]
 pub struct HubReport {
     /// Why parts or rosters of the request were refused.
-    #[cbor(n(0), decode_with = "read_list")]
+    #[cbor(n(0), decode_with = "decode_bounded_list")]
     pub refusals: Vec<String>,
     /// Whether there are other active hubs, and none of them is connected.
     #[n(1)]
@@ -150,7 +150,10 @@ impl ContentBudget {
 }
 
 /// Checks a list's length before allocating, because a decoded item can be 24 times as large as its encoding.
-fn read_list<'b, C, T: Decode<'b, C>>(decoder: &mut Decoder<'b>, context: &mut C) -> Result<Vec<T>, decode::Error> {
+fn decode_bounded_list<'b, C, T: Decode<'b, C>>(
+    decoder: &mut Decoder<'b>,
+    context: &mut C,
+) -> Result<Vec<T>, decode::Error> {
     let count = decoder.array()?.filter(|count| *count <= PACKET_PARTS_MAX as u64);
     let count = count.ok_or_else(|| decode::Error::message("too many parts, rosters or refusals in the message"))?;
     (0..count).map(|_| T::decode(decoder, context)).collect()

@@ -8,7 +8,7 @@ use thiserror::Error;
 use super::chain::RosterChain;
 use super::digest::p384_spki_digest;
 use super::enrolment::possession_bytes;
-use super::request_checks::{check_age, check_possession};
+use super::request_checks::{check_age, require_all_keys_proven};
 use super::roster::{EncryptionKeyEntry, HubEntry};
 use super::snapshot::VerifiedRoster;
 use crate::codec::{self, CodecError};
@@ -165,7 +165,7 @@ impl RenewalRequest {
             return Err(RenewalError::TlsKey);
         }
 
-        self.check_possession(hub, &body, verifier)?;
+        self.verify_key_possession(hub, &body, verifier)?;
         Ok(body)
     }
 
@@ -183,13 +183,13 @@ impl RenewalRequest {
         }
 
         check_next_keys_unused(roster, hub, &body)?;
-        check_log(hub, body.log.as_ref())?;
-        check_encryption(hub, &body.encryption_keys)?;
+        check_new_log_keys(hub, body.log.as_ref())?;
+        check_new_encryption_periods(hub, &body.encryption_keys)?;
         Ok(CheckedRenewal { body })
     }
 
     /// Checks that the request is signed by the hub's current keys, and by each new key that it lists.
-    fn check_possession(
+    fn verify_key_possession(
         &self,
         hub: &HubEntry,
         body: &RenewalBody,
@@ -225,7 +225,7 @@ impl RenewalRequest {
             ("authentication", authentication),
             ("log", log),
         ];
-        check_possession(&proofs).map_err(RenewalError::Possession)
+        require_all_keys_proven(&proofs).map_err(RenewalError::Possession)
     }
 }
 
@@ -257,7 +257,7 @@ fn check_next_keys_unused(roster: &VerifiedRoster, hub: &HubEntry, body: &Renewa
 }
 
 /// Checks that new log keys are for the hub's current log, and that this log has not ended.
-fn check_log(hub: &HubEntry, next: Option<&NextLogKeys>) -> Result<(), RenewalError> {
+fn check_new_log_keys(hub: &HubEntry, next: Option<&NextLogKeys>) -> Result<(), RenewalError> {
     let Some(next) = next else { return Ok(()) };
     let log = hub.current_log().filter(|log| log.id == next.log).ok_or(RenewalError::NotItsLog)?;
     let is_open = log.keys.last().is_some_and(|period| period.until.is_none());
@@ -265,7 +265,7 @@ fn check_log(hub: &HubEntry, next: Option<&NextLogKeys>) -> Result<(), RenewalEr
 }
 
 /// New periods have higher numbers than those that are listed, and begin one after the other.
-fn check_encryption(hub: &HubEntry, keys: &[EncryptionKeyEntry]) -> Result<(), RenewalError> {
+fn check_new_encryption_periods(hub: &HubEntry, keys: &[EncryptionKeyEntry]) -> Result<(), RenewalError> {
     ensure(keys.len() <= KEYS_PER_HUB_MAX, RenewalError::NoFurtherPeriod("encryption key"))?;
     let last = hub.encryption_keys.last().map(|key| key.period);
     let is_new = keys.first().is_none_or(|first| Some(first.period) > last);
@@ -284,7 +284,7 @@ impl CheckedRenewal {
         let roster = chain.effective();
         let Some(hub) = roster.hub(&self.body.hub) else { return false };
 
-        let retained_keys = self.tls_keys();
+        let retained_keys = self.tls_key_digests();
         hub.tls_keys.iter().any(|key| !retained_keys.contains(key) && self.is_older_than_key(key, chain))
     }
 
@@ -298,14 +298,14 @@ impl CheckedRenewal {
         false
     }
 
-    fn tls_keys(&self) -> Vec<SpkiDigest> {
+    fn tls_key_digests(&self) -> Vec<SpkiDigest> {
         std::iter::once(&self.body.tls_key).chain(&self.body.next_tls_key).map(p384_spki_digest).collect()
     }
 
     /// Adds the new keys to the hub's entry. Log keys change at `changeover`, which must leave time to distribute the roster. New
     /// encryption keys replace any that start later; if the list is full, the oldest are dropped.
     pub fn apply(&self, hub: &mut HubEntry, changeover: UnixSeconds) {
-        hub.tls_keys = self.tls_keys();
+        hub.tls_keys = self.tls_key_digests();
         hub.tls_keys.sort_unstable();
         if let Some(next) = &self.body.next_authentication_key {
             hub.authentication_key = next.clone();

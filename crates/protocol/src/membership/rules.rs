@@ -159,7 +159,7 @@ fn check_logs(hub: &HubEntry) -> Result<(), RosterBodyError> {
     for log in &hub.logs {
         let origin = Origin::parse(&log.origin);
         origins.push(origin.map_err(|_| RosterBodyError::Syntax { what: "origin", value: log.origin.clone() })?);
-        check_periods(log)?;
+        check_log_key_periods(log)?;
     }
 
     check_ascending(origins.iter().map(Origin::generation), "logs")?;
@@ -169,7 +169,7 @@ fn check_logs(hub: &HubEntry) -> Result<(), RosterBodyError> {
     }
 }
 
-fn check_periods(log: &LogEntry) -> Result<(), RosterBodyError> {
+fn check_log_key_periods(log: &LogEntry) -> Result<(), RosterBodyError> {
     check_key_count(log.keys.len(), "log keys")?;
     let have_length = log.keys.iter().all(|period| period.until.is_none_or(|until| period.from < until));
     let ascend = log.keys.is_sorted_by(|earlier, later| earlier.until.is_some_and(|until| until <= later.from));
@@ -196,19 +196,19 @@ impl<'a> SeenKeys<'a> {
     }
 
     fn insert_hub_keys(&mut self, hub: &'a HubEntry) -> Result<(), RosterBodyError> {
-        hub.tls_keys.iter().try_for_each(|key| self.insert_spki(*key, "tls key"))?;
+        hub.tls_keys.iter().try_for_each(|key| self.insert_unique_spki(*key, "tls key"))?;
         self.insert_ml_dsa_65_key(&hub.authentication_key)?;
         self.insert_encryption_key(&hub.recovery_key)?;
         hub.encryption_keys.iter().try_for_each(|key| self.insert_encryption_key(&key.key))?;
-        hub.logs.iter().try_for_each(|log| self.insert_log(log))
+        hub.logs.iter().try_for_each(|log| self.insert_unique_log(log))
     }
 
-    fn insert_spki(&mut self, digest: SpkiDigest, what: &'static str) -> Result<(), RosterBodyError> {
+    fn insert_unique_spki(&mut self, digest: SpkiDigest, what: &'static str) -> Result<(), RosterBodyError> {
         check_not_reused(self.spki.insert(digest), what)
     }
 
     fn insert_p384_key(&mut self, key: &P384PublicKey) -> Result<(), RosterBodyError> {
-        self.insert_spki(p384_spki_digest(key), "p-384 key")
+        self.insert_unique_spki(p384_spki_digest(key), "p-384 key")
     }
 
     fn insert_ml_dsa_65_key(&mut self, key: &'a MlDsa65PublicKey) -> Result<(), RosterBodyError> {
@@ -219,7 +219,7 @@ impl<'a> SeenKeys<'a> {
         check_not_reused(self.encryption.insert(key), "encryption key")
     }
 
-    fn insert_log(&mut self, log: &'a LogEntry) -> Result<(), RosterBodyError> {
+    fn insert_unique_log(&mut self, log: &'a LogEntry) -> Result<(), RosterBodyError> {
         check_not_reused(self.log_ids.insert(log.id), "log id")?;
         check_not_reused(self.origins.insert(&log.origin), "log origin")?;
         for period in &log.keys {

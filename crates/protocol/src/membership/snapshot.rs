@@ -278,7 +278,7 @@ impl HubEntry {
     }
 
     /// Ends the open key period of the current log at `at`, but at least one second after the period began.
-    pub(super) fn end_log_keys(&mut self, at: UnixSeconds) {
+    pub(super) fn close_log_key_period(&mut self, at: UnixSeconds) {
         let Some(period) = self.logs.last_mut().and_then(|log| log.keys.last_mut()) else { return };
         if period.until.is_none() {
             let earliest_end = UnixSeconds(period.from.0.saturating_add(1));

@@ -6,7 +6,7 @@ use minicbor::{Decode, Encode};
 use thiserror::Error;
 
 use super::enrolment::possession_bytes;
-use super::request_checks::{check_age, check_possession};
+use super::request_checks::{check_age, require_all_keys_proven};
 use super::roster::{HubEntry, LogEntry};
 use super::snapshot::VerifiedRoster;
 use crate::codec::{self, Canonical, CodecError};
@@ -85,7 +85,7 @@ impl SuccessionRequest {
             ("authentication", verifier.verify_ml_dsa_65(&hub.authentication_key, &message, &self.authentication)),
             ("log", log.keys.verify(verifier, &message, &self.log)),
         ];
-        check_possession(&proofs).map_err(SuccessionError::Possession)?;
+        require_all_keys_proven(&proofs).map_err(SuccessionError::Possession)?;
 
         Ok(CheckedSuccession { manifest, before })
     }
@@ -123,7 +123,7 @@ impl CheckedSuccession {
     /// Lists the new log and ends the key period of the one before at `end`, which must be later than that log's last checkpoint.
     pub fn apply(&self, hub: &mut HubEntry, end: UnixSeconds) {
         let log = self.manifest();
-        hub.end_log_keys(end);
+        hub.close_log_key_period(end);
         let keys = vec![LogKeyPeriod { from: log.created, until: None, keys: log.keys.clone() }];
         hub.logs.push(LogEntry { id: self.log_id(), origin: log.origin.as_str().to_owned(), keys });
     }

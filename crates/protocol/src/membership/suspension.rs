@@ -177,7 +177,7 @@ impl VerifiedSuspension {
     }
 
     /// Whether both statements describe the same suspension, ignoring the end time.
-    fn is_same_as(&self, other: &Self) -> bool {
+    fn equals_ignoring_end_time(&self, other: &Self) -> bool {
         self.body.hub == other.body.hub && self.body.issued == other.body.issued && self.body.role == other.body.role
     }
 }
@@ -208,7 +208,7 @@ impl Suspensions {
         let rank = |one: &VerifiedSuspension| (one.body.until, one.signed.body.clone());
 
         if known.iter().any(|other| is_close(other) && rank(other) <= rank(&suspension)) {
-            let is_known = known.iter().any(|one| one.is_same_as(&suspension));
+            let is_known = known.iter().any(|one| one.equals_ignoring_end_time(&suspension));
             return if is_known { Ok(false) } else { Err(SuspensionError::TooOften) };
         }
 

@@ -4,18 +4,18 @@ use std::net::IpAddr;
 
 use crate::ids::Country;
 use crate::limits::{DOMAIN_BYTES_MAX, NAME_BYTES_MAX, REASON_BYTES_MAX, ROLE_BYTES_MAX};
-use crate::log::checkpoint::is_label;
+use crate::log::checkpoint::is_dns_label;
 
 /// Lower-case DNS name of at least two labels (letters, digits, inner hyphens); the last label is not all digits.
 pub fn is_domain(text: &str) -> bool {
     let labels = text.split('.').count();
     let last_is_number = text.rsplit('.').next().is_some_and(|last| last.bytes().all(|b| b.is_ascii_digit()));
-    text.len() <= DOMAIN_BYTES_MAX && labels >= 2 && !last_is_number && text.split('.').all(is_label)
+    text.len() <= DOMAIN_BYTES_MAX && labels >= 2 && !last_is_number && text.split('.').all(is_dns_label)
 }
 
 /// Role id or network label: lower-case letters, digits and inner hyphens.
 pub fn is_role(text: &str) -> bool {
-    text.len() <= ROLE_BYTES_MAX && is_label(text)
+    text.len() <= ROLE_BYTES_MAX && is_dns_label(text)
 }
 
 /// Name for people: not empty, without control characters or surrounding space.
@@ -30,7 +30,7 @@ pub fn is_reason(text: &str) -> bool {
 
 /// IP literal (without brackets) or DNS name; a single label serves private networks.
 pub fn is_host(text: &str) -> bool {
-    text.parse::<IpAddr>().is_ok() || is_domain(text) || is_label(text)
+    text.parse::<IpAddr>().is_ok() || is_domain(text) || is_dns_label(text)
 }
 
 /// `CC: reason`, naming the country that may have more than one active hub.

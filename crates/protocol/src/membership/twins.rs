@@ -58,7 +58,7 @@ impl SameVersionRosters {
         std::iter::once(&self.first).chain(&self.others)
     }
 
-    pub(super) fn are_twins(&self) -> bool {
+    pub(super) fn has_conflict(&self) -> bool {
         !self.others.is_empty()
     }
 
@@ -77,7 +77,7 @@ impl SameVersionRosters {
     }
 
     /// Adds a conflicting roster, evicting an older one if full. Rescue rosters and predecessors of later versions always stay.
-    pub(super) fn add(&mut self, twin: Arc<VerifiedRoster>, predecessors: &[RosterDigest]) {
+    pub(super) fn add_with_eviction(&mut self, twin: Arc<VerifiedRoster>, predecessors: &[RosterDigest]) {
         if self.others.len() + 1 >= HELD_MAX {
             let is_evictable =
                 |roster: &VerifiedRoster| !predecessors.contains(&roster.digest()) && !roster.is_rescue();
@@ -98,7 +98,7 @@ impl SameVersionRosters {
     }
 
     /// Replaces a stored roster with the same roster under a stronger proof.
-    pub(super) fn replace(&mut self, proven: &Arc<VerifiedRoster>) {
+    pub(super) fn replace_with_stronger_proof(&mut self, proven: &Arc<VerifiedRoster>) {
         for roster in std::iter::once(&mut self.first).chain(&mut self.others) {
             if roster.digest() == proven.digest() {
                 *roster = Arc::clone(proven);

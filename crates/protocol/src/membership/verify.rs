@@ -99,17 +99,17 @@ impl<'a> RosterChainPosition<'a> {
 
     /// Checks everything but signatures.
     pub(super) fn check_content(&self, body: &RosterBody, now: UnixSeconds) -> Result<(), RosterError> {
-        self.check_links(body)?;
+        self.check_version_consortium_and_predecessors(body)?;
         check_body(body)?;
         if body.issued.0 > now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX) {
             return Err(RosterError::FromTheFuture { issued: body.issued, now });
         }
 
-        check_succession(self.before.body(), body)
+        check_immutable_fields(self.before.body(), body)
     }
 
     /// Checks that `body` has the version, consortium and predecessors that belong to this position.
-    fn check_links(&self, body: &RosterBody) -> Result<(), RosterError> {
+    fn check_version_consortium_and_predecessors(&self, body: &RosterBody) -> Result<(), RosterError> {
         if body.version != self.version {
             return Err(RosterError::Version { expected: self.version, found: body.version });
         }
@@ -188,7 +188,7 @@ pub(super) fn verify_at_position(
 }
 
 /// Checks the fields that must not change between versions.
-fn check_succession(old: &RosterBody, new: &RosterBody) -> Result<(), RosterError> {
+fn check_immutable_fields(old: &RosterBody, new: &RosterBody) -> Result<(), RosterError> {
     ensure(new.nonce == old.nonce, RosterError::Changed("nonce"))?;
     ensure(new.issued >= old.issued, RosterError::Changed("an earlier time of issue"))?;
 

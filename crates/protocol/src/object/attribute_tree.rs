@@ -83,7 +83,7 @@ impl<'a> AttributeTree<'a> {
     }
 
     /// Whether the PUBLISH record has this tree's root and size, and a marking at least as strict as every unit's.
-    pub(crate) fn is_published_by(&self, share: &PublishShare) -> bool {
+    pub(crate) fn matches_publish_record(&self, share: &PublishShare) -> bool {
         let is_same_tree = share.object_root == self.root && share.padded_count == self.padded_count();
         is_same_tree && self.layout.regions.iter().all(|region| share.marking.at_least_as_strict_as(&region.marking))
     }
@@ -206,7 +206,11 @@ fn hash_padding(leaves: Range<u64>, salts: &mut Salts, hasher: &mut LeafHasher, 
         Salts::Tree(tree) => {
             for node in split_into_subtrees(leaves) {
                 let seed = tree.derive_seed(node).expect("the layout puts all padding in the tree");
-                nodes.push(SubtreeNode { level: node.level, index: node.index, hash: padding_hash(&seed) });
+                nodes.push_and_merge_siblings(SubtreeNode {
+                    level: node.level,
+                    index: node.index,
+                    hash: padding_hash(&seed),
+                });
             }
         }
         Salts::Flat(_) => {

@@ -52,7 +52,7 @@ impl CoarserForm {
     /// Whether `coarser` is this form of `value`. For forms that need a table or key, only the syntax can be checked.
     pub fn fits(self, value: &str, coarser: &str) -> bool {
         match self {
-            Self::AutonomousSystem => address_of(value).is_some() && is_as_number(coarser),
+            Self::AutonomousSystem => address_of(value).is_some() && is_autonomous_system_number(coarser),
             Self::Country => address_of(value).is_some() && is_country(coarser),
             Self::Pseudonym => value.starts_with('"') && is_pseudonym(coarser),
             _ => self.of(value).as_deref() == Some(coarser),
@@ -80,7 +80,7 @@ pub fn address_of(value: &str) -> Option<IpAddr> {
 ///
 /// An exact value, such as an IP address, may be followed by coarser forms of it, such as its /24 network. Each
 /// form must fit the exact value, and they must come in `CoarserForm` order.
-pub(crate) fn are_consistent(unit: &Unit, value_needed: ValueNeeded) -> bool {
+pub(crate) fn are_generalised_values_valid(unit: &Unit, value_needed: ValueNeeded) -> bool {
     let mut original: Option<&Attribute> = None;
     let mut previous: Option<(&[PathStep], CoarserForm)> = None;
 
@@ -103,7 +103,7 @@ pub(crate) fn are_consistent(unit: &Unit, value_needed: ValueNeeded) -> bool {
         previous = Some((path, form));
 
         let exact = original.filter(|original| original.path == path);
-        if !fits_original(attribute, form, exact, value_needed) {
+        if !is_valid_generalisation(attribute, form, exact, value_needed) {
             return false;
         }
     }
@@ -112,7 +112,7 @@ pub(crate) fn are_consistent(unit: &Unit, value_needed: ValueNeeded) -> bool {
 }
 
 /// Whether `coarser` is a valid `form` of the `original` value.
-fn fits_original(
+fn is_valid_generalisation(
     coarser: &Attribute,
     form: CoarserForm,
     original: Option<&Attribute>,
@@ -244,7 +244,7 @@ fn matches_template(text: &str, form: &str) -> bool {
     text.len() == form.len() && text.bytes().zip(form.bytes()).all(same)
 }
 
-fn is_as_number(token: &str) -> bool {
+fn is_autonomous_system_number(token: &str) -> bool {
     let digits = unquote_json(token).and_then(|text| Some(text.strip_prefix("AS")?.to_owned()));
     digits.is_some_and(|digits| digits.parse::<u32>().is_ok_and(|number| number.to_string() == digits))
 }

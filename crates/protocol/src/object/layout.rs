@@ -58,7 +58,7 @@ impl MarkingRegion {
     /// Makes room for a unit and its attributes, and charges their paths to `budget`.
     fn reserve_leaves(&mut self, unit: &Unit, budget: &mut PathSizeBudget) -> Result<(), ObjectError> {
         let paths_bytes = unit.attributes.iter().map(|attribute| path_bytes(&attribute.path)).sum();
-        budget.add(unit.attributes.len(), paths_bytes, self.encoded.len())?;
+        budget.add_within_limits(unit.attributes.len(), paths_bytes, self.encoded.len())?;
         self.used += 1 + unit.attributes.len() as u64;
         Ok(())
     }
@@ -112,13 +112,13 @@ fn find_or_add_region(
     markings: &mut MarkingInterner,
     regions: &mut Vec<MarkingRegion>,
 ) -> Result<u32, ObjectError> {
-    if let Some(index) = markings.get(marking) {
+    if let Some(index) = markings.look_up_number(marking) {
         return Ok(index);
     }
 
     regions.push(MarkingRegion::empty(marking)?);
     ensure(regions.len() <= OBJECT_MARKINGS_MAX, ObjectError::TooManyMarkings)?;
-    Ok(markings.add(marking))
+    Ok(markings.assign_next_number(marking))
 }
 
 /// Run-length encodes the region of each unit, as (the region's position in tree order, count).
@@ -139,7 +139,12 @@ pub(crate) struct PathSizeBudget(u64);
 
 impl PathSizeBudget {
     /// Adds a unit's sizes and enforces the limits.
-    pub(crate) fn add(&mut self, attributes: usize, octets: u64, marking_bytes: usize) -> Result<(), ObjectError> {
+    pub(crate) fn add_within_limits(
+        &mut self,
+        attributes: usize,
+        octets: u64,
+        marking_bytes: usize,
+    ) -> Result<(), ObjectError> {
         if attributes > UNIT_ATTRIBUTES_MAX || octets > UNIT_PATHS_BYTES_MAX {
             return Err(ObjectError::UnitTooLarge { attributes, octets });
         }
@@ -153,7 +158,7 @@ fn check_unit(unit: &Unit) -> Result<(), ObjectError> {
     if let Some(deep) = unit.attributes.iter().find(|attribute| attribute.path.len() > PATH_STEPS_MAX) {
         return Err(ObjectError::PathTooDeep { steps: deep.path.len() });
     }
-    if coarser::are_consistent(unit, ValueNeeded::Yes) { Ok(()) } else { Err(ObjectError::CoarserForm) }
+    if coarser::are_generalised_values_valid(unit, ValueNeeded::Yes) { Ok(()) } else { Err(ObjectError::CoarserForm) }
 }
 
 /// Rejects duplicate attribute paths. Compares hashes first, to avoid holding millions of paths in memory.

@@ -179,7 +179,7 @@ pub struct Marking(Arc<HandlingRules>);
 
 impl Marking {
     /// The pointer address, which identifies the marking for as long as a clone of it is alive.
-    pub(in crate::object) fn address(&self) -> usize {
+    pub(in crate::object) fn pointer_address(&self) -> usize {
         Arc::as_ptr(&self.0).addr()
     }
 

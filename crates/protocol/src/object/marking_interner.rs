@@ -14,8 +14,8 @@ pub(super) struct MarkingInterner {
 }
 
 impl MarkingInterner {
-    pub(super) fn get(&mut self, marking: &Marking) -> Option<u32> {
-        if let Some((_, number)) = self.by_address.get(&marking.address()) {
+    pub(super) fn look_up_number(&mut self, marking: &Marking) -> Option<u32> {
+        if let Some((_, number)) = self.by_address.get(&marking.pointer_address()) {
             return Some(*number);
         }
         let number = *self.by_content.get(marking)?;
@@ -23,8 +23,8 @@ impl MarkingInterner {
         Some(number)
     }
 
-    /// Assigns the next number to a marking for which [`Self::get`] returned `None`.
-    pub(super) fn add(&mut self, marking: &Marking) -> u32 {
+    /// Assigns the next number to a marking for which [`Self::look_up_number`] returned `None`.
+    pub(super) fn assign_next_number(&mut self, marking: &Marking) -> u32 {
         let number = self.by_content.len() as u32;
         self.by_content.insert(marking.clone(), number);
         self.cache_address(marking, number);
@@ -35,7 +35,7 @@ impl MarkingInterner {
         if self.by_address.len() >= OBJECT_MARKINGS_MAX {
             self.by_address.clear();
         }
-        self.by_address.insert(marking.address(), (marking.clone(), number));
+        self.by_address.insert(marking.pointer_address(), (marking.clone(), number));
     }
 }
 
@@ -48,13 +48,13 @@ mod tests {
     fn equal_markings_have_one_number_wherever_they_stand() {
         let mut numbers = MarkingInterner::default();
         let green = Marking::new(Tlp::Green);
-        assert_eq!(numbers.get(&green), None);
-        assert_eq!((numbers.add(&green), numbers.add(&Marking::new(Tlp::Red))), (0, 1));
+        assert_eq!(numbers.look_up_number(&green), None);
+        assert_eq!((numbers.assign_next_number(&green), numbers.assign_next_number(&Marking::new(Tlp::Red))), (0, 1));
         // Each marking is a new allocation, which may reuse an earlier address.
         for round in 0..2 * OBJECT_MARKINGS_MAX {
             let (tlp, number) = if round % 2 == 0 { (Tlp::Green, 0) } else { (Tlp::Red, 1) };
-            assert_eq!(numbers.get(&Marking::new(tlp)), Some(number));
+            assert_eq!(numbers.look_up_number(&Marking::new(tlp)), Some(number));
         }
-        assert_eq!(numbers.get(&green), Some(0));
+        assert_eq!(numbers.look_up_number(&green), Some(0));
     }
 }

@@ -131,7 +131,7 @@ impl Patch {
                 PatchStep::Insert(units) => payload.extend_from_slice(units.as_slice()),
                 PatchStep::Copy { start, count, marking } => {
                     let units = base_units.get_mut(*start as usize..)?.get_mut(..*count as usize)?;
-                    copy_units(units, *marking, &mut new_marking_numbers, &mut payload)?;
+                    move_units_into_payload(units, *marking, &mut new_marking_numbers, &mut payload)?;
                 }
             }
 
@@ -173,12 +173,14 @@ fn build_steps(old: &[EncodedUnit<'_>], new: &[EncodedUnit<'_>]) -> Option<Vec<P
     let mut new_marking_numbers: HashMap<u32, u32> = HashMap::new();
     let mut new_units = new.iter();
 
-    for step in diff(old.iter().map(EncodedUnit::content), new.iter().map(EncodedUnit::content)) {
+    for step in
+        diff(old.iter().map(EncodedUnit::bytes_around_marking), new.iter().map(EncodedUnit::bytes_around_marking))
+    {
         match step {
             Step::Insert(range) => {
                 let mut bytes = Vec::new();
                 for unit in new_units.by_ref().take(range.len()) {
-                    unit.write(unit.marking, &mut bytes);
+                    unit.write_with_marking(unit.marking, &mut bytes);
                 }
                 steps.push(PatchStep::Insert(bytes.into()));
             }
@@ -215,7 +217,7 @@ fn push_copy_steps(
 }
 
 /// Moves `units` into `payload` under their new marking numbers. `None` if there are none, or one was already copied.
-fn copy_units(
+fn move_units_into_payload(
     units: &mut [Option<EncodedUnit<'_>>],
     first_marking: u32,
     new_marking_numbers: &mut HashMap<u32, u32>,
@@ -227,7 +229,7 @@ fn copy_units(
     for slot in units {
         let unit = slot.take()?;
         let marking = new_marking_numbers.get(&unit.marking).copied().unwrap_or(unit.marking);
-        unit.write(marking, payload);
+        unit.write_with_marking(marking, payload);
     }
     Some(())
 }

@@ -114,7 +114,7 @@ impl VerifiedViewCache {
     /// [`VerifiedViewCache::note`], with the view's digest. `None` if the share does not commit to its tree.
     pub fn note_digested(&self, own: &View<'_>, share: &PublishShare) -> Option<ViewDigest> {
         let mut hashed = PayloadHasher::new(io::sink(), share);
-        if !own.is_published_by(share) || own.write_to(&mut hashed).is_err() {
+        if !own.matches_publish_record(share) || own.write_to(&mut hashed).is_err() {
             return None;
         }
         let digest = hashed.digest();

@@ -14,7 +14,7 @@ use crate::object::unit::{Attribute, Unit};
 use crate::object::view::ViewError;
 use crate::object::view::parts::split;
 use crate::object::view::read::{
-    DisclosedLeafHasher, ParsedView, ProofPart, compute_root, narrow_read_error, read_checked,
+    DisclosedLeafHasher, ParsedView, ProofPart, compute_root, narrow_read_error, read_verified_with_proof,
 };
 use crate::object::view::seeded::{SeededLeaves, SeededPartBuilder};
 use crate::object::view::wire::{FullPart, RedactedPart, SeedTreeUse, UnitOpening, ViewPayload, ViewUnit};
@@ -60,7 +60,7 @@ fn verify_and_redact(
     seed_tree: SeedTreeUse,
     keep: &dyn Fn(&Unit, Option<&Attribute>) -> bool,
 ) -> Result<Vec<u8>, ViewError> {
-    let view = narrow_read_error(read_checked(payload, share))?;
+    let view = narrow_read_error(read_verified_with_proof(payload, share))?;
 
     // Each leaf of the tree is salted, so that hidden values cannot be guessed. Copies differ in how they carry the
     // salts.
@@ -112,14 +112,18 @@ fn redact_seeded(
     let mut salts = leaves.derive_salts();
     let mut supply_salts = |unit: &mut ViewUnit| {
         let count = attribute_counts.next().ok_or(ViewError::SeedCount)?;
-        add_salts(unit, *count, &mut salts).ok_or(ViewError::SeedCount)
+        assign_indices_and_salts(unit, *count, &mut salts).ok_or(ViewError::SeedCount)
     };
 
     redact_further(payload, share, hidden, &mut supply_salts, keep)
 }
 
 /// Gives a unit the next indices and salts. `attributes` counts its withheld attributes too.
-fn add_salts(unit: &mut ViewUnit, attributes: u32, salts: &mut impl Iterator<Item = (u64, Salt)>) -> Option<()> {
+fn assign_indices_and_salts(
+    unit: &mut ViewUnit,
+    attributes: u32,
+    salts: &mut impl Iterator<Item = (u64, Salt)>,
+) -> Option<()> {
     let (first, salt) = salts.next()?;
     unit.opening = Some(UnitOpening { index: first, salt: salt.into(), attributes });
     for leaf in &mut unit.leaves {
@@ -199,7 +203,7 @@ impl Redactor {
         let marking = source_markings.get(source.marking as usize).ok_or(ViewError::MarkingTable)?;
         let unit = source.clone().into_unit(marking.clone());
 
-        let (is_shown, attribute_flags) = select_parts(&unit, keep);
+        let (is_shown, attribute_flags) = compute_keep_flags(&unit, keep);
         if is_shown {
             self.copy_unit(source, marking, &attribute_flags);
         }
@@ -253,7 +257,7 @@ impl Redactor {
 }
 
 /// Returns whether a unit stays in the redacted copy, and whether each of its attributes does.
-fn select_parts(unit: &Unit, keep: &dyn Fn(&Unit, Option<&Attribute>) -> bool) -> (bool, Vec<bool>) {
+fn compute_keep_flags(unit: &Unit, keep: &dyn Fn(&Unit, Option<&Attribute>) -> bool) -> (bool, Vec<bool>) {
     let is_selected = keep(unit, None);
     let attribute_flags: Vec<bool> =
         unit.attributes.iter().map(|attribute| is_selected && keep(unit, Some(attribute))).collect();

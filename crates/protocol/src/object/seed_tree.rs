@@ -29,7 +29,7 @@ impl NodePosition {
         Self { level: leaves.trailing_zeros() as u8, index: 0 }
     }
 
-    pub(crate) fn leaves(self) -> Range<u64> {
+    pub(crate) fn leaf_range(self) -> Range<u64> {
         (self.index << self.level)..((self.index + 1) << self.level)
     }
 }

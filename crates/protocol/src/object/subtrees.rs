@@ -12,7 +12,7 @@ pub(super) struct SubtreeNode {
 }
 
 impl SubtreeNode {
-    pub(super) fn start(&self) -> u64 {
+    pub(super) fn first_leaf_index(&self) -> u64 {
         self.index << self.level
     }
 }
@@ -24,20 +24,20 @@ pub(super) struct Subtrees(Vec<SubtreeNode>);
 impl Subtrees {
     /// Merges nodes that do not overlap, given in any order.
     pub(super) fn from_unsorted(mut nodes: Vec<SubtreeNode>) -> Self {
-        nodes.sort_unstable_by_key(SubtreeNode::start);
+        nodes.sort_unstable_by_key(SubtreeNode::first_leaf_index);
 
         let mut subtrees = Self::default();
         for node in nodes {
-            subtrees.push(node);
+            subtrees.push_and_merge_siblings(node);
         }
         subtrees
     }
 
     pub(super) fn push_leaf(&mut self, index: u64, hash: NodeHash) {
-        self.push(SubtreeNode { level: 0, index, hash });
+        self.push_and_merge_siblings(SubtreeNode { level: 0, index, hash });
     }
 
-    pub(super) fn push(&mut self, mut node: SubtreeNode) {
+    pub(super) fn push_and_merge_siblings(&mut self, mut node: SubtreeNode) {
         while let Some(left) = self.0.last()
             && node.index % 2 == 1
             && (left.level, left.index + 1) == (node.level, node.index)

@@ -125,7 +125,7 @@ impl LeafHasher {
 #[cfg(test)]
 impl LeafHasher {
     /// CBOR of the leaf that was hashed last.
-    pub(crate) fn last_leaf(&self) -> &[u8] {
+    pub(crate) fn last_leaf_cbor(&self) -> &[u8] {
         &self.buffer[1 + ATTRIBUTE.as_bytes().len()..]
     }
 }

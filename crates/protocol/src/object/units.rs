@@ -158,9 +158,9 @@ impl Units {
             return self.decoded.push(unit);
         }
 
-        let marking = self.numbers.get(&unit.marking).unwrap_or_else(|| {
+        let marking = self.numbers.look_up_number(&unit.marking).unwrap_or_else(|| {
             self.markings.push(unit.marking.clone());
-            self.numbers.add(&unit.marking)
+            self.numbers.assign_next_number(&unit.marking)
         });
 
         let mut page = self.pages.pop_if(|page| !page.is_full()).unwrap_or_default();

@@ -129,7 +129,7 @@ impl Announcement {
         ensure(after.size() == note.checkpoint.size && after.root() == note.checkpoint.root, AnnouncementError::Root)?;
 
         // Urgent entries may bring their encrypted content along, which must match them.
-        check_inline(&message.inline, message.first, &entries)?;
+        check_inline_envelopes(&message.inline, message.first, &entries)?;
 
         // The signatures come last, because they cost the most.
         let checkpoint = Arc::new(known_log.verify_note(note, verifier)?);
@@ -175,7 +175,7 @@ pub fn choose_inline(
     inline
 }
 
-fn check_inline(
+fn check_inline_envelopes(
     inline: &[InlineEnvelope],
     first: LeafIndex,
     entries: &[CheckedEntry],

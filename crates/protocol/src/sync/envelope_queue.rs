@@ -190,7 +190,7 @@ impl EnvelopeQueue {
         for envelope in &request.envelopes {
             let place = self.wanted.get(&envelope.leaf).map(|wanted| wanted.state);
             if place == Some(EnvelopeFetchState::Asked(request.peer)) {
-                self.reassign_envelope(envelope.leaf, request.peer);
+                self.reassign_or_drop_envelope(envelope.leaf, request.peer);
             }
         }
     }
@@ -202,12 +202,12 @@ impl EnvelopeQueue {
         let leaves: Vec<_> =
             self.wanted.iter().filter(|(_, wanted)| is_assigned(wanted)).map(|(leaf, _)| *leaf).collect();
         for leaf in leaves {
-            self.reassign_envelope(leaf, hub);
+            self.reassign_or_drop_envelope(leaf, hub);
         }
     }
 
     /// Reassigns the envelope to the next peer, or drops it if none is left.
-    fn reassign_envelope(&mut self, leaf: LeafPosition, hub: HubId) {
+    fn reassign_or_drop_envelope(&mut self, leaf: LeafPosition, hub: HubId) {
         let Some(wanted) = self.wanted.get_mut(&leaf) else { return };
         wanted.tried.insert(hub);
         match wanted.source.choose_next_peer(&self.peers, &wanted.tried) {

@@ -21,7 +21,7 @@ pub(super) const REFERENCE: &str = "shared-copy";
 
 /// Brings the shared copy up to date with the segments in `keys`. Returns the content of [`REFERENCE`] and the bytes written.
 pub(super) fn update_shared_copy(directory: &Path, backup: &str, keys: &Path) -> Result<(String, u64)> {
-    let name = choose_copy(directory, backup, keys)?;
+    let name = choose_shared_copy_name(directory, backup, keys)?;
     let copy = directory.join(COPIES).join(&name);
     create_private_folder(&copy)?;
 
@@ -42,7 +42,7 @@ pub(super) fn update_shared_copy(directory: &Path, backup: &str, keys: &Path) ->
 }
 
 /// Returns the name of the newest copy that `keys` can overwrite without losing a key, or else an unused name.
-fn choose_copy(directory: &Path, backup: &str, keys: &Path) -> Result<String> {
+fn choose_shared_copy_name(directory: &Path, backup: &str, keys: &Path) -> Result<String> {
     let existing = list_copies(directory)?;
     for (name, copy) in existing.iter().rev() {
         if supersedes(keys, copy, read_if_intact)? {
@@ -109,7 +109,7 @@ fn copy_segments(segment_paths: BTreeMap<u64, PathBuf>, staged: &Path) -> Result
 
 /// Replaces faulty segments in `staged` with those in `live`, if both have the same key-encryption key: a damaged key would otherwise
 /// look like one that `live` has lost. Returns the files that are still faulty.
-pub(super) fn replace_faulty(live: &Path, staged: &Path, faulty: &[PathBuf]) -> Result<Vec<PathBuf>> {
+pub(super) fn replace_faulty_segments(live: &Path, staged: &Path, faulty: &[PathBuf]) -> Result<Vec<PathBuf>> {
     let read_kek = |keys: &Path| read_if_present(&keys.join(crate::erasure::KEK));
     if read_kek(live)? != read_kek(staged)? {
         return Ok(faulty.to_vec());
@@ -127,12 +127,12 @@ pub(super) fn replace_faulty(live: &Path, staged: &Path, faulty: &[PathBuf]) -> 
 }
 
 /// Whether the data keys in `live` make those in `staged` unnecessary.
-pub(super) fn is_current(live: &Path, staged: &Path) -> Result<bool> {
+pub(super) fn live_keys_supersede_staged(live: &Path, staged: &Path) -> Result<bool> {
     Ok(live.join(crate::erasure::KEK).is_file() && supersedes(live, staged, read_if_present)?)
 }
 
 /// Copies the key-encryption key and the segments of `erase/`.
-pub(super) fn copy(from: &Path, to: &Path) -> Result<()> {
+pub(super) fn copy_kek_and_segments(from: &Path, to: &Path) -> Result<()> {
     create_private_folder(to)?;
     for (number, path) in segments::list(from)? {
         // Not synced: the hub waits for this copy, and it is deleted after the backup.

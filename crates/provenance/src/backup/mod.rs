@@ -107,8 +107,9 @@ impl Store {
     /// Snapshots the database and data keys together. A draft replaced between two separate snapshots would be lost.
     fn snapshot_with_keys(&self) -> Result<PathBuf> {
         let snapshot = self.snapshot_path();
-        let take =
-            |keys: &Path| self.snapshot_to(&snapshot).and_then(|()| data_keys::copy(keys, &snapshot.join("erase")));
+        let take = |keys: &Path| {
+            self.snapshot_to(&snapshot).and_then(|()| data_keys::copy_kek_and_segments(keys, &snapshot.join("erase")))
+        };
         match self.keys.data_keys.get() {
             Some(keys) => keys.run_while_locked(take)?,
             None => take(&self.path().with_file_name("erase"))?,
@@ -136,8 +137,8 @@ impl Store {
             }
         }
 
-        rows::export(&snapshot, |name, content| writer.add_rows(name, content))?;
-        snapshot.end()?;
+        rows::export_rows_to_files(&snapshot, |name, content| writer.add_rows(name, content))?;
+        snapshot.end_and_check_lease()?;
         SHARED_FOLDERS.iter().try_for_each(|name| writer.add_folder(&folder.join(name), name))
     }
 

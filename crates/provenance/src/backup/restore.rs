@@ -163,7 +163,7 @@ impl StagedRestore {
 
         // A backup of PostgreSQL holds rows, from which the embedded database is built.
         if staged.manifest.layout == LAYOUT_OF_ROWS {
-            rows::load(&staged.staging, &staged.manifest.files)?;
+            rows::import_and_delete_staged_files(&staged.staging, &staged.manifest.files)?;
         }
         staged.faulty_key_files = data_keys::stage_segments(directory, &staged.staging.join("erase"))?;
         Ok(staged)
@@ -241,8 +241,8 @@ impl StagedRestore {
             return Ok(());
         }
 
-        let faulty = data_keys::replace_faulty(&live, &staged, &self.faulty_key_files)?;
-        if data_keys::is_current(&live, &staged)? {
+        let faulty = data_keys::replace_faulty_segments(&live, &staged, &self.faulty_key_files)?;
+        if data_keys::live_keys_supersede_staged(&live, &staged)? {
             return Ok(());
         }
 

@@ -21,7 +21,10 @@ const FILE_BYTES_MEAN: usize = 2 << 20;
 const FILE_BYTES_MAX: usize = 16 << 20;
 
 /// Serialises the snapshot's rows into backup files, and calls `write_file` with each file's name and content.
-pub(super) fn export(snapshot: &Snapshot<'_>, mut write_file: impl FnMut(String, &[u8]) -> Result<()>) -> Result<()> {
+pub(super) fn export_rows_to_files(
+    snapshot: &Snapshot<'_>,
+    mut write_file: impl FnMut(String, &[u8]) -> Result<()>,
+) -> Result<()> {
     for cf in Cf::ALL {
         let mut rows = snapshot.rows(*cf).peekable();
         let mut content = Vec::new();
@@ -52,7 +55,7 @@ fn is_file_boundary(key: &[u8], row_bytes: usize) -> bool {
 }
 
 /// Turns the verified files in `staging` into the embedded database `db/` there. Each is deleted when it is loaded, to save space.
-pub(super) fn load(staging: &Path, files: &[BackedUpFile]) -> Result<()> {
+pub(super) fn import_and_delete_staged_files(staging: &Path, files: &[BackedUpFile]) -> Result<()> {
     let damaged = || StoreError::Inconsistent { what: "rows of a backup" };
     let database = staging.join("db");
     create_private_folder(&database)?;

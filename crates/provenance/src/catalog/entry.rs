@@ -172,7 +172,7 @@ impl VersionDetails {
     }
 
     /// Moves the plaintext out of a record.
-    pub(crate) fn take(record: &mut ObjectRecord) -> Self {
+    pub(crate) fn take_from_record(record: &mut ObjectRecord) -> Self {
         let title = std::mem::take(&mut record.title);
         let observables = std::mem::take(&mut record.observables);
         Self { title, observables, summary: None }
@@ -216,7 +216,7 @@ impl StoredEntry {
         decode_terms(&self.terms).next() == Some(UNINDEXED)
     }
 
-    pub(super) fn is_in_table(&self) -> bool {
+    pub(super) fn is_in_term_table(&self) -> bool {
         is_in_table(&self.terms)
     }
 
@@ -225,7 +225,7 @@ impl StoredEntry {
     }
 
     /// Writes the entry and one index row per term. Index rows shared with other objects (runs) are unchanged.
-    pub(crate) fn put(&self, batch: &mut Batch<'_>, key: &Key) {
+    pub(crate) fn put_with_index_rows(&self, batch: &mut Batch<'_>, key: &Key) {
         self.put_rows(batch, key, &self.terms);
         decode_terms(&self.terms).for_each(|term| batch.put(Cf::Index, posting_key(term, key.as_ref()), []));
     }
@@ -233,7 +233,7 @@ impl StoredEntry {
     /// Adds the terms of the units to the term table. If that is full, returns an entry with all terms, to store in place of this one.
     fn put_unit_terms(&self, batch: &mut Batch<'_>, key: &Key) -> Result<Option<Self>> {
         let Some(unit_terms) = &self.unit_terms else { return Ok(None) };
-        if term_table::insert(batch, key, unit_terms)? {
+        if term_table::try_insert_version(batch, key, unit_terms)? {
             return Ok(None);
         }
         let mut terms = Vec::from_iter(decode_terms(&self.terms).filter(|term| *term != IN_TABLE));
@@ -258,7 +258,7 @@ impl StoredEntry {
 
 /// Writes the entries of new versions and indexes their terms. Versions that share a common term share one index
 /// row (a run); every other term gets a row of its own.
-pub(crate) fn put_all(batch: &mut Batch<'_>, entries: &[(&Key, &StoredEntry)]) -> Result<()> {
+pub(crate) fn put_and_index_entries(batch: &mut Batch<'_>, entries: &[(&Key, &StoredEntry)]) -> Result<()> {
     let mut single_postings = Vec::new();
     for chunk in entries.chunks(runs::OBJECTS_MAX) {
         let runs = PostingRuns::new(chunk.iter().map(|(key, entry)| (*key, decode_terms(entry.common_terms()))));
@@ -307,7 +307,7 @@ pub(crate) fn put_details(batch: &mut Batch<'_>, key: &Key, sealed: &[u8]) {
 }
 
 /// Deletes the entry of a version. Must come before any entry of the same uuid is put into the batch.
-pub(crate) fn delete(batch: &mut Batch<'_>, key: &Key) -> Result<()> {
+pub(crate) fn delete_version_entry(batch: &mut Batch<'_>, key: &Key) -> Result<()> {
     delete_postings(batch, key, &[])?;
     batch.delete(Cf::Summary, details_key(key));
     batch.delete(Cf::Summary, row_key(TERMS_ROW, key));
@@ -323,11 +323,11 @@ fn delete_postings(batch: &mut Batch<'_>, key: &Key, retained_terms: &[u8]) -> R
     if let (_, Some(id)) = split_terms(&row)
         && !batch.deleted_entries.contains(terms_key.as_ref())
     {
-        runs::remove(batch, key, id, decode_terms(&row))?;
+        runs::remove_version_from_runs(batch, key, id, decode_terms(&row))?;
     }
 
     let mut terms: Vec<u64> = decode_terms(&row).collect();
-    term_table::remove(batch, key, &mut terms)?;
+    term_table::remove_version_and_unused_pairs(batch, key, &mut terms)?;
     remove_terms(&mut terms, retained_terms);
     remove_shared_terms(batch, terms_key.as_ref(), &mut terms)?;
 
@@ -425,7 +425,7 @@ mod tests {
         let object = reception(record(1, 1), Some(entry(&store, &["value"]))).object.unwrap();
         let mut queued = store.objects.encrypt_objects(vec![object]).unwrap().remove(0);
         queued.entry.as_mut().unwrap().revision = None;
-        let mut batch = store.db.batch();
+        let mut batch = store.db.new_batch();
         let object = queued.record.object;
         put_objects(&mut batch, &[(store.logs.log_number(&LOG).unwrap(), object.index, &queued)]).unwrap();
         batch.commit().unwrap();

@@ -68,16 +68,16 @@ impl ExtractId {
 }
 
 /// Deletes the extracts of a version.
-pub(crate) fn delete(batch: &mut Batch<'_>, record: &ObjectRecord) {
+pub(crate) fn delete_version_extracts(batch: &mut Batch<'_>, record: &ObjectRecord) {
     for id in (0..KINDS).filter_map(|kind| ExtractId::of(kind, record)) {
         batch.delete(Cf::Extract, id.key());
     }
 }
 
 /// Deletes all extracts, so that the hub writes them again.
-pub(crate) fn clear(batch: &mut Batch<'_>) {
-    batch.delete_from(Cf::Extract, &[], &[]);
-    batch.delete_from(Cf::Cursor, EXTRACT_CURSORS.as_bytes(), EXTRACT_CURSORS.as_bytes());
+pub(crate) fn delete_all_extracts(batch: &mut Batch<'_>) {
+    batch.delete_prefixed_rows_from(Cf::Extract, &[], &[]);
+    batch.delete_prefixed_rows_from(Cf::Cursor, EXTRACT_CURSORS.as_bytes(), EXTRACT_CURSORS.as_bytes());
 }
 
 impl Catalog {
@@ -137,7 +137,7 @@ impl Catalog {
         let mut objects = Vec::with_capacity(new.len());
         for ((object, id, plain), key) in new.iter().zip(keys) {
             let Some(key) = key else { continue };
-            sealed.push((*id, data_keys.seal_attached(&key, &id.encryption_context(), plain)?));
+            sealed.push((*id, data_keys.encrypt_attached_secret(&key, &id.encryption_context(), plain)?));
             objects.push(self.logs.object_key(object)?);
         }
 
@@ -152,7 +152,7 @@ impl Catalog {
         obsolete: &[ExtractId],
     ) -> Result<()> {
         let _commit = self.db.lock_commit();
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         for id in obsolete {
             batch.delete(Cf::Extract, id.key());
         }
@@ -171,13 +171,13 @@ impl Catalog {
 
     /// Whether the content of a version is known to be lost. Its extracts may still be readable.
     pub fn is_unreadable(&self, object: &ObjectRef) -> bool {
-        self.keys.unreadable_items().contains(&EncryptedItem::Object(*object))
+        self.keys.lock_unreadable_items().contains(&EncryptedItem::Object(*object))
     }
 
     /// All versions for which [`Self::is_unreadable`] holds.
     pub fn unreadable_versions(&self) -> Vec<ObjectRef> {
         let object = |item: &EncryptedItem| if let EncryptedItem::Object(object) = item { Some(*object) } else { None };
-        self.keys.unreadable_items().iter().filter_map(object).collect()
+        self.keys.lock_unreadable_items().iter().filter_map(object).collect()
     }
 
     fn read_extract_pages(&self, kind: u8, since: UnixSeconds) -> impl Iterator<Item = Result<ExtractPage>> {
@@ -203,7 +203,9 @@ impl Catalog {
         let keys = data_keys.load_keys(&Vec::from_iter(rows.iter().map(|(id, _)| id.data_key)))?;
         let rows = rows.iter().zip(keys);
         Ok(rows
-            .map(|((id, sealed), key)| data_keys.open_attached(&key?, &id.encryption_context(), sealed.as_ref()).ok())
+            .map(|((id, sealed), key)| {
+                data_keys.decrypt_attached_secret(&key?, &id.encryption_context(), sealed.as_ref()).ok()
+            })
             .collect())
     }
 }

@@ -127,9 +127,9 @@ impl StoredChange {
 const INVALID: StoreError = StoreError::Inconsistent { what: "change" };
 
 /// Appends changes, each with the time at which its version was stored. The caller holds the commit lock until the batch is committed.
-pub(crate) fn append(batch: &mut Batch<'_>, changes: &[(ChangeKind, &Key, UnixSeconds)]) -> Result<()> {
+pub(crate) fn append_changes(batch: &mut Batch<'_>, changes: &[(ChangeKind, &Key, UnixSeconds)]) -> Result<()> {
     for run in changes.chunks(ROW_ENTRIES_MAX) {
-        let mut last = batch.last_change.map_or_else(|| read_head(batch.db()), Ok)?;
+        let mut last = batch.last_change.map_or_else(|| read_last_change_position(batch.db()), Ok)?;
         let mut row = Key::default();
         for (kind, key, stored) in run {
             last = ChangePosition { number: last.number + 1, time: last.time.max(stored.0) };
@@ -141,7 +141,7 @@ pub(crate) fn append(batch: &mut Batch<'_>, changes: &[(ChangeKind, &Key, UnixSe
     Ok(())
 }
 
-fn read_head(db: &Db) -> Result<ChangePosition> {
+fn read_last_change_position(db: &Db) -> Result<ChangePosition> {
     let Some(row) = db.scan_back(Cf::Change, &[], None).next() else { return Ok(ChangePosition::default()) };
     let Some(last) = StoredChange::decode_all(row).pop() else { return Ok(ChangePosition::default()) };
     let last = last?;
@@ -222,13 +222,13 @@ impl Catalog {
 
     /// The position after the newest change.
     pub fn changes_head(&self) -> Result<Cursor> {
-        Ok(Cursor(read_head(&self.db)?.number))
+        Ok(Cursor(read_last_change_position(&self.db)?.number))
     }
 
     /// The last position that precedes every version stored at or after a time.
     pub fn cursor_at(&self, time: UnixSeconds) -> Result<Cursor> {
         let mut low = 0;
-        let mut high = read_head(&self.db)?.number;
+        let mut high = read_last_change_position(&self.db)?.number;
         while low < high {
             let middle = low + (high - low).div_ceil(2);
             match scan_entries_from(&self.db, middle).next().transpose()? {

@@ -85,7 +85,8 @@ impl PostingGroup {
         let mut group = Self::new(Cf::Index);
         let mut has_range = false;
         for chunk in terms.chunks(TERMS_AT_ONCE) {
-            for (term, Postings { uuids, rest, .. }) in chunk.iter().zip(catalog.read_terms(chunk, FIRST_ROWS)?) {
+            for (term, Postings { uuids, rest, .. }) in chunk.iter().zip(catalog.read_term_postings(chunk, FIRST_ROWS)?)
+            {
                 group.collected.extend(uuids);
                 if let Some(rest) = rest {
                     has_range |= term.first < term.last;
@@ -120,7 +121,7 @@ impl PostingGroup {
         let terms = add_wildcard_markers(terms);
         let mut group = Self::new(Cf::Index);
         for terms in terms.chunks(TERMS_AT_ONCE) {
-            for Postings { uuids, rest, .. } in catalog.read_terms(terms, FIRST_ROWS)? {
+            for Postings { uuids, rest, .. } in catalog.read_term_postings(terms, FIRST_ROWS)? {
                 group.collected.extend(uuids);
                 group.unread.extend(rest);
             }
@@ -264,7 +265,7 @@ impl Catalog {
         let mut candidates = CandidateSets { sets: vec![Some(BTreeSet::new()); groups.len()], capacity: COLLECTED_MAX };
 
         for (term_chunk, groups_chunk) in terms.chunks(TERMS_AT_ONCE).zip(groups_by_term.chunks(TERMS_AT_ONCE)) {
-            let first_postings = self.read_terms(term_chunk, FIRST_ROWS)?;
+            let first_postings = self.read_term_postings(term_chunk, FIRST_ROWS)?;
             for (postings, group_numbers) in first_postings.into_iter().zip(groups_chunk) {
                 let uuids = self.read_remaining_uuids(postings, group_numbers.len(), candidates.capacity)?;
                 candidates.add_to_groups(&uuids, group_numbers);
@@ -291,7 +292,7 @@ impl Catalog {
         let wildcards = self.read_postings(Cf::Index, term_key_range(Term::WILDCARDS), limit + 1)?.uuids;
         let mut found = Vec::with_capacity(terms.len());
         for terms in terms.chunks(TERMS_AT_ONCE) {
-            for Postings { mut uuids, .. } in self.read_terms(terms, limit + 1)? {
+            for Postings { mut uuids, .. } in self.read_term_postings(terms, limit + 1)? {
                 uuids.extend(&wildcards);
                 found.push((uuids.len() <= limit).then_some(uuids));
             }
@@ -333,7 +334,7 @@ impl Catalog {
         self.catalog_rows.fetch_add(rows as u64, Ordering::Relaxed);
     }
 
-    fn read_terms(&self, terms: &[Term], limit: usize) -> Result<Vec<Postings>> {
+    fn read_term_postings(&self, terms: &[Term], limit: usize) -> Result<Vec<Postings>> {
         self.read_posting_ranges(Cf::Index, terms.iter().copied().map(term_key_range).collect(), limit)
     }
 

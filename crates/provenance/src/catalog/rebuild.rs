@@ -15,21 +15,21 @@ const FEED_PROGRESS: &str = "catalog/feed";
 const BATCH_BYTES: usize = 1 << 20;
 
 /// Whether a live version's catalog entry is missing or incomplete.
-pub(crate) fn lacks_entry(db: &Db, key: &Key) -> Result<bool> {
+pub(crate) fn lacks_complete_entry(db: &Db, key: &Key) -> Result<bool> {
     Ok(read_complete_entry(db, key)?.is_none())
 }
 
 fn read_complete_entry(db: &Db, key: &Key) -> Result<Option<StoredEntry>> {
     let Some(entry) = StoredEntry::read(db, key)?.filter(|entry| !entry.has_lost_details()) else { return Ok(None) };
-    Ok((!entry.is_in_table() || term_table::is_complete(db, key)?).then_some(entry))
+    Ok((!entry.is_in_term_table() || term_table::has_all_version_pairs(db, key)?).then_some(entry))
 }
 
 /// Writes the time index and the postings again. A version without an entry becomes unindexed.
 pub(crate) fn rebuild_indexes(db: &Db) -> Result<()> {
     // The old rows stay: a surplus posting only costs time, while an interrupted repair must not lose any.
-    term_table::put_postings(db)?;
+    term_table::rewrite_all_table_postings(db)?;
 
-    let mut batch = db.batch();
+    let mut batch = db.new_batch();
     let mut progress = ProgressLogger::new("registering objects in the catalog");
     for row in db.scan(Cf::Object, &[], None) {
         let (key, value) = row?;
@@ -38,9 +38,9 @@ pub(crate) fn rebuild_indexes(db: &Db) -> Result<()> {
         let Ok(record) = decode_row::<ObjectRecord>(Cf::Object, &value) else { continue };
         index_record(db, &mut batch, &key, &record)?;
 
-        progress.count_row();
-        if batch.bytes() >= BATCH_BYTES {
-            std::mem::replace(&mut batch, db.batch()).commit_unsynced()?;
+        progress.count_row_and_log_periodically();
+        if batch.size_in_bytes() >= BATCH_BYTES {
+            std::mem::replace(&mut batch, db.new_batch()).commit_unsynced()?;
         }
     }
 
@@ -55,7 +55,7 @@ fn index_record(db: &Db, batch: &mut Batch<'_>, key: &Key, record: &ObjectRecord
     // An erased version has no data key, and no entry.
     if record.data_key.is_some() {
         let entry = read_complete_entry(db, key)?;
-        entry.unwrap_or_else(|| StoredEntry::unindexed(Vec::new())).put(batch, key);
+        entry.unwrap_or_else(|| StoredEntry::unindexed(Vec::new())).put_with_index_rows(batch, key);
     }
     Ok(())
 }
@@ -71,16 +71,16 @@ fn delete_orphaned_time_rows(db: &Db, batch: &mut Batch<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Empties the feed, and notes that [`resume_feed`] has to fill it.
-pub(crate) fn clear_feed(batch: &mut Batch<'_>) {
-    batch.delete_from(Cf::Change, &[], &[]);
+/// Empties the feed, and notes that [`resume_feed_rebuild`] has to fill it.
+pub(crate) fn clear_feed_for_rebuild(batch: &mut Batch<'_>) {
+    batch.delete_prefixed_rows_from(Cf::Change, &[], &[]);
     batch.put(Cf::Meta, FEED_PROGRESS, []);
 }
 
 /// Fills an emptied feed with the state of every version, in the order of storing. Continues where it was interrupted.
-pub(crate) fn resume_feed(db: &Db) -> Result<()> {
+pub(crate) fn resume_feed_rebuild(db: &Db) -> Result<()> {
     let Some(last_key) = db.get(Cf::Meta, FEED_PROGRESS)? else { return Ok(()) };
-    let mut batch = db.batch();
+    let mut batch = db.new_batch();
     let mut progress = ProgressLogger::new("writing the change feed");
 
     // Appending a zero byte gives the first key after the last one that was processed.
@@ -89,10 +89,10 @@ pub(crate) fn resume_feed(db: &Db) -> Result<()> {
         let (time_key, _) = row?;
         append_state_to_feed(db, &mut batch, &Key::from_bytes(object_key(&time_key)))?;
 
-        progress.count_row();
-        if batch.bytes() >= BATCH_BYTES {
+        progress.count_row_and_log_periodically();
+        if batch.size_in_bytes() >= BATCH_BYTES {
             batch.put(Cf::Meta, FEED_PROGRESS, time_key);
-            std::mem::replace(&mut batch, db.batch()).commit_unsynced()?;
+            std::mem::replace(&mut batch, db.new_batch()).commit_unsynced()?;
         }
     }
 
@@ -106,7 +106,7 @@ fn append_state_to_feed(db: &Db, batch: &mut Batch<'_>, key: &Key) -> Result<()>
     let Ok(record) = decode_row::<ObjectRecord>(Cf::Object, &row) else { return Ok(()) };
 
     if let Some(kind) = ChangeKind::from_record(&record) {
-        feed::append(batch, &[(kind, key, record.stored)])?;
+        feed::append_changes(batch, &[(kind, key, record.stored)])?;
     }
     Ok(())
 }

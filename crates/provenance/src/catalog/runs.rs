@@ -52,7 +52,12 @@ impl PostingRuns {
 }
 
 /// Takes one version out of the runs of its batch. Another version of the object in the same run has a posting of its own.
-pub(super) fn remove(batch: &mut Batch<'_>, object: &Key, id: &RunId, terms: impl Iterator<Item = u64>) -> Result<()> {
+pub(super) fn remove_version_from_runs(
+    batch: &mut Batch<'_>,
+    object: &Key,
+    id: &RunId,
+    terms: impl Iterator<Item = u64>,
+) -> Result<()> {
     let keys: Vec<Vec<u8>> = terms.map(|term| run_key(term, id)).collect();
     for (stored, key) in batch.db().get_many(Cf::Index, &keys)?.into_iter().zip(keys) {
         let Some(mut uuids) = batch.rewritten_runs.remove(&key).or(stored) else { continue };

@@ -110,7 +110,7 @@ impl Catalog {
     }
 
     /// Whether a version meets the conditions of a query other than its terms.
-    pub(super) fn matches_query(&self, query: &CatalogQuery, record: &ObjectRecord) -> Result<bool> {
+    pub(super) fn matches_query_ignoring_terms(&self, query: &CatalogQuery, record: &ObjectRecord) -> Result<bool> {
         Ok(query.format.as_ref().is_none_or(|format| *format == record.format)
             && (query.origins.is_empty() || query.origins.contains(&record.origin))
             && query.uuids.contains(&record.object.uuid)
@@ -127,7 +127,7 @@ impl CatalogScan<'_> {
                 return Ok(Some(record));
             }
             if let Some(record) = self.catalog.current(&record.object.uuid)?.live()
-                && self.catalog.matches_query(&self.query, &record)?
+                && self.catalog.matches_query_ignoring_terms(&self.query, &record)?
             {
                 return Ok(Some(record));
             }
@@ -147,7 +147,7 @@ impl CatalogScan<'_> {
         let mut records = Vec::new();
         self.catalog.count_catalog_rows(count);
         for record in candidates.into_iter().filter_map(CurrentVersion::live) {
-            if self.catalog.matches_query(&self.query, &record)? {
+            if self.catalog.matches_query_ignoring_terms(&self.query, &record)? {
                 records.push(record);
             }
         }

@@ -264,9 +264,9 @@ fn erasure_takes_each_version_out_of_its_run() {
     assert_eq!((Vec::from_iter(runs()), holders()), (vec![3], [1, 3, 4].map(uuid).into()));
     // A repair adds single postings, and a batch cannot read the run that it has just shortened.
     rebuild::rebuild_indexes(&store.db).unwrap();
-    let mut batch = store.db.batch();
+    let mut batch = store.db.new_batch();
     for object in &objects[1..] {
-        store.objects.clear_object_content(&mut batch, object, ObjectStatus::Withdrawn).unwrap();
+        store.objects.delete_content_and_set_status(&mut batch, object, ObjectStatus::Withdrawn).unwrap();
     }
     batch.commit().unwrap();
     assert_eq!([Cf::Index, Cf::Summary].map(|cf| store.db.scan(cf, &[], None).count()), [0, 0]);
@@ -338,7 +338,7 @@ fn a_later_check_finds_a_lost_payload_among_many_and_reads_no_other() {
     store.receive((1..=600).map(|n| reception(record(n, 1), None)).collect()).unwrap();
     assert_eq!(store.find_unreadable(|| true).unwrap().objects, 0);
     let key = |n| store.logs.object_key(&record(n, 1).object).unwrap();
-    let mut batch = store.db.batch();
+    let mut batch = store.db.new_batch();
     batch.delete(Cf::Payload, key(555));
     // This damage is only detectable by decrypting.
     batch.put(Cf::Payload, key(300), [0; 40]);
@@ -460,8 +460,8 @@ fn a_cursor_is_opaque_survives_a_restart_and_names_one_history() {
         assert_eq!(store.catalog.decode_cursor(invalid).unwrap(), None);
     }
     // As after a restore: the same number, another change.
-    let mut batch = store.db.batch();
-    batch.delete_from(Cf::Change, &[], &2u64.to_be_bytes());
+    let mut batch = store.db.new_batch();
+    batch.delete_prefixed_rows_from(Cf::Change, &[], &2u64.to_be_bytes());
     batch.commit().unwrap();
     put(&store, record(11, 1), &[]);
     assert_eq!(store.catalog.decode_cursor(&text).unwrap(), None);
@@ -472,8 +472,8 @@ fn an_object_whose_entry_was_lost_matches_everything_after_a_repair() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let object = put(&store, record(1, 1), &["a"]);
-    let mut batch = store.db.batch();
-    [Cf::Summary, Cf::Index].into_iter().for_each(|cf| batch.delete_from(cf, &[], &[]));
+    let mut batch = store.db.new_batch();
+    [Cf::Summary, Cf::Index].into_iter().for_each(|cf| batch.delete_prefixed_rows_from(cf, &[], &[]));
     batch.commit().unwrap();
     drop(store);
     let plan = FsckOptions { consortium: ConsortiumId([1; 32]), own: LOG, is_signed: &|_, _| true, progress: &|_| {} };

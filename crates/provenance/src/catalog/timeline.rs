@@ -127,7 +127,7 @@ impl Catalog {
 impl TimeScan<'_> {
     /// Up to `limit` more objects; `None` at the end. A batch may be empty, which lets the caller cancel a long scan.
     pub fn next_batch(&mut self, limit: usize) -> Result<Option<Vec<ObjectRecord>>> {
-        self.choose_plan()?;
+        self.switch_to_sorting_if_cheaper()?;
         let Some(positions) = self.next_positions(limit.max(1))? else { return Ok(None) };
 
         let catalog = self.catalog;
@@ -136,7 +136,7 @@ impl TimeScan<'_> {
         for (position, current) in positions.iter().zip(versions) {
             // The time index also has older versions.
             if let Some(record) = current.live().filter(|record| TimePosition::from_record(record) == *position)
-                && catalog.matches_query(&self.query, &record)?
+                && catalog.matches_query_ignoring_terms(&self.query, &record)?
             {
                 records.push(record);
             }
@@ -151,7 +151,7 @@ impl TimeScan<'_> {
     }
 
     /// Switches from walking the time index to sorting the candidates, once that is the cheaper way to go on.
-    fn choose_plan(&mut self) -> Result<()> {
+    fn switch_to_sorting_if_cheaper(&mut self) -> Result<()> {
         self.narrow_candidates();
 
         // Keep walking until the walk has cost as much as loading every candidate would.

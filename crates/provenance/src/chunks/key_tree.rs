@@ -96,7 +96,9 @@ impl Node {
         match (below.contains(&true), below.contains(&false)) {
             (false, _) => {}
             (true, false) => nodes.push(self),
-            (true, true) => self.derive_children().into_iter().for_each(|child| child.collect_covering_nodes(kept, nodes)),
+            (true, true) => {
+                self.derive_children().into_iter().for_each(|child| child.collect_covering_nodes(kept, nodes))
+            }
         }
     }
 }

@@ -39,7 +39,7 @@ pub struct ChunkedView {
 
 impl ChunkedView {
     pub(crate) fn read(db: &Arc<Db>, id: ChunkedId, cipher: PieceCipher) -> Result<Self> {
-        let sealed = db.get(Cf::Chunk, id.own_key(0))?.ok_or(StoreError::PayloadLost)?;
+        let sealed = db.get(Cf::Chunk, id.unshared_row_key(0))?.ok_or(StoreError::PayloadLost)?;
         let manifest_bytes = sealed.len();
         let manifest: Manifest = minicbor::decode(&cipher.open_whole(sealed)?).map_err(payload_lost_error)?;
         Ok(Self { db: Arc::clone(db), cipher, report: None, id, manifest: Arc::new(manifest), manifest_bytes })
@@ -88,7 +88,7 @@ impl ChunkedView {
     }
 
     /// The stored bytes before the payload.
-    pub(crate) fn front(&self) -> &[u8] {
+    pub(crate) fn bytes_before_payload(&self) -> &[u8] {
         &self.manifest.front
     }
 
@@ -128,7 +128,7 @@ impl ChunkedView {
     }
 
     fn decode_share(&self) -> Result<PublishShare> {
-        let (share, ..) = parse_front(self.front()).ok_or(StoreError::PayloadLost)?;
+        let (share, ..) = parse_front(self.bytes_before_payload()).ok_or(StoreError::PayloadLost)?;
         PublishShare::from_bytes(share).map_err(payload_lost_error)
     }
 
@@ -136,9 +136,9 @@ impl ChunkedView {
         let pieces = self.manifest.proof_piece_count();
         let mut proof = Zeroizing::new(Vec::with_capacity(self.manifest.proof_bytes));
         for number in 1..=pieces {
-            let sealed = self.db.get(Cf::Chunk, self.id.own_key(number))?.ok_or(StoreError::PayloadLost)?;
+            let sealed = self.db.get(Cf::Chunk, self.id.unshared_row_key(number))?.ok_or(StoreError::PayloadLost)?;
             let len = PIECE_BYTES.min(self.manifest.proof_bytes.saturating_sub(proof.len()));
-            proof.extend_from_slice(&self.cipher.open(number, number == pieces, len, sealed)?);
+            proof.extend_from_slice(&self.cipher.decrypt_piece(number, number == pieces, len, sealed)?);
         }
         ViewProof::from_bytes(&proof).map_err(payload_lost_error)
     }
@@ -172,7 +172,8 @@ impl UnitReader {
         let batch = Vec::from_iter(self.unread.drain(..count));
         let keys = Vec::from_iter(batch.iter().map(|(_, chunk)| self.id.chunk_key(chunk.0)));
         for ((location, chunk), row) in batch.into_iter().zip(self.db.get_many(Cf::Chunk, &keys)?) {
-            let records = self.manifest.segment(location)?.open(chunk.0, row.ok_or(StoreError::PayloadLost)?)?;
+            let records =
+                self.manifest.segment(location)?.authenticate_chunk(chunk.0, row.ok_or(StoreError::PayloadLost)?)?;
             self.loaded.insert(chunk, records);
         }
         Ok(())
@@ -196,7 +197,7 @@ impl UnitReader {
                 template: record.template,
                 stored_bytes: record.bytes.len(),
             };
-            self.ready.push_back((stored, record.open(key, &self.manifest.templates)?));
+            self.ready.push_back((stored, record.decrypt_and_decompress(key, &self.manifest.templates)?));
         }
         Ok(())
     }

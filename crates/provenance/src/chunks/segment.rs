@@ -55,23 +55,35 @@ pub(super) struct UnitRecord {
 }
 
 impl UnitRecord {
-    /// Compresses a unit. [`Segment::seal`] encrypts it.
+    /// Compresses a unit. [`Segment::encrypt_chunk`] encrypts it.
     pub(super) fn new(unit: &[u8], element_units: usize, template: Option<usize>, templates: &TemplateTable) -> Self {
-        Self { element_units, template, len: unit.len(), bytes: compress_with_dict(unit, templates.get(template)) }
+        Self {
+            element_units,
+            template,
+            len: unit.len(),
+            bytes: compress_with_dict(unit, templates.template_or_default_dictionary(template)),
+        }
     }
 
-    /// Decrypts and decompresses a record of [`Segment::open`].
-    pub(super) fn open(&self, key: &UnitKey, templates: &TemplateTable) -> Result<Vec<u8>> {
+    /// Decrypts and decompresses a record of [`Segment::authenticate_chunk`].
+    pub(super) fn decrypt_and_decompress(&self, key: &UnitKey, templates: &TemplateTable) -> Result<Vec<u8>> {
         let mut block = self.bytes.clone();
         apply_key_stream(key, &mut block).map_err(payload_lost_error)?;
-        decompress_with_dict(&block, self.len, templates.get(self.template)).map_err(payload_lost_error)
+        decompress_with_dict(&block, self.len, templates.template_or_default_dictionary(self.template))
+            .map_err(payload_lost_error)
     }
 }
 
 impl Segment {
     pub(super) fn new(ends: Vec<usize>, container_units: usize) -> Result<Self> {
-        let unit_keys = KeyTree::new(random()?, ends.last().copied().unwrap_or(0));
-        Ok(Self { first_chunk: u64::from_be_bytes(random()?) >> 1, ends, container_units, key: random()?, unit_keys })
+        let unit_keys = KeyTree::new(random_byte_array()?, ends.last().copied().unwrap_or(0));
+        Ok(Self {
+            first_chunk: u64::from_be_bytes(random_byte_array()?) >> 1,
+            ends,
+            container_units,
+            key: random_byte_array()?,
+            unit_keys,
+        })
     }
 
     /// The same segment for a later version, with the keys of the kept units only.
@@ -91,7 +103,7 @@ impl Segment {
     }
 
     /// Encrypts the chunk that holds `leaf`. Call it once for each chunk: the nonces are fixed.
-    pub(super) fn seal(&self, leaf: usize, mut records: Vec<UnitRecord>) -> Result<Vec<u8>> {
+    pub(super) fn encrypt_chunk(&self, leaf: usize, mut records: Vec<UnitRecord>) -> Result<Vec<u8>> {
         let (chunk, leaves) = self.chunk_at(leaf);
         let keys = self.unit_keys.derive_keys(leaves).filter(|keys| keys.len() == records.len());
         for (record, key) in records.iter_mut().zip(keys.ok_or(StoreError::Inconsistent { what: "size of a chunk" })?) {
@@ -105,7 +117,7 @@ impl Segment {
     }
 
     /// Authenticates a chunk. Its units stay encrypted.
-    pub(super) fn open(&self, chunk: u64, mut sealed: Vec<u8>) -> Result<Vec<UnitRecord>> {
+    pub(super) fn authenticate_chunk(&self, chunk: u64, mut sealed: Vec<u8>) -> Result<Vec<UnitRecord>> {
         let plain = self
             .cipher()?
             .open_in_place(self.nonce(chunk), associated_data(), &mut sealed)
@@ -132,7 +144,7 @@ fn apply_key_stream(key: &UnitKey, bytes: &mut [u8]) -> Result<(), Unspecified> 
     cipher.less_safe_encrypt(bytes, EncryptionContext::Iv128([0u8; 16].into())).map(drop)
 }
 
-fn random<const N: usize>() -> Result<[u8; N]> {
+fn random_byte_array<const N: usize>() -> Result<[u8; N]> {
     random_bytes().map_err(|_| StoreError::Inconsistent { what: "random source" })
 }
 

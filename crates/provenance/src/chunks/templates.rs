@@ -26,7 +26,7 @@ const MEMBERS_MIN: usize = 32;
 pub(super) struct TemplateTable(Vec<ByteVec>);
 
 impl TemplateTable {
-    pub(super) fn get(&self, number: Option<usize>) -> &[u8] {
+    pub(super) fn template_or_default_dictionary(&self, number: Option<usize>) -> &[u8] {
         number.and_then(|number| self.0.get(number)).map_or(DICTIONARY, |template| template.as_slice())
     }
 
@@ -73,7 +73,7 @@ struct CommonTokens {
 
 impl TemplateBuilder {
     /// Returns whether the unit was taken into account. Only then may it use the template.
-    pub(super) fn add(&mut self, shape: u64, unit: &[u8]) -> bool {
+    pub(super) fn try_add_unit(&mut self, shape: u64, unit: &[u8]) -> bool {
         if unit.len() > UNIT_BYTES_MAX || (self.0.len() >= SHAPES_MAX && !self.0.contains_key(&shape)) {
             return false;
         }

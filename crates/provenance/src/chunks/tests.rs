@@ -110,9 +110,9 @@ impl Version {
 
     /// Returns the bytes written.
     fn put(&self, store: &Store) -> u64 {
-        let before = store.db.counters.get().bytes_written;
+        let before = store.db.counters.load_counts().bytes_written;
         self.commit(store, self.prepare(store));
-        store.db.counters.get().bytes_written - before
+        store.db.counters.load_counts().bytes_written - before
     }
 
     fn assert_whole(&self, store: &Store) {
@@ -149,9 +149,9 @@ fn reveals(store: &Store, version: u64, text: &str) -> bool {
         for leaf in 0..segment.unit_count() {
             let (chunk, leaves) = segment.chunk_at(leaf);
             let Some(row) = store.db.get(Cf::Chunk, view.id.chunk_key(chunk)).unwrap() else { continue };
-            let record = segment.open(chunk, row).unwrap().remove(leaf - leaves.start);
+            let record = segment.authenticate_chunk(chunk, row).unwrap().remove(leaf - leaves.start);
             match segment.unit_keys.derive_keys(leaf..leaf + 1) {
-                Some(keys) => plain.extend(record.open(&keys[0], &view.manifest.templates).unwrap()),
+                Some(keys) => plain.extend(record.decrypt_and_decompress(&keys[0], &view.manifest.templates).unwrap()),
                 None => plain.extend(record.bytes),
             }
         }
@@ -193,9 +193,9 @@ fn an_element_is_read_from_one_chunk_even_if_it_grew_later() {
     second.assert_whole(&store);
     let view = chunked(&store, 2);
     let position = second.view.units().iter().position(|unit| *unit == attribute(50, "")).unwrap();
-    let reads = store.db.counters.get().reads;
+    let reads = store.db.counters.load_counts().reads;
     let (part, positions) = view.open_chunks(&[view.layout().chunk_of(position).unwrap()]).unwrap();
-    assert_eq!(store.db.counters.get().reads - reads, 2);
+    assert_eq!(store.db.counters.load_counts().reads - reads, 2);
     let kinds = Vec::from_iter(part.units().iter().map(|unit| unit.kind));
     assert_eq!(kinds, [UnitKind::Tag, UnitKind::Container, UnitKind::Attribute]);
     for (unit, position) in part.units().iter().zip(positions) {

@@ -49,7 +49,7 @@ impl ViewSurvey {
     ///
     /// `stored` yields the encoded document, and `decoded` holds the same units. Returns `None` if it cannot be
     /// stored in chunks.
-    pub(crate) fn read(mut stored: impl Read, decoded: &Units) -> Result<Option<Self>> {
+    pub(crate) fn summarise_and_group_units(mut stored: impl Read, decoded: &Units) -> Result<Option<Self>> {
         // The publication metadata comes first. What was read beyond it is put back in front of the payload.
         let mut front = Vec::new();
         stored.by_ref().take(FRONT_BYTES_MAX as u64).read_to_end(&mut front).map_err(StoreError::of_stream)?;
@@ -64,7 +64,7 @@ impl ViewSurvey {
         let proof = split(payload, |bytes| {
             let unit = decoded.next().ok_or_else(|| io::Error::other(wrong_units_error()))?;
             grouper.add(units.len(), &unit);
-            units.push(summarise_unit(bytes, hash_shape(&unit), &mut templates));
+            units.push(summarise_and_update_template(bytes, hash_shape(&unit), &mut templates));
             Ok(())
         });
         let proof = match proof {
@@ -90,7 +90,7 @@ impl ViewSurvey {
     ///
     /// The rows reach the disk before any later synced commit, and are deleted if the returned reference is dropped
     /// before it is committed.
-    pub(crate) fn write(
+    pub(crate) fn store_in_chunks(
         &self,
         db: &Arc<Db>,
         uuid: ObjectUuid,
@@ -115,11 +115,11 @@ impl ViewSurvey {
         let id = ChunkedId { uuid, id: reference.id };
         if !db.register_chunk_usage(id, &usage, plan.base)? {
             // The base was deleted meanwhile, so start again without it.
-            return self.write(db, uuid, None, cipher, stored);
+            return self.store_in_chunks(db, uuid, None, cipher, stored);
         }
 
         // Write the new content, and then the manifest that lists all chunks of this version.
-        let mut batch = db.batch();
+        let mut batch = db.new_batch();
         self.write_units(&mut batch, id, &mut manifest, &new_units, stored)?;
         self.write_proof_and_manifest(&mut batch, id, &manifest, cipher)?;
         batch.commit_unsynced()?;
@@ -142,10 +142,14 @@ impl ViewSurvey {
         // Piece 0 would have the manifest's nonce.
         let last_piece = manifest.proof_piece_count();
         for (number, piece) in (1..).zip(self.proof.chunks(PIECE_BYTES)) {
-            put_chunk_row(batch, id.own_key(number), &cipher.seal(number, number == last_piece, piece)?)?;
+            put_and_commit_if_full(
+                batch,
+                id.unshared_row_key(number),
+                &cipher.compress_and_encrypt_piece(number, number == last_piece, piece)?,
+            )?;
         }
 
-        batch.put(Cf::Chunk, id.own_key(0), cipher.seal_whole(&Zeroizing::new(codec::encode(manifest)))?);
+        batch.put(Cf::Chunk, id.unshared_row_key(0), cipher.seal_whole(&Zeroizing::new(codec::encode(manifest)))?);
         Ok(())
     }
 
@@ -190,8 +194,8 @@ impl ViewSurvey {
 }
 
 /// Describes an encoded unit, and offers it to the compression template of its shape.
-fn summarise_unit(bytes: &[u8], shape: u64, templates: &mut TemplateBuilder) -> UnitSummary {
-    let can_use_template = templates.add(shape, bytes);
+fn summarise_and_update_template(bytes: &[u8], shape: u64, templates: &mut TemplateBuilder) -> UnitSummary {
+    let can_use_template = templates.try_add_unit(shape, bytes);
     let shape = if can_use_template { Some(shape) } else { None };
     UnitSummary { digest: sha256(&[bytes]), len: bytes.len(), shape }
 }
@@ -224,7 +228,7 @@ impl UnitWriter<'_> {
 
         if records.len() == leaves.len() {
             let records = std::mem::take(records).into_values().collect();
-            put_chunk_row(batch, self.id.chunk_key(chunk), &segment.seal(location.leaf, records)?)?;
+            put_and_commit_if_full(batch, self.id.chunk_key(chunk), &segment.encrypt_chunk(location.leaf, records)?)?;
         }
         Ok(())
     }
@@ -238,10 +242,10 @@ impl UnitWriter<'_> {
     }
 }
 
-fn put_chunk_row(batch: &mut Batch<'_>, key: Key, row: &[u8]) -> Result<()> {
+fn put_and_commit_if_full(batch: &mut Batch<'_>, key: Key, row: &[u8]) -> Result<()> {
     batch.put(Cf::Chunk, key, row);
-    if batch.bytes() >= BATCH_BYTES {
-        let next = batch.db().batch();
+    if batch.size_in_bytes() >= BATCH_BYTES {
+        let next = batch.db().new_batch();
         std::mem::replace(batch, next).commit_unsynced()?;
     }
     Ok(())

@@ -24,12 +24,12 @@ impl Cursors {
     ) -> Result<Vec<(ObjectUuid, u32)>> {
         let mut displaced = Vec::new();
         for chunk in uuids.chunks(BATCH_MAX) {
-            let mut claims = self.find_numbers(chunk, &candidate)?;
+            let mut claims = self.find_claimable_ids(chunk, &candidate)?;
             if !claims.new.is_empty() {
                 let _commit = self.db.lock_commit();
                 // Another thread may have claimed some of them since.
-                claims = self.find_numbers(chunk, &candidate)?;
-                let mut batch = self.db.batch();
+                claims = self.find_claimable_ids(chunk, &candidate)?;
+                let mut batch = self.db.new_batch();
                 claims
                     .new
                     .iter()
@@ -47,7 +47,7 @@ impl Cursors {
     }
 
     /// Finds, for each UUID, the first candidate id that is free or already its own. Writes nothing.
-    fn find_numbers(
+    fn find_claimable_ids(
         &self,
         uuids: &[ObjectUuid],
         candidate: &impl Fn(&ObjectUuid, u32) -> u32,

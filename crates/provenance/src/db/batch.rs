@@ -69,7 +69,7 @@ impl BackendBatch<'_> {
 }
 
 impl Db {
-    pub(crate) fn batch(&self) -> Batch<'_> {
+    pub(crate) fn new_batch(&self) -> Batch<'_> {
         Batch {
             db: self,
             writes: match &self.backend {
@@ -91,21 +91,21 @@ impl Db {
 
     /// Fills a batch and commits it, synced.
     pub(crate) fn write(&self, fill: impl FnOnce(&mut Batch<'_>)) -> Result<()> {
-        let mut batch = self.batch();
+        let mut batch = self.new_batch();
         fill(&mut batch);
         batch.commit()
     }
 
-    /// Like [`Self::write`], but not synced.
+    /// Like [`Self::commit_and_free_unreferenced`], but not synced.
     pub(crate) fn write_unsynced(&self, fill: impl FnOnce(&mut Batch<'_>)) -> Result<()> {
-        let mut batch = self.batch();
+        let mut batch = self.new_batch();
         fill(&mut batch);
         batch.commit_unsynced()
     }
 }
 
 impl<'a> Batch<'a> {
-    pub(crate) fn bytes(&self) -> usize {
+    pub(crate) fn size_in_bytes(&self) -> usize {
         match &self.writes {
             BackendBatch::Embedded(_, writes) => writes.size_in_bytes(),
             BackendBatch::Postgres(_, writes) => writes.bytes(),
@@ -116,7 +116,7 @@ impl<'a> Batch<'a> {
         self.rows += 1;
         match &mut self.writes {
             BackendBatch::Embedded(rocks, writes) => writes.put_cf(rocks.family(cf), key, value),
-            BackendBatch::Postgres(_, writes) => writes.set(cf.name(), key.as_ref(), Some(value.as_ref())),
+            BackendBatch::Postgres(_, writes) => writes.put_or_delete(cf.name(), key.as_ref(), Some(value.as_ref())),
         }
     }
 
@@ -128,7 +128,7 @@ impl<'a> Batch<'a> {
         self.rows += 1;
         match &mut self.writes {
             BackendBatch::Embedded(rocks, writes) => writes.delete_cf(rocks.family(cf), key),
-            BackendBatch::Postgres(_, writes) => writes.set(cf.name(), key.as_ref(), None),
+            BackendBatch::Postgres(_, writes) => writes.put_or_delete(cf.name(), key.as_ref(), None),
         }
     }
 
@@ -151,12 +151,12 @@ impl<'a> Batch<'a> {
     }
 
     pub(crate) fn delete_pieces(&mut self, id: &PiecesId) {
-        self.delete_from(Cf::Piece, id.as_ref(), id.as_ref());
+        self.delete_prefixed_rows_from(Cf::Piece, id.as_ref(), id.as_ref());
         self.deletes_pieces = true;
     }
 
     /// Deletes every row whose key starts with `prefix`, from `from` (itself with the prefix) on.
-    pub(crate) fn delete_from(&mut self, cf: Cf, prefix: &[u8], from: &[u8]) {
+    pub(crate) fn delete_prefixed_rows_from(&mut self, cf: Cf, prefix: &[u8], from: &[u8]) {
         let end = range_end(prefix);
         self.rows += 1;
         match &mut self.writes {
@@ -167,22 +167,22 @@ impl<'a> Batch<'a> {
 
     /// Writes everything and waits until it is on disk.
     pub(crate) fn commit(self) -> Result<()> {
-        self.write(CommitMode::Synced)
+        self.commit_and_free_unreferenced(CommitMode::Synced)
     }
 
     /// Commits atomically without syncing, for data that can be recreated. Needs only half the disk reserve, so it can free space.
     pub(crate) fn commit_unsynced(self) -> Result<()> {
-        self.write(CommitMode::Unsynced)
+        self.commit_and_free_unreferenced(CommitMode::Unsynced)
     }
 
     /// Bypasses RocksDB's write-ahead log, to avoid writing large values twice. A crash before the next flush loses the batch.
-    pub(crate) fn commit_unlogged(self) -> Result<()> {
-        self.write(CommitMode::Unlogged)
+    pub(crate) fn commit_without_wal(self) -> Result<()> {
+        self.commit_and_free_unreferenced(CommitMode::Unlogged)
     }
 
     /// Commits the batch to the back end, and then frees the large values that it no longer refers to.
-    fn write(self, mode: CommitMode) -> Result<()> {
-        let bytes = self.bytes();
+    fn commit_and_free_unreferenced(self, mode: CommitMode) -> Result<()> {
+        let bytes = self.size_in_bytes();
         let Self { db, writes, rows, piece_guards, deletes_pieces, released, last_change, .. } = self;
 
         let outcome = writes.commit(mode, &piece_guards);
@@ -194,7 +194,7 @@ impl<'a> Batch<'a> {
             db.notify_change();
         }
 
-        if let Err(error) = db.delete_chunked(&released) {
+        if let Err(error) = db.delete_chunked_payloads(&released) {
             tracing::warn!(%error, "cannot delete unused chunks; they are removed at the next start");
         }
         if deletes_pieces {

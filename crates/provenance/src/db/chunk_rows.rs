@@ -26,7 +26,7 @@ const COMPACTED_OBJECTS_MAX: usize = 16;
 
 impl ChunkedId {
     /// The key of a row that only this payload has: 0 for the manifest, then the pieces of the proof.
-    pub(crate) fn own_key(&self, number: u32) -> Key {
+    pub(crate) fn unshared_row_key(&self, number: u32) -> Key {
         key_prefix(CONTENT, &self.uuid).append_byte(OWN).append(self.id.as_ref()).append(&number.to_be_bytes())
     }
 
@@ -71,7 +71,7 @@ impl ChunkUsage {
         Self { own_rows, runs: runs.collect() }
     }
 
-    fn chunks(&self) -> impl Iterator<Item = u64> {
+    fn chunk_ids(&self) -> impl Iterator<Item = u64> {
         self.runs.iter().flat_map(|(first, count)| *first..first.saturating_add(u64::from(*count)))
     }
 }
@@ -95,7 +95,7 @@ impl Db {
     }
 
     /// Deletes payloads that no row refers to any more, and the chunks that only they used.
-    pub(crate) fn delete_chunked(&self, payloads: &[ChunkedId]) -> Result<()> {
+    pub(crate) fn delete_chunked_payloads(&self, payloads: &[ChunkedId]) -> Result<()> {
         let mut by_object: BTreeMap<ObjectUuid, BTreeSet<PiecesId>> = BTreeMap::new();
         for payload in payloads {
             by_object.entry(payload.uuid).or_default().insert(payload.id);
@@ -122,10 +122,10 @@ impl Db {
             let usage: ChunkUsage = decode_row(Cf::Chunk, &value)?;
             if ids.contains(&payload.id) {
                 keys.push(payload.usage_key());
-                keys.extend((0..usage.own_rows).map(|number| payload.own_key(number)));
-                released.extend(usage.chunks());
+                keys.extend((0..usage.own_rows).map(|number| payload.unshared_row_key(number)));
+                released.extend(usage.chunk_ids());
             } else {
-                used.extend(usage.chunks());
+                used.extend(usage.chunk_ids());
             }
         }
 
@@ -142,8 +142,8 @@ impl Db {
     /// Whether every row that a payload needs is there.
     pub(crate) fn has_all_chunks(&self, payload: ChunkedId) -> Result<bool> {
         let Some(usage) = self.get_row::<ChunkUsage>(Cf::Chunk, payload.usage_key())? else { return Ok(false) };
-        let own = (0..usage.own_rows).map(|number| payload.own_key(number));
-        let keys = Vec::from_iter(own.chain(usage.chunks().map(|chunk| payload.chunk_key(chunk))));
+        let own = (0..usage.own_rows).map(|number| payload.unshared_row_key(number));
+        let keys = Vec::from_iter(own.chain(usage.chunk_ids().map(|chunk| payload.chunk_key(chunk))));
         Ok(!self.contains_many(Cf::Chunk, &keys)?.contains(&false))
     }
 }

@@ -31,7 +31,7 @@ impl Counters {
         self.reads.fetch_add(reads as u64, Ordering::Relaxed);
     }
 
-    pub(crate) fn get(&self) -> StoreCounts {
+    pub(crate) fn load_counts(&self) -> StoreCounts {
         let [rows_written, bytes_written, reads] =
             [&self.rows_written, &self.bytes_written, &self.reads].map(|count| count.load(Ordering::Relaxed));
         StoreCounts { rows_written, bytes_written, reads }

@@ -60,7 +60,7 @@ pub(crate) fn repair_db_files(path: &Path, options: &StoreOptions) -> Result<Fil
     outcome.skipped |= fails_to_open;
 
     if fails_to_open || !outcome.holes.is_empty() {
-        outcome.set_aside = Some(replace_by_copy(path, options)?);
+        outcome.set_aside = Some(replace_with_salvaged_copy(path, options)?);
     }
     Ok(outcome)
 }
@@ -114,7 +114,7 @@ fn correct_unreadable_ranges(path: &Path, holes: &[UnreadableRange]) -> Result<V
 }
 
 /// Replaces the database with a copy of its readable rows. Returns the new path of the damaged database.
-fn replace_by_copy(path: &Path, options: &StoreOptions) -> Result<PathBuf> {
+fn replace_with_salvaged_copy(path: &Path, options: &StoreOptions) -> Result<PathBuf> {
     let copy = path.with_extension("copy");
     crate::files::remove_folder(&copy)?;
     DamagedDb::open(path, options)?.copy_to(&Db::open(&copy, options)?)?;
@@ -153,7 +153,7 @@ impl DamagedDb {
 
     fn copy_to(&self, target: &Db) -> Result<()> {
         for cf in Cf::ALL {
-            let mut batch = target.batch();
+            let mut batch = target.new_batch();
             let mut bytes = 0;
             self.visit_readable_rows(*cf, |key, value| {
                 batch.put(*cf, key, value);
@@ -162,7 +162,7 @@ impl DamagedDb {
                     return Ok(());
                 }
                 bytes = 0;
-                std::mem::replace(&mut batch, target.batch()).commit_unsynced()
+                std::mem::replace(&mut batch, target.new_batch()).commit_unsynced()
             })?;
             batch.commit_unsynced()?;
         }

@@ -36,7 +36,7 @@ impl Db {
         })
     }
 
-    pub(crate) fn refuse_if_moved(&self) -> Result<()> {
+    pub(crate) fn ensure_no_migration_marker(&self) -> Result<()> {
         let (message, hint) = match self.read_migration_marker()? {
             None => return Ok(()),
             Some(MigrationMarker::Arriving(_)) => ("the store is an unfinished copy", "run `cresset migrate` again"),

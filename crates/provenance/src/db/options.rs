@@ -110,7 +110,7 @@ fn table_options(cf: Cf, cache: &Cache) -> BlockBasedOptions {
         block.set_whole_key_filtering(prefix_bytes.is_none());
     }
 
-    block.set_cache_index_and_filter_blocks(!cf.is_queried());
+    block.set_cache_index_and_filter_blocks(!cf.is_randomly_accessed());
     block.set_checksum_type(ChecksumType::CRC32c);
     block.set_format_version(TABLE_FORMAT);
     block

@@ -118,7 +118,7 @@ impl Drop for PiecesGuard {
             return;
         }
         let deleted = match self.chunks_of {
-            Some(uuid) => self.db.delete_chunked(&[ChunkedId { uuid, id: self.id }]),
+            Some(uuid) => self.db.delete_chunked_payloads(&[ChunkedId { uuid, id: self.id }]),
             None => self.db.write_unsynced(|batch| batch.delete_pieces(&self.id)),
         };
         if let Err(error) = deleted {
@@ -161,7 +161,7 @@ impl PieceWriter {
     }
 
     /// Writes a piece. `stored` is its form on disk, and `len` its length before encryption at rest.
-    pub(crate) fn put(&mut self, len: usize, stored: &[u8]) -> Result<()> {
+    pub(crate) fn write_piece(&mut self, len: usize, stored: &[u8]) -> Result<()> {
         let next = self.count.checked_add(1).ok_or(StoreError::Inconsistent { what: "number of pieces" })?;
         // Flush first, so that on failure the piece is not written and the caller can retry.
         if self.unflushed.iter().map(|(_, piece)| piece.len()).sum::<usize>() >= self.buffer_bytes {
@@ -174,7 +174,7 @@ impl PieceWriter {
     }
 
     /// A piece that was written before, as it is stored.
-    pub(crate) fn get(&self, number: u32) -> Result<Option<Vec<u8>>> {
+    pub(crate) fn read_stored_piece(&self, number: u32) -> Result<Option<Vec<u8>>> {
         match self.unflushed.iter().find(|(waiting, _)| *waiting == number) {
             Some((_, stored)) => Ok(Some(stored.clone())),
             None => self.guard.db.get(Cf::Piece, self.guard.id.piece_key(number)),
@@ -190,11 +190,11 @@ impl PieceWriter {
     fn flush(&mut self) -> Result<()> {
         let PiecesGuard { db, id, is_deleted_on_drop, .. } = &*self.guard;
         if matches!(self.unflushed.first(), Some((0, _))) {
-            let mut batch = db.batch();
+            let mut batch = db.new_batch();
             is_deleted_on_drop.store(true, Ordering::Relaxed);
             // This empty row lets start-up list the ids without reading any piece.
             batch.put(Cf::Piece, id, []);
-            batch.commit_unlogged()?;
+            batch.commit_without_wal()?;
         }
         db.write_to_separate_files(
             Cf::Piece,

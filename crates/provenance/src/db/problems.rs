@@ -38,7 +38,7 @@ struct StorageProblemState {
 
 impl StorageProblemTracker {
     /// Reports write failures first, because an operator can fix a full disk at once.
-    pub(super) fn current(&self) -> Option<StorageProblem> {
+    pub(super) fn most_urgent_problem(&self) -> Option<StorageProblem> {
         if !self.has_problem.load(Ordering::Relaxed) {
             return None;
         }

@@ -22,7 +22,7 @@ impl Iterator for Rows<'_> {
 
     fn next(&mut self) -> Option<Self::Item> {
         Some(match self {
-            Self::Embedded(db, rows) => rows.next()?.map_err(|e| db.record_read_error(&e)),
+            Self::Embedded(db, rows) => rows.next()?.map_err(|e| db.classify_and_record_read_error(&e)),
             Self::Postgres(pages) => pages.next()?.map(|(key, value)| (key.into(), value.into())).map_err(Into::into),
         })
     }
@@ -48,7 +48,9 @@ impl Db {
             let cursor = if is_prefix { &mut filtered } else { &mut unfiltered };
             let cursor = cursor.get_or_insert_with(|| rocks.raw_iterator(cf, is_prefix));
 
-            found.push(read_range(cursor, from, end, limit).map_err(|error| self.record_read_error(&error))?);
+            found.push(
+                read_range(cursor, from, end, limit).map_err(|error| self.classify_and_record_read_error(&error))?,
+            );
         }
         Ok(found)
     }

@@ -56,11 +56,11 @@ impl Db {
     }
 
     pub(crate) fn has_stored_bytes(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<bool> {
-        Ok(self.contains(cf, &key)? || self.contains(Cf::Large, large_key(cf, key)?)?)
+        Ok(self.contains(cf, &key)? || self.contains(Cf::Large, large_value_key(cf, key)?)?)
     }
 
     pub(crate) fn get_pieces_ref(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<Option<PiecesRef>> {
-        self.get_row(Cf::Large, large_key(cf, key)?)
+        self.get_row(Cf::Large, large_value_key(cf, key)?)
     }
 }
 
@@ -68,7 +68,7 @@ impl Batch<'_> {
     /// Reads in one round trip which of these keys already have a chunked value, which [`Batch::put_stored_bytes`] needs to know.
     pub(crate) fn prefetch_piece_refs(&mut self, cf: Cf, keys: impl Iterator<Item = impl AsRef<[u8]>>) -> Result<()> {
         if self.db().databases().is_some() {
-            let keys = keys.map(|key| large_key(cf, key)).collect::<Result<Vec<_>>>()?;
+            let keys = keys.map(|key| large_value_key(cf, key)).collect::<Result<Vec<_>>>()?;
             let absent = self.db().get_many(Cf::Large, &keys)?.into_iter().zip(keys).filter(|(row, _)| row.is_none());
             self.without_pieces.extend(absent.map(|(_, key)| key.as_ref().to_vec()));
         }
@@ -78,7 +78,7 @@ impl Batch<'_> {
     /// Stores `value` under `key`, replacing any previous one. A small value is one row of the column family `cf`.
     /// A large one is already stored in pieces, so only a reference to them is written.
     pub(crate) fn put_stored_bytes(&mut self, cf: Cf, key: impl AsRef<[u8]>, value: &StoredBytes) -> Result<()> {
-        let reference_key = large_key(cf, &key)?;
+        let reference_key = large_value_key(cf, &key)?;
         let former = self.load_former_pieces(&reference_key)?;
 
         // A key has either an inline value or a reference to pieces, so writing one removes the other.
@@ -118,7 +118,7 @@ impl Batch<'_> {
     /// Deletes the value at a key of `envelope` or `payload`, including its pieces.
     pub(crate) fn delete_stored_bytes(&mut self, cf: Cf, key: impl AsRef<[u8]>) -> Result<()> {
         if let Some(pieces) = self.db().get_pieces_ref(cf, &key)? {
-            self.delete(Cf::Large, large_key(cf, &key)?);
+            self.delete(Cf::Large, large_value_key(cf, &key)?);
             self.delete_large_value(&pieces);
         }
         self.delete(cf, key);
@@ -128,13 +128,13 @@ impl Batch<'_> {
     /// Removes and returns a value but keeps its pieces, so that the same batch can store it under another key.
     pub(crate) fn take_stored_bytes(&mut self, cf: Cf, key: impl AsRef<[u8]>) -> Result<Option<StoredBytes>> {
         let held = self.db().get_stored_bytes(cf, &key)?;
-        self.delete(Cf::Large, large_key(cf, &key)?);
+        self.delete(Cf::Large, large_value_key(cf, &key)?);
         self.delete(cf, key);
         Ok(held)
     }
 }
 
-fn large_key(cf: Cf, key: impl AsRef<[u8]>) -> Result<Key> {
+fn large_value_key(cf: Cf, key: impl AsRef<[u8]>) -> Result<Key> {
     let family = match cf {
         Cf::Envelope => 0,
         Cf::Payload => 1,

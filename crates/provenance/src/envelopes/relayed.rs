@@ -11,7 +11,7 @@ use cresset_protocol::object::publish_share::PublishShare;
 
 use super::{EnvelopeRetention, EnvelopeSourceLeaf, Envelopes, StatusRow};
 use crate::db::{Batch, Row, StoredBytes, decode_row};
-use crate::error::{Result, StoreError, skip_if_unreadable};
+use crate::error::{Result, StoreError, none_if_payload_unreadable};
 use crate::objects::{PayloadReader, payload_context};
 use crate::record::{IDENTITY_KEY, ObjectRecord, ObjectRef, StoreIdentity};
 use crate::schema::{Cf, Key, LogNumber, parse_trailing_number};
@@ -97,7 +97,7 @@ impl Envelopes {
         let Some(source) = row.and_then(|row| row.source) else { return Ok(None) };
         match self.reencrypt_from_source(digest, &source) {
             Err(StoreError::Gap { .. } | StoreError::OutOfRange { .. }) => Ok(None),
-            bytes => skip_if_unreadable(bytes).map(Option::flatten),
+            bytes => none_if_payload_unreadable(bytes).map(Option::flatten),
         }
     }
 
@@ -145,22 +145,28 @@ impl Envelopes {
     /// at `limit`, but finishes a batch of derived envelopes. Deleted envelopes may be received again.
     pub fn expire_envelopes(&self, now: UnixSeconds, bytes_max: u64, limit: usize) -> Result<usize> {
         // `bytes()` also counts this hub's envelopes, so it is a cheap upper bound.
-        let surplus = if self.bytes() > bytes_max { self.relayed_bytes()?.saturating_sub(bytes_max) } else { 0 };
+        let surplus = if self.bytes() > bytes_max { self.sum_relayed_bytes()?.saturating_sub(bytes_max) } else { 0 };
 
         let _commit = self.db.lock_commit();
-        let mut batch = self.db.batch();
-        let dropped = self.expire_stored(&mut batch, now, surplus, limit)?;
+        let mut batch = self.db.new_batch();
+        let dropped = self.delete_expired_and_surplus(&mut batch, now, surplus, limit)?;
         let dropped = self.expire_derived_batches(&mut batch, now, dropped, limit)?;
         batch.commit_unsynced()?;
         Ok(dropped)
     }
 
     /// Deletes up to `limit` stored envelopes: the expired ones, and more until `surplus` bytes are freed. Returns the count.
-    fn expire_stored(&self, batch: &mut Batch<'_>, now: UnixSeconds, mut surplus: u64, limit: usize) -> Result<usize> {
+    fn delete_expired_and_surplus(
+        &self,
+        batch: &mut Batch<'_>,
+        now: UnixSeconds,
+        mut surplus: u64,
+        limit: usize,
+    ) -> Result<usize> {
         let mut dropped = 0;
         for row in self.expiry_rows().take(limit) {
             let (key, len) = row?;
-            let (expires, digest) = split_expiry(&key)?;
+            let (expires, digest) = parse_expiry_key(&key)?;
             if expires > now && surplus == 0 {
                 break;
             }
@@ -188,19 +194,24 @@ impl Envelopes {
             if dropped >= limit {
                 break;
             }
-            let (expires, _) = split_expiry(key.get(1..).unwrap_or_default())?;
+            let (expires, _) = parse_expiry_key(key.get(1..).unwrap_or_default())?;
             if expires > now {
                 break;
             }
 
-            dropped += self.expire_derived(batch, &digests, now)?;
+            dropped += self.delete_expired_derived_statuses(batch, &digests, now)?;
             batch.delete(Cf::EnvelopeExpiry, &key);
         }
         Ok(dropped)
     }
 
     /// Deletes the status of the expired envelopes among the concatenated `digests`, and returns their number.
-    fn expire_derived(&self, batch: &mut Batch<'_>, digests: &[u8], now: UnixSeconds) -> Result<usize> {
+    fn delete_expired_derived_statuses(
+        &self,
+        batch: &mut Batch<'_>,
+        digests: &[u8],
+        now: UnixSeconds,
+    ) -> Result<usize> {
         let (digests, _) = digests.as_chunks::<{ HeaderDigest::LEN }>();
         let mut dropped = 0;
         for (digest, row) in digests.iter().zip(self.db.get_many(Cf::EnvelopeMeta, digests)?) {
@@ -215,7 +226,7 @@ impl Envelopes {
         Ok(dropped)
     }
 
-    fn relayed_bytes(&self) -> Result<u64> {
+    fn sum_relayed_bytes(&self) -> Result<u64> {
         self.expiry_rows().map(|row| row.map(|(_, len)| parse_trailing_number(&len).unwrap_or(0))).sum()
     }
 
@@ -255,7 +266,7 @@ fn put_expiring_bytes(
     Ok(())
 }
 
-fn split_expiry(key: &[u8]) -> Result<(UnixSeconds, &[u8])> {
+fn parse_expiry_key(key: &[u8]) -> Result<(UnixSeconds, &[u8])> {
     match key.split_first_chunk::<8>() {
         Some((expires, digest)) if digest.len() == HeaderDigest::LEN => {
             Ok((UnixSeconds(u64::from_be_bytes(*expires)), digest))

@@ -40,22 +40,27 @@ impl DataKeys {
     }
 
     fn unwrap_slot(&self, id: DataKeyId, slot: &[u8]) -> Result<DataKey> {
-        let key = self.open_sealed(&self.kek, &slot_context(id.0), slot)?;
+        let key = self.decrypt_nonce_prefixed(&self.kek, &slot_context(id.0), slot)?;
         Ok(DataKey(Zeroizing::new(key.as_slice().try_into().map_err(|_| data_keys_error(&self.dir))?)))
     }
 
     /// Encrypts a secret that is erased together with a payload. The nonce is random, because the secret can be replaced.
-    pub(crate) fn seal_attached(&self, key: &DataKey, context: &EncryptionContext, secret: &[u8]) -> Result<Vec<u8>> {
-        self.seal_with_nonce(&self.create_cipher(key)?, &context.plain_associated_data(), secret)
+    pub(crate) fn encrypt_attached_secret(
+        &self,
+        key: &DataKey,
+        context: &EncryptionContext,
+        secret: &[u8],
+    ) -> Result<Vec<u8>> {
+        self.encrypt_with_random_nonce(&self.create_cipher(key)?, &context.plain_associated_data(), secret)
     }
 
-    /// Undoes [`DataKeys::seal_attached`].
-    pub(crate) fn open_attached(
+    /// Undoes [`DataKeys::encrypt_attached_secret`].
+    pub(crate) fn decrypt_attached_secret(
         &self,
         key: &DataKey,
         context: &EncryptionContext,
         sealed: &[u8],
     ) -> Result<Zeroizing<Vec<u8>>> {
-        self.open_sealed(&self.create_cipher(key)?, &context.plain_associated_data(), sealed)
+        self.decrypt_nonce_prefixed(&self.create_cipher(key)?, &context.plain_associated_data(), sealed)
     }
 }

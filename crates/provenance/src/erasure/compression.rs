@@ -12,7 +12,7 @@ use crate::large::MEMORY_BYTES_MAX;
 const LENGTH_BYTES: usize = size_of::<u32>();
 
 /// The length of `plain` and its LZ4 block. `None` unless that is shorter.
-pub(super) fn compress(plain: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+pub(super) fn compress_if_smaller(plain: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     if plain.len() > MEMORY_BYTES_MAX {
         return None;
     }
@@ -27,7 +27,7 @@ pub(super) fn compress(plain: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     (used < plain.len()).then_some(out)
 }
 
-/// Undoes [`compress`]. Blocks of schema 6 were made without the dictionary, and so never refer to it.
+/// Undoes [`compress_if_smaller`]. Blocks of schema 6 were made without the dictionary, and so never refer to it.
 pub(super) fn decompress(compressed: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let (head, block) = compressed.split_first_chunk::<LENGTH_BYTES>()?;
     let length = usize::try_from(u32::from_be_bytes(*head)).ok().filter(|length| *length <= MEMORY_BYTES_MAX)?;
@@ -42,15 +42,15 @@ mod tests {
     #[test]
     fn only_what_gets_shorter_is_compressed() {
         let text = b"category: Network activity; ".repeat(100);
-        assert_eq!(*decompress(&compress(&text).unwrap()).unwrap(), text);
-        assert!(compress(b"").is_none() && compress(b"too short to repeat").is_none());
+        assert_eq!(*decompress(&compress_if_smaller(&text).unwrap()).unwrap(), text);
+        assert!(compress_if_smaller(b"").is_none() && compress_if_smaller(b"too short to repeat").is_none());
     }
 
     #[test]
     fn fields_that_occur_once_are_compressed() {
         let fields =
             b"\x82\x81gdeletedefalse\x82\x81sdisable_correlationefalse\x82\x81iobject_idc\"0\"\x82\x81jfirst_seendnull";
-        let compressed = compress(fields).unwrap();
+        let compressed = compress_if_smaller(fields).unwrap();
         assert!(compressed.len() < fields.len() / 2, "{}", compressed.len());
         assert_eq!(*decompress(&compressed).unwrap(), fields);
     }
@@ -69,7 +69,7 @@ mod tests {
 
     #[test]
     fn a_wrong_length_is_refused() {
-        let mut compressed = compress(&[7; 1_000]).unwrap();
+        let mut compressed = compress_if_smaller(&[7; 1_000]).unwrap();
         for length in [999, 1_001, u32::MAX] {
             compressed[..LENGTH_BYTES].copy_from_slice(&u32::to_be_bytes(length));
             assert!(decompress(&compressed).is_none(), "{length}");

@@ -6,7 +6,7 @@ use cresset_protocol::domain::AT_REST;
 use cresset_token::keystore::{KeyName, KeyStore};
 use zeroize::Zeroizing;
 
-use super::{DataKeys, KEK, KEY_BYTES, random, segments};
+use super::{DataKeys, KEK, KEY_BYTES, random_byte_array, segments};
 use crate::error::{Result, StoreError};
 use crate::files::{create_private_folder, write_atomically};
 use crate::postgres::{KeySlots, Snapshot};
@@ -18,8 +18,8 @@ impl DataKeys {
         let kek = match rows.read_wrapped_kek()? {
             Some(wrapped) => keys.unwrap(name, AT_REST.as_bytes(), &wrapped)?,
             None => {
-                rows.ensure_never_used()?;
-                let kek = Zeroizing::new(random::<KEY_BYTES>(dir)?.to_vec());
+                rows.ensure_never_had_keys()?;
+                let kek = Zeroizing::new(random_byte_array::<KEY_BYTES>(dir)?.to_vec());
                 rows.set_kek(&keys.wrap(name, AT_REST.as_bytes(), &kek)?)?;
                 kek
             }

@@ -7,9 +7,9 @@ use cresset_crypto::envelope::ObjectKey;
 use cresset_protocol::envelope::segment_nonce;
 use zeroize::Zeroizing;
 
-use super::compression::{compress, decompress};
+use super::compression::{compress_if_smaller, decompress};
 use super::context::{CiphertextLayout, PlaintextEncoding};
-use super::{DataKey, DataKeyId, DataKeys, EncryptionContext, TAG_BYTES, data_keys_error, open, seal};
+use super::{DataKey, DataKeyId, DataKeys, EncryptionContext, TAG_BYTES, aead_decrypt, aead_encrypt, data_keys_error};
 use crate::error::Result;
 
 /// The nonce for a secret that is not split into pieces. It may be constant, because each key encrypts only one secret.
@@ -25,7 +25,7 @@ pub(crate) struct PieceCipher {
 }
 
 impl PieceCipher {
-    pub(crate) fn seal(&self, number: u32, is_last: bool, plain: &[u8]) -> Result<Vec<u8>> {
+    pub(crate) fn compress_and_encrypt_piece(&self, number: u32, is_last: bool, plain: &[u8]) -> Result<Vec<u8>> {
         self.compress_and_seal(CiphertextLayout::Pieces, segment_nonce(number, is_last), plain)
     }
 
@@ -38,7 +38,13 @@ impl PieceCipher {
     ///
     /// # Errors
     /// [`crate::StoreError::DataKeys`] if authentication fails, as for a piece from another position or secret.
-    pub(crate) fn open(&self, number: u32, is_last: bool, len: usize, sealed: Vec<u8>) -> Result<Zeroizing<Vec<u8>>> {
+    pub(crate) fn decrypt_piece(
+        &self,
+        number: u32,
+        is_last: bool,
+        len: usize,
+        sealed: Vec<u8>,
+    ) -> Result<Zeroizing<Vec<u8>>> {
         let encoding = if sealed.len() < len + TAG_BYTES { PlaintextEncoding::Lz4 } else { PlaintextEncoding::Plain };
         let plain =
             self.open_and_decompress(CiphertextLayout::Pieces, encoding, segment_nonce(number, is_last), sealed);
@@ -54,20 +60,21 @@ impl PieceCipher {
 
     /// Encrypts the key of the envelope that the secret came in. Call it at most once: the nonce is constant.
     pub(crate) fn seal_envelope_key(&self, key: &ObjectKey) -> Result<Vec<u8>> {
-        seal(&self.key, ENVELOPE_KEY_NONCE, &self.context.plain_associated_data(), key.reveal())
+        aead_encrypt(&self.key, ENVELOPE_KEY_NONCE, &self.context.plain_associated_data(), key.reveal())
             .ok_or_else(|| data_keys_error(&self.key_dir))
     }
 
     /// Undoes [`PieceCipher::seal_envelope_key`].
     pub(crate) fn open_envelope_key(&self, sealed: &[u8]) -> Result<ObjectKey> {
-        let key = open(&self.key, ENVELOPE_KEY_NONCE, &self.context.plain_associated_data(), sealed.to_vec());
+        let key = aead_decrypt(&self.key, ENVELOPE_KEY_NONCE, &self.context.plain_associated_data(), sealed.to_vec());
         let key = key.and_then(|key| key.as_slice().try_into().ok()).ok_or_else(|| data_keys_error(&self.key_dir))?;
         Ok(ObjectKey::from_revealed_bytes(key))
     }
 
     fn compress_and_seal(&self, layout: CiphertextLayout, nonce: [u8; NONCE_LEN], plain: &[u8]) -> Result<Vec<u8>> {
-        let seal = |encoding, bytes| seal(&self.key, nonce, &self.context.associated_data(layout, encoding), bytes);
-        let compressed = compress(plain);
+        let seal =
+            |encoding, bytes| aead_encrypt(&self.key, nonce, &self.context.associated_data(layout, encoding), bytes);
+        let compressed = compress_if_smaller(plain);
         let sealed = match &compressed {
             Some(compressed) => seal(PlaintextEncoding::Lz4, compressed.as_slice()),
             None => seal(PlaintextEncoding::Plain, plain),
@@ -82,7 +89,7 @@ impl PieceCipher {
         nonce: [u8; NONCE_LEN],
         sealed: Vec<u8>,
     ) -> Option<Zeroizing<Vec<u8>>> {
-        let opened = open(&self.key, nonce, &self.context.associated_data(layout, encoding), sealed)?;
+        let opened = aead_decrypt(&self.key, nonce, &self.context.associated_data(layout, encoding), sealed)?;
         match encoding {
             PlaintextEncoding::Plain => Some(opened),
             PlaintextEncoding::Lz4 => decompress(&opened),
@@ -92,7 +99,7 @@ impl PieceCipher {
 
 impl DataKeys {
     /// A cipher for writing, under a key that is not persisted yet.
-    pub(crate) fn piece_cipher(&self, key: &DataKey, context: &EncryptionContext) -> Result<PieceCipher> {
+    pub(crate) fn create_piece_cipher(&self, key: &DataKey, context: &EncryptionContext) -> Result<PieceCipher> {
         Ok(PieceCipher { key: self.create_cipher(key)?, context: context.clone(), key_dir: self.dir.clone() })
     }
 
@@ -101,6 +108,6 @@ impl DataKeys {
     /// # Errors
     /// As [`DataKeys::decrypt`].
     pub(crate) fn load_piece_cipher(&self, id: DataKeyId, context: &EncryptionContext) -> Result<PieceCipher> {
-        self.piece_cipher(&self.load_key(id)?, context)
+        self.create_piece_cipher(&self.load_key(id)?, context)
     }
 }

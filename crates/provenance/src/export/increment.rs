@@ -39,18 +39,18 @@ impl Store {
         for (record, from, newest) in heads {
             let size = newest.head.size;
             let is_own = record.id == scope.own;
-            writer.add(&LogPaths(record.id).checkpoint(), newest.note.as_bytes())?;
+            writer.add_listed_file(&LogPaths(record.id).checkpoint(), newest.note.as_bytes())?;
 
             // A long backlog is spread over several increments, each of which ends at a signed checkpoint.
             let last = self.find_increment_end(&record.id, from.saturating_add(leaves_max), newest)?;
             let end = last.head.size;
             if from < end.0 {
-                writer.add(&LogPaths(record.id).checkpoint_at(end), last.note.as_bytes())?;
+                writer.add_listed_file(&LogPaths(record.id).checkpoint_at(end), last.note.as_bytes())?;
                 self.export_new_leaves(&mut writer, &record, size, from..end.0, scope)?;
             }
 
             exported.insert(record.id, end.0);
-            logs.push(self.finish_log(&mut writer, &record, size, is_own)?);
+            logs.push(self.export_evidence_and_describe_log(&mut writer, &record, size, is_own)?);
         }
 
         self.export_common_files(writer, scope, logs)
@@ -77,7 +77,7 @@ impl Store {
             }
 
             let from = exported.get(&record.id).copied().unwrap_or(0);
-            if let Some(newest) = self.newest_stored_head(&record.id, TreeSize(from))? {
+            if let Some(newest) = self.newest_fully_stored_head(&record.id, TreeSize(from))? {
                 heads.push((record, from, newest));
             }
         }
@@ -109,7 +109,7 @@ impl Store {
     }
 
     /// The newest checkpoint whose leaves are all stored. A mirror that lags is searched only from the size `from` on.
-    fn newest_stored_head(&self, log: &LogId, from: TreeSize) -> Result<Option<StoredHead>> {
+    fn newest_fully_stored_head(&self, log: &LogId, from: TreeSize) -> Result<Option<StoredHead>> {
         let newest = self.logs.head(log)?;
         let stored = self.logs.log_size(log)?;
         match newest {
@@ -137,7 +137,10 @@ impl Store {
                 let tile = TileId { level, index };
                 let width = tile.width_in(size);
                 if width > 0 {
-                    writer.add(&LogPaths(record.id).tile(tile, width), &tree.tile_bytes(level, index, width)?)?;
+                    writer.add_listed_file(
+                        &LogPaths(record.id).tile(tile, width),
+                        &tree.tile_bytes(level, index, width)?,
+                    )?;
                 }
             }
         }

@@ -47,7 +47,7 @@ impl UnfinishedBundle {
     pub fn finish(mut self) -> Result<BundleManifest> {
         self.writer.add_unlisted(MANIFEST_PATH, &self.encoded)?;
         if let BundleSink::Archive(archive) = &mut self.writer.sink {
-            archive.finish().map_err(StoreError::from_io(&archive.path))?;
+            archive.finish_sync_and_rename().map_err(StoreError::from_io(&archive.path))?;
         }
         Ok(self.manifest)
     }
@@ -81,7 +81,7 @@ impl BundleWriter {
         Ok(Self { sink, files: Vec::new() })
     }
 
-    pub(super) fn add(&mut self, path: &str, content: &[u8]) -> Result<()> {
+    pub(super) fn add_listed_file(&mut self, path: &str, content: &[u8]) -> Result<()> {
         if self.files.len() == BUNDLE_FILES_MAX {
             return Err(StoreError::BundleTooLarge);
         }
@@ -157,7 +157,7 @@ impl Archive {
         self.builder.append_data(&mut header, self.top.join(path), content)
     }
 
-    fn finish(&mut self) -> io::Result<()> {
+    fn finish_sync_and_rename(&mut self) -> io::Result<()> {
         self.builder.finish()?;
         let file = self.builder.get_mut();
         io::Write::flush(file)?;

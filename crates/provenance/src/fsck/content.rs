@@ -35,7 +35,7 @@ pub(super) struct IndexChecksum {
 }
 
 impl IndexChecksum {
-    pub(super) fn add(&mut self, log: LogNumber, index: LeafIndex, leaf: &Leaf, has_header: bool) {
+    pub(super) fn add_leaf_index_rows(&mut self, log: LogNumber, index: LeafIndex, leaf: &Leaf, has_header: bool) {
         self.add_hash(log, index, &leaf.hash());
         if has_header {
             self.add_row(Cf::LeafByHeader, header_index_key(leaf.binding.as_bytes(), log, index).as_ref());
@@ -62,17 +62,17 @@ pub(super) fn check_indexes_and_content(
     report: &mut FsckReport,
 ) {
     if checksum_stored_indexes(store, expected).is_none_or(|found| found != expected.indexes) {
-        report.add(WRONG_INDEX);
+        report.add_or_extend_finding(WRONG_INDEX);
     }
     check_envelopes(store, plan, report);
     check_objects(store, plan, report);
     // Rows that cannot be read at all are reported below.
     if store.check_documents().is_ok() && store.unreadable().documents > 0 {
-        report.add(StoreFinding::for_lost_rows(Cf::Document.name()));
+        report.add_or_extend_finding(StoreFinding::for_lost_rows(Cf::Document.name()));
     }
     for cf in Cf::ALL.iter().filter(|cf| !LOOKED_AT.contains(cf)) {
         if let Some(Err(fault)) = store.db.scan(*cf, &[], None).find(Result::is_err) {
-            report.add(StoreFinding::from_read_error(cf.name(), &fault));
+            report.add_or_extend_finding(StoreFinding::from_read_error(cf.name(), &fault));
         }
     }
 }
@@ -117,7 +117,9 @@ fn check_envelopes(store: &Store, options: &FsckOptions<'_>, report: &mut FsckRe
     for row in store.db.scan(Cf::EnvelopeMeta, &[], None) {
         let (digest, status) = match row.and_then(decode_envelope_status) {
             Ok(decoded) => decoded,
-            Err(error) => return report.add(StoreFinding::from_read_error(Cf::EnvelopeMeta.name(), &error)),
+            Err(error) => {
+                return report.add_or_extend_finding(StoreFinding::from_read_error(Cf::EnvelopeMeta.name(), &error));
+            }
         };
         if status.holding == EnvelopeRetention::Erased {
             continue;
@@ -131,7 +133,7 @@ fn check_envelopes(store: &Store, options: &FsckOptions<'_>, report: &mut FsckRe
             continue;
         }
         if let Some(fault) = find_envelope_damage(store, options, &digest) {
-            report.add(describe_damaged_envelope(store, &digest, fault));
+            report.add_or_extend_finding(describe_damaged_envelope(store, &digest, fault));
         }
     }
 }
@@ -189,12 +191,12 @@ fn find_header(store: &Store, plan: &FsckOptions<'_>, digest: &HeaderDigest) -> 
 }
 
 /// Whether a version that is not erased lacks its catalog entry. Rows that cannot be read are reported with their family.
-fn lacks_entry(store: &Store, key: &[u8]) -> bool {
+fn lacks_catalog_entry(store: &Store, key: &[u8]) -> bool {
     // The node may have erased it since the scan began.
     let is_live = || {
         store.db.get_row::<ObjectRecord>(Cf::Object, key).ok().flatten().and_then(|record| record.data_key).is_some()
     };
-    rebuild::lacks_entry(&store.db, &Key::from_bytes(key)).unwrap_or(false) && is_live()
+    rebuild::lacks_complete_entry(&store.db, &Key::from_bytes(key)).unwrap_or(false) && is_live()
 }
 
 /// Checks that every object that was not erased has a catalog entry and a readable payload.
@@ -204,20 +206,22 @@ fn check_objects(store: &Store, options: &FsckOptions<'_>, report: &mut FsckRepo
         let decoded = row.and_then(|(key, value)| Ok((key, decode_row::<ObjectRecord>(Cf::Object, &value)?)));
         let (key, record) = match decoded {
             Ok(decoded) => decoded,
-            Err(error) => return report.add(StoreFinding::from_read_error(Cf::Object.name(), &error)),
+            Err(error) => {
+                return report.add_or_extend_finding(StoreFinding::from_read_error(Cf::Object.name(), &error));
+            }
         };
         report.objects += 1;
         (options.progress)(FsckProgress { part: "objects", done: report.objects, total: None });
 
         let Some(id) = record.data_key else { continue };
         // A repair rebuilds the whole catalog, so one finding is enough.
-        if is_catalog_sound && lacks_entry(store, &key) {
+        if is_catalog_sound && lacks_catalog_entry(store, &key) {
             is_catalog_sound = false;
-            report.add(WRONG_INDEX);
+            report.add_or_extend_finding(WRONG_INDEX);
         }
 
         if let Some(finding) = find_payload_damage(store, options, record.object, &key, id) {
-            report.add(finding);
+            report.add_or_extend_finding(finding);
         }
     }
 }
@@ -262,7 +266,7 @@ fn check_payload(store: &Store, object: &ObjectRef, row_key: &[u8], data_key: Da
 /// This hub's own objects are recovered from the views that other hubs received.
 fn choose_repair_for_lost_object(store: &Store, plan: &FsckOptions<'_>, log: &LogId, index: LeafIndex) -> RepairAction {
     let is_possible = match store.logs.entry(log, index) {
-        _ if *log == plan.own => was_shared(store, log, index),
+        _ if *log == plan.own => was_view_announced(store, log, index),
         Ok(entry) => entry.header.is_some(),
         Err(fault) => matches!(fault, StoreError::Gap { .. }),
     };
@@ -271,7 +275,7 @@ fn choose_repair_for_lost_object(store: &Store, plan: &FsckOptions<'_>, log: &Lo
 
 /// Whether a view was announced for this hub's object at `index`. That leaf is either its RELEASE, followed by key grants and
 /// views, or a view itself if the object was recovered before.
-fn was_shared(store: &Store, own: &LogId, index: LeafIndex) -> bool {
+fn was_view_announced(store: &Store, own: &LogId, index: LeafIndex) -> bool {
     let kind = |index: u64| store.logs.entry(own, LeafIndex(index)).map(|entry| entry.leaf.kind);
     matches!(kind(index.0), Ok(LeafKind::Publish))
         || (index.0 + 1..)

@@ -104,7 +104,7 @@ struct LogChecker<'a> {
 
 impl LogChecker<'_> {
     fn add_finding(&mut self, part: StorePart, range: Option<Range<u64>>, fault: DamageKind, remedy: RepairAction) {
-        self.report.add(StoreFinding { log: Some(self.record.id), part, range, fault, remedy });
+        self.report.add_or_extend_finding(StoreFinding { log: Some(self.record.id), part, range, fault, remedy });
     }
 
     fn read_heads(&mut self) {
@@ -123,7 +123,7 @@ impl LogChecker<'_> {
     fn check_bundle(&mut self, range: Range<u64>) -> bool {
         let rows = match self.store.logs.read_leaf_rows(self.number, range.clone()) {
             Ok(rows) => rows,
-            Err(error) => return self.report_damaged_bundle(range, DamageKind::from_error(&error)),
+            Err(error) => return self.report_and_use_stored_hashes(range, DamageKind::from_error(&error)),
         };
 
         let hashes = rows.iter().map(|row| row.leaf.hash()).collect();
@@ -132,7 +132,7 @@ impl LogChecker<'_> {
     }
 
     /// Reports unreadable leaves, and goes on with their stored hashes. Returns `false` if that is not possible.
-    fn report_damaged_bundle(&mut self, range: Range<u64>, fault: DamageKind) -> bool {
+    fn report_and_use_stored_hashes(&mut self, range: Range<u64>, fault: DamageKind) -> bool {
         // A full bundle can be fetched again, provided that the tree still has the hashes to verify it against. Of this
         // hub's own log, peers have only the leaves that it has signed.
         let is_full = range.end - range.start == BUNDLE_LEAVES;
@@ -192,7 +192,7 @@ impl LogChecker<'_> {
         {
             self.check_private_opening(index, &row, opening);
         }
-        self.expected.indexes.add(self.number, LeafIndex(index), &row.leaf, row.header.is_some());
+        self.expected.indexes.add_leaf_index_rows(self.number, LeafIndex(index), &row.leaf, row.header.is_some());
         self.check_replicated_parts(index, row, opening);
     }
 

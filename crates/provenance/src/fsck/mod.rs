@@ -32,7 +32,7 @@ impl Store {
         let records = match self.logs.logs() {
             Ok(records) => records,
             Err(fault) => {
-                report.add(StoreFinding::from_read_error("log", &fault));
+                report.add_or_extend_finding(StoreFinding::from_read_error("log", &fault));
                 return Ok(report);
             }
         };

@@ -28,8 +28,8 @@ const NUMBERS_SKIPPED: u64 = 1 << 40;
 
 impl Store {
     /// Marks a leaf range to be fetched again. Corrupt leaves are deleted; those that only lack a commitment opening are kept.
-    pub(super) fn mark_gaps(&self, log: LogNumber, range: &Range<u64>, part: StorePart) -> Result<()> {
-        let mut batch = self.db.batch();
+    pub(super) fn mark_range_for_refetch(&self, log: LogNumber, range: &Range<u64>, part: StorePart) -> Result<()> {
+        let mut batch = self.db.new_batch();
         for bundle in range.start / BUNDLE_LEAVES..range.end.div_ceil(BUNDLE_LEAVES) {
             let key = Key::from_log(log).append_number(bundle);
             batch.put(Cf::Gap, &key, []);
@@ -47,11 +47,11 @@ impl Store {
         let remaining_rows = self.logs.read_leaf_rows(log, bundle * BUNDLE_LEAVES..size.0)?;
         let from = Key::from_log(log).append_number(bundle);
 
-        let mut batch = self.db.batch();
-        batch.delete_from(Cf::Bundle, prefix.as_ref(), from.as_ref());
-        batch.delete_from(Cf::Gap, prefix.as_ref(), from.as_ref());
-        batch.delete_from(Cf::Tail, prefix.as_ref(), prefix.as_ref());
-        batch.delete_from(Cf::Edge, prefix.as_ref(), prefix.as_ref());
+        let mut batch = self.db.new_batch();
+        batch.delete_prefixed_rows_from(Cf::Bundle, prefix.as_ref(), from.as_ref());
+        batch.delete_prefixed_rows_from(Cf::Gap, prefix.as_ref(), from.as_ref());
+        batch.delete_prefixed_rows_from(Cf::Tail, prefix.as_ref(), prefix.as_ref());
+        batch.delete_prefixed_rows_from(Cf::Edge, prefix.as_ref(), prefix.as_ref());
         for (index, row) in (bundle * BUNDLE_LEAVES..).zip(remaining_rows) {
             batch.put(Cf::Tail, Key::from_leaf(log, LeafIndex(index)), row.to_bytes());
         }
@@ -76,20 +76,20 @@ impl Store {
     pub(super) fn rebuild_tree(&self, log: LogNumber) -> Result<()> {
         let size = self.stored_leaf_count(log)?;
         let mut edges = EdgeTiles::default();
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         for bundle in 0..size.div_ceil(BUNDLE_LEAVES) {
             let range = bundle * BUNDLE_LEAVES..size.min((bundle + 1) * BUNDLE_LEAVES);
             for hash in self.read_leaf_hashes(log, &range)? {
                 edges.push(hash, &mut |level, number, hashes| put_tile(&mut batch, log, level, number, hashes));
             }
             if bundle % BUNDLES_PER_BATCH == BUNDLES_PER_BATCH - 1 {
-                std::mem::replace(&mut batch, self.db.batch()).commit_unsynced()?;
+                std::mem::replace(&mut batch, self.db.new_batch()).commit_unsynced()?;
             }
         }
 
         let prefix = Key::from_log(log);
-        batch.delete_from(Cf::Edge, prefix.as_ref(), prefix.as_ref());
-        edges.put(&mut batch, log);
+        batch.delete_prefixed_rows_from(Cf::Edge, prefix.as_ref(), prefix.as_ref());
+        edges.put_edge_rows(&mut batch, log);
         batch.commit()?;
         self.logs.set_edges(log, edges);
         Ok(())
@@ -105,8 +105,8 @@ impl Store {
     /// Deletes damaged checkpoints and makes the largest signed one the head, even if its leaves are missing. Returns its size.
     pub(super) fn rebuild_signed_head(&self, log: LogNumber, options: &FsckOptions<'_>) -> Result<TreeSize> {
         let Some(id) = self.logs.find_log_id(log) else { return Ok(TreeSize(0)) };
-        let mut batch = self.db.batch();
-        let mut heads = self.salvage_checkpoints(&mut batch, log)?;
+        let mut batch = self.db.new_batch();
+        let mut heads = self.prune_and_list_checkpoints(&mut batch, log)?;
 
         // Drop checkpoints from the end until one has a valid signature.
         while let Some(head) = heads.pop_if(|head| !(options.is_signed)(&id, head)) {
@@ -122,7 +122,7 @@ impl Store {
     }
 
     /// Returns a log's intact checkpoints in ascending size, and deletes the damaged ones.
-    fn salvage_checkpoints(&self, batch: &mut Batch<'_>, log: LogNumber) -> Result<Vec<StoredHead>> {
+    fn prune_and_list_checkpoints(&self, batch: &mut Batch<'_>, log: LogNumber) -> Result<Vec<StoredHead>> {
         let prefix = Key::from_log(log);
         let newest = self.db.get_row::<StoredHead>(Cf::Head, Key::from_log(log).append_byte(HEAD_SIGNED));
 
@@ -150,7 +150,7 @@ impl Store {
         let edges = self.logs.load_edges(log)?;
         let size = edges.size();
         let first = LeafIndex(signed.0);
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         if signed < size {
             let head = Head { size, root: edges.frontier()?.root() };
             if self
@@ -179,14 +179,14 @@ impl Store {
         let lost = signed.0..self.stored_leaf_count(log)?.max(signed.0);
         let prefix = Key::from_log(log);
         let first = LeafIndex(signed.0);
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         for key in self.find_undo_records(log, first)?.into_values().filter_map(|taken| taken.publish_key) {
             batch.delete(Cf::PublishKey, key.0);
         }
         self.take_deliveries(&mut batch, log, first)?;
         // New leaves will reuse these indexes.
         for cf in [Cf::Opening, Cf::Audit] {
-            batch.delete_from(cf, prefix.as_ref(), Key::from_leaf(log, first).as_ref());
+            batch.delete_prefixed_rows_from(cf, prefix.as_ref(), Key::from_leaf(log, first).as_ref());
         }
         batch.commit()?;
         Ok(lost)
@@ -194,9 +194,9 @@ impl Store {
 
     /// Writes both indexes from the leaves of all logs.
     pub(super) fn rebuild_leaf_indexes(&self) -> Result<()> {
-        let mut batch = self.db.batch();
-        batch.delete_from(Cf::LeafByHash, &[], &[]);
-        batch.delete_from(Cf::LeafByHeader, &[], &[]);
+        let mut batch = self.db.new_batch();
+        batch.delete_prefixed_rows_from(Cf::LeafByHash, &[], &[]);
+        batch.delete_prefixed_rows_from(Cf::LeafByHeader, &[], &[]);
         for record in self.logs.logs()? {
             let log = LogNumber(record.number);
             let size = self.logs.log_size(&record.id)?.0;
@@ -204,7 +204,7 @@ impl Store {
                 let range = bundle * BUNDLE_LEAVES..size.min((bundle + 1) * BUNDLE_LEAVES);
                 self.index_bundle(&mut batch, log, &range)?;
                 if bundle % BUNDLES_PER_BATCH == BUNDLES_PER_BATCH - 1 {
-                    std::mem::replace(&mut batch, self.db.batch()).commit_unsynced()?;
+                    std::mem::replace(&mut batch, self.db.new_batch()).commit_unsynced()?;
                 }
             }
         }
@@ -247,9 +247,9 @@ impl Store {
 
     fn drop_log(&self, log: LogNumber) -> Result<()> {
         let prefix = Key::from_log(log);
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         for cf in Cf::ALL.iter().filter(|cf| cf.is_keyed_by_log()) {
-            batch.delete_from(*cf, prefix.as_ref(), prefix.as_ref());
+            batch.delete_prefixed_rows_from(*cf, prefix.as_ref(), prefix.as_ref());
         }
         batch.commit()
     }
@@ -278,7 +278,7 @@ impl Store {
 
     /// Restarts lost counters at a high value, so that no number is reused.
     pub(super) fn restart_lost_counters(&self) -> Result<()> {
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         for counter in ["intake", "outbox", "statement", "review", "access"] {
             if self.db.get(Cf::Meta, counter)?.is_none() {
                 batch.put(Cf::Meta, counter, NUMBERS_SKIPPED.to_be_bytes());

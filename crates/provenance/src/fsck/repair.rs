@@ -96,11 +96,11 @@ impl Store {
         let mut lost = list_irreplaceable_losses(&holes);
 
         // Restore what the check itself depends on.
-        let mut store = Self::open_locked(path, options, lock)?;
+        let mut store = Self::open_with_lock(path, options, lock)?;
         if let Some(keys) = keys {
             store.attach_key_access(keys);
         }
-        let may_lack_counters = skipped || has_hole_in(&holes, Cf::Meta);
+        let may_lack_counters = skipped || family_has_unreadable_range(&holes, Cf::Meta);
         lost.extend(store.restore_metadata(plan, may_lack_counters)?);
 
         // Then find the damage in the data, and repair it.
@@ -110,7 +110,7 @@ impl Store {
         }
         if !holes.is_empty() || !found.findings.is_empty() {
             // Extracts may be lost, or may have lost the record through which an erasure finds them.
-            store.db.write(crate::catalog::extracts::clear)?;
+            store.db.write(crate::catalog::extracts::delete_all_extracts)?;
         }
         lost.extend(store.apply_remedies(plan, &found.findings, &holes)?);
 
@@ -194,9 +194,9 @@ impl Store {
             self.rebuild_leaf_indexes()?;
             rebuild::rebuild_indexes(&self.db)?;
         }
-        if has_hole_in(holes, Cf::Change) {
-            self.db.write(rebuild::clear_feed)?;
-            rebuild::resume_feed(&self.db)?;
+        if family_has_unreadable_range(holes, Cf::Change) {
+            self.db.write(rebuild::clear_feed_for_rebuild)?;
+            rebuild::resume_feed_rebuild(&self.db)?;
         }
         Ok(())
     }
@@ -229,7 +229,7 @@ impl Store {
 
             // The node fetches marked gaps from its peers once it runs again.
             RepairAction::Fetch => {
-                self.mark_gaps(log, &range, finding.part)?;
+                self.mark_range_for_refetch(log, &range, finding.part)?;
                 round.changed_logs.insert(log);
             }
 
@@ -279,8 +279,8 @@ impl Store {
         plan: &FsckOptions<'_>,
         holes: &[UnreadableRange],
     ) -> Result<BTreeSet<(LogNumber, LeafIndex)>> {
-        let has_lost_keys = has_hole_in(holes, Cf::AudienceKey);
-        let has_lost_objects = has_hole_in(holes, Cf::Object);
+        let has_lost_keys = family_has_unreadable_range(holes, Cf::AudienceKey);
+        let has_lost_objects = family_has_unreadable_range(holes, Cf::Object);
         let leaf_holes = Vec::from_iter(holes.iter().filter(|hole| matches!(hole.family, Cf::Opening | Cf::Inbox)));
         if !has_lost_keys && !has_lost_objects && leaf_holes.is_empty() {
             return Ok(BTreeSet::new());
@@ -309,7 +309,7 @@ impl Store {
             let Ok(rows) = self.logs.read_leaf_rows(log, first..extent.min(first + BUNDLE_LEAVES)) else { continue };
             for (index, row) in (first..).map(LeafIndex).zip(rows) {
                 // Only a leaf with a header has an envelope that can be received again.
-                if row.header.is_some() && self.is_reception_lost(losses, log, index, row.leaf.kind)? {
+                if row.header.is_some() && self.may_have_lost_reception(losses, log, index, row.leaf.kind)? {
                     affected.push((log, index));
                 }
             }
@@ -318,7 +318,7 @@ impl Store {
     }
 
     /// Whether something that was received with a leaf may have been dropped.
-    fn is_reception_lost(
+    fn may_have_lost_reception(
         &self,
         losses: &ReceptionLosses<'_>,
         log: LogNumber,
@@ -361,7 +361,7 @@ fn record_skipped_writes(lost: &mut Vec<StoreFinding>, holes: &mut Vec<Unreadabl
     holes.push(UnreadableRange::whole_family(Cf::Change));
 }
 
-fn has_hole_in(holes: &[UnreadableRange], family: Cf) -> bool {
+fn family_has_unreadable_range(holes: &[UnreadableRange], family: Cf) -> bool {
     holes.iter().any(|hole| hole.family == family)
 }
 

@@ -90,7 +90,7 @@ pub enum RepairAction {
 
 impl FsckReport {
     /// Adds a finding, or widens the last one if this one continues it.
-    pub(super) fn add(&mut self, finding: StoreFinding) {
+    pub(super) fn add_or_extend_finding(&mut self, finding: StoreFinding) {
         if let Some(last) = self.findings.last_mut()
             && (last.log, last.part, last.fault, last.remedy)
                 == (finding.log, finding.part, finding.fault, finding.remedy)

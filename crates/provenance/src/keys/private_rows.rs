@@ -33,7 +33,7 @@ impl Keys {
     }
 
     /// A value as it is stored: encrypted if the row is private and the store has data keys.
-    pub(crate) fn seal_row(&self, cf: Cf, key: impl AsRef<[u8]>, value: &[u8]) -> Result<Vec<u8>> {
+    pub(crate) fn encrypt_row_if_private(&self, cf: Cf, key: impl AsRef<[u8]>, value: &[u8]) -> Result<Vec<u8>> {
         match self.data_keys.get() {
             Some(keys) if is_private(cf, key.as_ref()) => {
                 Ok([SEALED, &keys.wrap(&encryption_context(cf, key.as_ref()), value)?].concat())
@@ -42,8 +42,13 @@ impl Keys {
         }
     }
 
-    /// Undoes [`Keys::seal_row`]. `None` if the row was encrypted under a key that is lost.
-    pub(crate) fn open_row(&self, cf: Cf, key: impl AsRef<[u8]>, value: Vec<u8>) -> Result<Option<Vec<u8>>> {
+    /// Undoes [`Keys::encrypt_row_if_private`]. `None` if the row was encrypted under a key that is lost.
+    pub(crate) fn decrypt_row_if_sealed(
+        &self,
+        cf: Cf,
+        key: impl AsRef<[u8]>,
+        value: Vec<u8>,
+    ) -> Result<Option<Vec<u8>>> {
         if !is_private(cf, key.as_ref()) {
             return Ok(Some(value));
         }
@@ -52,8 +57,8 @@ impl Keys {
     }
 
     /// Reads a row that may be private.
-    pub(crate) fn get_private(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>> {
+    pub(crate) fn get_decrypted_row(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>> {
         let Some(value) = self.db.get(cf, &key)? else { return Ok(None) };
-        self.open_row(cf, &key, value)
+        self.decrypt_row_if_sealed(cf, &key, value)
     }
 }

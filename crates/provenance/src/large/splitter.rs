@@ -24,7 +24,7 @@ impl PieceSplitter {
             self.emit_piece(&mut piece)?;
         }
         let taken = bytes.get(..self.buffer_limit() - self.buffer.len()).unwrap_or(bytes);
-        append(&mut self.buffer, taken);
+        append_without_leaking_secrets(&mut self.buffer, taken);
         Ok(taken.len())
     }
 
@@ -55,7 +55,7 @@ impl PieceSplitter {
 }
 
 /// Grows the buffer manually, because reallocation would leave secrets in freed memory.
-fn append(buffer: &mut Zeroizing<Vec<u8>>, bytes: &[u8]) {
+fn append_without_leaking_secrets(buffer: &mut Zeroizing<Vec<u8>>, bytes: &[u8]) {
     let needed = buffer.len() + bytes.len();
     if needed > buffer.capacity() {
         let mut larger = Zeroizing::new(Vec::with_capacity(needed.next_power_of_two()));

@@ -48,18 +48,18 @@ impl SpoolWriter {
     /// A disk error. The pieces are then deleted.
     pub fn finish(self) -> Result<SpooledBytes> {
         let Self { cutter, mut pieces } = self;
-        let mut rest = cutter.into_last_piece(|piece| pieces.put(piece.len(), piece))?;
+        let mut rest = cutter.into_last_piece(|piece| pieces.write_piece(piece.len(), piece))?;
         if pieces.count() == 0 {
             return Ok(std::mem::take(&mut *rest).into());
         }
-        pieces.put(rest.len(), &rest)?;
+        pieces.write_piece(rest.len(), &rest)?;
         Ok(SpooledBytes(StoredBytes::Pieces(pieces.finish()?)))
     }
 }
 
 impl Write for SpoolWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.cutter.write(bytes, |piece| self.pieces.put(piece.len(), piece)).map_err(io::Error::other)
+        self.cutter.write(bytes, |piece| self.pieces.write_piece(piece.len(), piece)).map_err(io::Error::other)
     }
 
     /// Does nothing: only [`SpoolWriter::finish`] makes anything durable.

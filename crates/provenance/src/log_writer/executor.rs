@@ -137,7 +137,7 @@ impl WriterLoop {
                 Ok(WriterMessage::Stop) | Err(RecvTimeoutError::Disconnected) => return,
                 Ok(WriterMessage::Pause) => return self.queue_waiting_appends(),
                 Ok(message) => self.handle_message(message),
-                Err(RecvTimeoutError::Timeout) => self.feed_input(LogWriterInput::Tick),
+                Err(RecvTimeoutError::Timeout) => self.step_state_machine(LogWriterInput::Tick),
             }
         }
     }
@@ -147,21 +147,21 @@ impl WriterLoop {
         match message {
             WriterMessage::Append { appends, lane } => {
                 for (leaves, reply) in appends {
-                    self.append(leaves, lane, reply);
+                    self.append_unless_duplicate(leaves, lane, reply);
                 }
             }
             WriterMessage::FlushSoon => {
                 let now = self.now();
                 self.pending_outputs.extend(self.writer.flush_soon(now));
             }
-            WriterMessage::PeerHead { hub, view } => self.feed_input(LogWriterInput::PeerHead { hub, view }),
-            WriterMessage::PeersAsked => self.feed_input(LogWriterInput::PeersAsked),
+            WriterMessage::PeerHead { hub, view } => self.step_state_machine(LogWriterInput::PeerHead { hub, view }),
+            WriterMessage::PeersAsked => self.step_state_machine(LogWriterInput::PeersAsked),
             WriterMessage::RosterChanged { keys, active_hubs } => {
                 self.writer.roster_changed(to_key_periods(&keys), active_hubs);
                 self.keys = keys;
             }
-            WriterMessage::Override => self.feed_input(LogWriterInput::Override),
-            WriterMessage::Convicted => self.feed_input(LogWriterInput::Convicted),
+            WriterMessage::Override => self.step_state_machine(LogWriterInput::Override),
+            WriterMessage::Convicted => self.step_state_machine(LogWriterInput::Convicted),
             // One of a checkpoint's two signatures. There is an outcome once both have arrived.
             WriterMessage::Half(half) => {
                 if let Some(outcome) = self.signers.record_signature(half) {
@@ -174,12 +174,12 @@ impl WriterLoop {
 
         // A busy channel must not starve deadlines.
         if self.writer.next_wakeup().is_some_and(|at| at <= self.elapsed_millis()) {
-            self.feed_input(LogWriterInput::Tick);
+            self.step_state_machine(LogWriterInput::Tick);
         }
     }
 
     /// Submits leaves to the state machine, unless their idempotency keys show that they repeat an earlier append.
-    fn append(&mut self, leaves: Vec<PreparedLeaf>, lane: Lane, reply: AppendCallback) {
+    fn append_unless_duplicate(&mut self, leaves: Vec<PreparedLeaf>, lane: Lane, reply: AppendCallback) {
         let keys: Vec<PublishKey> = leaves.iter().filter_map(|leaf| leaf.publish_key).collect();
         if let Some(original) = self.find_identical_append(&keys) {
             // Each caller gets one response, so a duplicate gets the same one as the original.
@@ -237,11 +237,11 @@ impl WriterLoop {
             ticket,
             lane: append.lane,
             leaves: append.leaves.iter().map(|leaf| leaf.entry.leaf.hash()).collect(),
-            announced_bytes: append.leaves.iter().map(|leaf| announced_bytes(&leaf.entry)).sum(),
+            announced_bytes: append.leaves.iter().map(|leaf| announced_entry_size(&leaf.entry)).sum(),
             durability,
         };
         self.appends.insert(ticket, append);
-        self.feed_input(input);
+        self.step_state_machine(input);
     }
 
     fn issue_ticket(&mut self) -> AppendTicket {
@@ -249,7 +249,7 @@ impl WriterLoop {
         AppendTicket(self.next_ticket)
     }
 
-    fn feed_input(&mut self, input: LogWriterInput) {
+    fn step_state_machine(&mut self, input: LogWriterInput) {
         let now = self.now();
         self.pending_outputs.extend(self.writer.step(now, input));
     }
@@ -264,7 +264,7 @@ impl WriterLoop {
             match output {
                 LogWriterOutput::Queue(ticket) => self.queue_durably(ticket),
                 LogWriterOutput::Persist(flush) => self.persist_flush(flush),
-                LogWriterOutput::Fence { old, new } => self.move_fence(old, new),
+                LogWriterOutput::Fence { old, new } => self.compare_and_swap_fence(old, new),
                 LogWriterOutput::Sign { checkpoint, timestamp } => self.sign(checkpoint, timestamp),
                 LogWriterOutput::PersistNote(note) => self.persist_note(&note),
                 LogWriterOutput::Answer { ticket, answer } => self.send_response(ticket, answer),
@@ -290,7 +290,7 @@ impl WriterLoop {
         match self.store.enqueue_append(&intake) {
             Ok(number) => {
                 append.intake = Some(number);
-                self.feed_input(LogWriterInput::Queued(ticket));
+                self.step_state_machine(LogWriterInput::Queued(ticket));
             }
             Err(fault) => self.report_storage_error(fault, WriterStep::Queue(ticket)),
         }
@@ -305,9 +305,9 @@ impl WriterLoop {
             Ok(()) => {
                 self.flushed_entries = Some(leaves.into_iter().map(|leaf| leaf.entry.clone()).collect());
                 for ticket in &flush.tickets {
-                    self.release_leaves(*ticket);
+                    self.free_persisted_leaves(*ticket);
                 }
-                self.feed_input(LogWriterInput::Persisted(flush.head));
+                self.step_state_machine(LogWriterInput::Persisted(flush.head));
             }
             Err(fault) => self.report_storage_error(fault, WriterStep::Persist),
         }
@@ -331,7 +331,7 @@ impl WriterLoop {
     }
 
     /// Frees the memory of persisted leaves. The ticket is kept while a caller awaits a response.
-    fn release_leaves(&mut self, ticket: AppendTicket) {
+    fn free_persisted_leaves(&mut self, ticket: AppendTicket) {
         let Some(append) = self.appends.get_mut(&ticket) else { return };
         for key in append.leaves.drain(..).filter_map(|leaf| leaf.publish_key) {
             self.tickets_by_key.remove(&key);
@@ -341,9 +341,9 @@ impl WriterLoop {
         }
     }
 
-    fn move_fence(&mut self, old: Option<FenceValue>, new: FenceValue) {
+    fn compare_and_swap_fence(&mut self, old: Option<FenceValue>, new: FenceValue) {
         match self.fence.compare_and_swap(old.as_ref(), &new) {
-            Ok(()) => self.feed_input(LogWriterInput::Fenced(new.head)),
+            Ok(()) => self.step_state_machine(LogWriterInput::Fenced(new.head)),
             Err(fault @ StoreError::FenceConflict { .. }) => {
                 self.report_storage_error(fault, WriterStep::FenceConflict)
             }
@@ -355,14 +355,14 @@ impl WriterLoop {
         let timestamp = timestamp.max(self.last_key_period_start());
         let Some(signing) = self.keys.iter().find(|signing| signing.period.covers(timestamp)) else {
             (self.events)(WriterEvent::NoKeys { at: timestamp });
-            return self.feed_input(LogWriterInput::Failed(WriterStep::Sign));
+            return self.step_state_machine(LogWriterInput::Failed(WriterStep::Sign));
         };
 
         let message = checkpoint.bytes_to_sign(timestamp);
         self.signing = Some((checkpoint, timestamp));
         self.signed_with = Some(signing.period.keys.clone());
         if !self.signers.start_signing(&signing.names, message.as_bytes()) {
-            self.feed_input(LogWriterInput::Failed(WriterStep::Sign));
+            self.step_state_machine(LogWriterInput::Failed(WriterStep::Sign));
         }
     }
 
@@ -379,11 +379,11 @@ impl WriterLoop {
         match result {
             Ok(signatures) => {
                 self.sign_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-                self.feed_input(LogWriterInput::Signed(SignedCheckpoint { checkpoint, timestamp, signatures }));
+                self.step_state_machine(LogWriterInput::Signed(SignedCheckpoint { checkpoint, timestamp, signatures }));
             }
             Err(error) => {
                 (self.events)(WriterEvent::TokenTrouble(error));
-                self.feed_input(LogWriterInput::Failed(WriterStep::Sign));
+                self.step_state_machine(LogWriterInput::Failed(WriterStep::Sign));
             }
         }
     }
@@ -391,13 +391,13 @@ impl WriterLoop {
     fn persist_note(&mut self, note: &SignedCheckpoint) {
         let head = Head { size: note.checkpoint.size, root: note.checkpoint.root };
         let Some(keys) = &self.signed_with else {
-            return self.feed_input(LogWriterInput::Failed(WriterStep::PersistNote));
+            return self.step_state_machine(LogWriterInput::Failed(WriterStep::PersistNote));
         };
         let stored = StoredHead { head, timestamp: note.timestamp, note: note.to_note(keys) };
         match self.store.persist_note(&self.log, &stored) {
             Ok(()) => {
                 self.newest_timestamp = Some(note.timestamp);
-                self.feed_input(LogWriterInput::NotePersisted(head));
+                self.step_state_machine(LogWriterInput::NotePersisted(head));
             }
             Err(fault) => self.report_storage_error(fault, WriterStep::PersistNote),
         }
@@ -440,7 +440,7 @@ impl WriterLoop {
 
     fn report_storage_error(&mut self, fault: StoreError, step: WriterStep) {
         (self.events)(WriterEvent::StorageTrouble(fault));
-        self.feed_input(LogWriterInput::Failed(step));
+        self.step_state_machine(LogWriterInput::Failed(step));
     }
 
     fn time_until_wakeup(&self) -> Duration {
@@ -493,7 +493,7 @@ fn to_append_response(answer: AppendOutcome) -> AppendResponse {
 }
 
 /// Size of an entry in an announcement: leaf, header, public opening and CBOR heads.
-fn announced_bytes(entry: &Entry) -> usize {
+fn announced_entry_size(entry: &Entry) -> usize {
     const FRAMING: usize = 16;
     let opening = entry.opening.as_ref().map_or(0, |opening| opening.share.len() + 2 * 32 + FRAMING);
     cresset_protocol::log::leaf::LEAF_BYTES + FRAMING + entry.header.as_ref().map_or(0, Vec::len) + opening

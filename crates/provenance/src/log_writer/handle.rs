@@ -107,7 +107,7 @@ impl LogWriter {
         }
         drop(running);
         if self.convicted.load(Ordering::Relaxed) {
-            self.send(WriterMessage::Convicted);
+            self.send_if_running(WriterMessage::Convicted);
         }
         Ok(())
     }
@@ -135,7 +135,7 @@ impl LogWriter {
             let running = self.running.write().unwrap_or_else(PoisonError::into_inner);
             let was_closed = self.closed.swap(true, Ordering::Relaxed);
             if !was_closed {
-                replies = replies.into_iter().map(|reply| self.reopen_if_rejected(reply)).collect();
+                replies = replies.into_iter().map(|reply| self.with_reopen_on_rejection(reply)).collect();
             }
             return self.dispatch_appends(running.as_ref(), prepared, replies, lane);
         }
@@ -158,7 +158,7 @@ impl LogWriter {
     }
 
     /// Wraps `reply` to reopen the log if the CLOSE leaf is rejected, so that other leaves can still be appended.
-    fn reopen_if_rejected(&self, reply: AppendCallback) -> AppendCallback {
+    fn with_reopen_on_rejection(&self, reply: AppendCallback) -> AppendCallback {
         let closed = Arc::clone(&self.closed);
         Box::new(move |answer| {
             if matches!(answer, AppendResponse::Busy | AppendResponse::TooLarge | AppendResponse::Refused(_)) {
@@ -203,17 +203,17 @@ impl LogWriter {
 
     /// Signs the leaves appended so far, without waiting for the normal batching interval.
     pub fn flush_soon(&self) {
-        self.send(WriterMessage::FlushSoon);
+        self.send_if_running(WriterMessage::FlushSoon);
     }
 
     /// Reports a peer's view of this log.
     pub fn peer_head(&self, hub: HubId, view: PeerHeadReport) {
-        self.send(WriterMessage::PeerHead { hub, view });
+        self.send_if_running(WriterMessage::PeerHead { hub, view });
     }
 
     /// Reports that every connected peer was asked for its head, and has responded or timed out.
     pub fn peers_asked(&self) {
-        self.send(WriterMessage::PeersAsked);
+        self.send_if_running(WriterMessage::PeersAsked);
     }
 
     /// Reports the key periods and the number of active hubs of a new roster.
@@ -223,18 +223,18 @@ impl LogWriter {
             config.keys = keys.clone();
             config.active_hubs = active_hubs;
         }
-        self.send(WriterMessage::RosterChanged { keys, active_hubs });
+        self.send_if_running(WriterMessage::RosterChanged { keys, active_hubs });
     }
 
     /// Allows signing without the start-up rollback check. The caller has logged the approval of two local operators.
     pub fn override_gate(&self) {
-        self.send(WriterMessage::Override);
+        self.send_if_running(WriterMessage::Override);
     }
 
     /// Stops signing permanently, even across a pause, because a fork of this log was proven.
     pub fn convicted(&self) {
         self.convicted.store(true, Ordering::Relaxed);
-        self.send(WriterMessage::Convicted);
+        self.send_if_running(WriterMessage::Convicted);
     }
 
     /// Current state.
@@ -243,7 +243,7 @@ impl LogWriter {
     }
 
     /// Drops the message if the writer is paused or stopped.
-    fn send(&self, message: WriterMessage) {
+    fn send_if_running(&self, message: WriterMessage) {
         let running = self.running.read().unwrap_or_else(PoisonError::into_inner);
         let messages = running.as_ref().map(|running| running.messages.clone());
         // Not under the lock: a full channel may take long to empty.

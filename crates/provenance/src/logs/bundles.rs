@@ -90,7 +90,7 @@ impl Logs {
         let parse_bundle = |bundle: &[u8]| decode_bundle(bundle, range.start % BUNDLE_LEAVES, count);
 
         // A bundle that is not full yet is stored as single rows, the tail.
-        let mut rows = match self.db.read(Cf::Bundle, &key, parse_bundle)? {
+        let mut rows = match self.db.with_borrowed_value(Cf::Bundle, &key, parse_bundle)? {
             Some(rows) => rows?,
             None => self.parse_tail(number, range.clone())?,
         };
@@ -134,7 +134,7 @@ impl Logs {
     }
 
     /// Builds an entry from a stored leaf by loading its public commitment opening, which is stored separately.
-    pub(crate) fn complete_entry(&self, number: LogNumber, index: LeafIndex, row: StoredRow) -> Result<Entry> {
+    pub(crate) fn load_entry_with_opening(&self, number: LogNumber, index: LeafIndex, row: StoredRow) -> Result<Entry> {
         let opening = if row.leaf.kind.opening_is_public() {
             let opening = self.db.get_row(Cf::Opening, Key::from_leaf(number, index))?;
             // Public commitment openings are never erased, so a missing one means disk damage.

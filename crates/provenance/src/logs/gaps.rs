@@ -41,7 +41,7 @@ impl Logs {
         }
 
         let rows: Vec<&Entry> = entries.iter().collect();
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         Self::index_entries(&mut batch, number, range.start, &rows, &hashes);
         self.put_bundles(&mut batch, number, range.start, &rows)?;
         batch.delete(Cf::Gap, Key::from_log(number).append_number(range.start / BUNDLE_LEAVES));

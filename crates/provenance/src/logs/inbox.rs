@@ -58,8 +58,8 @@ impl InboxEntry {
 }
 
 /// Adds leaves that have just been mirrored. The caller holds the commit lock.
-pub(crate) fn add(batch: &mut Batch<'_>, log: LogNumber, indexes: &[LeafIndex]) -> Result<()> {
-    set_bits(batch, indexes.iter().map(|index| (log, *index)), true)
+pub(crate) fn add_mirrored_leaves(batch: &mut Batch<'_>, log: LogNumber, indexes: &[LeafIndex]) -> Result<()> {
+    set_or_clear_bits(batch, indexes.iter().map(|index| (log, *index)), true)
 }
 
 /// Puts a leaf, given by its key, back into the inbox, so that its envelope is processed again.
@@ -76,7 +76,7 @@ pub(crate) fn remove(batch: &mut Batch<'_>, leaves: &[(LogNumber, LeafIndex)]) -
             batch.delete(Cf::Inbox, key);
         }
     }
-    set_bits(batch, leaves.iter().copied(), false)
+    set_or_clear_bits(batch, leaves.iter().copied(), false)
 }
 
 pub(crate) fn get(db: &Db, log: LogNumber, index: LeafIndex) -> Result<Option<InboxEntry>> {
@@ -114,7 +114,11 @@ pub(crate) fn bitmap_key(log: LogNumber, index: LeafIndex) -> Key {
     Key::from_log(log).append_byte(BITMAPS).append_number(index.0 / BUNDLE_LEAVES)
 }
 
-fn set_bits(batch: &mut Batch<'_>, leaves: impl Iterator<Item = (LogNumber, LeafIndex)>, value: bool) -> Result<()> {
+fn set_or_clear_bits(
+    batch: &mut Batch<'_>,
+    leaves: impl Iterator<Item = (LogNumber, LeafIndex)>,
+    value: bool,
+) -> Result<()> {
     let mut masks = BTreeMap::<(LogNumber, u64), Bitmap>::new();
     for (log, index) in leaves {
         let (byte, bit) = bit_position(index);
@@ -179,8 +183,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let store = open(dir.path());
         for indexes in [[1, 255, 256], [257, 600, 601]] {
-            let mut batch = store.db.batch();
-            add(&mut batch, LogNumber(0), &indexes.map(LeafIndex)).unwrap();
+            let mut batch = store.db.new_batch();
+            add_mirrored_leaves(&mut batch, LogNumber(0), &indexes.map(LeafIndex)).unwrap();
             batch.commit().unwrap();
         }
         let stored_rows = || store.db.scan(Cf::Inbox, &[], None).count();

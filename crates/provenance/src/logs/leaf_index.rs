@@ -88,7 +88,7 @@ impl Logs {
 /// prefix. It is safe to run again after an interruption.
 pub(crate) fn shorten_index_keys(db: &Db) -> Result<()> {
     let inconsistent = || StoreError::Inconsistent { what: "index of schema version 1" };
-    let mut batch = db.batch();
+    let mut batch = db.new_batch();
     let mut changed = 0;
     for cf in [Cf::LeafByHash, Cf::LeafByHeader] {
         for row in db.scan(cf, &[], None) {
@@ -106,7 +106,7 @@ pub(crate) fn shorten_index_keys(db: &Db) -> Result<()> {
             // Commit in batches, so that a large index does not have to fit in memory.
             changed += 1;
             if changed % ROWS_PER_BATCH == 0 {
-                std::mem::replace(&mut batch, db.batch()).commit()?;
+                std::mem::replace(&mut batch, db.new_batch()).commit()?;
             }
         }
     }
@@ -149,7 +149,7 @@ mod tests {
 
     /// Rewrites half of the rows in the format of schema 1, as an interrupted migration leaves them.
     fn back_to_version_1(store: &Store) {
-        let mut batch = store.db.batch();
+        let mut batch = store.db.new_batch();
         for n in (0..200).step_by(2) {
             let log = LogNumber(0);
             let index = LeafIndex(u64::from(n));

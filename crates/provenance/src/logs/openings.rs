@@ -13,7 +13,7 @@ impl Logs {
     /// Stores private log records recovered from a backup, in one batch. The caller has checked each against its leaf.
     pub fn put_backed_up(&self, log: &LogId, leaves: &[BackedUpLeaf]) -> Result<()> {
         let number = self.log_number(log)?;
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         for leaf in leaves {
             batch.put_row(Cf::Opening, Key::from_leaf(number, leaf.index), &leaf.opening);
             if let Some(audit) = &leaf.audit {
@@ -47,7 +47,7 @@ impl Logs {
     /// erased, and appends the ERASE leaf.
     pub fn erase_opening(&self, log: &LogId, index: LeafIndex) -> Result<()> {
         let number = self.log_number(log)?;
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         batch.delete(Cf::Opening, Key::from_leaf(number, index));
         batch.delete(Cf::Audit, Key::from_leaf(number, index));
         batch.commit()?;

@@ -63,7 +63,7 @@ impl Logs {
             return Ok(());
         }
         let key = |size: TreeSize| Key::from_bytes(log.as_bytes()).append_number(size.0);
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         for (higher, _) in self.evidence(log)? {
             batch.delete(Cf::Evidence, key(higher));
         }

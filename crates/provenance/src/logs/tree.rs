@@ -50,14 +50,19 @@ impl EdgeTiles {
     }
 
     /// Appends leaf hashes and writes full tiles and edges into `batch`.
-    pub(crate) fn append(&mut self, batch: &mut Batch<'_>, log: LogNumber, leaves: impl Iterator<Item = NodeHash>) {
+    pub(crate) fn append_and_put_tiles(
+        &mut self,
+        batch: &mut Batch<'_>,
+        log: LogNumber,
+        leaves: impl Iterator<Item = NodeHash>,
+    ) {
         for leaf in leaves {
             self.push(leaf, &mut |level, number, hashes| put_tile(batch, log, level, number, hashes));
         }
-        self.put(batch, log);
+        self.put_edge_rows(batch, log);
     }
 
-    pub(crate) fn put(&self, batch: &mut Batch<'_>, log: LogNumber) {
+    pub(crate) fn put_edge_rows(&self, batch: &mut Batch<'_>, log: LogNumber) {
         for (level, hashes) in (0u8..).zip(&self.levels) {
             batch.put(Cf::Edge, Key::from_log(log).append_byte(level), concat_hashes(hashes));
         }
@@ -206,7 +211,7 @@ impl<'a> LogTree<'a> {
             }
         };
 
-        let tile = Rc::new(expand_tile(hashes));
+        let tile = Rc::new(compute_tile_levels(hashes));
         self.tiles.borrow_mut().insert((level, number), Rc::clone(&tile));
         Ok(Some(tile))
     }
@@ -233,7 +238,7 @@ impl NodeSource for LogTree<'_> {
 /// A tile's hashes and each level of inner nodes above them, so that a thousand proofs hash each tile once.
 type ExpandedTile = Vec<Vec<NodeHash>>;
 
-fn expand_tile(hashes: Vec<NodeHash>) -> ExpandedTile {
+fn compute_tile_levels(hashes: Vec<NodeHash>) -> ExpandedTile {
     std::iter::successors(Some(hashes), |below| (below.len() > 1).then(|| hash_pairs(below))).collect()
 }
 

@@ -14,7 +14,7 @@ use crate::record::{ObjectStatus, Queue};
 const CHILD_DIR: &str = "CRESSET_MIGRATION_KILL_TEST_DIR";
 
 fn set_schema(store: &Store, version: u32) {
-    let mut batch = store.db.batch();
+    let mut batch = store.db.new_batch();
     batch.put(Cf::Meta, SCHEMA_KEY, version.to_be_bytes());
     batch.commit().unwrap();
 }
@@ -26,7 +26,7 @@ fn schema_5(dir: &Path) {
     store.receive([record(3, 1), held, record(1, 1)].map(|record| reception(record, None)).into()).unwrap();
     for n in 1..=3 {
         let stored = store.objects.object(&record(n, 1).object).unwrap().unwrap();
-        let mut batch = store.db.batch();
+        let mut batch = store.db.new_batch();
         let key = store.logs.object_key(&stored.object).unwrap();
         batch.put_row(Cf::Object, key, &ObjectRecord { observables: vec!["canary-value".into()], ..stored });
         batch.put(Cf::Review, Key::from_number(n), "canary-case");
@@ -129,12 +129,12 @@ fn a_killed_migration_resumes() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     store.receive((1..=OBJECTS).map(|n| reception(record(n, 1), None)).collect()).unwrap();
-    let mut batch = store.db.batch();
+    let mut batch = store.db.new_batch();
     for n in 1..=OBJECTS {
         let with_title = store.objects.object(&record(n, 1).object).unwrap().unwrap();
         batch.put_row(Cf::Object, store.logs.object_key(&with_title.object).unwrap(), &with_title);
     }
-    [Cf::Summary, Cf::Index, Cf::Change].into_iter().for_each(|cf| batch.delete_from(cf, &[], &[]));
+    [Cf::Summary, Cf::Index, Cf::Change].into_iter().for_each(|cf| batch.delete_prefixed_rows_from(cf, &[], &[]));
     batch.commit().unwrap();
     set_schema(&store, 5);
     drop(store);

@@ -103,8 +103,8 @@ mod tests {
         let leaves: Vec<Entry> = [LeafKind::Private].iter().chain(behind).map(|kind| leaf(*kind)).collect();
         store.logs.commit_mirror(&OWN, LeafIndex(0), &leaves, None, &[]).unwrap();
         store.receive(vec![own_object(0)]).unwrap();
-        let mut batch = store.db.batch();
-        batch.delete_from(Cf::Payload, &[], &[]);
+        let mut batch = store.db.new_batch();
+        batch.delete_prefixed_rows_from(Cf::Payload, &[], &[]);
         batch.commit().unwrap();
         let plan =
             FsckOptions { consortium: ConsortiumId([1; 32]), own: OWN, is_signed: &|_, _| true, progress: &|_| {} };

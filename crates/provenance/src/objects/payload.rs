@@ -114,13 +114,14 @@ impl PayloadWriter {
     /// A disk error. The pieces are then deleted.
     pub fn finish(self) -> Result<NewPayload> {
         let Self { cutter, mut pieces, key, cipher, context } = self;
-        let rest =
-            cutter.into_last_piece(|piece| pieces.put(piece.len(), &cipher.seal(pieces.count(), false, piece)?))?;
+        let rest = cutter.into_last_piece(|piece| {
+            pieces.write_piece(piece.len(), &cipher.compress_and_encrypt_piece(pieces.count(), false, piece)?)
+        })?;
         // Encrypted here and not with the batch: writers run in parallel, and batches one at a time.
         let (len, ciphertext) = if pieces.count() == 0 {
             (rest.len() as u64, StoredBytes::Whole(cipher.seal_whole(&rest)?))
         } else {
-            pieces.put(rest.len(), &cipher.seal(pieces.count(), true, &rest)?)?;
+            pieces.write_piece(rest.len(), &cipher.compress_and_encrypt_piece(pieces.count(), true, &rest)?)?;
             let pieces = pieces.finish()?;
             (pieces.len, StoredBytes::Pieces(pieces))
         };
@@ -157,8 +158,8 @@ impl Read for WrittenPieces<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         let PayloadWriter { pieces, cipher, .. } = self.writer;
         if self.piece.position() == self.piece.get_ref().len() as u64 && self.next < pieces.count() {
-            let sealed = pieces.get(self.next).and_then(|sealed| sealed.ok_or(StoreError::PayloadLost));
-            let plain = sealed.and_then(|sealed| cipher.open(self.next, false, PIECE_BYTES, sealed));
+            let sealed = pieces.read_stored_piece(self.next).and_then(|sealed| sealed.ok_or(StoreError::PayloadLost));
+            let plain = sealed.and_then(|sealed| cipher.decrypt_piece(self.next, false, PIECE_BYTES, sealed));
             self.piece = io::Cursor::new(plain.map_err(io::Error::other)?);
             self.next += 1;
         }
@@ -169,7 +170,9 @@ impl Read for WrittenPieces<'_> {
 impl Write for PayloadWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let Self { cutter, pieces, cipher, .. } = self;
-        let taken = cutter.write(bytes, |piece| pieces.put(piece.len(), &cipher.seal(pieces.count(), false, piece)?));
+        let taken = cutter.write(bytes, |piece| {
+            pieces.write_piece(piece.len(), &cipher.compress_and_encrypt_piece(pieces.count(), false, piece)?)
+        });
         taken.map_err(io::Error::other)
     }
 
@@ -190,7 +193,7 @@ impl Objects {
 
     pub(crate) fn create_writer(&self, context: EncryptionContext) -> Result<PayloadWriter> {
         let key = self.keys.data_keys()?.generate_key()?;
-        let cipher = self.keys.data_keys()?.piece_cipher(&key, &context)?;
+        let cipher = self.keys.data_keys()?.create_piece_cipher(&key, &context)?;
         let pieces = PieceWriter::new(&self.db)?;
         Ok(PayloadWriter { cutter: PieceSplitter::default(), pieces, key, cipher, context })
     }

@@ -9,7 +9,7 @@ use crate::catalog::VersionDetails;
 use crate::chunks::ChunkedView;
 use crate::db::{Db, PIECE_BYTES, PiecesRef, StoredBytes};
 use crate::erasure::{DataKeyId, EncryptionContext, PieceCipher};
-use crate::error::{Result, StoreError, skip_if_unreadable};
+use crate::error::{Result, StoreError, none_if_payload_unreadable};
 use crate::objects::{Objects, payload_context};
 use crate::record::{EncryptedItem, ObjectRecord, ObjectRef};
 use crate::schema::Cf;
@@ -78,7 +78,7 @@ impl PayloadReader {
     }
 
     fn from_chunks(view: ChunkedView, len: u64) -> Self {
-        let plain = Zeroizing::new(view.front().to_vec());
+        let plain = Zeroizing::new(view.bytes_before_payload().to_vec());
         Self { len, plain, position: 0, following: Some(Box::new(RemainingChunks { view, payload: None })) }
     }
 
@@ -156,7 +156,7 @@ impl Remaining for RemainingPieces {
         }
         let sealed = self.pieces.read_piece(&self.db, number)?.ok_or(StoreError::PayloadLost)?;
         let len = self.pieces.piece_len(number);
-        let plain = self.cipher.open(number, u64::from(number) + 1 == count, len, sealed)?;
+        let plain = self.cipher.decrypt_piece(number, u64::from(number) + 1 == count, len, sealed)?;
         if plain.len() != len {
             return Err(StoreError::PayloadLost);
         }
@@ -212,7 +212,7 @@ impl Objects {
         for (number, (record, unlocked)) in records.iter().zip(unlocked_records).enumerate() {
             let Some((details, key)) = unlocked else { continue };
             let Some(token) = admit(number, &details) else { continue };
-            let cipher = self.keys.data_keys()?.piece_cipher(&key, &payload_context(&record.object))?;
+            let cipher = self.keys.data_keys()?.create_piece_cipher(&key, &payload_context(&record.object))?;
             row_keys.push(self.logs.object_key(&record.object)?);
             admitted.push((token, record.object, cipher));
         }
@@ -246,7 +246,7 @@ impl Objects {
         context: &EncryptionContext,
         ciphertext: StoredBytes,
     ) -> Result<bool> {
-        Ok(skip_if_unreadable(self.open_ciphertext(id, context, ciphertext))?.is_some())
+        Ok(none_if_payload_unreadable(self.open_ciphertext(id, context, ciphertext))?.is_some())
     }
 
     pub(crate) fn open_ciphertext(

@@ -30,7 +30,7 @@ impl ViewWriter<'_> {
     /// `envelope` is as in [`PayloadWriter::finish_with_envelope_key`].
     pub fn finish(self, units: &Units, envelope: Option<(&ObjectKey, u64)>) -> Result<NewPayload> {
         if units.len() >= UNITS_MIN
-            && let Some(survey) = ViewSurvey::read(self.spool.read_written_bytes(), units)?
+            && let Some(survey) = ViewSurvey::summarise_and_group_units(self.spool.read_written_bytes(), units)?
         {
             return self.finish_in_chunks(&survey, envelope);
         }
@@ -50,7 +50,7 @@ impl ViewWriter<'_> {
         let keys = objects.keys.data_keys()?;
         let key = keys.generate_key()?;
         let context = payload_context(&object);
-        let cipher = keys.piece_cipher(&key, &context)?;
+        let cipher = keys.create_piece_cipher(&key, &context)?;
         let sealed_envelope_key = match envelope {
             Some((envelope_key, payload_bytes)) => Some((cipher.seal_envelope_key(envelope_key)?, payload_bytes)),
             None => None,
@@ -58,7 +58,7 @@ impl ViewWriter<'_> {
 
         // Only the units that an earlier version lacks are written.
         let base = objects.find_base_version(&object)?;
-        let stored = survey.write(&objects.db, object.uuid, base, cipher, spool.read_written_bytes())?;
+        let stored = survey.store_in_chunks(&objects.db, object.uuid, base, cipher, spool.read_written_bytes())?;
         let payload = NewPayload::from_chunks(key, context, stored);
         Ok(match sealed_envelope_key {
             Some((sealed, payload_bytes)) => payload.with_envelope_key(sealed, payload_bytes),

@@ -21,7 +21,7 @@ impl Store {
     /// [`StoreError::NewerSchema`]; [`StoreError::Postgres`]; [`StoreError::Unusable`] for a store that was migrated away or only in part.
     pub fn create_postgres(lease: &Lease, path: &Path) -> Result<Self> {
         let db = Db::from_postgres(lease.databases.clone(), path);
-        db.refuse_if_moved()?;
+        db.ensure_no_migration_marker()?;
         upgrade_schema(&db)?;
         let store = Self::from_db(db)?;
         store.remove_interrupted_backup();
@@ -49,7 +49,7 @@ impl Store {
         let databases = replica.databases();
         let schema = databases.main.schema().to_owned();
         let db = Db::from_postgres(databases, path);
-        db.refuse_if_moved()?;
+        db.ensure_no_migration_marker()?;
 
         // A replica cannot migrate the schema, so it needs exactly its own version.
         match read_schema_version(&db)? {
@@ -74,8 +74,8 @@ impl Store {
         replica.on_change(move |changes| {
             let mut recent = sightings.lock().unwrap_or_else(PoisonError::into_inner);
             match &changes.sighted {
-                Some(events) => events.iter().for_each(|event| recent.record(*event)),
-                None => recent.record_all(),
+                Some(events) => events.iter().for_each(|event| recent.record_event_change(*event)),
+                None => recent.mark_all_events_changed(),
             }
             drop(recent);
 

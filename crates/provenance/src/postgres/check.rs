@@ -32,7 +32,7 @@ pub struct DatabaseStatus {
 pub(super) fn check_primary(servers: &PgServers, primary: &Connection) -> Result<DatabaseStatus, PostgresError> {
     let name = servers.database.clone();
     let host = servers.host(primary.server).to_owned();
-    let (status, fsync) = primary.run(READ_TIMEOUT, move |session| {
+    let (status, fsync) = primary.run_job_with_timeout(READ_TIMEOUT, move |session| {
         let row = session.client.query_one(QUERY, &[])?;
         let status = DatabaseStatus {
             name,

@@ -68,7 +68,7 @@ impl Connection {
     }
 
     /// Runs a job on the connection's thread. After a timeout the job may still be running, so drop the connection.
-    pub(super) fn run<T: Send + 'static>(
+    pub(super) fn run_job_with_timeout<T: Send + 'static>(
         &self,
         timeout: Duration,
         job: impl FnOnce(&mut PgSession) -> Result<T, PgSessionError> + Send + 'static,
@@ -98,7 +98,7 @@ fn connect_and_serve(
 }
 
 /// Connects, and fails if a pooler such as PgBouncer dropped the session options: the schema would be wrong, and the lock shared.
-fn connect_directly(config: &Config, tls: MakeRustlsConnect) -> Result<Client, PgSessionError> {
+fn connect_rejecting_poolers(config: &Config, tls: MakeRustlsConnect) -> Result<Client, PgSessionError> {
     let mut client = config.connect(tls)?;
     let messages = client.simple_query("SELECT 1 WHERE current_setting('plan_cache_mode') = 'force_generic_plan'")?;
     if messages.iter().any(|message| matches!(message, SimpleQueryMessage::Row(_))) {
@@ -113,9 +113,9 @@ impl PgSession {
     fn connect(mut config: Config, tls: MakeRustlsConnect) -> Result<Self, PgSessionError> {
         let warning = Arc::new(Mutex::new(None));
         let last_warning = Arc::clone(&warning);
-        config.notice_callback(move |notice| *lock(&last_warning) = Some(notice.message().to_owned()));
+        config.notice_callback(move |notice| *lock_ignoring_poison(&last_warning) = Some(notice.message().to_owned()));
 
-        let client = connect_directly(&config, tls)?;
+        let client = connect_rejecting_poolers(&config, tls)?;
         Ok(Self { client, statements: HashMap::new(), warning })
     }
 
@@ -137,7 +137,11 @@ impl PgSession {
     }
 
     /// Runs one statement as a transaction. Fails on a warning, the only sign that the wait for the standby was cancelled.
-    pub(super) fn commit(&mut self, sql: &str, parameters: &[&(dyn ToSql + Sync)]) -> Result<Row, PgSessionError> {
+    pub(super) fn execute_and_commit(
+        &mut self,
+        sql: &str,
+        parameters: &[&(dyn ToSql + Sync)],
+    ) -> Result<Row, PgSessionError> {
         self.take_warning();
         let row = self.query_one(sql, parameters)?;
         match self.take_warning() {
@@ -147,7 +151,7 @@ impl PgSession {
     }
 
     fn take_warning(&self) -> Option<String> {
-        lock(&self.warning).take()
+        lock_ignoring_poison(&self.warning).take()
     }
 }
 
@@ -205,6 +209,6 @@ impl From<PgSessionError> for PostgresError {
     }
 }
 
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn lock_ignoring_poison<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

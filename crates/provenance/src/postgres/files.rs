@@ -55,7 +55,7 @@ impl PostgresFiles {
             if name.len() > FILE_NAME_BYTES_MAX || content.is_some_and(|content| content.len() > FILE_BYTES_MAX) {
                 return Err(PostgresError::FileTooLarge { name: (*name).to_owned() });
             }
-            writes.set(FILES, name.as_bytes(), *content);
+            writes.put_or_delete(FILES, name.as_bytes(), *content);
         }
         // A deleted file may have held a key.
         if changes.iter().any(|(_, content)| content.is_none()) {

@@ -9,7 +9,7 @@ use cresset_protocol::codec;
 
 use super::connection::{CONNECT_TIMEOUT, Connection, PgSessionError};
 use super::layout::{COUNTERS, LAYOUT, STATE};
-use super::lock;
+use super::lock_ignoring_poison;
 use super::pool::Pool;
 use super::progress::{CommitCounters, ReplicaChanges};
 use super::servers::{ConnectionPurpose, PgServers};
@@ -81,7 +81,7 @@ struct ServerPoll {
 impl ReplicaPoller {
     /// Starts one polling thread for each server, and waits for the first results.
     pub(super) fn start(servers: &Arc<PgServers>, preference: ReadFrom) -> Result<Arc<Self>, PostgresError> {
-        let polls = (0..servers.count()).map(|_| None).collect();
+        let polls = (0..servers.server_count()).map(|_| None).collect();
         let current = CommitCounters::default();
         let state = ReplicationState { polls, history: VecDeque::new(), current, requested_at: Instant::now() };
         let follower = Arc::new(Self {
@@ -95,7 +95,7 @@ impl ReplicaPoller {
         });
 
         // The threads hold weak references, so they end when the poller is dropped.
-        for server in 0..servers.count() {
+        for server in 0..servers.server_count() {
             let follower = Arc::downgrade(&follower);
             let servers = Arc::clone(servers);
             let thread = std::thread::Builder::new().name("postgres-follow".into());
@@ -111,7 +111,10 @@ impl ReplicaPoller {
     fn wait_for_first_polls(&self, servers: &PgServers) -> Result<(), PostgresError> {
         let is_starting =
             |state: &mut ReplicationState| state.history.is_empty() && state.polls.iter().any(Option::is_none);
-        let state = self.polled.wait_while(lock(&self.state), is_starting).unwrap_or_else(PoisonError::into_inner);
+        let state = self
+            .polled
+            .wait_while(lock_ignoring_poison(&self.state), is_starting)
+            .unwrap_or_else(PoisonError::into_inner);
 
         let mut newest_layout = None;
         let mut errors = Vec::new();
@@ -131,20 +134,20 @@ impl ReplicaPoller {
     }
 
     pub(super) fn lag(&self) -> Duration {
-        let state = lock(&self.state);
+        let state = lock_ignoring_poison(&self.state);
         state.measure_lag(&state.current)
     }
 
     pub(super) fn is_primary_reachable(&self) -> bool {
-        lock(&self.state).responsive_servers().any(|(_, poll)| poll.role == ReadFrom::Primary)
+        lock_ignoring_poison(&self.state).responsive_servers().any(|(_, poll)| poll.role == ReadFrom::Primary)
     }
 
     pub(super) fn epoch(&self) -> u64 {
-        lock(&self.state).current.epoch
+        lock_ignoring_poison(&self.state).current.epoch
     }
 
     pub(super) fn wait_until_current(&self, since: Instant, timeout: Duration) -> bool {
-        let mut state = lock(&self.state);
+        let mut state = lock_ignoring_poison(&self.state);
         state.requested_at = state.requested_at.max(since);
         self.poll_requested.notify_all();
 
@@ -158,12 +161,12 @@ impl ReplicaPoller {
     }
 
     pub(super) fn subscribe(&self, listener: Listener) {
-        lock(&self.listeners).all.push(listener);
+        lock_ignoring_poison(&self.listeners).all.push(listener);
     }
 
     /// Records the result of polling a server, and directs reads to the server that is now the best.
-    fn record_poll(&self, server: usize, poll: Result<ServerPoll, PgSessionError>) {
-        let mut state = lock(&self.state);
+    fn record_poll_and_reroute_reads(&self, server: usize, poll: Result<ServerPoll, PgSessionError>) {
+        let mut state = lock_ignoring_poison(&self.state);
         if let Ok(poll) = &poll
             && poll.role == ReadFrom::Primary
         {
@@ -173,7 +176,7 @@ impl ReplicaPoller {
             *slot = Some(poll);
         }
         if !self.pool.servers.single_server {
-            state.record_standbys();
+            state.record_furthest_standby_position();
         }
 
         if let Some((best_server, counters)) = self.choose_server(&state) {
@@ -199,8 +202,8 @@ impl ReplicaPoller {
     }
 
     fn notify_listeners(&self) {
-        let mut listeners = lock(&self.listeners);
-        let current = lock(&self.state).current.clone();
+        let mut listeners = lock_ignoring_poison(&self.listeners);
+        let current = lock_ignoring_poison(&self.state).current.clone();
         if current != listeners.last_notified {
             let changes = current.changes_since(&listeners.last_notified);
             listeners.last_notified = current;
@@ -224,12 +227,12 @@ impl ReplicationState {
         if self.responsive_servers().any(|(_, other)| is_later_primary(other)) {
             return;
         }
-        self.record_newest(position, poll.started);
+        self.record_newest_position(position, poll.started);
     }
 
     /// Keeps reads going in a failover. Every acknowledged commit is on some standby, so if all servers but one answer as standbys, the
     /// furthest has them all, whether the missing server is dead or only out of reach.
-    fn record_standbys(&mut self) {
+    fn record_furthest_standby_position(&mut self) {
         let polls: Vec<&ServerPoll> = self.responsive_servers().map(|(_, poll)| poll).collect();
         let is_complete = polls.len() + 1 >= self.polls.len()
             && self.polls.len() > 1
@@ -241,11 +244,11 @@ impl ReplicationState {
         let newest_position = polls.iter().map(|poll| poll.counters.position()).max();
         let earliest_start = polls.iter().map(|poll| poll.started).min();
         if let (Some(position), Some(at)) = (newest_position, earliest_start) {
-            self.record_newest(position, at);
+            self.record_newest_position(position, at);
         }
     }
 
-    fn record_newest(&mut self, position: (u64, u64), at: Instant) {
+    fn record_newest_position(&mut self, position: (u64, u64), at: Instant) {
         self.history.pop_back_if(|(last, _)| *last == position);
         self.history.push_back((position, at));
         self.history.drain(..self.history.len().saturating_sub(HISTORY_MAX));
@@ -276,10 +279,10 @@ fn run_poll_loop(follower: &Weak<ReplicaPoller>, servers: &PgServers, server: us
         });
 
         let Some(follower) = follower.upgrade() else { return };
-        follower.record_poll(server, polled);
+        follower.record_poll_and_reroute_reads(server, polled);
         let period = if open_connection.is_some() { POLL_PERIOD } else { RECONNECT_PERIOD };
         let is_idle = |state: &mut ReplicationState| open_connection.is_none() || state.requested_at <= started;
-        drop(follower.poll_requested.wait_timeout_while(lock(&follower.state), period, is_idle));
+        drop(follower.poll_requested.wait_timeout_while(lock_ignoring_poison(&follower.state), period, is_idle));
     }
 }
 
@@ -287,8 +290,8 @@ fn poll_server(connection: &Connection, started: Instant, was_primary: bool) -> 
     let sql = format!(
         "SELECT pg_is_in_recovery(), layout, epoch, (SELECT value FROM rows_{STATE} WHERE key = $1) FROM writer"
     );
-    let (is_standby, layout, epoch, row, has_replayed): (bool, i32, i64, Option<Vec<u8>>, bool) =
-        connection.run(CONNECT_TIMEOUT, move |session| {
+    let (is_standby, layout, epoch, row, has_replayed): (bool, i32, i64, Option<Vec<u8>>, bool) = connection
+        .run_job_with_timeout(CONNECT_TIMEOUT, move |session| {
             // First, so that the snapshot of the counters includes what was replayed.
             let has_replayed = !was_primary && session.query_one(HAS_REPLAYED, &[])?.try_get(0)?;
             let row = session.query_one(&sql, &[&COUNTERS])?;

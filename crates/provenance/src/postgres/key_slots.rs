@@ -33,7 +33,7 @@ impl KeySlots {
     }
 
     /// Fails if the store once had data keys, so that a new key-encryption key does not replace one that is stored elsewhere.
-    pub(crate) fn ensure_never_used(&self) -> Result<(), PostgresError> {
+    pub(crate) fn ensure_never_had_keys(&self) -> Result<(), PostgresError> {
         match self.0.main.contains(STATE, HAS_KEYS)? {
             true => Err(PostgresError::KeysMissing { schema: self.0.main.schema().to_owned() }),
             false => Ok(()),
@@ -46,13 +46,13 @@ impl KeySlots {
 
     pub(crate) fn set_restored(&self, are_restored: bool) -> Result<(), PostgresError> {
         let mut writes = PostgresBatch::default();
-        writes.set(STATE, RESTORED, are_restored.then_some(&[][..]));
+        writes.put_or_delete(STATE, RESTORED, are_restored.then_some(&[][..]));
         self.0.main.commit(writes, Durability::Replicated)
     }
 
     pub(crate) fn set_kek(&self, wrapped: &[u8]) -> Result<(), PostgresError> {
         let mut writes = PostgresBatch::default();
-        writes.set(KEK.0, KEK.1, Some(wrapped));
+        writes.put_or_delete(KEK.0, KEK.1, Some(wrapped));
         scrub_queue::request_rewrite(&mut writes, KEK.0);
         self.0.keys.commit(writes, Durability::Replicated)?;
         self.0.main.put(STATE, HAS_KEYS, &[])
@@ -94,7 +94,7 @@ impl KeySlots {
     /// Writes slots, durably.
     pub(crate) fn put<'a>(&self, slots: impl Iterator<Item = (u64, &'a [u8])>) -> Result<(), PostgresError> {
         let mut writes = PostgresBatch::default();
-        slots.for_each(|(id, slot)| writes.set(table_for_key(id), &id.to_be_bytes(), Some(slot)));
+        slots.for_each(|(id, slot)| writes.put_or_delete(table_for_key(id), &id.to_be_bytes(), Some(slot)));
         self.commit(writes)
     }
 
@@ -105,7 +105,7 @@ impl KeySlots {
             if writes.family(table_for_key(id)).is_none() {
                 scrub_queue::request_rewrite(&mut writes, table_for_key(id));
             }
-            writes.set(table_for_key(id), &id.to_be_bytes(), Some(erased));
+            writes.put_or_delete(table_for_key(id), &id.to_be_bytes(), Some(erased));
         }
         self.commit(writes)
     }
@@ -119,7 +119,7 @@ impl KeySlots {
     }
 
     /// Deletes all slots and the key-encryption key.
-    pub(crate) fn clear(&self) -> Result<(), PostgresError> {
+    pub(crate) fn delete_slots_and_kek(&self) -> Result<(), PostgresError> {
         let mut keys = PostgresBatch::default();
         let mut main = PostgresBatch::default();
         for family in KEY_SLOTS {
@@ -127,7 +127,7 @@ impl KeySlots {
             scrub_queue::request_rewrite(&mut keys, family);
         }
         self.commit(keys)?;
-        main.set(STATE, HAS_KEYS, None);
+        main.put_or_delete(STATE, HAS_KEYS, None);
         self.0.main.commit(main, Durability::Replicated)
     }
 

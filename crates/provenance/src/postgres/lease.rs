@@ -28,9 +28,9 @@ impl Lease {
         keys: Option<&Arc<PgServers>>,
     ) -> Result<Option<Self>, PostgresError> {
         let loss = Arc::new(LeaseLoss::default());
-        let Some(main) = acquire_writer(main, &loss)? else { return Ok(None) };
+        let Some(main) = acquire_writer_and_start_scrubbing(main, &loss)? else { return Ok(None) };
         let keys = match keys {
-            Some(keys) => acquire_writer(keys, &loss)?,
+            Some(keys) => acquire_writer_and_start_scrubbing(keys, &loss)?,
             None => Some(Arc::clone(&main)),
         };
         let Some(keys) = keys else { return Ok(None) };
@@ -62,7 +62,7 @@ impl Lease {
 
     /// Gives the lease up now, so that a standby can take over.
     pub fn release(&self) {
-        self.writers.iter().for_each(|writer| writer.release());
+        self.writers.iter().for_each(|writer| writer.release_lease());
     }
 
     /// Removes erased data keys and rows from the server's files now. Otherwise a background thread does so within two minutes.
@@ -70,12 +70,14 @@ impl Lease {
     /// # Errors
     /// [`PostgresError::ErasedRowsKept`] or a database error. The background thread then retries every minute.
     pub fn scrub(&self) -> Result<(), PostgresError> {
-        self.writers.iter().try_for_each(|writer| scrub::process_requests(writer, &scrub::load_requests(writer)?))
+        self.writers
+            .iter()
+            .try_for_each(|writer| scrub::scrub_and_record_failure(writer, &scrub::load_requests(writer)?))
     }
 
     /// The error of the last attempt to remove erased data from the server's files, if it failed. Does not block.
     pub fn scrub_failure(&self) -> Option<PostgresError> {
-        self.writers.iter().find_map(|writer| super::lock(&writer.scrub_failure).clone())
+        self.writers.iter().find_map(|writer| super::lock_ignoring_poison(&writer.scrub_failure).clone())
     }
 
     /// The hub's files, for reading and writing.
@@ -85,8 +87,11 @@ impl Lease {
 }
 
 /// Becomes the writer of one database, and starts the background removal of erased rows from its files.
-fn acquire_writer(servers: &Arc<PgServers>, loss: &Arc<LeaseLoss>) -> Result<Option<Arc<PgWriter>>, PostgresError> {
+fn acquire_writer_and_start_scrubbing(
+    servers: &Arc<PgServers>,
+    loss: &Arc<LeaseLoss>,
+) -> Result<Option<Arc<PgWriter>>, PostgresError> {
     let Some(writer) = PgWriter::try_acquire(servers, loss)? else { return Ok(None) };
-    scrub::start(&writer)?;
+    scrub::start_background_scrub(&writer)?;
     Ok(Some(writer))
 }

@@ -37,7 +37,7 @@ use std::sync::Arc;
 pub use crate::error::PostgresError;
 pub use crate::transfer as migrate;
 pub use check::DatabaseStatus;
-use connection::lock;
+use connection::lock_ignoring_poison;
 pub use files::{FILE_BYTES_MAX, FILE_NAME_BYTES_MAX, PostgresFiles};
 pub use follower::ReadFrom;
 pub(crate) use key_slots::KeySlots;

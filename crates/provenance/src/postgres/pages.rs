@@ -96,7 +96,7 @@ impl<'a> PagedRows<'a> {
         let query = move |session: &mut PgSession| query_page(session, &sql, &from, &end, limit);
 
         match self.transaction {
-            Some(connection) => Ok(connection.run(READ_TIMEOUT, query)?),
+            Some(connection) => Ok(connection.run_job_with_timeout(READ_TIMEOUT, query)?),
             None => self.tables.read_with_retry(query),
         }
     }

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use super::connection::{CONNECT_TIMEOUT, Connection, PgSession, PgSessionError, READ_TIMEOUT};
-use super::lock;
+use super::lock_ignoring_poison;
 use super::servers::{ConnectionPurpose, PgServers};
 
 /// Pool size. Small enough for several processes to share PostgreSQL's default limit of 100 connections.
@@ -43,13 +43,13 @@ impl Pool {
 
     pub(super) fn switch_to(&self, server: usize) {
         if self.server.swap(server, Ordering::Relaxed) != server {
-            lock(&self.state).idle.clear();
+            lock_ignoring_poison(&self.state).idle.clear();
             self.returned.notify_all();
         }
     }
 
     /// Runs a job on a pooled connection to the current server. Waits if all connections to that server are in use.
-    pub(super) fn run<T: Send + 'static>(
+    pub(super) fn run_on_pooled_connection<T: Send + 'static>(
         &self,
         job: impl FnOnce(&mut PgSession) -> Result<T, PgSessionError> + Send + 'static,
     ) -> Result<T, PgSessionError> {
@@ -64,17 +64,18 @@ impl Pool {
             Some(connection) => Ok(connection),
             None => self.connect(server, ConnectionPurpose::Read),
         };
-        let outcome = connection.and_then(|connection| Ok((connection.run(READ_TIMEOUT, job)?, connection)));
-        self.release_place(server, outcome)
+        let outcome =
+            connection.and_then(|connection| Ok((connection.run_job_with_timeout(READ_TIMEOUT, job)?, connection)));
+        self.release_connection_slot(server, outcome)
     }
 
     /// Gives a place in the pool back, and keeps the connection for reuse if its job has succeeded.
-    fn release_place<T>(
+    fn release_connection_slot<T>(
         &self,
         server: usize,
         outcome: Result<(T, Connection), PgSessionError>,
     ) -> Result<T, PgSessionError> {
-        let mut state = lock(&self.state);
+        let mut state = lock_ignoring_poison(&self.state);
         if let Some(position) = state.busy.iter().position(|busy| *busy == server) {
             state.busy.swap_remove(position);
         }
@@ -99,7 +100,7 @@ impl Pool {
             let server = self.server();
             state.busy.iter().filter(|busy| **busy == server).count() >= CONNECTIONS_MAX
         };
-        let woken = self.returned.wait_timeout_while(lock(&self.state), READ_TIMEOUT, is_full);
+        let woken = self.returned.wait_timeout_while(lock_ignoring_poison(&self.state), READ_TIMEOUT, is_full);
         let (state, wait_result) = woken.unwrap_or_else(PoisonError::into_inner);
         if wait_result.timed_out() {
             return Err(PgSessionError::new("all connections are busy"));
@@ -111,7 +112,7 @@ impl Pool {
     pub(super) fn connect(&self, server: usize, purpose: ConnectionPurpose) -> Result<Connection, PgSessionError> {
         let connection = self.servers.connect(server, purpose)?;
         let epoch = self.epoch;
-        connection.run(CONNECT_TIMEOUT, move |session| {
+        connection.run_job_with_timeout(CONNECT_TIMEOUT, move |session| {
             session.client.batch_execute("SET idle_session_timeout = 0")?;
             let sql = "SELECT FROM writer WHERE epoch = $1 AND NOT pg_is_in_recovery()";
             match epoch {

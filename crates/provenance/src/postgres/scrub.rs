@@ -8,7 +8,7 @@ use postgres::error::SqlState;
 
 use super::connection::{PgSession, PgSessionError};
 use super::layout::{FILES, KEY_SLOTS, STATE};
-use super::lock;
+use super::lock_ignoring_poison;
 use super::pages::PagedRows;
 use super::scrub_queue::DUE;
 use super::servers::ConnectionPurpose;
@@ -27,7 +27,7 @@ const TABLE_BYTES_MAX: i64 = 64 << 20;
 type ScrubRequest = (Vec<u8>, Vec<u8>);
 
 /// Scrubs in the background until the lease ends.
-pub(super) fn start(writer: &Arc<PgWriter>) -> Result<(), PgSessionError> {
+pub(super) fn start_background_scrub(writer: &Arc<PgWriter>) -> Result<(), PgSessionError> {
     let loss = Arc::clone(&writer.loss);
     let writer = Arc::downgrade(writer);
     std::thread::Builder::new().name("postgres-scrub".into()).spawn(move || {
@@ -36,7 +36,7 @@ pub(super) fn start(writer: &Arc<PgWriter>) -> Result<(), PgSessionError> {
         while loss.wait(PERIOD).is_none()
             && let Some(writer) = writer.upgrade()
         {
-            if let Err(error) = process_requests(&writer, &waiting) {
+            if let Err(error) = scrub_and_record_failure(&writer, &waiting) {
                 tracing::warn!(%error, "erased rows are still in PostgreSQL's files; trying again");
             }
             if let Ok(next) = load_requests(&writer) {
@@ -52,29 +52,29 @@ pub(super) fn load_requests(writer: &Arc<PgWriter>) -> Result<Vec<ScrubRequest>,
 }
 
 /// Rewrites the tables of these requests, and deletes the requests whose rows are gone. The writer remembers a failure, for its status.
-pub(super) fn process_requests(writer: &PgWriter, requests: &[ScrubRequest]) -> Result<(), PostgresError> {
-    let outcome = try_process_requests(writer, requests);
-    *lock(&writer.scrub_failure) = outcome.clone().err();
+pub(super) fn scrub_and_record_failure(writer: &PgWriter, requests: &[ScrubRequest]) -> Result<(), PostgresError> {
+    let outcome = scrub_requested_tables(writer, requests);
+    *lock_ignoring_poison(&writer.scrub_failure) = outcome.clone().err();
     outcome
 }
 
 /// Rewrites the requested tables, and deletes the requests that are fulfilled. Fails if a table still has erased
 /// rows.
-fn try_process_requests(writer: &PgWriter, requests: &[ScrubRequest]) -> Result<(), PostgresError> {
+fn scrub_requested_tables(writer: &PgWriter, requests: &[ScrubRequest]) -> Result<(), PostgresError> {
     if requests.is_empty() {
         return Ok(());
     }
 
     let by_family = group_by_known_family(requests);
     let connection = writer.pool.connect(writer.pool.server(), ConnectionPurpose::Write)?;
-    let unfinished = connection.run(TIMEOUT, move |session| rewrite_tables(session, &by_family))?;
+    let unfinished = connection.run_job_with_timeout(TIMEOUT, move |session| rewrite_tables(session, &by_family))?;
     drop(connection);
 
     // The requests for unfinished tables stay, for the next attempt.
     let mut deletions = PostgresBatch::default();
     for (key, family) in requests {
         if !unfinished.iter().any(|name| name.as_bytes() == family) {
-            deletions.set(STATE, key, None);
+            deletions.put_or_delete(STATE, key, None);
         }
     }
     writer.commit(deletions, Durability::Deferred)?;

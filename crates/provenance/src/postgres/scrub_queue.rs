@@ -11,5 +11,5 @@ pub(super) fn request_rewrite(writes: &mut PostgresBatch, family: &str) {
     // With a unique key, a running rewrite cannot mark a later request as done.
     let mut number = [0; 8];
     let _ = aws_lc_rs::rand::fill(&mut number);
-    writes.set(STATE, &[DUE, &number].concat(), Some(family.as_bytes()));
+    writes.put_or_delete(STATE, &[DUE, &number].concat(), Some(family.as_bytes()));
 }

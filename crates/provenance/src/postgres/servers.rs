@@ -70,7 +70,7 @@ impl PgServers {
         })
     }
 
-    pub(super) fn count(&self) -> usize {
+    pub(super) fn server_count(&self) -> usize {
         self.servers.len()
     }
 
@@ -120,7 +120,7 @@ impl PgServers {
     /// Asks all servers at once, so that a dead one does not delay a takeover.
     pub(super) fn connect_to_primary(self: &Arc<Self>) -> Result<Connection, PostgresError> {
         let (report, reports) = channel();
-        for server in 0..self.count() {
+        for server in 0..self.server_count() {
             let servers = Arc::clone(self);
             let report = report.clone();
             let ask = move || drop(report.send((server, servers.connect_if_primary(server))));
@@ -140,8 +140,9 @@ impl PgServers {
 
     fn connect_if_primary(&self, server: usize) -> Result<Connection, PgSessionError> {
         let connection = self.connect(server, ConnectionPurpose::Lock)?;
-        let is_standby = connection
-            .run(CONNECT_TIMEOUT, |session| Ok(session.query_one("SELECT pg_is_in_recovery()", &[])?.try_get(0)?))?;
+        let is_standby = connection.run_job_with_timeout(CONNECT_TIMEOUT, |session| {
+            Ok(session.query_one("SELECT pg_is_in_recovery()", &[])?.try_get(0)?)
+        })?;
         if is_standby { Err(PgSessionError::new("it is a standby")) } else { Ok(connection) }
     }
 

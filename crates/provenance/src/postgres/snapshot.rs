@@ -41,17 +41,18 @@ impl<'a> Snapshot<'a> {
     }
 
     /// Ends the transactions. Fails if this process has lost its lease, because it may then have read a commit that no standby has.
-    pub(crate) fn end(self) -> Result<(), PostgresError> {
+    pub(crate) fn end_and_check_lease(self) -> Result<(), PostgresError> {
         for connection in [&self.main, &self.keys] {
-            connection.run(CONNECT_TIMEOUT, |session| Ok(session.client.batch_execute("COMMIT")?))?;
+            connection
+                .run_job_with_timeout(CONNECT_TIMEOUT, |session| Ok(session.client.batch_execute("COMMIT")?))?;
         }
-        self.databases.main.confirm_reads()
+        self.databases.main.ensure_reads_were_committed()
     }
 }
 
 fn begin_transaction(tables: &PgTables) -> Result<Connection, PostgresError> {
     tables.ensure_lease_held()?;
     let connection = tables.pool().connect(tables.pool().server(), ConnectionPurpose::Read)?;
-    connection.run(CONNECT_TIMEOUT, |session| Ok(session.client.batch_execute(BEGIN)?))?;
+    connection.run_job_with_timeout(CONNECT_TIMEOUT, |session| Ok(session.client.batch_execute(BEGIN)?))?;
     Ok(connection)
 }

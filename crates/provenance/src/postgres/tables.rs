@@ -99,7 +99,7 @@ impl PgTables {
         }
         let set = writer.prefetched.register(family, prefixes);
         let filled = Arc::clone(&set);
-        writer.pool.run(move |session| filled.fetch_rows(session)).ok().map(|()| set)
+        writer.pool.run_on_pooled_connection(move |session| filled.fetch_rows(session)).ok().map(|()| set)
     }
 
     /// The rows with a prefix, if they are in memory and the lease is held.
@@ -137,7 +137,7 @@ impl PgTables {
     /// Writes one row, durably.
     pub(crate) fn put(&self, family: &'static str, key: &[u8], value: &[u8]) -> Result<(), PostgresError> {
         let mut writes = PostgresBatch::default();
-        writes.set(family, key, Some(value));
+        writes.put_or_delete(family, key, Some(value));
         self.commit(writes, Durability::Replicated)
     }
 
@@ -148,10 +148,10 @@ impl PgTables {
         self.commit(writes, Durability::Deferred)
     }
 
-    /// See [`PgWriter::confirm_reads`].
-    pub(crate) fn confirm_reads(&self) -> Result<(), PostgresError> {
+    /// See [`PgWriter::ensure_reads_were_committed`].
+    pub(crate) fn ensure_reads_were_committed(&self) -> Result<(), PostgresError> {
         match self {
-            Self::Writer(writer) => writer.confirm_reads(),
+            Self::Writer(writer) => writer.ensure_reads_were_committed(),
             Self::Reader(_) => Ok(()),
         }
     }
@@ -188,7 +188,7 @@ impl PgTables {
         loop {
             self.ensure_lease_held()?;
             let job = Arc::clone(&job);
-            let fault = match self.pool().run(move |session| job(session)) {
+            let fault = match self.pool().run_on_pooled_connection(move |session| job(session)) {
                 Ok(value) => return self.ensure_lease_held().map(|()| value),
                 Err(fault) => fault,
             };

@@ -13,7 +13,7 @@ use cresset_protocol::codec;
 use super::check::check_primary;
 use super::connection::{CONNECT_TIMEOUT, Connection, PgSession, PgSessionError, READ_TIMEOUT, WRITE_TIMEOUT};
 use super::layout::{self, COUNTERS, LAYOUT, STATE};
-use super::lock;
+use super::lock_ignoring_poison;
 use super::pool::Pool;
 use super::prefetched::PrefetchRegistry;
 use super::progress::CommitCounters;
@@ -52,13 +52,14 @@ pub(crate) struct PgWriter {
 
 impl LeaseLoss {
     pub(super) fn wait(&self, timeout: Duration) -> Option<String> {
-        let waited = self.happened.wait_timeout_while(lock(&self.reason), timeout, |reason| reason.is_none());
+        let waited =
+            self.happened.wait_timeout_while(lock_ignoring_poison(&self.reason), timeout, |reason| reason.is_none());
         waited.unwrap_or_else(PoisonError::into_inner).0.clone()
     }
 
     /// Records why the lease was lost, unless a reason is already set. Returns the recorded reason.
-    fn record(&self, reason: String) -> String {
-        let first = lock(&self.reason).get_or_insert(reason).clone();
+    fn record_first_reason(&self, reason: String) -> String {
+        let first = lock_ignoring_poison(&self.reason).get_or_insert(reason).clone();
         self.happened.notify_all();
         first
     }
@@ -104,10 +105,12 @@ impl PgWriter {
 
     pub(super) fn lease_loss_reason(&self) -> Option<String> {
         // If the process was suspended, the lock may have expired before the renewal thread has had a chance to notice.
-        if lock(&self.renewed).elapsed() >= SILENCE_MAX {
-            return Some(self.loss.record(format!("the lock was not renewed for {} s", SILENCE_MAX.as_secs())));
+        if lock_ignoring_poison(&self.renewed).elapsed() >= SILENCE_MAX {
+            return Some(
+                self.loss.record_first_reason(format!("the lock was not renewed for {} s", SILENCE_MAX.as_secs())),
+            );
         }
-        lock(&self.loss.reason).clone()
+        lock_ignoring_poison(&self.loss.reason).clone()
     }
 
     pub(super) fn ensure_lease_held(&self) -> Result<(), PostgresError> {
@@ -118,20 +121,20 @@ impl PgWriter {
     }
 
     /// Waits for the commit in progress. If this succeeds, nothing that was read before came from a commit with an unknown outcome.
-    pub(super) fn confirm_reads(&self) -> Result<(), PostgresError> {
-        drop(lock(&self.commits));
+    pub(super) fn ensure_reads_were_committed(&self) -> Result<(), PostgresError> {
+        drop(lock_ignoring_poison(&self.commits));
         self.ensure_lease_held()
     }
 
     /// Writes a batch in one transaction. If its outcome is unknown, the lease is lost.
     pub(super) fn commit(&self, mut writes: PostgresBatch, durability: Durability) -> Result<(), PostgresError> {
-        let mut commits = lock(&self.commits);
+        let mut commits = lock_ignoring_poison(&self.commits);
         self.ensure_lease_held()?;
 
         // Readers poll these counters to learn what has changed.
         let (connection, counters) = &mut *commits;
         counters.count_commit(&writes);
-        writes.set(STATE, COUNTERS, Some(&codec::encode(&*counters)));
+        writes.put_or_delete(STATE, COUNTERS, Some(&codec::encode(&*counters)));
 
         let is_replicated = durability == Durability::Replicated;
         let epoch = self.epoch;
@@ -141,8 +144,8 @@ impl PgWriter {
 
         // The lease must be lost before rows that this commit may have changed can be prefetched again.
         self.prefetched.invalidate_and_commit(writes, |writes| {
-            let outcome = connection.run(timeout, move |session| {
-                writes.apply(session, epoch, synchronous_commit)?;
+            let outcome = connection.run_job_with_timeout(timeout, move |session| {
+                writes.execute_in_transaction(session, epoch, synchronous_commit)?;
                 if is_replicated { ensure_still_durable(session, single_server) } else { Ok(()) }
             });
             outcome.map_err(|error| self.handle_commit_error(error))
@@ -154,12 +157,14 @@ impl PgWriter {
         if error.is_rolled_back && error.has_sqlstate_class(&HARMLESS) {
             return PostgresError::Statement { detail: error.detail };
         }
-        PostgresError::Lost { reason: self.loss.record(format!("a commit was not confirmed: {}", error.detail)) }
+        PostgresError::Lost {
+            reason: self.loss.record_first_reason(format!("a commit was not confirmed: {}", error.detail)),
+        }
     }
 
-    pub(super) fn release(&self) {
-        self.loss.record("the lease was released".to_owned());
-        if let Some(renewal) = lock(&self.renewal).take() {
+    pub(super) fn release_lease(&self) {
+        self.loss.record_first_reason("the lease was released".to_owned());
+        if let Some(renewal) = lock_ignoring_poison(&self.renewal).take() {
             drop(renewal.join());
         }
     }
@@ -167,7 +172,7 @@ impl PgWriter {
 
 impl Drop for PgWriter {
     fn drop(&mut self) {
-        self.release();
+        self.release_lease();
     }
 }
 
@@ -195,8 +200,9 @@ fn lock_and_raise_epoch(
 
     // Every commit checks the epoch, so raising it shuts out all former writers.
     let single_server = servers.single_server;
-    Ok(connection.run(WRITE_TIMEOUT, move |session| {
-        let epoch = session.commit("UPDATE writer SET epoch = epoch + 1 RETURNING epoch", &[])?.try_get(0)?;
+    Ok(connection.run_job_with_timeout(WRITE_TIMEOUT, move |session| {
+        let epoch =
+            session.execute_and_commit("UPDATE writer SET epoch = epoch + 1 RETURNING epoch", &[])?.try_get(0)?;
         ensure_still_durable(session, single_server).map(|()| Some(epoch))
     })?)
 }
@@ -212,7 +218,7 @@ fn lock_and_create_tables(
     let schema = servers.schema.clone();
     let writer_application = servers.application_name(ConnectionPurpose::Write);
 
-    connection.run(WRITE_TIMEOUT, move |session| {
+    connection.run_job_with_timeout(WRITE_TIMEOUT, move |session| {
         // If this process stalls, the server ends the idle session, which frees the lock.
         let silence = SILENCE_MAX.as_millis();
         let settings = format!("SET idle_session_timeout = {silence}; SET synchronous_commit = {level}");
@@ -250,15 +256,19 @@ fn ensure_still_durable(session: &mut PgSession, single_server: bool) -> Result<
 fn keep_lock_alive(session: &Connection, epoch: i64, loss: &LeaseLoss, renewed: &Mutex<Instant>) {
     while loss.wait(RENEWAL_PERIOD).is_none() {
         let sent_at = Instant::now();
-        let current = session.run(READ_TIMEOUT, |session| {
+        let current = session.run_job_with_timeout(READ_TIMEOUT, |session| {
             Ok(session.query_one("SELECT epoch FROM writer", &[])?.try_get::<_, i64>(0)?)
         });
         match current {
-            Ok(current) if current == epoch => *lock(renewed) = sent_at,
-            Ok(_) => drop(loss.record("another writer has raised the epoch".to_owned())),
-            Err(fault) => return drop(loss.record(format!("the lock's connection failed: {}", fault.detail))),
+            Ok(current) if current == epoch => *lock_ignoring_poison(renewed) = sent_at,
+            Ok(_) => drop(loss.record_first_reason("another writer has raised the epoch".to_owned())),
+            Err(fault) => {
+                return drop(loss.record_first_reason(format!("the lock's connection failed: {}", fault.detail)));
+            }
         }
     }
     // Closing would unlock, too, but only some time later.
-    drop(session.run(CONNECT_TIMEOUT, |session| session.query("SELECT pg_advisory_unlock_all()", &[]).map(drop)));
+    drop(session.run_job_with_timeout(CONNECT_TIMEOUT, |session| {
+        session.query("SELECT pg_advisory_unlock_all()", &[]).map(drop)
+    }));
 }

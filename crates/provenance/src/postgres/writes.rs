@@ -46,7 +46,7 @@ impl PostgresBatch {
     }
 
     /// Puts a row, or deletes it.
-    pub(crate) fn set(&mut self, family: &'static str, key: &[u8], value: Option<&[u8]>) {
+    pub(crate) fn put_or_delete(&mut self, family: &'static str, key: &[u8], value: Option<&[u8]>) {
         self.bytes += key.len() + value.map_or(0, <[u8]>::len);
         self.families.entry(family).or_default().rows.insert(key.to_vec(), value.map(<[u8]>::to_vec));
     }
@@ -69,7 +69,7 @@ impl PostgresBatch {
     }
 
     /// One transaction, in one round trip.
-    pub(super) fn apply(
+    pub(super) fn execute_in_transaction(
         self,
         session: &mut PgSession,
         epoch: i64,
@@ -86,7 +86,9 @@ impl PostgresBatch {
 
         let BatchSteps { steps, families, ends, keys, values } = all;
         let sql = "SELECT apply($1, $2, $3, $4, $5, $6, $7)";
-        session.commit(sql, &[&epoch, &synchronous_commit, &steps, &families, &ends, &keys, &values]).map(drop)
+        session
+            .execute_and_commit(sql, &[&epoch, &synchronous_commit, &steps, &families, &ends, &keys, &values])
+            .map(drop)
     }
 }
 

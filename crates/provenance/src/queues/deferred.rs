@@ -28,7 +28,7 @@ impl Queues {
         let number = self.logs.log_number(log)?;
         let leaf = Key::from_leaf(number, index);
         let _commit = self.db.lock_commit();
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         batch.put(Cf::Cursor, Key::from_bytes(PREFIX).append(leaf.as_ref()), [u8::from(retry == DeferredRetry::Inbox)]);
         inbox::remove(&mut batch, &[(number, index)])?;
         batch.commit_unsynced()
@@ -41,7 +41,7 @@ impl Queues {
 
     /// Resumes up to `limit` deferred leaves and returns the count. Those with [`DeferredRetry::Inbox`] go back into the inbox.
     pub fn resume_deferred(&self, limit: usize) -> Result<usize> {
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         let mut count = 0;
         for row in self.db.scan(Cf::Cursor, PREFIX, None).take(limit) {
             let (key, is_for_inbox) = row?;
@@ -62,7 +62,7 @@ impl Queues {
     /// Requeues another hub's leaf whose object was rejected, and deletes its commitment opening so that it is processed again.
     pub fn reopen_refused(&self, log: &LogId, index: LeafIndex) -> Result<()> {
         let leaf = Key::from_leaf(self.logs.log_number(log)?, index);
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         batch.delete(Cf::Opening, &leaf);
         inbox::requeue(&mut batch, &leaf);
         batch.commit_unsynced()

@@ -72,7 +72,7 @@ impl Queues {
         let keys = self.keys.data_keys()?.persist_keys(&keys)?;
 
         let _commit = self.db.lock_commit();
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         let mut numbers = Vec::new();
         for ((entry, document), key) in encrypted.into_iter().zip(keys) {
             let number = QueueNumber(reserve_number(&mut batch, queue.family().name())?);
@@ -87,7 +87,7 @@ impl Queues {
     /// Adds an entry without a document.
     pub fn enqueue_note(&self, queue: Queue, entry: &[u8]) -> Result<QueueNumber> {
         let _commit = self.db.lock_commit();
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         let number = QueueNumber(reserve_number(&mut batch, queue.family().name())?);
         self.put_entry(&mut batch, queue, number, entry)?;
         batch.commit()?;
@@ -98,7 +98,7 @@ impl Queues {
     pub fn list(&self, queue: Queue, limit: usize) -> Result<Vec<(QueueNumber, Vec<u8>)>> {
         let open = |(key, value): Row| {
             let number = QueueNumber(parse_trailing_number(&key).unwrap_or_default());
-            Ok(self.keys.open_row(queue.family(), &key, value.into_vec())?.map(|entry| (number, entry)))
+            Ok(self.keys.decrypt_row_if_sealed(queue.family(), &key, value.into_vec())?.map(|entry| (number, entry)))
         };
         let rows = self.db.scan(queue.family(), &[], None);
         rows.filter_map(|row| row.and_then(open).transpose()).take(limit).collect()
@@ -112,18 +112,18 @@ impl Queues {
 
     /// One entry.
     pub fn entry(&self, queue: Queue, number: QueueNumber) -> Result<Option<Vec<u8>>> {
-        self.keys.get_private(queue.family(), Key::from_number(number.0))
+        self.keys.get_decrypted_row(queue.family(), Key::from_number(number.0))
     }
 
     fn put_entry(&self, batch: &mut Batch<'_>, queue: Queue, number: QueueNumber, entry: &[u8]) -> Result<()> {
         let key = Key::from_number(number.0);
-        batch.put(queue.family(), &key, self.keys.seal_row(queue.family(), &key, entry)?);
+        batch.put(queue.family(), &key, self.keys.encrypt_row_if_private(queue.family(), &key, entry)?);
         Ok(())
     }
 
     /// Replaces an entry; its document stays.
     pub fn replace_entry(&self, queue: Queue, number: QueueNumber, entry: &[u8]) -> Result<()> {
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         self.put_entry(&mut batch, queue, number, entry)?;
         batch.commit()
     }
@@ -154,10 +154,10 @@ impl Queues {
     /// # Errors
     /// I/O errors; the call can be repeated.
     pub fn close_entry(&self, queue: Queue, number: QueueNumber, entry: &[u8]) -> Result<()> {
-        if let Some(key) = self.document_data_key(queue, number)? {
+        if let Some(key) = self.find_verified_document_key(queue, number)? {
             self.keys.data_keys()?.destroy(&[key])?;
         }
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         self.put_entry(&mut batch, queue, number, entry)?;
         batch.delete_stored_bytes(Cf::Document, queue.document_key(number))?;
         batch.commit()
@@ -169,9 +169,9 @@ impl Queues {
     /// I/O errors; the call can be repeated.
     pub fn remove(&self, queue: Queue, numbers: &[QueueNumber]) -> Result<()> {
         let mut keys = Vec::new();
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         for number in numbers {
-            keys.extend(self.document_data_key(queue, *number)?);
+            keys.extend(self.find_verified_document_key(queue, *number)?);
             queue.delete(&mut batch, *number)?;
         }
         if !keys.is_empty() {
@@ -181,7 +181,7 @@ impl Queues {
     }
 
     /// A document's data key, if it decrypts the document. After a restore the id may belong to other data, whose key must survive.
-    fn document_data_key(&self, queue: Queue, number: QueueNumber) -> Result<Option<DataKeyId>> {
+    fn find_verified_document_key(&self, queue: Queue, number: QueueNumber) -> Result<Option<DataKeyId>> {
         let Some((key, ciphertext)) = self.load_encrypted_document(&queue.document_key(number))? else {
             return Ok(None);
         };
@@ -215,11 +215,11 @@ impl Queues {
         }
 
         let _commit = self.db.lock_commit();
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         if ruling == HeldObjectDecision::Admit {
             self.admit_object(&mut batch, object)?;
         }
-        statements::add(&mut batch, vec![statement.to_vec()])?;
+        statements::enqueue_statements(&mut batch, vec![statement.to_vec()])?;
         batch.delete(Cf::Review, Key::from_number(number.0));
         batch.commit()
     }

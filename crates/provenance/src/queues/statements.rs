@@ -15,13 +15,13 @@ const STATEMENTS_PER_ROW: usize = 1_024;
 type StatementRun = Vec<(u64, ByteVec)>;
 
 /// Queues statements. Call it once for a batch, with the commit lock.
-pub(crate) fn add(batch: &mut Batch<'_>, statements: Vec<Vec<u8>>) -> Result<()> {
+pub(crate) fn enqueue_statements(batch: &mut Batch<'_>, statements: Vec<Vec<u8>>) -> Result<()> {
     if statements.is_empty() {
         return Ok(());
     }
     let first = reserve_numbers(batch, "statement", statements.len() as u64)?;
     let numbered: StatementRun = (first..).zip(statements.into_iter().map(ByteVec::from)).collect();
-    numbered.chunks(STATEMENTS_PER_ROW).for_each(|run| put(batch, run));
+    numbered.chunks(STATEMENTS_PER_ROW).for_each(|run| put_statement_run(batch, run));
     Ok(())
 }
 
@@ -51,13 +51,13 @@ pub(crate) fn remove(batch: &mut Batch<'_>, numbers: &BTreeSet<u64>) -> Result<(
         run.retain(|(number, _)| !numbers.contains(number));
         if run.len() < before {
             batch.delete(Cf::Statement, &key);
-            put(batch, &run);
+            put_statement_run(batch, &run);
         }
     }
     Ok(())
 }
 
-fn put(batch: &mut Batch<'_>, run: &[(u64, ByteVec)]) {
+fn put_statement_run(batch: &mut Batch<'_>, run: &[(u64, ByteVec)]) {
     if let Some((last, _)) = run.last() {
         batch.put_row(Cf::Statement, Key::from_number(*last).append_byte(0), &run);
     }
@@ -81,7 +81,7 @@ mod tests {
     fn statements_leave_their_rows_one_by_one() {
         let dir = tempfile::tempdir().unwrap();
         let store = open(dir.path());
-        let mut batch = store.db.batch();
+        let mut batch = store.db.new_batch();
         let of_schema_6 = reserve_numbers(&mut batch, "statement", 1).unwrap();
         batch.put(Cf::Statement, Key::from_number(of_schema_6), 0u64.to_be_bytes());
         batch.commit().unwrap();

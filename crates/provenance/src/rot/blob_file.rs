@@ -15,7 +15,7 @@ const VALUE_CHECKSUM_AT: usize = RECORD_LENGTHS_BYTES + 4;
 const FILE_START: [u8; 8] = [0x37, 0x8f, 0x24, 0, 1, 0, 0, 0];
 
 /// Single wrong bytes of a file. One that changes how the rest is read ends the search; it is found first next time.
-pub(super) fn find_fixes(bytes: &[u8]) -> Vec<Fix> {
+pub(super) fn find_single_byte_fixes(bytes: &[u8]) -> Vec<Fix> {
     let start = FILE_START.iter().zip(bytes).enumerate().filter(|(_, (right, found))| right != found);
     let mut fixes: Vec<Fix> = start.map(|(offset, (right, _))| Fix { offset, right: *right }).collect();
 
@@ -77,11 +77,11 @@ mod tests {
     #[test]
     fn any_wrong_byte_after_the_header_is_put_right() {
         let good = file();
-        assert_eq!(find_fixes(&good), []);
+        assert_eq!(find_single_byte_fixes(&good), []);
         for at in (0..8).chain((HEADER_BYTES..good.len()).step_by(11)).chain(good.len() - FOOTER_BYTES..good.len()) {
             let mut bad = good.clone();
             bad[at] ^= 0x81;
-            assert_eq!(find_fixes(&bad), [Fix { offset: at, right: good[at] }], "byte {at}");
+            assert_eq!(find_single_byte_fixes(&bad), [Fix { offset: at, right: good[at] }], "byte {at}");
         }
     }
 }

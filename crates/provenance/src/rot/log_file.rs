@@ -10,7 +10,7 @@ const LENGTH_AT: usize = 4;
 const COVERED_AT: usize = 6;
 
 /// Single wrong bytes of a file.
-pub(super) fn find_fixes(bytes: &[u8]) -> Vec<Fix> {
+pub(super) fn find_single_byte_fixes(bytes: &[u8]) -> Vec<Fix> {
     let mut fixes = Vec::new();
     let mut at = 0;
     while at + HEADER_BYTES <= bytes.len() {
@@ -107,17 +107,17 @@ mod tests {
     #[test]
     fn any_wrong_byte_of_any_record_is_put_right() {
         let good = file();
-        assert_eq!(find_fixes(&good), []);
+        assert_eq!(find_single_byte_fixes(&good), []);
         for at in (0..30 * 907).step_by(101) {
             let mut bad = good.clone();
             bad[at] ^= 0x24;
-            assert_eq!(find_fixes(&bad), [Fix { offset: at, right: good[at] }], "byte {at}");
+            assert_eq!(find_single_byte_fixes(&bad), [Fix { offset: at, right: good[at] }], "byte {at}");
         }
     }
 
     #[test]
     fn a_torn_end_is_left_alone() {
         let good = file();
-        assert_eq!(find_fixes(&good[..good.len() - 5]), []);
+        assert_eq!(find_single_byte_fixes(&good[..good.len() - 5]), []);
     }
 }

@@ -37,7 +37,7 @@ pub(crate) fn correct_startup_files(dir: &Path) -> Result<Vec<CorrectedByte>> {
     corrected.extend(correct_manifest_pointer(dir, &names)?);
     for name in &names {
         if name.starts_with("MANIFEST-") || name.ends_with(".log") {
-            corrected.extend(correct_file(dir, name, log_file::find_fixes)?);
+            corrected.extend(correct_file(dir, name, log_file::find_single_byte_fixes)?);
         } else if name.ends_with(".sst") {
             corrected.extend(correct_file(dir, name, table_file::find_metadata_fixes)?);
         }
@@ -49,7 +49,7 @@ pub(crate) fn correct_startup_files(dir: &Path) -> Result<Vec<CorrectedByte>> {
 pub(crate) fn correct_blob_files(dir: &Path) -> Result<Vec<CorrectedByte>> {
     let mut corrected = Vec::new();
     for name in list_file_names(dir)?.iter().filter(|name| name.ends_with(".blob")) {
-        corrected.extend(correct_file(dir, name, blob_file::find_fixes)?);
+        corrected.extend(correct_file(dir, name, blob_file::find_single_byte_fixes)?);
     }
     Ok(corrected)
 }

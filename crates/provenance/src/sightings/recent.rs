@@ -20,7 +20,7 @@ impl RecentChanges {
         self.end
     }
 
-    pub(crate) fn record(&mut self, event: ObjectUuid) {
+    pub(crate) fn record_event_change(&mut self, event: ObjectUuid) {
         if self.events.len() == CHANGES_MAX {
             self.events.pop_front();
         }
@@ -29,7 +29,7 @@ impl RecentChanges {
     }
 
     /// Records a change that may affect any event.
-    pub(crate) fn record_all(&mut self) {
+    pub(crate) fn mark_all_events_changed(&mut self) {
         self.events.clear();
         self.end += 1;
     }
@@ -49,19 +49,19 @@ mod tests {
     fn changes_are_complete_or_unknown() {
         let mut changes = RecentChanges::default();
         let [one, other] = [1, 2].map(|byte| ObjectUuid([byte; 16]));
-        changes.record(one);
-        changes.record(other);
+        changes.record_event_change(one);
+        changes.record_event_change(other);
         assert_eq!(
             [0, 2].map(|position| changes.events_changed_since(position)),
             [Some(vec![one, other]), Some(Vec::new())]
         );
-        (1..CHANGES_MAX).for_each(|_| changes.record(one));
+        (1..CHANGES_MAX).for_each(|_| changes.record_event_change(one));
         assert_eq!(
             [0, 1].map(|position| changes.events_changed_since(position).map(|all| all.len())),
             [None, Some(CHANGES_MAX)]
         );
         let before = changes.position();
-        changes.record_all();
+        changes.mark_all_events_changed();
         assert_eq!(
             (changes.events_changed_since(before), changes.events_changed_since(changes.position())),
             (None, Some(Vec::new()))

@@ -100,9 +100,9 @@ impl<'a> MigrationSide<'a> {
     }
 
     /// Fails if the store's data keys are not in the configured database.
-    pub(super) fn check_keys(&self) -> Result<()> {
+    pub(super) fn check_data_key_location(&self) -> Result<()> {
         match &self.keys_and_fences {
-            Tables(_, slots) if slots.read_wrapped_kek()?.is_none() => Ok(slots.ensure_never_used()?),
+            Tables(_, slots) if slots.read_wrapped_kek()?.is_none() => Ok(slots.ensure_never_had_keys()?),
             _ => Ok(()),
         }
     }
@@ -179,10 +179,10 @@ impl<'a> MigrationSide<'a> {
     }
 
     /// Deletes everything but the mark of the migration.
-    pub(super) fn clear(&self) -> Result<()> {
-        let mut batch = self.db.batch();
+    pub(super) fn clear_except_migration_marker(&self) -> Result<()> {
+        let mut batch = self.db.new_batch();
         let mark = self.db.get(Cf::Meta, MOVE_KEY)?;
-        Cf::ALL.iter().for_each(|cf| batch.delete_from(*cf, &[], &[]));
+        Cf::ALL.iter().for_each(|cf| batch.delete_prefixed_rows_from(*cf, &[], &[]));
         mark.iter().for_each(|mark| batch.put(Cf::Meta, MOVE_KEY, mark));
         batch.commit()?;
 
@@ -210,7 +210,7 @@ impl<'a> MigrationSide<'a> {
                     .try_for_each(|path| remove_file_if_present(&path))?;
                 sync_folder(paths.data_keys)
             }
-            Tables(_, slots) => Ok(slots.clear().and_then(|()| slots.set_restored(false))?),
+            Tables(_, slots) => Ok(slots.delete_slots_and_kek().and_then(|()| slots.set_restored(false))?),
         }
     }
 }

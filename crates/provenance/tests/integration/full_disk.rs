@@ -47,7 +47,7 @@ fn wait_until_writable(store: &Store) {
 fn a_value_that_is_too_large_for_the_disk_leaves_no_trace() {
     let dir = tempfile::tempdir().unwrap();
     let Some(disk) = SmallDisk::mount(dir.path()) else {
-        return cresset_test_support::skip("root", "root, to mount a file system");
+        return cresset_test_support::report_skip_or_panic("root", "root, to mount a file system");
     };
     let store = Store::create(&disk.0.join("db"), &StoreOptions::default()).unwrap();
     for _ in 0..3 {
@@ -64,7 +64,7 @@ fn a_value_that_is_too_large_for_the_disk_leaves_no_trace() {
 fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
     let dir = tempfile::tempdir().unwrap();
     let Some(disk) = SmallDisk::mount(dir.path()) else {
-        return cresset_test_support::skip("root", "root, to mount a file system");
+        return cresset_test_support::report_skip_or_panic("root", "root, to mount a file system");
     };
     let db = disk.0.join("db");
     let ballast = disk.0.join("ballast");

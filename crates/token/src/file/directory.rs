@@ -33,7 +33,7 @@ impl KeyDirectory {
             Err(e) if e.kind() == ErrorKind::AlreadyExists => {}
             Err(source) => return Err(file_error(path, source)),
         }
-        check_mode(path, &std::fs::metadata(path).map_err(|e| file_error(path, e))?)?;
+        check_owner_only_permissions(path, &std::fs::metadata(path).map_err(|e| file_error(path, e))?)?;
         Ok(Self { path: path.to_owned() })
     }
 
@@ -64,7 +64,7 @@ impl KeyDirectory {
         })?;
 
         let metadata = file.metadata().map_err(|e| file_error(&path, e))?;
-        check_mode(&path, &metadata)?;
+        check_owner_only_permissions(&path, &metadata)?;
         if metadata.len() > KEY_FILE_BYTES_MAX {
             return Err(KeyStoreError::BadKeyFile { path });
         }
@@ -75,7 +75,7 @@ impl KeyDirectory {
     }
 
     /// Writes a new key file so that after a crash it is there entirely or not at all.
-    pub(crate) fn create(
+    pub(crate) fn create_key_file(
         &self,
         _lock: &WriteLock,
         name: &KeyName,
@@ -99,7 +99,7 @@ impl KeyDirectory {
     }
 
     /// Removes the key file of that name. The overwriting is best effort: flash may keep old blocks.
-    pub(crate) fn remove(&self, _lock: &WriteLock, name: &KeyName) -> Result<(), KeyStoreError> {
+    pub(crate) fn overwrite_and_remove_key(&self, _lock: &WriteLock, name: &KeyName) -> Result<(), KeyStoreError> {
         let Some(kind) = self.kind_of(name)? else { return Ok(()) };
         let path = self.key_path(name, kind);
         overwrite(&path).and_then(|()| std::fs::remove_file(&path)).map_err(|e| file_error(&path, e))?;
@@ -129,7 +129,7 @@ fn owner_only_options() -> OpenOptions {
     options
 }
 
-fn check_mode(path: &Path, metadata: &std::fs::Metadata) -> Result<(), KeyStoreError> {
+fn check_owner_only_permissions(path: &Path, metadata: &std::fs::Metadata) -> Result<(), KeyStoreError> {
     let mode = metadata.mode() & 0o7777;
     if mode & 0o077 != 0 {
         return Err(KeyStoreError::Permissions { path: path.to_owned(), mode });

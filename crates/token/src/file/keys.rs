@@ -36,7 +36,7 @@ impl KeyFiles {
     }
 
     /// Generates a key, passes it through `seal` and stores the result.
-    pub(crate) fn generate(
+    pub(crate) fn generate_and_store_key(
         &self,
         name: &KeyName,
         kind: KeyKind,
@@ -44,7 +44,7 @@ impl KeyFiles {
     ) -> Result<(), KeyStoreError> {
         let content = seal(generate_secret(kind)?)?;
         let lock = self.directory.lock()?;
-        self.directory.create(&lock, name, kind, &content)
+        self.directory.create_key_file(&lock, name, kind, &content)
     }
 
     /// The key, read through `unseal` on first use.
@@ -78,7 +78,7 @@ impl KeyFiles {
     pub(crate) fn destroy(&self, name: &KeyName) -> Result<(), KeyStoreError> {
         let lock = self.directory.lock()?;
         self.loaded.lock().unwrap_or_else(PoisonError::into_inner).remove(name);
-        self.directory.remove(&lock, name)
+        self.directory.overwrite_and_remove_key(&lock, name)
     }
 }
 

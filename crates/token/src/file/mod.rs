@@ -36,7 +36,7 @@ impl FileKeyStore {
     }
 
     fn generate(&self, name: &KeyName, kind: KeyKind) -> Result<(), KeyStoreError> {
-        self.files.generate(name, kind, Ok)
+        self.files.generate_and_store_key(name, kind, Ok)
     }
 
     fn load_key(&self, name: &KeyName, kind: KeyKind) -> Result<Arc<SoftwareKey>, KeyStoreError> {

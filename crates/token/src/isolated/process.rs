@@ -74,7 +74,7 @@ struct PendingCalls {
 impl SignerProcess {
     /// Starts the signer, a child process that talks to the hardware token so that a faulty driver cannot crash the
     /// hub, and has it log in with `pin`.
-    pub(super) fn start(
+    pub(super) fn spawn_and_log_in(
         config: &Pkcs11Config,
         pin: &Pin,
         last_login: LastLogin,
@@ -86,9 +86,9 @@ impl SignerProcess {
         }
 
         // The child's standard input is its end of the socket, and carries both requests and responses.
-        let (mut socket, child_socket) = UnixStream::pair().map_err(spawn_error)?;
+        let (mut socket, child_socket) = UnixStream::pair().map_err(spawn_failure_to_error)?;
         let child_stdin = Stdio::from(OwnedFd::from(child_socket));
-        let process = command().stdin(child_stdin).stdout(Stdio::null()).spawn().map_err(spawn_error)?;
+        let process = command().stdin(child_stdin).stdout(Stdio::null()).spawn().map_err(spawn_failure_to_error)?;
         let calls =
             Arc::new(PendingCalls { process: Mutex::new(Some(process)), waiting: Mutex::new(Some(BTreeMap::new())) });
 
@@ -96,7 +96,7 @@ impl SignerProcess {
         let response = open_token(&mut socket, config, pin, last_login).inspect_err(|_| calls.kill_process())?;
         if let Err(error) = spawn_response_reader(&socket, &calls) {
             calls.kill_process();
-            return Err(spawn_error(error));
+            return Err(spawn_failure_to_error(error));
         }
 
         let permits = Permits::new(response.calls);
@@ -120,7 +120,7 @@ impl SignerProcess {
 
         // Register before sending, so that the reader thread knows where the response goes.
         let (sender, receiver) = sync_channel(1);
-        self.calls.lock_waiting().as_mut().ok_or(SignerLost)?.insert(number, sender);
+        self.calls.lock_waiting_callers().as_mut().ok_or(SignerLost)?.insert(number, sender);
 
         let written = write_frame(&mut *self.socket.lock().unwrap_or_else(PoisonError::into_inner), &frame);
         if written.is_ok()
@@ -135,7 +135,7 @@ impl SignerProcess {
     }
 
     pub(super) fn has_ended(&self) -> bool {
-        self.calls.lock_waiting().is_none()
+        self.calls.lock_waiting_callers().is_none()
     }
 }
 
@@ -150,7 +150,7 @@ impl PendingCalls {
     fn dispatch_responses(&self, mut socket: UnixStream) {
         while let Ok(frame) = read_frame(&mut socket) {
             let Ok(SignerResponse { number, .. }) = minicbor::decode(&frame) else { break };
-            let caller = self.lock_waiting().as_mut().and_then(|waiting| waiting.remove(&number));
+            let caller = self.lock_waiting_callers().as_mut().and_then(|waiting| waiting.remove(&number));
             // Sending fails only if the caller has timed out.
             let _ = caller.map(|caller| caller.send(frame));
         }
@@ -160,7 +160,7 @@ impl PendingCalls {
     /// Ends the process without waiting for it: one that hangs in the kernel does not die.
     fn kill_process(&self) {
         // Dropping the senders wakes every caller, and nobody calls this process again.
-        *self.lock_waiting() = None;
+        *self.lock_waiting_callers() = None;
         let Some(mut process) = self.process.lock().unwrap_or_else(PoisonError::into_inner).take() else { return };
         // It may have ended by itself.
         let _ = process.kill();
@@ -179,7 +179,7 @@ impl PendingCalls {
         }
     }
 
-    fn lock_waiting(&self) -> MutexGuard<'_, Option<BTreeMap<u64, SyncSender<Frame>>>> {
+    fn lock_waiting_callers(&self) -> MutexGuard<'_, Option<BTreeMap<u64, SyncSender<Frame>>>> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -195,7 +195,7 @@ fn spawn_response_reader(socket: &UnixStream, calls: &Arc<PendingCalls>) -> io::
     Ok(())
 }
 
-fn spawn_error(error: io::Error) -> SignerStartError {
+fn spawn_failure_to_error(error: io::Error) -> SignerStartError {
     let message = format!("cannot start the PKCS#11 helper process: {error}");
     SignerStartError::Refused(KeyStoreError::Signer { said: message })
 }

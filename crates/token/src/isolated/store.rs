@@ -58,7 +58,7 @@ impl IsolatedKeyStore {
     /// Any error of the token or module; [`KeyStoreError::LoginUnanswered`] if the process ends or hangs after receiving the PIN,
     /// and [`KeyStoreError::Signer`] if it does so earlier.
     pub fn open(config: &Pkcs11Config, pin: Pin, command: fn() -> Command) -> Result<Self, KeyStoreError> {
-        let started = SignerProcess::start(config, &pin, LastLogin::Answered, command);
+        let started = SignerProcess::spawn_and_log_in(config, &pin, LastLogin::Answered, command);
         let (signer, opened) = started.map_err(|fault| match fault {
             SignerStartError::Refused(error) | SignerStartError::RefusedWithPin(error) => error,
             // A distinct error, because an automatic restart would submit the same PIN again.
@@ -82,7 +82,13 @@ impl IsolatedKeyStore {
         })
     }
 
-    fn call(&self, action: KeyOperation, name: &KeyName, context: &[u8], content: &[u8]) -> KeyBytesResult {
+    fn call_and_record_health(
+        &self,
+        action: KeyOperation,
+        name: &KeyName,
+        context: &[u8],
+        content: &[u8],
+    ) -> KeyBytesResult {
         let answer =
             self.call_with_restart(action, name, context, content).inspect_err(|_| self.evict_public_key(name));
         self.health.record_result(&answer);
@@ -105,7 +111,7 @@ impl IsolatedKeyStore {
                 continue;
             };
 
-            self.lock_state().record_answer(&answer);
+            self.lock_state().record_signer_response(&answer);
             return answer;
         }
 
@@ -135,7 +141,7 @@ impl IsolatedKeyStore {
             return Err(state.unavailable_error(retry_after));
         }
 
-        match SignerProcess::start(&self.config, &self.pin, state.last_login, self.command) {
+        match SignerProcess::spawn_and_log_in(&self.config, &self.pin, state.last_login, self.command) {
             Ok((signer, _)) => {
                 state.last_login = LastLogin::Answered;
                 state.is_pin_withheld = false;
@@ -151,7 +157,7 @@ impl IsolatedKeyStore {
 
     fn generate(&self, name: &KeyName, kind: KeyKind) -> Result<Vec<u8>, KeyStoreError> {
         self.evict_public_key(name);
-        Ok(self.call(KeyOperation::Generate(kind), name, &[], &[])?.to_vec())
+        Ok(self.call_and_record_health(KeyOperation::Generate(kind), name, &[], &[])?.to_vec())
     }
 
     fn load_public_key(&self, name: &KeyName, kind: KeyKind) -> Result<Vec<u8>, KeyStoreError> {
@@ -159,7 +165,7 @@ impl IsolatedKeyStore {
         if let Some(key) = self.lock_public_keys().get(&cache_key) {
             return Ok(key.clone());
         }
-        let key = self.call(KeyOperation::Public(kind), name, &[], &[])?.to_vec();
+        let key = self.call_and_record_health(KeyOperation::Public(kind), name, &[], &[])?.to_vec();
         self.lock_public_keys().insert(cache_key, key.clone());
         Ok(key)
     }
@@ -176,8 +182,8 @@ impl IsolatedKeyStore {
 
 impl SignerState {
     /// Ends any back-off, because the signer responds, and remembers a refused PIN.
-    fn record_answer(&mut self, answer: &KeyBytesResult) {
-        if self.backoff.has_failed() {
+    fn record_signer_response(&mut self, answer: &KeyBytesResult) {
+        if self.backoff.last_attempt_failed() {
             tracing::info!("the token's module works again");
             self.backoff.reset();
         }
@@ -187,7 +193,7 @@ impl SignerState {
     /// Decides when a signer may be started again after `fault`, and returns the error for the caller.
     fn record_start_failure(&mut self, fault: &SignerStartError) -> KeyStoreError {
         // Log only the first failure of a series.
-        if !self.backoff.has_failed() {
+        if !self.backoff.last_attempt_failed() {
             tracing::error!(?fault, "the token's module cannot be started again; trying every few seconds");
         }
         self.is_pin_withheld = matches!(fault, SignerStartError::Refused(KeyStoreError::LoginUnanswered));
@@ -231,7 +237,7 @@ impl KeyStore for IsolatedKeyStore {
     }
 
     fn trouble(&self) -> Option<&'static str> {
-        self.health.trouble()
+        self.health.current_problem()
     }
 
     fn generate_p384(&self, name: &KeyName) -> Result<P384PublicKey, KeyStoreError> {
@@ -269,32 +275,32 @@ impl KeyStore for IsolatedKeyStore {
 
     fn sign_p384(&self, name: &KeyName, message: &[u8]) -> Result<P384Signature, KeyStoreError> {
         let public = self.p384(name)?;
-        let raw = self.call(KeyOperation::Sign(KeyKind::P384), name, &[], message)?;
+        let raw = self.call_and_record_health(KeyOperation::Sign(KeyKind::P384), name, &[], message)?;
         signature_check::verify_p384(name, &public, message, &raw).inspect_err(|_| self.evict_public_key(name))
     }
 
     fn sign_ml_dsa_65(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa65Signature, KeyStoreError> {
         let public = self.ml_dsa_65(name)?;
-        let raw = self.call(KeyOperation::Sign(KeyKind::MlDsa65), name, &[], message)?;
+        let raw = self.call_and_record_health(KeyOperation::Sign(KeyKind::MlDsa65), name, &[], message)?;
         signature_check::verify_ml_dsa_65(name, &public, message, &raw).inspect_err(|_| self.evict_public_key(name))
     }
 
     fn sign_ml_dsa_87(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa87Signature, KeyStoreError> {
         let public = self.ml_dsa_87(name)?;
-        let raw = self.call(KeyOperation::Sign(KeyKind::MlDsa87), name, &[], message)?;
+        let raw = self.call_and_record_health(KeyOperation::Sign(KeyKind::MlDsa87), name, &[], message)?;
         signature_check::verify_ml_dsa_87(name, &public, message, &raw).inspect_err(|_| self.evict_public_key(name))
     }
 
     fn wrap(&self, name: &KeyName, context: &[u8], secret: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
-        Ok(self.call(KeyOperation::Wrap, name, context, secret)?.to_vec())
+        Ok(self.call_and_record_health(KeyOperation::Wrap, name, context, secret)?.to_vec())
     }
 
     fn unwrap(&self, name: &KeyName, context: &[u8], wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>, KeyStoreError> {
-        self.call(KeyOperation::Unwrap, name, context, wrapped)
+        self.call_and_record_health(KeyOperation::Unwrap, name, context, wrapped)
     }
 
     fn destroy(&self, name: &KeyName) -> Result<(), KeyStoreError> {
         self.evict_public_key(name);
-        self.call(KeyOperation::Destroy, name, &[], &[]).map(drop)
+        self.call_and_record_health(KeyOperation::Destroy, name, &[], &[]).map(drop)
     }
 }

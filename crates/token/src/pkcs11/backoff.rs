@@ -37,7 +37,7 @@ impl Backoff {
     }
 
     /// Whether the last attempt failed. Used to avoid repeating log messages.
-    pub(crate) fn has_failed(&self) -> bool {
+    pub(crate) fn last_attempt_failed(&self) -> bool {
         self.last_pause.is_some()
     }
 

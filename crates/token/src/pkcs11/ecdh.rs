@@ -53,7 +53,10 @@ impl WrappingSecret {
     }
 
     /// Returns a fresh public point and the key that the token can derive from it.
-    pub(crate) fn new_key(&self, token: &P384PublicKey) -> Result<(Vec<u8>, SoftwareKey), KeyStoreError> {
+    pub(crate) fn generate_point_and_key(
+        &self,
+        token: &P384PublicKey,
+    ) -> Result<(Vec<u8>, SoftwareKey), KeyStoreError> {
         let failed = || KeyStoreError::Library { what: "key agreement" };
         let private = PrivateKey::generate(&ECDH_P384).map_err(|_| failed())?;
         let point = private.compute_public_key().map_err(|_| failed())?.as_ref().to_vec();

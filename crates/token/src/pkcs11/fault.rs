@@ -73,7 +73,7 @@ impl AttemptError {
             Self::Final(error) | Self::NoToken(error) => error,
             Self::Vanished(name) => KeyStoreError::NotFound { name: name.as_str().to_owned() },
             Self::NotLoggedIn => KeyStoreError::Token { code: "UserNotLoggedIn".into() },
-            Self::Token(error) => KeyStoreError::Token { code: code_name(&error) },
+            Self::Token(error) => KeyStoreError::Token { code: module_error_name(&error) },
         }
     }
 }
@@ -91,7 +91,7 @@ impl From<KeyStoreError> for AttemptError {
 }
 
 /// Name of a module error. The binding's own texts are paragraphs and may quote the platform, so they are not used.
-pub(crate) fn code_name(error: &Error) -> String {
+pub(crate) fn module_error_name(error: &Error) -> String {
     match error {
         Error::Pkcs11(code, function) => format!("{code:?} in {function:?}"),
         Error::NullFunctionPointer => "a function is missing".into(),

@@ -10,7 +10,7 @@ use cryptoki::types::AuthPin;
 use crate::error::KeyStoreError;
 use crate::pin::{PIN_BYTES_MAX, Pin};
 use crate::pkcs11::fault::{AttemptError, AttemptResult};
-use crate::pkcs11::login::find_token;
+use crate::pkcs11::login::find_token_slot;
 use crate::pkcs11::module::{Module, ModuleGuard};
 use crate::settings::TokenSelector;
 
@@ -78,7 +78,7 @@ pub fn softtoken_configuration(slots: &[(u32, PathBuf)]) -> String {
 /// The empty slot for a token with this label, if no token has the label yet.
 fn find_slot_for_label(entered: &ModuleGuard<'_>, slot: Option<u64>, label: &str) -> AttemptResult<Slot> {
     let selector = TokenSelector::Label(label.to_owned());
-    match find_token(entered, &selector) {
+    match find_token_slot(entered, &selector) {
         Err(AttemptError::NoToken(_)) => find_empty_slot(entered, slot),
         Err(fault) => Err(fault),
         Ok(_) => Err(AttemptError::Final(KeyStoreError::AmbiguousToken { selector: selector.to_string() })),
@@ -96,7 +96,7 @@ fn initialise(entered: &ModuleGuard<'_>, request: &InitToken<'_>) -> AttemptResu
     }
 
     entered.pkcs11().init_token(slot, &to_auth_pin(request.so_pin), request.label)?;
-    let slot = find_token(entered, &selector)?;
+    let slot = find_token_slot(entered, &selector)?;
     let session = entered.pkcs11().open_rw_session(slot)?;
     session.login(UserType::So, Some(&to_auth_pin(request.so_pin)))?;
     session.init_pin(&to_auth_pin(request.user_pin))?;
@@ -109,7 +109,7 @@ fn initialise(entered: &ModuleGuard<'_>, request: &InitToken<'_>) -> AttemptResu
 fn find_empty_slot(entered: &ModuleGuard<'_>, wanted: Option<u64>) -> AttemptResult<Slot> {
     if let Some(id) = wanted {
         let selector = TokenSelector::Slot(id);
-        let slot = find_token(entered, &selector)?;
+        let slot = find_token_slot(entered, &selector)?;
         if entered.pkcs11().get_token_info(slot)?.token_initialized() {
             return Err(AttemptError::Final(KeyStoreError::TokenInUse { selector: selector.to_string() }));
         }

@@ -85,11 +85,11 @@ impl KeyCache {
     }
 
     /// The key's CKA_ID: its fixed slot, or else its name.
-    fn id(&self, name: &KeyName) -> Vec<u8> {
+    fn cka_id_for_name(&self, name: &KeyName) -> Vec<u8> {
         self.fixed_ids.get(name.as_str()).map_or_else(|| name.as_str().as_bytes().to_vec(), |id| vec![*id])
     }
 
-    pub(crate) fn clear(&self) {
+    pub(crate) fn clear_handles(&self) {
         self.handles.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 
@@ -133,14 +133,14 @@ impl TokenCall<'_> {
     }
 
     /// Whether the token has any key object under this name.
-    pub(crate) fn exists(&self, name: &KeyName) -> AttemptResult<bool> {
+    pub(crate) fn has_key_object(&self, name: &KeyName) -> AttemptResult<bool> {
         Ok(!find_key_objects(self, name)?.is_empty())
     }
 
     /// Generates a key on the token, unless the name is taken. Destroys it again if it fails the checks of a
     /// lookup.
     pub(crate) fn generate(&self, name: &KeyName, kind: KeyKind, profile: &DeviceProfile) -> AttemptResult<()> {
-        if self.exists(name)? {
+        if self.has_key_object(name)? {
             return Err(AttemptError::Final(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() }));
         }
 
@@ -158,7 +158,7 @@ impl TokenCall<'_> {
         // Read the key back to check that the token honoured the template.
         match self.find_key(name, kind) {
             Err(AttemptError::Final(error)) => {
-                self.destroy(name)?;
+                self.destroy_key_objects(name)?;
                 Err(AttemptError::Final(error))
             }
             other => other.map(drop),
@@ -168,7 +168,8 @@ impl TokenCall<'_> {
     /// Has the token generate the key pair, or the secret key, that a key of this kind consists of.
     fn generate_objects(&self, name: &KeyName, kind: KeyKind, profile: &DeviceProfile) -> AttemptResult<()> {
         let label = name.as_str().as_bytes().to_vec();
-        let common = vec![Attribute::Token(true), Attribute::Label(label), Attribute::Id(self.keys.id(name))];
+        let common =
+            vec![Attribute::Token(true), Attribute::Label(label), Attribute::Id(self.keys.cka_id_for_name(name))];
         let public = public_template(common.clone(), kind);
         let private = private_template(common, kind, profile);
 
@@ -192,7 +193,7 @@ impl TokenCall<'_> {
     }
 
     /// Destroys every key object of that name. Other objects, such as certificates, stay.
-    pub(crate) fn destroy(&self, name: &KeyName) -> AttemptResult<()> {
+    pub(crate) fn destroy_key_objects(&self, name: &KeyName) -> AttemptResult<()> {
         let found = find_key_objects(self, name)?;
         if found.is_empty() {
             // Private keys are invisible without a login, so an empty result counts only when logged in.
@@ -237,7 +238,7 @@ fn load_key(call: &TokenCall<'_>, name: &KeyName) -> AttemptResult<TokenKey> {
         _ => return Err(AttemptError::Final(KeyStoreError::Ambiguous { name: name.as_str().to_owned() })),
     };
 
-    check_protection(session, name, handle)?;
+    reject_extractable_key(session, name, handle)?;
     Ok(TokenKey { handle, public })
 }
 
@@ -277,7 +278,7 @@ fn classify_secret_key(session: &Session, name: &KeyName, handle: ObjectHandle) 
 }
 
 /// Rejects an extractable key, which is no safer than a key file.
-fn check_protection(session: &Session, name: &KeyName, handle: ObjectHandle) -> AttemptResult<()> {
+fn reject_extractable_key(session: &Session, name: &KeyName, handle: ObjectHandle) -> AttemptResult<()> {
     let attributes = session.get_attributes(handle, &[AttributeType::Sensitive, AttributeType::Extractable])?;
     if attributes.contains(&Attribute::Sensitive(true)) && attributes.contains(&Attribute::Extractable(false)) {
         return Ok(());
@@ -302,7 +303,7 @@ fn find_key_objects(call: &TokenCall<'_>, name: &KeyName) -> AttemptResult<Vec<O
 }
 
 fn find_objects_by_class(call: &TokenCall<'_>, name: &KeyName, class: ObjectClass) -> AttemptResult<Vec<ObjectHandle>> {
-    let id = call.keys.id(name);
+    let id = call.keys.cka_id_for_name(name);
     Ok(call.session.find_objects(&[Attribute::Token(true), Attribute::Class(class), Attribute::Id(id)])?)
 }
 

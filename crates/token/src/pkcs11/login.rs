@@ -9,7 +9,7 @@ use cryptoki::types::AuthPin;
 
 use crate::error::KeyStoreError;
 use crate::pin::Pin;
-use crate::pkcs11::fault::{AttemptError, AttemptResult, code_name};
+use crate::pkcs11::fault::{AttemptError, AttemptResult, module_error_name};
 use crate::pkcs11::module::ModuleGuard;
 use crate::settings::TokenSelector;
 
@@ -79,7 +79,7 @@ impl Login {
         tracker.close_stale_session(module);
 
         // The anchor is an idle session that keeps the login alive.
-        let slot = find_token(module, &self.selector)?;
+        let slot = find_token_slot(module, &self.selector)?;
         let anchor = module.pkcs11().open_rw_session_no_drop(slot)?;
         let login = self.log_in(module, slot, &anchor).and_then(|outcome| tracker.record_outcome(outcome));
         if let Err(fault) = login {
@@ -164,7 +164,7 @@ fn classify_login_result(result: Result<(), Error>) -> LoginOutcome {
         Err(Error::Pkcs11(RvError::PinLocked, _)) => LoginOutcome::Refused(KeyStoreError::PinLocked),
         Err(error) => {
             tracing::error!(
-                code = code_name(&error),
+                code = module_error_name(&error),
                 "the token did not accept the login; the PIN is not submitted again"
             );
             LoginOutcome::Refused(KeyStoreError::PinRefused)
@@ -173,7 +173,7 @@ fn classify_login_result(result: Result<(), Error>) -> LoginOutcome {
 }
 
 /// The slot of the selected token.
-pub(crate) fn find_token(entered: &ModuleGuard<'_>, selector: &TokenSelector) -> AttemptResult<Slot> {
+pub(crate) fn find_token_slot(entered: &ModuleGuard<'_>, selector: &TokenSelector) -> AttemptResult<Slot> {
     let slots = entered.pkcs11().get_slots_with_token()?;
     let missing = || {
         let selector = format!("{selector}; the module has {}", describe_tokens(entered, &slots));

@@ -36,7 +36,7 @@ use crate::pkcs11::abilities::TokenCapabilities;
 use crate::pkcs11::ecdh::WrappingSecret;
 use crate::pkcs11::fault::{AttemptError, AttemptResult};
 use crate::pkcs11::keys::{KeyCache, SOFTWARE_KEYS, TokenPublicKey};
-use crate::pkcs11::login::{Login, find_token};
+use crate::pkcs11::login::{Login, find_token_slot};
 use crate::pkcs11::module::{Module, ModuleGuard};
 use crate::pkcs11::profile::DeviceProfile;
 use crate::pkcs11::recovery::Token;
@@ -75,7 +75,8 @@ impl Pkcs11KeyStore {
     /// [`KeyStoreError::Module`], [`KeyStoreError::NoToken`], [`KeyStoreError::PinRefused`], or any error of the token.
     pub fn open(config: &Pkcs11Config, pin: Pin) -> Result<Self, KeyStoreError> {
         let module = Module::load(&config.module, config.profile.as_deref())?;
-        let (profile, abilities) = detect_device(&module.lock_shared(), config).map_err(AttemptError::into_error)?;
+        let (profile, abilities) =
+            detect_profile_and_capabilities(&module.lock_shared(), config).map_err(AttemptError::into_error)?;
         if !profile.tested {
             tracing::warn!(
                 profile = profile.name,
@@ -107,9 +108,9 @@ impl Pkcs11KeyStore {
         let module = Module::load(&config.module, config.profile.as_deref())?;
         let entered = module.lock_shared();
         let check = || {
-            let (profile, _) = detect_device(&entered, config)?;
+            let (profile, _) = detect_profile_and_capabilities(&entered, config)?;
             WrappingSecret::read(config, &profile)?;
-            let token = entered.pkcs11().get_token_info(find_token(&entered, &config.token)?)?;
+            let token = entered.pkcs11().get_token_info(find_token_slot(&entered, &config.token)?)?;
             if token.user_pin_locked() || token.user_pin_final_try() {
                 return Err(AttemptError::Final(KeyStoreError::PinLocked));
             }
@@ -129,11 +130,11 @@ impl Pkcs11KeyStore {
         {
             return Err(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() });
         }
-        self.token.run(|call| call.generate(name, kind, &self.profile))
+        self.token.run_with_recovery_and_backoff(|call| call.generate(name, kind, &self.profile))
     }
 
     /// Generates an ML-DSA key: on the token if it can, or else in a file that a key of the token encrypts.
-    fn generate_pq(&self, name: &KeyName, kind: KeyKind) -> Result<(), KeyStoreError> {
+    fn generate_ml_dsa_key(&self, name: &KeyName, kind: KeyKind) -> Result<(), KeyStoreError> {
         if self.abilities.ml_dsa {
             return self.generate(name, kind);
         }
@@ -147,13 +148,15 @@ impl Pkcs11KeyStore {
             Err(error) => return Err(error),
         }
 
-        let context = software_context(name, kind);
-        files.generate(name, kind, |secret| self.wrap(&wrapping_key, &context, &secret).map(Zeroizing::new))
+        let context = key_wrapping_context(name, kind);
+        files.generate_and_store_key(name, kind, |secret| {
+            self.wrap(&wrapping_key, &context, &secret).map(Zeroizing::new)
+        })
     }
 
     /// Fails if the token has a key of any kind with this name, because files and token share their key names.
     fn check_name_is_free(&self, name: &KeyName, kind: KeyKind) -> Result<(), KeyStoreError> {
-        self.token.run(|call| match call.find_key(name, kind) {
+        self.token.run_with_recovery_and_backoff(|call| match call.find_key(name, kind) {
             Err(AttemptError::Final(KeyStoreError::NotFound { .. })) => Ok(()),
             Ok(_) | Err(AttemptError::Final(_)) => {
                 Err(AttemptError::Final(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() }))
@@ -163,7 +166,7 @@ impl Pkcs11KeyStore {
     }
 
     fn load_public_key(&self, name: &KeyName, kind: KeyKind) -> Result<TokenPublicKey, KeyStoreError> {
-        Ok(self.token.run(|call| call.find_key(name, kind))?.public)
+        Ok(self.token.run_with_recovery_and_backoff(|call| call.find_key(name, kind))?.public)
     }
 
     /// The wrapped key in memory, or `None` when the key must be looked for on the token.
@@ -175,7 +178,7 @@ impl Pkcs11KeyStore {
             Some(files) => {
                 let wrapper = software_wrapping_key_name()?;
                 let unseal =
-                    |content: Zeroizing<Vec<u8>>| self.unwrap(&wrapper, &software_context(name, kind), &content);
+                    |content: Zeroizing<Vec<u8>>| self.unwrap(&wrapper, &key_wrapping_context(name, kind), &content);
                 files.load_key(name, kind, unseal).map(Some)
             }
         }
@@ -185,7 +188,7 @@ impl Pkcs11KeyStore {
         if let Some(key) = self.load_wrapped_key(name, kind)? {
             return key.sign(message).ok_or_else(|| wrong_kind_error(name, kind))?;
         }
-        self.token.run(|call| {
+        self.token.run_with_recovery_and_backoff(|call| {
             Ok(call.session.sign(
                 &self.profile.ml_dsa_signing_mechanism(),
                 call.find_key(name, kind)?.handle,
@@ -196,12 +199,12 @@ impl Pkcs11KeyStore {
 }
 
 /// The profile, and what the token can do under it.
-fn detect_device(
+fn detect_profile_and_capabilities(
     entered: &ModuleGuard<'_>,
     config: &Pkcs11Config,
 ) -> AttemptResult<(DeviceProfile, TokenCapabilities)> {
     let profile = select_profile(entered, config.profile.as_deref())?;
-    let abilities = TokenCapabilities::detect(entered, find_token(entered, &config.token)?, &profile)?;
+    let abilities = TokenCapabilities::detect(entered, find_token_slot(entered, &config.token)?, &profile)?;
     Ok((profile, abilities))
 }
 
@@ -228,7 +231,7 @@ fn software_wrapping_key_name() -> Result<KeyName, KeyStoreError> {
 }
 
 /// Binds a wrapped key to its name and kind, so that files cannot be exchanged.
-fn software_context(name: &KeyName, kind: KeyKind) -> Vec<u8> {
+fn key_wrapping_context(name: &KeyName, kind: KeyKind) -> Vec<u8> {
     format!("{} {}", kind.as_str(), name.as_str()).into_bytes()
 }
 
@@ -243,7 +246,7 @@ impl KeyStore for Pkcs11KeyStore {
     }
 
     fn trouble(&self) -> Option<&'static str> {
-        self.token.trouble()
+        self.token.current_problem()
     }
 
     fn generate_p384(&self, name: &KeyName) -> Result<P384PublicKey, KeyStoreError> {
@@ -252,12 +255,12 @@ impl KeyStore for Pkcs11KeyStore {
     }
 
     fn generate_ml_dsa_65(&self, name: &KeyName) -> Result<MlDsa65PublicKey, KeyStoreError> {
-        self.generate_pq(name, KeyKind::MlDsa65)?;
+        self.generate_ml_dsa_key(name, KeyKind::MlDsa65)?;
         self.ml_dsa_65(name)
     }
 
     fn generate_ml_dsa_87(&self, name: &KeyName) -> Result<MlDsa87PublicKey, KeyStoreError> {
-        self.generate_pq(name, KeyKind::MlDsa87)?;
+        self.generate_ml_dsa_key(name, KeyKind::MlDsa87)?;
         self.ml_dsa_87(name)
     }
 
@@ -295,7 +298,7 @@ impl KeyStore for Pkcs11KeyStore {
     fn sign_p384(&self, name: &KeyName, message: &[u8]) -> Result<P384Signature, KeyStoreError> {
         // Hashed here because SoftHSM has no CKM_ECDSA_SHA384.
         let hash = digest(&SHA384, message);
-        let (public, raw) = self.token.run(|call| {
+        let (public, raw) = self.token.run_with_recovery_and_backoff(|call| {
             let key = call.find_key(name, KeyKind::P384)?;
             Ok((key.public, call.session.sign(&Mechanism::Ecdsa, key.handle, hash.as_ref())?))
         })?;
@@ -321,8 +324,9 @@ impl KeyStore for Pkcs11KeyStore {
 
         // Each method gets a call of its own, because a failure can leave an operation active in the session.
         let wrap = |method: WrapMethod| {
-            self.token.run(|call| {
-                let wrapped = WrappingKey::find(call, name, self.ecdh_secret.as_ref())?.wrap(method, context, secret);
+            self.token.run_with_recovery_and_backoff(|call| {
+                let wrapped =
+                    WrappingKey::find(call, name, self.ecdh_secret.as_ref())?.wrap_and_verify(method, context, secret);
                 wrapped.inspect_err(|fault| is_unsupported.set(fault.is_unsupported()))
             })
         };
@@ -338,8 +342,11 @@ impl KeyStore for Pkcs11KeyStore {
 
     fn unwrap(&self, name: &KeyName, context: &[u8], wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>, KeyStoreError> {
         let wrapped = WrappedSecret::parse(wrapped)?;
-        let open =
-            || self.token.run(|call| WrappingKey::find(call, name, self.ecdh_secret.as_ref())?.open(context, &wrapped));
+        let open = || {
+            self.token.run_with_recovery_and_backoff(|call| {
+                WrappingKey::find(call, name, self.ecdh_secret.as_ref())?.try_unwrap_secret(context, &wrapped)
+            })
+        };
         if let Some(secret) = open()? {
             return Ok(secret);
         }
@@ -352,6 +359,6 @@ impl KeyStore for Pkcs11KeyStore {
         if let Some(files) = &self.wrapped_keys {
             files.destroy(name)?;
         }
-        self.token.run(|call| call.destroy(name))
+        self.token.run_with_recovery_and_backoff(|call| call.destroy_key_objects(name))
     }
 }

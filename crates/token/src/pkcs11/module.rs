@@ -81,7 +81,9 @@ impl Module {
         *generation += 1;
         match self.pkcs11.clone().finalize() {
             Ok(()) | Err(Error::Pkcs11(RvError::CryptokiNotInitialized, _)) => {}
-            Err(error) => tracing::warn!(code = super::fault::code_name(&error), "cannot finalise the PKCS#11 module"),
+            Err(error) => {
+                tracing::warn!(code = super::fault::module_error_name(&error), "cannot finalise the PKCS#11 module")
+            }
         }
         initialise(&self.pkcs11, self.parameters)
     }

@@ -57,7 +57,7 @@ impl Permit<'_> {
     }
 
     /// Closes a session, unless the module has been re-initialised since it was opened.
-    pub(crate) fn discard(&self, entered: &ModuleGuard<'_>, epoch: LoginEpoch, session: Session) {
+    pub(crate) fn discard_session(&self, entered: &ModuleGuard<'_>, epoch: LoginEpoch, session: Session) {
         if epoch.generation == entered.generation() {
             // It failed, so it may well be gone already.
             let _ = session.close();
@@ -70,7 +70,7 @@ impl Permit<'_> {
             if session_epoch == epoch {
                 return Some(session);
             }
-            self.discard(module, session_epoch, session);
+            self.discard_session(module, session_epoch, session);
         }
         None
     }

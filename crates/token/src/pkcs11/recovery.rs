@@ -6,7 +6,7 @@ use std::time::Instant;
 use crate::error::KeyStoreError;
 use crate::health::KeyStoreHealth;
 use crate::pkcs11::backoff::Backoff;
-use crate::pkcs11::fault::{AttemptError, AttemptResult, RecoveryStep, code_name};
+use crate::pkcs11::fault::{AttemptError, AttemptResult, RecoveryStep, module_error_name};
 use crate::pkcs11::keys::{KeyCache, TokenCall};
 use crate::pkcs11::login::{Login, LoginEpoch};
 use crate::pkcs11::module::Module;
@@ -28,8 +28,8 @@ impl Token {
         Self { module, login, pool, keys, backoff: Mutex::default(), health: KeyStoreHealth::default() }
     }
 
-    pub(crate) fn trouble(&self) -> Option<&'static str> {
-        self.health.trouble()
+    pub(crate) fn current_problem(&self) -> Option<&'static str> {
+        self.health.current_problem()
     }
 
     pub(crate) fn end_backoff(&self) {
@@ -38,7 +38,10 @@ impl Token {
 
     /// Runs the operation: as is, then in a new session, after a new login, after re-initialising the module; then the
     /// store closes for a while. The operation may run several times and must be safe to repeat.
-    pub(crate) fn run<T>(&self, operation: impl Fn(&TokenCall<'_>) -> AttemptResult<T>) -> Result<T, KeyStoreError> {
+    pub(crate) fn run_with_recovery_and_backoff<T>(
+        &self,
+        operation: impl Fn(&TokenCall<'_>) -> AttemptResult<T>,
+    ) -> Result<T, KeyStoreError> {
         let result = self.run_with_recovery(operation);
         self.health.record_result(&result);
         result
@@ -84,7 +87,7 @@ impl Token {
 
     fn record_success(&self) {
         let mut backoff = self.lock_backoff();
-        if backoff.has_failed() {
+        if backoff.last_attempt_failed() {
             tracing::info!("the token works again");
             backoff.reset();
         }
@@ -124,7 +127,7 @@ impl Token {
         match &result {
             // A refused request leaves the session as good as new; anything else makes it suspect.
             Ok(_) | Err(AttemptError::Final(_)) => permit.return_session(epoch, session),
-            Err(_) => permit.discard(&module, epoch, session),
+            Err(_) => permit.discard_session(&module, epoch, session),
         }
         result
     }
@@ -135,13 +138,13 @@ impl Token {
             return Ok(());
         }
 
-        if self.lock_backoff().has_failed() {
+        if self.lock_backoff().last_attempt_failed() {
             tracing::debug!(rung = ?step, "trying the token again");
         } else {
             tracing::warn!(rung = ?step, "recovering from a token failure");
         }
 
-        self.keys.clear();
+        self.keys.clear_handles();
         match step {
             RecoveryStep::AsIs | RecoveryStep::NewSession => {}
             RecoveryStep::LogIn => self.login.invalidate(last_epoch),
@@ -152,11 +155,11 @@ impl Token {
 
     fn start_backoff(&self, fault: &AttemptError) -> KeyStoreError {
         let mut backoff = self.lock_backoff();
-        let is_first_failure = !backoff.has_failed();
+        let is_first_failure = !backoff.last_attempt_failed();
         let retry_after = backoff.start_pause(Instant::now());
         drop(backoff);
         let code = match fault {
-            AttemptError::Token(error) => code_name(error),
+            AttemptError::Token(error) => module_error_name(error),
             AttemptError::NotLoggedIn => "not logged in".into(),
             AttemptError::Final(_) | AttemptError::NoToken(_) | AttemptError::Vanished(_) => "no such token".into(),
         };

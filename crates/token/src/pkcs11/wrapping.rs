@@ -111,7 +111,7 @@ impl<'a> WrappingKey<'a> {
     }
 
     /// Wraps a secret and verifies that it unwraps, because the caller often destroys the plaintext next.
-    pub(crate) fn wrap(&self, method: WrapMethod, context: &[u8], secret: &[u8]) -> AttemptResult<Vec<u8>> {
+    pub(crate) fn wrap_and_verify(&self, method: WrapMethod, context: &[u8], secret: &[u8]) -> AttemptResult<Vec<u8>> {
         let wrapped = self.encrypt(method, context, secret)?;
         let parsed = WrappedSecret::parse(&wrapped).map_err(|_| faulty_token_error(self.name, "ciphertext"))?;
         match self.decrypt(context, &parsed)? {
@@ -122,7 +122,7 @@ impl<'a> WrappingKey<'a> {
 
     /// Returns `None` if the secret may be corrupt or from another key. Tokens report that with all kinds of errors, which
     /// must not start a recovery: a bad ciphertext could then make us re-initialise the module.
-    pub(crate) fn open(
+    pub(crate) fn try_unwrap_secret(
         &self,
         context: &[u8],
         wrapped: &WrappedSecret<'_>,
@@ -141,7 +141,7 @@ impl<'a> WrappingKey<'a> {
     /// Encrypts a secret. An ECDH key has only one method, and ignores `method`.
     fn encrypt(&self, method: WrapMethod, context: &[u8], secret: &[u8]) -> AttemptResult<Vec<u8>> {
         if let TokenPublicKey::Ecdh(public) = &self.key.public {
-            let (point, derived_key) = self.ecdh_secret()?.new_key(public)?;
+            let (point, derived_key) = self.ecdh_secret()?.generate_point_and_key(public)?;
             let inner = wrap_in_software(&derived_key, context, secret)?;
             return Ok([&[ECDH_FORMAT], point.as_slice(), &inner].concat());
         }

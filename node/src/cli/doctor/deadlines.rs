@@ -21,7 +21,7 @@ pub(super) fn check_deadlines(config: &Config, home: &DataDir, status: Option<&S
 }
 
 fn read_stored_deadlines(config: &Config, home: &DataDir, now: UnixSeconds) -> Option<Vec<Deadline>> {
-    let me = home.manifest().ok()?.value().hub;
+    let me = home.load_manifest().ok()?.value().hub;
     let chain = home.load_roster_chain(now, &Verifier).ok()?;
     Some(
         [

@@ -79,7 +79,7 @@ pub(super) fn check_data_keys(config: &Config, status: Option<&StatusResponse>) 
         documents: status.unreadable_documents,
     };
 
-    let kek = config.hub.erase_dir().join("kek");
+    let kek = config.hub.data_keys_dir().join("kek");
     // Ignore I/O errors: this user may lack access to the data directory.
     let is_embedded =
         config.hub.storage.backend == BackendKind::Embedded && config.hub.database_dir().join("CURRENT").exists();
@@ -92,7 +92,7 @@ pub(super) fn check_data_keys(config: &Config, status: Option<&StatusResponse>) 
     }
 }
 
-pub(super) fn check_contributions(status: &StatusResponse) -> Option<Finding> {
+pub(super) fn check_pending_contributions(status: &StatusResponse) -> Option<Finding> {
     let message = || format!("{} contributions wait for an operator to publish or refuse them", status.contributions);
     (status.contributions > 0).then(|| Finding::warn("contributions", message(), "`cresset contribution list`"))
 }

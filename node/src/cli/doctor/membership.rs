@@ -18,7 +18,7 @@ const ENROL: &str = "`cresset enrol request`, then `cresset enrol finish` with t
 
 /// Checks the consortium id and the roster on disk, and then this hub's place in that roster.
 pub(super) fn check_membership(data_dir: &DataDir, networks: &[String]) -> Vec<Finding> {
-    let Ok(consortium) = data_dir.consortium() else {
+    let Ok(consortium) = data_dir.load_consortium_id() else {
         return vec![Finding::fail("consortium", "not set", "`cresset init --consortium ID`")];
     };
     let now = system_clock()();
@@ -57,7 +57,7 @@ fn describe_unusable_roster(error: &DataDirError) -> Finding {
 }
 
 fn check_hub_status(home: &DataDir, roster: &VerifiedRoster) -> Finding {
-    let me = match home.manifest() {
+    let me = match home.load_manifest() {
         Ok(manifest) => manifest.value().hub,
         Err(error) => return Finding::fail("membership", error.to_string(), ENROL),
     };
@@ -78,7 +78,7 @@ fn check_hub_status(home: &DataDir, roster: &VerifiedRoster) -> Finding {
 
 /// Warns about hubs that this hub cannot dial, because none of their endpoints is on one of its `networks`.
 fn check_reachability(home: &DataDir, roster: &VerifiedRoster, networks: &[String]) -> Option<Finding> {
-    let me = home.manifest().ok()?.value().hub;
+    let me = home.load_manifest().ok()?.value().hub;
     let is_out_of_reach = |hub: &&HubEntry| hub.id != me && select(&hub.endpoints, networks).is_empty();
     let hubs: Vec<&str> = roster.active_hubs().filter(is_out_of_reach).map(|hub| hub.domain.as_str()).collect();
     const REMEDY: &str = "those hubs must connect to this one; `networks` in the configuration selects the endpoints that this hub dials";
@@ -89,7 +89,7 @@ fn check_reachability(home: &DataDir, roster: &VerifiedRoster, networks: &[Strin
 }
 
 fn check_suspension(home: &DataDir, chain: &RosterChain, now: UnixSeconds) -> Option<Finding> {
-    let me = home.manifest().ok()?.value().hub;
+    let me = home.load_manifest().ok()?.value().hub;
     match load_suspensions(home, chain) {
         Ok(suspensions) => suspensions.counting(chain.effective().active_hubs().count(), now).get(&me).map(|body| {
             let message = format!(
@@ -106,7 +106,7 @@ fn check_suspension(home: &DataDir, chain: &RosterChain, now: UnixSeconds) -> Op
 
 /// Reports blocks and stopped releases, which never expire and are easy to forget.
 fn check_emergency_stops(home: &DataDir) -> Option<Finding> {
-    let brake = match home.operator_restrictions() {
+    let brake = match home.load_operator_restrictions() {
         Ok(brake) => brake,
         Err(error) => return Some(Finding::fail("brake", error.to_string(), "docs/reference/data-directory.md")),
     };
@@ -120,7 +120,7 @@ fn check_emergency_stops(home: &DataDir) -> Option<Finding> {
 
 fn check_certificate(home: &DataDir, roster: &VerifiedRoster) -> Option<Finding> {
     const RENEW: &str = "`cresset renew --certificate-only`, and `cresset enrol finish` with what the officers issue";
-    let certificates = match home.certificates() {
+    let certificates = match home.load_certificates() {
         Ok(certificates) => certificates,
         Err(error) => return Some(Finding::fail("certificate", error.to_string(), ENROL)),
     };

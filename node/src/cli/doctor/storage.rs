@@ -14,7 +14,7 @@ pub(super) fn check_storage(config: &Config) -> Vec<Finding> {
         true => Finding::warn(CHECK, status, "with single_server, acknowledged writes are lost if that server is lost"),
         false => Finding::ok(CHECK, status),
     };
-    match storage::check_databases(&config.hub) {
+    match storage::check_and_describe_databases(&config.hub) {
         Ok(databases) => databases.into_iter().map(judge).collect(),
         Err(error) => vec![Finding::fail(CHECK, error.problem().one_line(), "see docs/guides/high-availability.md")],
     }

@@ -7,7 +7,7 @@ use cresset_token::TokenCheck as Finding;
 use cresset_transfer::{export, import};
 
 /// Reports the result of the connector's last attempt, without contacting the server.
-pub(super) fn check_target(target: &TargetStatus) -> Finding {
+pub(super) fn last_attempt_to_finding(target: &TargetStatus) -> Finding {
     let is_transfer = [import::KIND, export::KIND].contains(&target.kind.as_str());
     let remedy = match is_transfer {
         true => "`cresset transfer status` has the details",

@@ -6,7 +6,7 @@ use cresset_crypto::Verifier;
 use cresset_hub::lifecycle::renewal::connection_keys::{NamedPublicKey, authentication_keys, tls_keys};
 use cresset_hub::log::log_keys::{find_signing_periods, names_for_period};
 use cresset_hub::state::clock::system_clock;
-use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key};
+use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key_name};
 use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::membership::roster::PqCustody;
 use cresset_token::csr::HubKeyNames;
@@ -96,7 +96,7 @@ fn list_former_token_uses(
     }
 
     // The encryption keys on disk depend on the former token until the current one can unwrap them.
-    let unwrapped = data_dir.encryption_keys(current, &wrapping_key()?);
+    let unwrapped = data_dir.unwrap_encryption_keys(current, &wrapping_key_name()?);
     let is_rewrapped = unwrapped.is_ok_and(|keys| !keys.is_empty());
     if !is_rewrapped {
         needed.push("the keys that it has wrapped: start the hub once");
@@ -107,7 +107,7 @@ fn list_former_token_uses(
 /// Returns whether `keys` can sign for any log that the roster lists for this hub.
 fn has_log_keys(data_dir: &DataDir, keys: &dyn KeyStore) -> Result<bool, KeyStoreError> {
     let Ok(chain) = data_dir.load_roster_chain(system_clock()(), &Verifier) else { return Ok(false) };
-    let Ok(manifest) = data_dir.manifest() else { return Ok(false) };
+    let Ok(manifest) = data_dir.load_manifest() else { return Ok(false) };
     let roster = chain.effective();
     let Some(hub) = roster.hub(&manifest.value().hub) else { return Ok(false) };
 
@@ -171,7 +171,7 @@ fn require_any_key<K>(
 /// Checks the key pair that currently signs the log, or before enrolment the first pair.
 fn check_log_keys(keys: &dyn KeyStore, home: &DataDir) -> Result<(), KeyStoreError> {
     let now = system_clock()();
-    let manifest = home.manifest().ok();
+    let manifest = home.load_manifest().ok();
     let roster = home.load_roster_chain(now, &Verifier).ok().map(|chain| chain.effective());
     let listed = roster.as_ref().zip(manifest.as_ref()).and_then(|(roster, manifest)| {
         let (_, log) = roster.log(&LogManifest::log_id(manifest))?;
@@ -199,7 +199,7 @@ fn check_signing_speed(keys: &dyn KeyStore, names: &HubKeyNames) -> Finding {
 
 fn check_encryption_keys(home: &DataDir, keys: &dyn KeyStore, names: &HubKeyNames) -> Finding {
     const CHECK: &str = "encryption keys";
-    match home.encryption_keys(keys, &names.wrapping) {
+    match home.unwrap_encryption_keys(keys, &names.wrapping) {
         Ok(held) if held.is_empty() => Finding::fail(CHECK, "none yet", "`cresset enrol request` makes the first one"),
         Ok(held) => Finding::ok(CHECK, format!("{} unwrapped", held.len())),
         Err(DataDirError::KeyStore(error)) => Finding::fail(

@@ -6,7 +6,7 @@ use clap::Args;
 use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder};
 use cresset_api::{CommandError, Output, Table, files};
 use cresset_cli::FileKind;
-use cresset_hub::lifecycle::enrol::finish::{WelcomePurpose, WelcomeReport, finish};
+use cresset_hub::lifecycle::enrol::finish::{WelcomePurpose, WelcomeReport, verify_and_store_welcome};
 use cresset_hub::lifecycle::renewal::desk_client::DeskClient;
 use cresset_hub::lifecycle::renewal::request::build_certificate_request;
 use cresset_hub::state::clock::system_clock;
@@ -63,13 +63,13 @@ pub(super) fn finish_enrolment(config: &Config, arguments: &EnrolFinishArguments
         None => key_stores::open(config)?,
     };
     let now = system_clock()();
-    let roster = finish(&data_dir, &*keys, &bundle, now, WelcomePurpose::Enrolment)?;
+    let roster = verify_and_store_welcome(&data_dir, &*keys, &bundle, now, WelcomePurpose::Enrolment)?;
     let report = WelcomeReport::new(&data_dir, &roster, now)?;
     Ok(output.print_success(&report, |report| format_report(report, STOPPED))?)
 }
 
 fn read_welcome_file(path: &Path) -> Result<Vec<u8>, CommandError> {
-    let bytes = files::read(path, PACKET_BYTES_MAX)?;
+    let bytes = files::read_file_or_stdin(path, PACKET_BYTES_MAX)?;
     let wanted = FileKind::Welcome;
     let fits = Packet::has_header(&bytes) || wanted.matches_content(&bytes);
     match FileKind::detect(&bytes) {
@@ -81,7 +81,12 @@ fn read_welcome_file(path: &Path) -> Result<Vec<u8>, CommandError> {
 fn fetch_welcome(config: &Config, home: &DataDir, keys: &dyn KeyStore, address: &str) -> Result<Vec<u8>, NodeError> {
     let failed = |source| NodeError::Desk { address: address.to_owned(), source };
     let client = DeskClient::new(address, &config.hub.network).map_err(failed)?;
-    let request = build_certificate_request(keys, home.consortium()?, home.manifest()?.value().hub, system_clock()())?;
+    let request = build_certificate_request(
+        keys,
+        home.load_consortium_id()?,
+        home.load_manifest()?.value().hub,
+        system_clock()(),
+    )?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(NodeError::Runtime)?;
     runtime.block_on(client.fetch_welcome(&request)).map_err(failed)
 }

@@ -68,5 +68,5 @@ fn find_listed_key(home: &DataDir, now: UnixSeconds) -> Result<Option<Encryption
         Err(DataDirError::Missing { .. }) => return Ok(None),
         chain => chain?.effective(),
     };
-    Ok(roster.hub(&home.manifest()?.value().hub).map(|hub| hub.recovery_key.clone()))
+    Ok(roster.hub(&home.load_manifest()?.value().hub).map(|hub| hub.recovery_key.clone()))
 }

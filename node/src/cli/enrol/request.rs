@@ -10,7 +10,7 @@ use cresset_crypto::Verifier;
 use cresset_hub::lifecycle::enrol::request::{self as requests, EnrolmentParams, designation_evidence, parse_country};
 use cresset_hub::lifecycle::enrol::{EnrolError, recovery};
 use cresset_hub::state::clock::system_clock;
-use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key};
+use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key_name};
 use cresset_protocol::ids::{ConsortiumId, Country, UnixSeconds};
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 use cresset_protocol::log::checkpoint::Origin;
@@ -83,7 +83,7 @@ struct EnrolRequestReport {
 }
 
 /// Creates the hub's keys and its recovery file, and writes the enrolment request for the consortium's officers.
-pub(super) fn request_enrolment(
+pub(super) fn create_keys_and_enrolment_request(
     config: &Config,
     arguments: &EnrolRequestArguments,
     output: Output,
@@ -100,7 +100,7 @@ pub(super) fn request_enrolment(
     let jurisdiction = arguments.jurisdiction.as_ref().unwrap_or(&arguments.country);
     let jurisdiction = parse_country(jurisdiction)?;
     let country = parse_country(&arguments.country)?;
-    let designation = designation_evidence(&files::read(&arguments.evidence, EVIDENCE_BYTES_MAX)?);
+    let designation = designation_evidence(&files::read_file_or_stdin(&arguments.evidence, EVIDENCE_BYTES_MAX)?);
     let roster = read_founding_roster(arguments, &consortium, now)?;
 
     let keys = open_or_initialise_token(config, &data_dir, arguments.so_pin_file.as_deref())?;
@@ -169,7 +169,7 @@ fn open_or_initialise_token(
     so_pin_file: Option<&Path>,
 ) -> Result<Arc<dyn KeyStore>, NodeError> {
     // A hub that has made a request has its keys somewhere, and an empty token would only hide that they are missing.
-    let is_new = matches!(data_dir.manifest(), Err(DataDirError::Missing { .. }));
+    let is_new = matches!(data_dir.load_manifest(), Err(DataDirError::Missing { .. }));
     if is_new && let Some(keys) = token::initialise_token(&config.hub.keys, so_pin_file)? {
         return Ok(keys);
     }
@@ -178,15 +178,15 @@ fn open_or_initialise_token(
 
 /// Adds the encryption keys, the log's manifest and any software keys to the recovery file at `path`.
 fn complete_recovery_file(data_dir: &DataDir, keys: &dyn KeyStore, path: &Path) -> Result<(), NodeError> {
-    let encryption_keys = data_dir.encryption_keys(keys, &wrapping_key()?)?;
-    let software_keys = data_dir.software_keys().snapshot(system_clock()())?;
-    recovery::append_missing_parts(path, &encryption_keys, &data_dir.manifest()?, software_keys.as_ref())
+    let encryption_keys = data_dir.unwrap_encryption_keys(keys, &wrapping_key_name()?)?;
+    let software_keys = data_dir.software_keys().take_snapshot(system_clock()())?;
+    recovery::append_missing_parts(path, &encryption_keys, &data_dir.load_manifest()?, software_keys.as_ref())
         .map_err(EnrolError::from)?;
     Ok(())
 }
 
 pub(super) fn require_consortium(home: &DataDir) -> Result<ConsortiumId, NodeError> {
-    home.consortium().map_err(|error| match error {
+    home.load_consortium_id().map_err(|error| match error {
         DataDirError::Missing { .. } => NodeError::NotInitialised,
         error => error.into(),
     })

@@ -24,7 +24,7 @@ use crate::config::Config;
 use crate::features::Features;
 use crate::monitoring::ProcessRole;
 use crate::replica::ReplicaView;
-use crate::service::notify::notify;
+use crate::service::notify::notify_systemd;
 use crate::storage::{self, CONSOLE, NATIONAL, StorageError};
 
 const RETRY_PERIOD: Duration = Duration::from_secs(1);
@@ -33,13 +33,13 @@ const DRAIN_DEADLINE: Duration = Duration::from_secs(15);
 /// Serves HTTPS from a read-only view of the hub's database, until a signal arrives.
 ///
 /// Returns the configuration to start with again, or `None` to exit.
-pub(super) async fn serve(
+pub(super) async fn serve_replica_until_signal(
     config: &Config,
     keys: Arc<dyn KeyStore>,
     role: &watch::Sender<ProcessRole>,
     signals: &mut Signals,
 ) -> Result<Option<Config>, NodeError> {
-    let postgres = storage::select_postgres(&config.hub)?.ok_or(StorageError::NoGateway)?;
+    let postgres = storage::postgres_if_selected(&config.hub)?.ok_or(StorageError::NoGateway)?;
     if config.national.listen.is_none() {
         return Err(StorageError::NoGateway.into());
     }
@@ -54,7 +54,7 @@ pub(super) async fn serve(
     // Bind both listeners before either serves a request.
     let hub = view.features.context.hub.clone();
     let domain = hub.domain().unwrap_or_default();
-    let folder = view.national_directory(config);
+    let folder = view.https_certificate_directory(config);
     let listener =
         Listener::open(&config.national, folder.clone(), &domain, hub.now())?.ok_or(StorageError::NoGateway)?;
     let console = cresset_console::server::bind(&config.console, folder, &domain, hub.now())?;
@@ -65,7 +65,9 @@ pub(super) async fn serve(
     let handle = axum_server::Handle::new();
     let mut servers = JoinSet::new();
     tracing::info!(address = %listener.address(), "the gateway process runs");
-    servers.spawn_boxed(listener.serve(Router::new().fallback(dispatch).with_state(current), handle.clone()));
+    servers.spawn_boxed(
+        listener.serve(Router::new().fallback(dispatch_to_current_router).with_state(current), handle.clone()),
+    );
 
     // Only the writer handles sessions and operator actions. A plain-HTTP console is local, and is not forwarded.
     if let Some(console) = console
@@ -76,10 +78,10 @@ pub(super) async fn serve(
     }
 
     // Serve until a signal arrives or a server fails.
-    notify("READY=1");
+    notify_systemd("READY=1");
     let next = tokio::select! {
         next = signals.wait_for_stop_or_reload(config, &domain) => Ok(next),
-        never = factory.keep_current(view, &routes, role) => match never {},
+        never = factory.run_view_refresh_loop(view, &routes, role) => match never {},
         _ = servers.join_next() => Err(NodeError::Runtime(std::io::Error::other("a server task stopped unexpectedly"))),
     };
 
@@ -90,7 +92,10 @@ pub(super) async fn serve(
     next
 }
 
-async fn dispatch(State(current): State<watch::Receiver<Router>>, request: Request) -> Result<Response, Infallible> {
+async fn dispatch_to_current_router(
+    State(current): State<watch::Receiver<Router>>,
+    request: Request,
+) -> Result<Response, Infallible> {
     let routes = current.borrow().clone();
     routes.oneshot(request).await
 }
@@ -117,7 +122,7 @@ impl ReplicaViewFactory {
     }
 
     /// Keeps the view current, and reopens it after a roster change. The old view is served meanwhile, up to the lag limit.
-    async fn keep_current(
+    async fn run_view_refresh_loop(
         &self,
         mut view: Arc<ReplicaView>,
         routes: &watch::Sender<Router>,
@@ -152,7 +157,7 @@ impl ReplicaViewFactory {
         let open = move || {
             let view = Arc::new(ReplicaView::open(&config, &postgres, keys)?);
             let features = &view.features;
-            let routes = features.router(config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?);
+            let routes = features.build_router(config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?);
             let scopes = RouteScopes::from_openapi(&Features::describe_api());
             let writer = WriterClient::new(&features.context.storage, NATIONAL);
             let routes = forwarding::forward_writes(routes, scopes, &features.all, view.clone(), writer);

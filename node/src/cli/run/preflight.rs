@@ -36,7 +36,7 @@ fn check_addresses(config: &Config) -> Result<(), ConfigError> {
     ];
     for (section, address) in listeners {
         let Some(address) = address else { continue };
-        if let Some(&(other, _)) = taken.iter().find(|(_, other)| overlaps(address, *other)) {
+        if let Some(&(other, _)) = taken.iter().find(|(_, other)| addresses_conflict(address, *other)) {
             return Err(ConfigError::SamePort { first: other, second: section, port: address.port() });
         }
         taken.push((section, address));
@@ -45,7 +45,7 @@ fn check_addresses(config: &Config) -> Result<(), ConfigError> {
 }
 
 /// Port 0 stands for any free port.
-fn overlaps(one: SocketAddr, other: SocketAddr) -> bool {
+fn addresses_conflict(one: SocketAddr, other: SocketAddr) -> bool {
     let has_wildcard = one.ip().is_unspecified() || other.ip().is_unspecified();
     let is_same_host = one.ip() == other.ip() || (has_wildcard && one.is_ipv4() == other.is_ipv4());
     is_same_host && one.port() == other.port() && one.port() != 0

@@ -39,7 +39,7 @@ impl Signals {
                 _ = self.interrupt.recv() => return None,
                 _ = self.hangup.recv() => {}
             }
-            match reload_config(&self.config_file, current, domain) {
+            match load_and_validate_config(&self.config_file, current, domain) {
                 Ok(config) => return Some(config),
                 Err(error) => tracing::error!(error = error.format_with_causes(), "the configuration was not reloaded"),
             }
@@ -49,7 +49,7 @@ impl Signals {
 
 /// Validates the new configuration and its files before stopping the node. Falling back to the previous configuration would not
 /// help if both use a broken file, such as a half-renewed certificate.
-fn reload_config(file: &Path, current: &Config, domain: &str) -> Result<Config, NodeError> {
+fn load_and_validate_config(file: &Path, current: &Config, domain: &str) -> Result<Config, NodeError> {
     let config = Config::load(file)?;
     let fixed_settings = |Config { hub, .. }: &Config| {
         (hub.data_dir.clone(), hub.fence_dir(), hub.storage.backend, hub.keys.clone(), hub.former_keys.clone())
@@ -63,11 +63,11 @@ fn reload_config(file: &Path, current: &Config, domain: &str) -> Result<Config, 
     let console = &config.console;
     let is_console_self_signed = console.listen.is_some() && !console.is_plain_http() && console.certificate.is_none();
     // A self-signed certificate stored in PostgreSQL needs no check, because nobody edits it.
-    if storage::select_postgres(&config.hub)?.is_none() && (is_api_self_signed || is_console_self_signed) {
+    if storage::postgres_if_selected(&config.hub)?.is_none() && (is_api_self_signed || is_console_self_signed) {
         // Test on another address, because the running node is still bound to the configured one.
         let probe =
             GatewayConfig { listen: Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))), ..GatewayConfig::default() };
-        Listener::open(&probe, &config.national_dir(), domain, system_clock()())?;
+        Listener::open(&probe, &config.gateway_state_dir(), domain, system_clock()())?;
     }
     Ok(config)
 }

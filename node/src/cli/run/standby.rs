@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cli::error::NodeError;
 use crate::monitoring::ProcessRole;
-use crate::service::notify::notify;
+use crate::service::notify::notify_systemd;
 use crate::storage::{self, StorageError, files};
 
 const RETRY_PERIOD: Duration = Duration::from_secs(1);
@@ -41,7 +41,7 @@ pub(super) async fn wait_for_lease(
     role: &watch::Sender<ProcessRole>,
     cause: StandbyCause,
 ) -> Result<StorageBackend, NodeError> {
-    let Some(postgres) = storage::select_postgres(config)? else { return Ok(StorageBackend::Embedded) };
+    let Some(postgres) = storage::postgres_if_selected(config)? else { return Ok(StorageBackend::Embedded) };
 
     // While this process is a standby, it answers control requests with an error. That ends when this function
     // returns.
@@ -75,7 +75,7 @@ pub(super) async fn wait_for_lease(
 
         // Log only changes of state, not every attempt.
         if last_logged.as_ref() != Some(&fault) {
-            report_standby_state(config, fault.as_ref());
+            log_standby_and_invalidate_journal(config, fault.as_ref());
             last_logged = Some(fault.clone());
         }
         role.send_replace(ProcessRole::Standby { fault });
@@ -83,14 +83,14 @@ pub(super) async fn wait_for_lease(
         // After the first attempt without the lease, start-up is complete as far as systemd is concerned.
         if let Some(refusal_server) = refusal_server.take() {
             cresset_tasks::spawn(refusal_server);
-            notify("READY=1");
+            notify_systemd("READY=1");
         }
         tokio::time::sleep(RETRY_PERIOD).await;
     }
 }
 
 /// Logs why this process is a standby. If another is the writer, also marks this machine's journal as outdated.
-fn report_standby_state(config: &HubConfig, fault: Option<&Problem>) {
+fn log_standby_and_invalidate_journal(config: &HubConfig, fault: Option<&Problem>) {
     if let Some(error) = fault {
         tracing::warn!(error = error.to_string(), "standby: the database cannot be used");
         return;
@@ -122,7 +122,7 @@ fn try_become_writer(
     is_verified: bool,
 ) -> Result<Option<StorageBackend>, StorageError> {
     match storage::try_acquire_writer(postgres, config)? {
-        Some(backend) if !files::has_hub(config, &backend)? => Err(StorageError::NoHub),
+        Some(backend) if !files::has_hub_manifest(config, &backend)? => Err(StorageError::NoHub),
         // Verify the standby's setup now, rather than failing during a failover.
         None if !is_verified => {
             let database = storage::open_for_reading(config)?;

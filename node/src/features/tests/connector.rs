@@ -305,7 +305,7 @@ impl Bench {
 
     /// Runs one sync, and returns the outcome of each event by UUID.
     async fn exchange(&self, direction: SyncDirection) -> BTreeMap<String, String> {
-        let run = self.connector.sync(direction).await;
+        let run = self.connector.sync_with_retries(direction).await;
         assert_eq!(run.error, None, "{run:?}");
         run.events.into_iter().map(|event| (event.uuid, event.outcome)).collect()
     }
@@ -355,16 +355,16 @@ async fn one_event_that_cannot_be_had_stops_no_other() {
     let bench = Bench::open(MispSourceKind::Server).await;
     bench.list(1, 1_790_000_000, DOWN);
     bench.list(2, 1_790_000_000, &event(2, "tlp:green").to_string());
-    let run = bench.connector.sync(SyncDirection::Pull).await;
+    let run = bench.connector.sync_with_retries(SyncDirection::Pull).await;
     assert_eq!((run.error, run.outcomes["published"], run.outcomes["waiting"]), (None, 1, 1));
     assert!(run.events[0].detail.contains("500"), "{:?}", run.events);
     // Three consecutive failures end the run; the next run tries those events last.
     (3..=6).for_each(|number| bench.list(number, 1_790_000_000, DOWN));
-    let run = bench.connector.sync(SyncDirection::Pull).await;
+    let run = bench.connector.sync_with_retries(SyncDirection::Pull).await;
     assert!(run.error.is_some_and(|error| error.contains("500")));
     bench.list(6, 1_790_000_000, &event(6, "tlp:green").to_string());
     bench.content().viewed.clear();
-    assert_eq!(bench.connector.sync(SyncDirection::Pull).await.outcomes["published"], 1);
+    assert_eq!(bench.connector.sync_with_retries(SyncDirection::Pull).await.outcomes["published"], 1);
     assert_eq!(bench.content().viewed[0], uuid(6));
 }
 
@@ -373,10 +373,13 @@ async fn one_event_that_cannot_be_had_stops_no_other() {
 async fn an_exchange_goes_on_where_it_ended() {
     let bench = Bench::open(MispSourceKind::Server).await;
     bench.list(2, 1_790_000_000, DOWN);
-    assert_eq!(bench.connector.sync(SyncDirection::Pull).await.outcomes, [("waiting".to_owned(), 1)].into());
+    assert_eq!(
+        bench.connector.sync_with_retries(SyncDirection::Pull).await.outcomes,
+        [("waiting".to_owned(), 1)].into()
+    );
     bench.content().events.insert(uuid(2), event(2, "tlp:green").to_string());
     let restarted = bench.reopen(bench.config.clone());
-    let run = restarted.sync(SyncDirection::Pull).await;
+    let run = restarted.sync_with_retries(SyncDirection::Pull).await;
     assert_eq!((run.error, run.outcomes), (None, [("published".to_owned(), 1)].into()));
 }
 
@@ -427,7 +430,10 @@ async fn a_feed_is_published_as_its_labels_allow() {
     bench.content().list.push(("../../events/index".to_owned(), 1, ELSEWHERE));
     let expected = [(uuid(1), "published".to_owned()), (uuid(2), "refused".to_owned())].into();
     assert_eq!(bench.exchange(SyncDirection::Pull).await, expected);
-    assert_eq!(bench.connector.sync(SyncDirection::Push).await.error.as_deref(), Some("cannot push to a feed"));
+    assert_eq!(
+        bench.connector.sync_with_retries(SyncDirection::Push).await.error.as_deref(),
+        Some("cannot push to a feed")
+    );
     assert_eq!(bench.connector.test_connection().await.version, "a feed of 2 events");
 }
 
@@ -440,7 +446,7 @@ async fn a_server_that_is_away_costs_nothing_but_time() {
         egress: EgressSettings { allow_list: AllowList::default(), ..bench.config.egress.clone() },
         ..bench.config.clone()
     };
-    let run = bench.reopen(closed).sync(SyncDirection::Pull).await;
+    let run = bench.reopen(closed).sync_with_retries(SyncDirection::Pull).await;
     assert!(run.error.unwrap().contains("not on the public internet") && run.hint.unwrap().contains("`networks`"));
     assert_eq!(bench.exchange(SyncDirection::Pull).await.len(), 1);
 }
@@ -518,7 +524,7 @@ async fn a_refusal_is_looked_at_again_when_its_reason_may_have_gone() {
     // Change the roster, as adding a member would.
     let hub = &bench.alone.node.control;
     let body = bench.alone.node.services.log.membership.snapshot().roster.body().clone();
-    hub.rosters.adopt_roster(bench.alone.roster_after(&body)).await.unwrap();
+    hub.rosters.import_roster_suspension_or_policy(bench.alone.roster_after(&body)).await.unwrap();
     assert_eq!(bench.exchange(SyncDirection::Pull).await.len(), 2);
 }
 

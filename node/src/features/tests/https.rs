@@ -113,7 +113,7 @@ impl Bench {
     }
 
     fn reopen(&mut self) {
-        self.router = self.features(&GatewayConfig::default()).router(None);
+        self.router = self.features(&GatewayConfig::default()).build_router(None);
     }
 
     /// Adds an account and returns its API key.
@@ -155,7 +155,9 @@ impl Bench {
 
     fn order(&self, order: AccountRequest) -> AccountList {
         let hub = HubInfo::new(&self.alone.node.services.log);
-        AccountAdmin::new(self.accounts.clone(), hub).apply_request(OPERATOR.uid.unwrap(), order).unwrap()
+        AccountAdmin::new(self.accounts.clone(), hub)
+            .apply_and_log_account_change(OPERATOR.uid.unwrap(), order)
+            .unwrap()
     }
 
     async fn publish(&self, event: Value) {

@@ -215,7 +215,7 @@ pub(crate) fn openssl(directory: &Path, arguments: &str) -> Option<String> {
     let output =
         std::process::Command::new("openssl").current_dir(directory).args(arguments.split_whitespace()).output();
     let Ok(output) = output else {
-        cresset_test_support::skip("openssl", "the program `openssl`");
+        cresset_test_support::report_skip_or_panic("openssl", "the program `openssl`");
         return None;
     };
     let text = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);

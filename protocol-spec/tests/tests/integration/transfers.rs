@@ -82,7 +82,7 @@ fn the_file_of_another_implementation_gives_the_values_of_the_vector() {
             "fingerprint": key.public_key().fingerprint().to_string(),
         },
         "manifest": hex(manifest),
-        "record": { "share": hex(share.to_bytes()), "audit": hex(audit.to_bytes()), "root": hex(audit.root().unwrap()) },
+        "record": { "share": hex(share.to_bytes()), "audit": hex(audit.to_bytes()), "root": hex(audit.compute_merkle_root().unwrap()) },
         "objects": objects,
         "file_name": file_name(&transfer.sender.hub, &receiver, transfer.number),
     });

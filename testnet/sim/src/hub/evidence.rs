@@ -15,13 +15,13 @@ use crate::observation::HubObservation;
 
 impl Hub {
     /// The size at which this hub froze `log`, or `None` if it knows of no fork.
-    pub(crate) fn frozen_at(&self, log: &LogId) -> Option<TreeSize> {
+    pub(crate) fn frozen_log_size(&self, log: &LogId) -> Option<TreeSize> {
         self.node.as_ref().and_then(|node| node.engine.frozen_at(log))
     }
 
     /// Keeps new evidence.
     pub(super) fn store_evidence(&mut self, at: TreeSize, share: EvidenceShare) {
-        self.report(HubObservation::Convicted { log: HubNo::from_log_id(&share.log), at });
+        self.record_observation(HubObservation::Convicted { log: HubNo::from_log_id(&share.log), at });
         self.disk.evidence.push(share);
     }
 
@@ -37,9 +37,9 @@ impl Hub {
     }
 
     /// Answers a peer that looks for the leaf in which two histories part.
-    pub(super) fn serve_path(&mut self, environment: &SimEnvironment, to: HubNo, request: &PathRequest) {
+    pub(super) fn serve_fork_search_request(&mut self, environment: &SimEnvironment, to: HubNo, request: &PathRequest) {
         let shelf = self.stored_logs(environment);
-        let path = shelf.find_log(&request.log.log()).and_then(|volume| {
+        let path = shelf.find_log(&request.log.log_id()).and_then(|volume| {
             let root = environment.read_archive(request.log).root(volume.branch(), request.size.0);
             let same = root == Some(request.root);
             same.then(|| LeafPath::of(&volume, request.index, request.size).ok())?

@@ -25,7 +25,7 @@ use crate::observation::HubObservation;
 
 impl Hub {
     /// Handles a message from a peer: answers a request, or passes a response to the sync engine or the writers.
-    pub(super) fn receive(&mut self, environment: &SimEnvironment, from: HubNo, body: SimMessage) {
+    pub(super) fn handle_peer_message(&mut self, environment: &SimEnvironment, from: HubNo, body: SimMessage) {
         let peer = from.id();
         match body {
             SimMessage::Gossip(message) => self.handle_gossip(environment, from, &message),
@@ -37,11 +37,16 @@ impl Hub {
             SimMessage::Notes(notes) => self.handle_notes(environment, from, &notes),
 
             // Finding the leaf at which a forked log diverges.
-            SimMessage::AskPath(request) if !self.is_withholding() => self.serve_path(environment, from, &request),
+            SimMessage::AskPath(request) if !self.is_withholding() => {
+                self.serve_fork_search_request(environment, from, &request)
+            }
             SimMessage::AskPath(_) => {}
             SimMessage::Path(answer) => {
                 let (log, index, path) = *answer;
-                self.notify_sync_engine(environment, SyncEngineInput::Path { from: peer, log: log.log(), index, path });
+                self.notify_sync_engine(
+                    environment,
+                    SyncEngineInput::Path { from: peer, log: log.log_id(), index, path },
+                );
             }
 
             // The start-up check: before it signs, a hub asks how much of its own log the peers hold.
@@ -56,7 +61,7 @@ impl Hub {
             SimMessage::Package(package) => self.handle_package(environment, from, *package),
             SimMessage::EntriesEnd(log) if log == self.no => self.handle_recovery_response_end(environment, from),
             SimMessage::EntriesEnd(log) => {
-                self.notify_sync_engine(environment, SyncEngineInput::FetchEnded { from: peer, log: log.log() })
+                self.notify_sync_engine(environment, SyncEngineInput::FetchEnded { from: peer, log: log.log_id() })
             }
         }
     }
@@ -72,7 +77,7 @@ impl Hub {
     /// Tells a peer where our heads differ from its digest.
     fn serve_heads(&mut self, environment: &SimEnvironment, to: HubNo, digest: &HeadRangeDigest) {
         if !self.is_withholding() {
-            let answer = self.holdings.compare(digest);
+            let answer = self.holdings.answer_comparison_request(digest);
             self.send(environment, to, SimMessage::Heads(Box::new(answer)));
         }
     }
@@ -96,7 +101,7 @@ impl Hub {
 
     /// Passes signed notes to the sync engine.
     fn handle_notes(&mut self, environment: &SimEnvironment, from: HubNo, notes: &[(HubNo, Arc<ReleasedHead>)]) {
-        let notes = notes.iter().map(|(log, head)| (log.log(), head.note.clone())).collect();
+        let notes = notes.iter().map(|(log, head)| (log.log_id(), head.note.clone())).collect();
         self.notify_sync_engine(environment, SyncEngineInput::Notes { from: from.id(), notes });
     }
 
@@ -113,7 +118,10 @@ impl Hub {
         if log == self.no {
             self.handle_recovery_package(&bytes);
         } else {
-            self.notify_sync_engine(environment, SyncEngineInput::Package { from: from.id(), log: log.log(), bytes });
+            self.notify_sync_engine(
+                environment,
+                SyncEngineInput::Package { from: from.id(), log: log.log_id(), bytes },
+            );
         }
     }
 
@@ -154,7 +162,7 @@ impl Hub {
             // Only gossip that the engine has accepted is forwarded.
             SyncEngineOutput::Report { verdict: GossipVerdict::Accept, from, .. } => {
                 if let Some(message) = gossip {
-                    self.gossip(environment, Some(HubNo::from_hub_id(&from)), message);
+                    self.send_gossip_to_peers(environment, Some(HubNo::from_hub_id(&from)), message);
                 }
             }
             SyncEngineOutput::Report { .. } => {}
@@ -179,7 +187,7 @@ impl Hub {
 
             // Misbehaviour is reported. A fork is located, and its evidence stored and published.
             SyncEngineOutput::Misbehaviour { peer, what } => {
-                self.report(HubObservation::Accused { peer: HubNo::from_hub_id(&peer), what });
+                self.record_observation(HubObservation::Accused { peer: HubNo::from_hub_id(&peer), what });
             }
             SyncEngineOutput::AskPath { peer, log, index, size, root } => {
                 let request = PathRequest { log: HubNo::from_log_id(&log), index, size, root };
@@ -196,13 +204,13 @@ impl Hub {
         let previous = self.disk.mirrors[log.index()];
         let first = commit.first;
         if previous.size != first.0 {
-            return self.report(HubObservation::Disjoint { log, held: previous.size, first: first.0 });
+            return self.record_observation(HubObservation::Disjoint { log, held: previous.size, first: first.0 });
         }
 
         // A simulated mirror stores no leaves, only its position in the archive of all released ones.
         let archive = environment.read_archive(log);
         let branch = archive.find_branch(previous.branch, first, commit.entries.iter().map(CheckedEntry::entry));
-        let Some(branch) = branch else { return self.report(HubObservation::Invented(log)) };
+        let Some(branch) = branch else { return self.record_observation(HubObservation::Invented(log)) };
         drop(archive);
 
         self.advance_mirror(log, branch, commit);
@@ -221,7 +229,7 @@ impl Hub {
         let mirror = Mirror { branch, size, head, root };
         self.disk.mirrors[log.index()] = mirror;
         if let Some(head) = mirror.newest_head(log) {
-            self.holdings.advance(head);
+            self.holdings.queue_head(head);
         }
     }
 
@@ -241,7 +249,7 @@ impl Hub {
 
     /// Asks a peer for its checkpoint of this hub's log, if a start-up check is still running.
     pub(super) fn ask_checkpoint(&mut self, environment: &SimEnvironment, peer: HubNo) {
-        let opens = |writer: &Option<LogWriter>| writer.as_ref().is_some_and(LogWriter::gate_is_open);
+        let opens = |writer: &Option<LogWriter>| writer.as_ref().is_some_and(LogWriter::is_signing_allowed);
         let node_waits = self.node.as_ref().is_some_and(|node| !opens(&node.writer));
         if node_waits || self.twin.as_ref().is_some_and(|twin| !opens(&twin.writer)) {
             self.asked_at = self.now;
@@ -260,7 +268,7 @@ impl Hub {
 
     /// Advertises the newest signed head after a restart.
     pub(super) fn advertise_signed_head(&mut self) {
-        if let Some(head) = self.newest_signed() {
+        if let Some(head) = self.newest_signed_head() {
             self.advertise_own_head(head);
         }
     }
@@ -269,7 +277,7 @@ impl Hub {
     pub(super) fn advertise_own_head(&mut self, head: Head) {
         // A malicious hub may keep advertising an old head.
         if self.liar.as_ref().is_none_or(|liar| liar.claimed_size(head.size.0) == head.size.0) {
-            self.holdings.advance(LogHead { log: self.no.log(), size: head.size, root: head.root });
+            self.holdings.queue_head(LogHead { log: self.no.log_id(), size: head.size, root: head.root });
         }
     }
 
@@ -305,11 +313,11 @@ impl Hub {
 
     /// Size of the own log that peers can get here.
     fn served_size(&self) -> u64 {
-        self.newest_signed().map_or(0, |head| head.size.0)
+        self.newest_signed_head().map_or(0, |head| head.size.0)
     }
 
     /// The newest head signed by either writer, since peers can reach both.
-    fn newest_signed(&self) -> Option<Head> {
+    fn newest_signed_head(&self) -> Option<Head> {
         let processes = [Some(&self.disk.own), self.twin.as_ref().map(|twin| &twin.own)];
         processes.into_iter().flatten().filter_map(|own| own.read().signed).max()
     }

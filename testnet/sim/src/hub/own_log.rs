@@ -31,7 +31,7 @@ impl Hub {
     pub(crate) fn start_twin(&mut self, environment: &SimEnvironment) {
         let own = JournaledValue::new(self.disk.own.read().clone());
         self.twin = Some(DuplicateWriter { own, writer: None });
-        self.report(HubObservation::TwinStarted);
+        self.record_observation(HubObservation::TwinStarted);
         self.start_writer_instance(environment, WriterInstance::Twin);
     }
 
@@ -39,21 +39,22 @@ impl Hub {
     pub(crate) fn stop_twin(&mut self) {
         let Some(twin) = self.twin.take() else { return };
         let left: Vec<QueuedLeaves> = unsigned_appends(twin.own.read()).collect();
-        self.disk.own.write(|own| left.into_iter().for_each(|queued| enqueue(own, queued)));
+        self.disk.own.apply_unsynced_change(|own| left.into_iter().for_each(|queued| enqueue(own, queued)));
         self.disk.own.sync();
-        self.report(HubObservation::TwinStopped);
+        self.record_observation(HubObservation::TwinStopped);
     }
 
     /// Whether everything that this hub accepted is signed, and it could sign more.
-    pub(crate) fn is_at_rest(&self) -> bool {
-        let writer = |writer: &Option<LogWriter>| writer.as_ref().is_some_and(|w| w.gate_is_open() && w.is_idle());
+    pub(crate) fn is_idle_and_can_sign(&self) -> bool {
+        let writer =
+            |writer: &Option<LogWriter>| writer.as_ref().is_some_and(|w| w.is_signing_allowed() && w.is_idle());
         let queue_is_empty = self.disk.own.read().queue.is_empty();
         queue_is_empty && self.node.as_ref().is_some_and(|node| node.recovery.is_none() && writer(&node.writer))
     }
 
     /// Whether the start-up check needs responses from more hubs than the neighbours.
     pub(crate) fn needs_all_peers(&self) -> bool {
-        let waits = |node: &Node| node.writer.as_ref().is_none_or(|writer| !writer.gate_is_open());
+        let waits = |node: &Node| node.writer.as_ref().is_none_or(|writer| !writer.is_signing_allowed());
         self.node.as_ref().is_some_and(|node| node.asks_everybody && waits(node))
     }
 
@@ -61,16 +62,16 @@ impl Hub {
     pub(super) fn widen_startup_check(&mut self) {
         let now = self.now;
         let Some(node) = self.node.as_mut().filter(|node| !node.asks_everybody) else { return };
-        if node.writer.as_ref().is_some_and(|writer| writer.is_gate_overdue(now)) {
+        if node.writer.as_ref().is_some_and(|writer| writer.is_startup_check_overdue(now)) {
             node.asks_everybody = true;
-            self.report(HubObservation::Waits);
+            self.record_observation(HubObservation::Waits);
         }
     }
 
     /// Whether the second process has nothing left to do, or may do nothing.
     pub(crate) fn twin_is_idle(&self) -> bool {
         let writer = self.twin.as_ref().and_then(|twin| twin.writer.as_ref());
-        writer.is_none_or(|writer| writer.is_idle() || !writer.gate_is_open())
+        writer.is_none_or(|writer| writer.is_idle() || !writer.is_signing_allowed())
     }
 
     /// Appends the next heartbeat leaf that is due.
@@ -78,10 +79,10 @@ impl Hub {
         let no = self.no;
         let now = self.wall_clock();
         let Some(node) = &mut self.node else { return };
-        if !node.writer.as_ref().is_some_and(LogWriter::gate_is_open) {
+        if !node.writer.as_ref().is_some_and(LogWriter::is_signing_allowed) {
             return;
         }
-        let complete = (0..).map(HubNo).zip(&self.disk.mirrors).filter(|(_, mirror)| mirror.is_complete());
+        let complete = (0..).map(HubNo).zip(&self.disk.mirrors).filter(|(_, mirror)| mirror.ends_at_signed_head());
         // Frozen logs are no longer confirmed.
         let engine = &node.engine;
         let heads = complete.filter_map(|(log, mirror)| mirror.newest_head(log));
@@ -95,14 +96,14 @@ impl Hub {
         }
     }
 
-    pub(super) fn wake(&mut self, environment: &SimEnvironment, boot: BootNumber) {
+    pub(super) fn tick_writer(&mut self, environment: &SimEnvironment, boot: BootNumber) {
         self.with_writer_of_boot(environment, boot, |writer, context, actions| {
             writer.handle_input(context, WriterInput::Tick, actions)
         });
     }
 
     /// Overrides the start-up check, as two operators can.
-    pub(super) fn open_gate(&mut self, environment: &SimEnvironment) {
+    pub(super) fn override_startup_check(&mut self, environment: &SimEnvironment) {
         self.with_writer(environment, WriterInstance::Node, |writer, context, actions| {
             writer.handle_input(context, WriterInput::Override, actions)
         });
@@ -123,10 +124,10 @@ impl Hub {
         instance: WriterInstance,
         work: impl FnOnce(&mut LogWriter, &mut SimWriterContext<'_>, &mut Vec<SimWriterAction>),
     ) {
-        let Some(mut writer) = self.writer(instance).and_then(Option::take) else { return };
+        let Some(mut writer) = self.writer_slot_mut(instance).and_then(Option::take) else { return };
         let mut actions = Vec::new();
         self.with_writer_context(environment, instance, |context| work(&mut writer, context, &mut actions));
-        if let Some(place) = self.writer(instance) {
+        if let Some(place) = self.writer_slot_mut(instance) {
             *place = Some(writer);
         }
         self.perform_actions(environment, instance, actions);
@@ -180,13 +181,13 @@ impl Hub {
         self.with_writer_context(environment, instance, |context| {
             writer = Some(LogWriter::start(boot, context, &mut actions))
         });
-        if let Some(place) = self.writer(instance) {
+        if let Some(place) = self.writer_slot_mut(instance) {
             *place = writer;
         }
         self.perform_actions(environment, instance, actions);
     }
 
-    fn writer(&mut self, instance: WriterInstance) -> Option<&mut Option<LogWriter>> {
+    fn writer_slot_mut(&mut self, instance: WriterInstance) -> Option<&mut Option<LogWriter>> {
         match instance {
             WriterInstance::Node => self.node.as_mut().map(|node| &mut node.writer),
             WriterInstance::Twin => self.twin.as_mut().map(|twin| &mut twin.writer),
@@ -202,8 +203,9 @@ impl Hub {
         let runs = |writer: Option<&mut Option<LogWriter>>| {
             writer.and_then(|writer| writer.as_ref()).is_some_and(|writer| writer.boot() == boot)
         };
-        let instance =
-            [WriterInstance::Node, WriterInstance::Twin].into_iter().find(|instance| runs(self.writer(*instance)));
+        let instance = [WriterInstance::Node, WriterInstance::Twin]
+            .into_iter()
+            .find(|instance| runs(self.writer_slot_mut(*instance)));
         if let Some(instance) = instance {
             self.with_writer(environment, instance, work);
         }
@@ -242,10 +244,10 @@ impl Hub {
                 SimWriterAction::AskPeers => self.request_checkpoints(environment),
                 SimWriterAction::PullBack { from, head } => self.start_recovery(environment, instance, from, head),
                 SimWriterAction::Die(point) => {
-                    self.report(HubObservation::Crashed(point));
+                    self.record_observation(HubObservation::Crashed(point));
                     return self.stop(self.now);
                 }
-                SimWriterAction::Report(fact) => self.report(fact),
+                SimWriterAction::Report(fact) => self.record_observation(fact),
             }
         }
     }
@@ -267,14 +269,15 @@ impl Hub {
 
         let message = self.card.create_gossip(build_announcement(self.no, flush).to_bytes());
         let other = self.liar.as_ref().and_then(|liar| liar.forge_history(self.no, flush, &mut self.random));
-        let Some(other) = other else { return self.gossip(environment, None, &message) };
+        let Some(other) = other else { return self.send_gossip_to_peers(environment, None, &message) };
 
         // A forking hub releases both histories, and shows each to half of its peers.
         let first = LeafIndex(other.before.size().0);
-        let forks = environment.release(self.no, first, &other.entries, ReleasedHead::clone(&other.head));
+        let forks =
+            environment.archive_and_detect_fork(self.no, first, &other.entries, ReleasedHead::clone(&other.head));
         let size = other.head.signed.checkpoint.size.0;
         let leaves = other.entries.len();
-        self.report(HubObservation::Released { size, leaves, forks });
+        self.record_observation(HubObservation::Released { size, leaves, forks });
 
         let other = self.card.create_gossip(build_announcement(self.no, &other).to_bytes());
         for (at, peer) in self.card.peers().into_iter().enumerate() {
@@ -285,9 +288,9 @@ impl Hub {
 
     fn handle_heartbeat_outcome(&mut self, beat: HeartbeatLeaf, written: bool) {
         if written {
-            self.report(HubObservation::Beat(beat.due()));
+            self.record_observation(HubObservation::Beat(beat.due()));
             if let HeartbeatLeaf::Slot(start) = beat {
-                self.disk.own.write(|own| own.last_slot = Some(start));
+                self.disk.own.apply_unsynced_change(|own| own.last_slot = Some(start));
                 self.disk.own.sync();
             }
         }
@@ -297,7 +300,7 @@ impl Hub {
     }
 
     fn start_recovery(&mut self, environment: &SimEnvironment, instance: WriterInstance, peer: HubNo, head: Head) {
-        self.report(HubObservation::Behind { peer, head });
+        self.record_observation(HubObservation::Behind { peer, head });
         let now = self.now;
         // Only the node recovers. A duplicate writer halts until an operator stops it.
         let (WriterInstance::Node, Some(reported_head)) = (instance, self.reported_heads.get(&peer).cloned()) else {
@@ -315,7 +318,7 @@ impl Hub {
     fn finish_recovery(&mut self, environment: &SimEnvironment) {
         let Some(recovery) = self.node.as_mut().and_then(|node| node.recovery.take()) else { return };
         let old_size = self.disk.own.read().signed.map_or(0, |head| head.size.0);
-        self.report(HubObservation::PulledBack { from: old_size, to: recovery.size().0 });
+        self.record_observation(HubObservation::PulledBack { from: old_size, to: recovery.size().0 });
         let signed = self.store_recovered_log(environment, recovery);
 
         // Heartbeat and writer still have the state of the old log, so both start anew.
@@ -337,7 +340,7 @@ impl Hub {
 
         let checkpoint = &recovery.head.checkpoint;
         let signed = Head { size: checkpoint.size, root: checkpoint.root };
-        self.disk.own.write(|own| {
+        self.disk.own.apply_unsynced_change(|own| {
             requeue_unsigned(own, &recovered_leaves);
             own.frontier = recovery.frontier;
             own.signed = Some(signed);
@@ -381,7 +384,7 @@ fn enqueue(own: &mut OwnLog, queued: QueuedLeaves) {
 
 fn build_announcement(hub: HubNo, flush: &SignedFlush) -> Announcement {
     Announcement {
-        log: hub.log(),
+        log: hub.log_id(),
         note: flush.head.note.clone(),
         first: LeafIndex(flush.before.size().0),
         frontier: flush.before.hashes().to_vec(),

@@ -13,8 +13,8 @@ use crate::story::StepReporter;
 pub(super) fn measure(pair: &mut HubPair<'_>, events: usize, catalogues: &[PathBuf]) -> Result<Vec<Figure>> {
     pair.network.stop(RECIPIENT)?;
     pair.wait_until_idle(PUBLISHER)?;
-    catalogue::import(pair.network.hub(PUBLISHER), None, catalogues)?;
-    let results = console::measure_filled(&StepReporter::silent(), pair.runtime, &pair.network, events, 1)?;
+    catalogue::import_and_measure_memory(pair.network.hub(PUBLISHER), None, catalogues)?;
+    let results = console::time_pages_of_filled_hub(&StepReporter::silent(), pair.runtime, &pair.network, events, 1)?;
     let mut figures = Vec::new();
     for timing in results.analysis.into_iter().chain(results.pages) {
         figures.push(Figure::new(timing.name, timing.median_ms, " ms").with_reference(timing.limit_ms, "at most"));

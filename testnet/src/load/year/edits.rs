@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use serde_json::json;
 
-use super::pair::{HubPair, RECIPIENT, ROUNDS, median_ms};
+use super::pair::{HubPair, RECIPIENT, ROUNDS, measure_median_ms};
 use super::results::{Figure, median, time_ms};
 use crate::load::events;
 use crate::load::hubs::PUBLISHER;
@@ -20,18 +20,18 @@ const VERSIONS: usize = 5;
 const WRITTEN_BYTES: &str = "cresset_store_written_bytes_total";
 
 pub(super) fn measure(pair: &mut HubPair<'_>, attributes: usize) -> Result<Vec<Figure>> {
-    publish(pair, events::build_event(UNRELATED, 1, None))?;
+    publish_and_measure_traffic(pair, events::build_event(UNRELATED, 1, None))?;
     let small = measure_operations(pair, SMALL, SMALL_ATTRIBUTES)?;
     let large = measure_operations(pair, LARGE, attributes)?;
     let compared =
         large.into_iter().zip(small).map(|(large, small)| large.with_reference(small.value, "with 50 attributes"));
     let mut figures = Vec::from_iter(compared);
 
-    let plain_kb = publish(pair, events::build_event(PLAIN, attributes, None))?;
+    let plain_kb = publish_and_measure_traffic(pair, events::build_event(PLAIN, attributes, None))?;
     // A field that the hub does not know stays at home.
     let event =
         events::build_event(REDACTED, attributes, None).replacen(r#""comment""#, r#""ticket":"internal","comment""#, 1);
-    let redacted_kb = publish(pair, event)?;
+    let redacted_kb = publish_and_measure_traffic(pair, event)?;
     let view = format!("events/view/{}", events::uuid(REDACTED));
     ensure!(!pair.get(RECIPIENT, &view)?.contains("ticket"), "the unknown field was not withheld");
     figures.push(Figure::new("sent with one withheld field", redacted_kb, " kB").with_reference(plain_kb, "with none"));
@@ -39,22 +39,23 @@ pub(super) fn measure(pair: &mut HubPair<'_>, attributes: usize) -> Result<Vec<F
 }
 
 /// Returns the kilobytes sent.
-fn publish(pair: &mut HubPair<'_>, event: String) -> Result<f64> {
+fn publish_and_measure_traffic(pair: &mut HubPair<'_>, event: String) -> Result<f64> {
     let sent_before = pair.sent_kb()?;
-    pair.deliver(1, |pair| pair.runtime.block_on(pair.clients[PUBLISHER].push(event)))?;
+    pair.publish_and_await_delivery(1, |pair| pair.runtime.block_on(pair.clients[PUBLISHER].push(event)))?;
     pair.wait_for_extracts()?;
     Ok(pair.sent_kb()? - sent_before)
 }
 
 /// Publishes an event with `attributes` attributes, and measures edits, new versions, searches and sightings on it.
 fn measure_operations(pair: &mut HubPair<'_>, event: usize, attributes: usize) -> Result<Vec<Figure>> {
-    publish(pair, events::build_event(event, attributes, None))?;
+    publish_and_measure_traffic(pair, events::build_event(event, attributes, None))?;
 
     // Edits go into a draft at the publisher, which must not slow down other searches.
     let first_edit_ms = time_ms(|| pair.add_attribute(event, attributes))?;
-    let edit_ms = median_ms(|round| pair.add_attribute(event, attributes + 1 + round))?;
-    let unrelated_ms = median_ms(|_| pair.check_value_is_found(PUBLISHER, &events::first_attribute_value(UNRELATED)))?;
-    pair.deliver(1, |pair| pair.publish_draft(event))?;
+    let edit_ms = measure_median_ms(|round| pair.add_attribute(event, attributes + 1 + round))?;
+    let unrelated_ms =
+        measure_median_ms(|_| pair.check_value_is_found(PUBLISHER, &events::first_attribute_value(UNRELATED)))?;
+    pair.publish_and_await_delivery(1, |pair| pair.publish_draft(event))?;
     pair.wait_for_extracts()?;
 
     let (sent_kb, stored_kb) = measure_version_cost(pair, event, attributes + 1 + ROUNDS)?;
@@ -75,9 +76,9 @@ fn measure_operations(pair: &mut HubPair<'_>, event: usize, attributes: usize) -
 fn time_searches_and_sightings(pair: &mut HubPair<'_>, event: usize, attributes: usize) -> Result<(f64, f64)> {
     // Each request is for another part of the event, so that no cache of the last one helps.
     let value = |step: usize| events::attribute_value(event, step * attributes / (2 * ROUNDS));
-    let search_ms = median_ms(|round| pair.check_value_is_found(RECIPIENT, &value(2 * round)))?;
+    let search_ms = measure_median_ms(|round| pair.check_value_is_found(RECIPIENT, &value(2 * round)))?;
     let sighting = |round| pair.post(RECIPIENT, "sightings/add", json!({ "value": value(2 * round + 1) }).to_string());
-    Ok((search_ms, median_ms(sighting)?))
+    Ok((search_ms, measure_median_ms(sighting)?))
 }
 
 /// Returns the median kB that a version with one more attribute costs on the wire and at the recipient.
@@ -89,7 +90,7 @@ fn measure_version_cost(pair: &mut HubPair<'_>, event: usize, next_attribute: us
         let sent_before = pair.sent_kb()?;
         let stored_before = pair.metric(RECIPIENT, WRITTEN_BYTES)?;
 
-        pair.deliver(1, |pair| pair.publish_draft(event))?;
+        pair.publish_and_await_delivery(1, |pair| pair.publish_draft(event))?;
         pair.wait_for_extracts()?;
         sent.push(pair.sent_kb()? - sent_before);
         stored.push((pair.metric(RECIPIENT, WRITTEN_BYTES)? - stored_before) / 1e3);

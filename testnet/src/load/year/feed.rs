@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use super::pair::{BLOCK_LIST, DEADLINE, HubPair, RECIPIENT, ROLES};
 use super::results::{Figure, median, time_ms};
 use crate::disk;
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::load::events;
 use crate::load::hubs::PUBLISHER;
 
@@ -19,16 +19,16 @@ const PERIODS: usize = 4;
 /// Publishes `editions` editions of a list of `values` values, and compares the cost of later ones with the first.
 pub(super) fn measure(pair: &mut HubPair<'_>, values: usize, editions: usize) -> Result<Vec<Figure>> {
     // The first edition is the reference for all others.
-    let disk_empty = pair.disk_mb()?;
+    let disk_empty = pair.restart_and_measure_disk_mb()?;
     let cpu_before = pair.cpu_ms(RECIPIENT)?;
-    let (_, first_kb) = publish(pair, values, 0)?;
+    let (_, first_kb) = publish_and_measure_edition(pair, values, 0)?;
     let receive_ms = pair.cpu_ms(RECIPIENT)? - cpu_before;
-    let disk_after_one = pair.disk_mb()?;
+    let disk_after_one = pair.restart_and_measure_disk_mb()?;
 
     let mut figures = vec![time_first_block_list(pair, receive_ms)?];
     pair.network.wait_until_connected()?;
     figures.extend(measure_early_editions(pair, values, first_kb)?);
-    figures.extend(compare_disk_usage(&disk_empty, &disk_after_one, &pair.disk_mb()?));
+    figures.extend(compare_disk_usage(&disk_empty, &disk_after_one, &pair.restart_and_measure_disk_mb()?));
     check_block_list(pair, values, FIRST_EDITIONS - 1)?;
 
     figures.extend(measure_later_editions(pair, values, editions)?);
@@ -37,7 +37,7 @@ pub(super) fn measure(pair: &mut HubPair<'_>, values: usize, editions: usize) ->
 
 /// Restarts the recipient, and compares the time of its first block list with that of receiving the values.
 fn time_first_block_list(pair: &mut HubPair<'_>, receive_ms: f64) -> Result<Figure> {
-    pair.restart(RECIPIENT)?;
+    pair.time_restart(RECIPIENT)?;
     let list_ms = time_ms(|| pair.get(RECIPIENT, BLOCK_LIST))?;
     Ok(Figure::new("first block list after a start", list_ms, " ms")
         .with_reference(receive_ms, "of processor time to receive it"))
@@ -45,7 +45,7 @@ fn time_first_block_list(pair: &mut HubPair<'_>, receive_ms: f64) -> Result<Figu
 
 /// Publishes the second to the tenth edition, and reports their median time and traffic.
 fn measure_early_editions(pair: &mut HubPair<'_>, values: usize, first_kb: f64) -> Result<[Figure; 2]> {
-    let editions = (1..FIRST_EDITIONS).map(|number| publish(pair, values, number));
+    let editions = (1..FIRST_EDITIONS).map(|number| publish_and_measure_edition(pair, values, number));
     let (times, sent): (Vec<f64>, Vec<f64>) = editions.collect::<Result<_>>()?;
     Ok([
         Figure::new("an edition, until it is stored at the recipient", median(times), " ms"),
@@ -90,11 +90,12 @@ fn measure_later_editions(pair: &mut HubPair<'_>, values: usize, editions: usize
 fn publish_and_watch_disk(pair: &mut HubPair<'_>, values: usize, editions: Range<usize>) -> Result<[u64; 2]> {
     let mut disk_max = [0; 2];
     for number in editions {
-        publish(pair, values, number)?;
+        publish_and_measure_edition(pair, values, number)?;
         check_block_list(pair, values, number)?;
         for (hub, max) in pair.network.hubs().zip(&mut disk_max) {
             // A running hub may delete a file while it is being counted.
-            let size = eventually("the disk usage", DEADLINE, || disk::size(&hub.site.data_directory()).map(Some))?;
+            let size =
+                poll_until_some("the disk usage", DEADLINE, || disk::size(&hub.site.data_directory()).map(Some))?;
             *max = size.max(*max);
         }
     }
@@ -108,13 +109,13 @@ fn build_edition(values: usize, number: usize) -> BTreeSet<String> {
 }
 
 /// Returns the milliseconds until the recipient has the edition, and the kilobytes sent.
-fn publish(pair: &mut HubPair<'_>, values: usize, number: usize) -> Result<(f64, f64)> {
+fn publish_and_measure_edition(pair: &mut HubPair<'_>, values: usize, number: usize) -> Result<(f64, f64)> {
     let publisher = pair.network.hub(PUBLISHER);
     let file = publisher.site.directory.join("domains.txt");
     std::fs::write(&file, Vec::from_iter(build_edition(values, number)).join("\n") + "\n")?;
     let options = ["--feed", "domains", "--label", "green", "--pap", "green"];
     let sent_before = pair.sent_kb()?;
-    let ms = time_ms(|| pair.deliver(1, |_| publisher.publish(&file, &options)))?;
+    let ms = time_ms(|| pair.publish_and_await_delivery(1, |_| publisher.publish(&file, &options)))?;
     pair.wait_for_extracts()?;
     Ok((ms, pair.sent_kb()? - sent_before))
 }

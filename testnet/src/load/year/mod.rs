@@ -37,7 +37,7 @@ const GROUPS: [&[YearStage]; 3] = [
 /// a fresh pair of hubs.
 ///
 /// Appends to `results` stage by stage, so that a failure keeps the earlier figures.
-pub(super) fn measure(
+pub(super) fn run_selected_stages(
     story: &StepReporter,
     runtime: &Runtime,
     programs: &Programs,
@@ -64,7 +64,7 @@ pub(super) fn measure(
     let divisors: &[usize] = if options.skip_tenth { &[1] } else { &[10, 1] };
     for divisor in divisors {
         for group in GROUPS.into_iter().filter(|group| group.iter().any(is_wanted)) {
-            let topology = found_empty_consortium(programs, directory)?;
+            let topology = recreate_empty_consortium(programs, directory)?;
             run_stages(&topology, group, *divisor)?;
         }
     }
@@ -72,7 +72,7 @@ pub(super) fn measure(
 }
 
 /// Replaces what `directory` holds by two empty hubs. Cleaning up only here leaves the last pool for profiling.
-fn found_empty_consortium(programs: &Programs, directory: &Path) -> Result<Topology> {
+fn recreate_empty_consortium(programs: &Programs, directory: &Path) -> Result<Topology> {
     if directory.exists() {
         disk::remove(directory)?;
     }
@@ -110,7 +110,7 @@ fn run_stage(
     let figures = story.run_step(&title, || match stage {
         YearStage::Feed => feed::measure(pair, values, options.editions.into()),
         YearStage::Telemetry => telemetry::measure(pair, telemetry),
-        YearStage::Pool => pool::measure(pair, events),
+        YearStage::Pool => pool::fill_and_measure_overhead(pair, events),
         YearStage::Situation => situation::measure(pair),
         YearStage::Edits => edits::measure(pair, large),
         YearStage::Pollers => pollers::measure(pair, constituents),

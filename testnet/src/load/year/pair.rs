@@ -8,12 +8,12 @@ use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
 use super::results::{median, time_ms};
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::load::events;
 use crate::load::hubs::PUBLISHER;
 use crate::misp::client::Client;
 use crate::network::Network;
-use crate::process::{Programs, run};
+use crate::process::{Programs, run_expecting_exit_codes};
 use crate::topology::Topology;
 use crate::{disk, figures};
 
@@ -77,7 +77,11 @@ impl<'a> HubPair<'a> {
     }
 
     /// Runs `publish`, and waits until the recipient has stored that many more objects.
-    pub(super) fn deliver<T>(&mut self, objects: usize, publish: impl FnOnce(&Self) -> Result<T>) -> Result<()> {
+    pub(super) fn publish_and_await_delivery<T>(
+        &mut self,
+        objects: usize,
+        publish: impl FnOnce(&Self) -> Result<T>,
+    ) -> Result<()> {
         let before = figures::objects_received(self.network.hub(RECIPIENT).site)?.unwrap_or(0);
         publish(self)?;
         self.network.wait_for(RECIPIENT, "the published objects", DEADLINE, |hub| {
@@ -89,7 +93,7 @@ impl<'a> HubPair<'a> {
     pub(super) fn wait_for_extracts(&mut self) -> Result<()> {
         for hub in [PUBLISHER, RECIPIENT] {
             self.network.wait_for(hub, "the extracts", DEADLINE, |hub| {
-                Ok((figures::extract_lag(hub.site)?.unwrap_or(0) == 0).then_some(()))
+                Ok((figures::read_extract_backlog(hub.site)?.unwrap_or(0) == 0).then_some(()))
             })?;
         }
         Ok(())
@@ -97,7 +101,7 @@ impl<'a> HubPair<'a> {
 
     /// Waits until a hub has finished its work in the background, which would slow the other one down on shared cores.
     pub(super) fn wait_until_idle(&self, hub: usize) -> Result<()> {
-        eventually("an idle hub", DEADLINE, || {
+        poll_until_some("an idle hub", DEADLINE, || {
             let before = self.cpu_ms(hub)?;
             std::thread::sleep(Duration::from_secs(1));
             Ok((self.cpu_ms(hub)? - before <= IDLE_MS_MAX).then_some(()))
@@ -105,23 +109,23 @@ impl<'a> HubPair<'a> {
     }
 
     /// Returns the milliseconds from the start of the process until it answers a search.
-    pub(super) fn restart(&mut self, hub: usize) -> Result<f64> {
+    pub(super) fn time_restart(&mut self, hub: usize) -> Result<f64> {
         self.network.stop(hub)?;
         time_ms(|| {
-            self.network.restart(hub)?;
+            self.network.start_stopped_hub(hub)?;
             self.post(hub, "attributes/restSearch", json!({ "value": "unknown.example.org" }).to_string())
         })
     }
 
     /// Megabytes in each data directory. A restart first empties the write-ahead log, whose size has a fixed maximum.
-    pub(super) fn disk_mb(&mut self) -> Result<[f64; 2]> {
+    pub(super) fn restart_and_measure_disk_mb(&mut self) -> Result<[f64; 2]> {
         self.wait_for_extracts()?;
         let mut sizes = [0.0; 2];
         for (hub, size) in sizes.iter_mut().enumerate() {
-            self.restart(hub)?;
+            self.time_restart(hub)?;
             self.network.stop(hub)?;
             *size = disk::size(&self.network.hub(hub).site.data_directory())? as f64 / 1e6;
-            self.network.restart(hub)?;
+            self.network.start_stopped_hub(hub)?;
             self.network.wait_until_connected()?;
         }
         Ok(sizes)
@@ -130,7 +134,8 @@ impl<'a> HubPair<'a> {
     /// Kilobytes that the hubs have sent each other on their open connections, as the kernel counts them.
     pub(super) fn sent_kb(&self) -> Result<f64> {
         let ports = self.network.hubs().map(|hub| format!("sport = :{0} or dport = :{0}", hub.site.port));
-        let output = run(Command::new("ss").arg("-tinH").arg(Vec::from_iter(ports).join(" or ")), &[0])?;
+        let output =
+            run_expecting_exit_codes(Command::new("ss").arg("-tinH").arg(Vec::from_iter(ports).join(" or ")), &[0])?;
         let sockets = String::from_utf8(output.stdout)?;
         let counts = sockets.split_whitespace().filter_map(|field| field.strip_prefix("bytes_received:"));
         let bytes = counts.map(str::parse::<f64>).sum::<Result<f64, _>>()?;
@@ -148,7 +153,7 @@ impl<'a> HubPair<'a> {
 }
 
 /// Repeats a request, which gets the number of the round.
-pub(super) fn median_ms<T>(request: impl Fn(usize) -> Result<T>) -> Result<f64> {
+pub(super) fn measure_median_ms<T>(request: impl Fn(usize) -> Result<T>) -> Result<f64> {
     let sample = |round| {
         std::thread::sleep(PAUSE);
         time_ms(|| request(round))

@@ -3,9 +3,9 @@
 use anyhow::{Result, anyhow, ensure};
 use tokio::runtime::Runtime;
 
-use super::pair::{BLOCK_LIST, DEADLINE, HubPair, PAUSE, RECIPIENT, ROUNDS, median_ms};
+use super::pair::{BLOCK_LIST, DEADLINE, HubPair, PAUSE, RECIPIENT, ROUNDS, measure_median_ms};
 use super::results::{Figure, median, time_ms};
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::load::hubs::PUBLISHER;
 use crate::load::{constituents, events};
 use crate::misp::client::Client;
@@ -21,7 +21,7 @@ pub(super) fn measure(pair: &mut HubPair<'_>, count: usize) -> Result<Vec<Figure
 
     let runtime = pair.runtime;
     let look_up = || pair.check_value_is_found(RECIPIENT, &events::first_attribute_value(EVENT));
-    let alone_ms = median_ms(|_| look_up())?;
+    let alone_ms = measure_median_ms(|_| look_up())?;
     let (first_poll_ms, beside_ms) = time_cold_polls(runtime, &pollers[..COLD_POLLERS], &look_up)?;
 
     // Compare a few pollers with all, to show whether the cost grows with their number.
@@ -39,11 +39,13 @@ pub(super) fn measure(pair: &mut HubPair<'_>, count: usize) -> Result<Vec<Figure
 
 /// Delivers an event to look up, adds `count` constituents and restarts their hub. Returns their clients.
 fn prepare_pollers(pair: &mut HubPair<'_>, count: usize) -> Result<Vec<Client>> {
-    pair.deliver(1, |pair| pair.runtime.block_on(pair.clients[PUBLISHER].push(events::build_event(EVENT, 1, None))))?;
-    let keys = constituents::import(pair.network.hub(RECIPIENT), count)?;
+    pair.publish_and_await_delivery(1, |pair| {
+        pair.runtime.block_on(pair.clients[PUBLISHER].push(events::build_event(EVENT, 1, None)))
+    })?;
+    let keys = constituents::register_constituents(pair.network.hub(RECIPIENT), count)?;
     let pollers = Vec::from_iter(keys.into_iter().map(|key| pair.clients[RECIPIENT].with_key(key)));
     pair.wait_for_extracts()?;
-    pair.restart(RECIPIENT)?;
+    pair.time_restart(RECIPIENT)?;
     Ok(pollers)
 }
 
@@ -75,7 +77,7 @@ fn time_poll(runtime: &Runtime, poller: &Client) -> Result<f64> {
 
 /// Milliseconds until a poll succeeds. A large hub responds with 503 until it has read all objects.
 fn time_first_poll(runtime: &Runtime, poller: &Client) -> Result<f64> {
-    time_ms(|| eventually("the first list", DEADLINE, || time_poll(runtime, poller).map(Some)))
+    time_ms(|| poll_until_some("the first list", DEADLINE, || time_poll(runtime, poller).map(Some)))
 }
 
 /// The median milliseconds of a poll, after one round that warms the caches.

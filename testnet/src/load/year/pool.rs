@@ -20,8 +20,8 @@ const ATTRIBUTES_MAX: usize = 20_000;
 const EDITS: usize = 3;
 
 /// Fills both hubs with `count` events, and compares traffic and disk space with the size of their JSON.
-pub(super) fn measure(pair: &mut HubPair<'_>, count: usize) -> Result<Vec<Figure>> {
-    let disk_before = pair.disk_mb()?;
+pub(super) fn fill_and_measure_overhead(pair: &mut HubPair<'_>, count: usize) -> Result<Vec<Figure>> {
+    let disk_before = pair.restart_and_measure_disk_mb()?;
     let cpu_before = [pair.cpu_ms(PUBLISHER)?, pair.cpu_ms(RECIPIENT)?];
     let json_mb = fill_pool(pair, count)? as f64 / 1e6;
 
@@ -32,7 +32,7 @@ pub(super) fn measure(pair: &mut HubPair<'_>, count: usize) -> Result<Vec<Figure
         figures.push(Figure::new(format!("peak memory, {role}"), pair.peak_mib(hub)?, " MiB"));
     }
 
-    let disk = pair.disk_mb()?;
+    let disk = pair.restart_and_measure_disk_mb()?;
     for (hub, role) in ROLES.iter().enumerate() {
         figures.push(
             Figure::new(format!("disk, {role}"), disk[hub] - disk_before[hub], " MB")
@@ -51,13 +51,13 @@ fn fill_pool(pair: &mut HubPair<'_>, count: usize) -> Result<usize> {
     };
 
     let reports = count.div_ceil(EVENTS_PER_REPORT);
-    pair.deliver(reports, |pair| push_reports(pair, reports, &count_bytes))?;
+    pair.publish_and_await_delivery(reports, |pair| push_reports(pair, reports, &count_bytes))?;
     edit_reports(pair, reports)?;
 
-    telemetry::send(pair, telemetry::BATCH_EVENTS)?;
+    telemetry::send_batches_and_wait(pair, telemetry::BATCH_EVENTS)?;
     let site = pair.network.hub(PUBLISHER).site;
     let automated = events::publish(site, reports..count, |number| count_bytes(events::build_related_event(number, 1)));
-    pair.deliver(count - reports, |pair| pair.runtime.block_on(automated))?;
+    pair.publish_and_await_delivery(count - reports, |pair| pair.runtime.block_on(automated))?;
     pair.wait_for_extracts()?;
     Ok(json_bytes.get())
 }
@@ -66,7 +66,7 @@ fn fill_pool(pair: &mut HubPair<'_>, count: usize) -> Result<usize> {
 fn push_reports(pair: &HubPair<'_>, reports: usize, count_bytes: &dyn Fn(String) -> String) -> Result<()> {
     for rank in 0..reports {
         std::thread::sleep(PAUSE);
-        let report = events::build_event(rank, report_attributes(rank, reports), Some("PAP:GREEN"));
+        let report = events::build_event(rank, attribute_count_for_rank(rank, reports), Some("PAP:GREEN"));
         pair.runtime.block_on(pair.clients[PUBLISHER].push(count_bytes(report)))?;
     }
     Ok(())
@@ -76,13 +76,15 @@ fn push_reports(pair: &HubPair<'_>, reports: usize, count_bytes: &dyn Fn(String)
 fn edit_reports(pair: &mut HubPair<'_>, reports: usize) -> Result<()> {
     for edit in 0..EDITS {
         let edited = (0..reports).step_by(10);
-        pair.deliver(edited.len(), |pair| edited.into_iter().try_for_each(|rank| republish(pair, rank, edit)))?;
+        pair.publish_and_await_delivery(edited.len(), |pair| {
+            edited.into_iter().try_for_each(|rank| republish(pair, rank, edit))
+        })?;
     }
     Ok(())
 }
 
 /// A log-logistic distribution: one report in ten has over nine times the median, and one in a hundred over 99 times.
-fn report_attributes(rank: usize, reports: usize) -> usize {
+fn attribute_count_for_rank(rank: usize, reports: usize) -> usize {
     (MEDIAN_ATTRIBUTES * (reports - rank) / (rank + 1)).clamp(1, ATTRIBUTES_MAX)
 }
 

@@ -7,8 +7,8 @@ use anyhow::Result;
 use super::pair::{DEADLINE, HubPair, RECIPIENT};
 use super::results::{Figure, time_ms};
 use crate::accounts;
-use crate::browser::{Browser, get};
-use crate::eventually::eventually;
+use crate::browser::{Browser, build_get_request};
+use crate::eventually::poll_until_some;
 use crate::hub::Hub;
 use crate::load::console::COUNTED;
 use crate::load::hubs::PUBLISHER;
@@ -30,14 +30,15 @@ pub(super) fn measure(pair: &mut HubPair<'_>) -> Result<Vec<Figure>> {
     accounts::add_staff(hub)?;
     pair.wait_until_idle(PUBLISHER)?;
 
-    let start_ms = pair.restart(RECIPIENT)?;
+    let start_ms = pair.time_restart(RECIPIENT)?;
     let after_start_ms = start_ms + time_ms(|| wait_for_situation_page(pair))?;
     let adopt_ms = time_policy_change(hub)?;
     let after_policy_ms = adopt_ms + time_ms(|| wait_for_situation_page(pair))?;
     let peak_mib = pair.peak_mib(RECIPIENT)?;
 
     // A large hub responds with 503 until it has counted.
-    let report_ms = time_ms(|| eventually("the first report", DEADLINE, || pair.get(RECIPIENT, "report").map(Some)))?;
+    let report_ms =
+        time_ms(|| poll_until_some("the first report", DEADLINE, || pair.get(RECIPIENT, "report").map(Some)))?;
 
     Ok(vec![
         Figure::new("start, until the first search", start_ms / 1e3, " s"),
@@ -53,8 +54,9 @@ pub(super) fn measure(pair: &mut HubPair<'_>) -> Result<Vec<Figure>> {
 /// Signs in at the recipient, and waits until the situation page shows its counts.
 fn wait_for_situation_page(pair: &HubPair<'_>) -> Result<()> {
     let browser = pair.runtime.block_on(Browser::sign_in(pair.network.hub(RECIPIENT)))?;
-    let poll_page = || Ok(pair.runtime.block_on(browser.open(get("/")))?.contains(COUNTED).then_some(()));
-    eventually("the situation page", DEADLINE, poll_page)
+    let poll_page =
+        || Ok(pair.runtime.block_on(browser.fetch_page(build_get_request("/")))?.contains(COUNTED).then_some(()));
+    poll_until_some("the situation page", DEADLINE, poll_page)
 }
 
 /// Has the hub adopt [`POLICY`], and returns the milliseconds for it.
@@ -65,5 +67,5 @@ fn time_policy_change(hub: Hub<'_>) -> Result<f64> {
 
     // A restarted hub refuses the change until a peer has confirmed its log.
     let adopt = || hub.run(&["policy", "adopt", &policies.to_string_lossy(), "--reason", "benchmark"], &[0]);
-    eventually("the change of policy", CONFIRMATION_DEADLINE, || time_ms(adopt).map(Some))
+    poll_until_some("the change of policy", CONFIRMATION_DEADLINE, || time_ms(adopt).map(Some))
 }

@@ -17,9 +17,9 @@ const REQUEST_EVENTS: usize = 1_000;
 const DISK_MB_MAX: f64 = 500.0;
 
 pub(super) fn measure(pair: &mut HubPair<'_>, events: usize) -> Result<Vec<Figure>> {
-    let before = pair.disk_mb()?;
-    send(pair, events)?;
-    let after = pair.disk_mb()?;
+    let before = pair.restart_and_measure_disk_mb()?;
+    send_batches_and_wait(pair, events)?;
+    let after = pair.restart_and_measure_disk_mb()?;
     let figure = |(hub, role): (usize, &str)| {
         let per_million = (after[hub] - before[hub]) * 1e6 / events as f64;
         Figure::new(format!("disk for each million, {role}"), per_million, " MB").with_reference(DISK_MB_MAX, "at most")
@@ -28,8 +28,8 @@ pub(super) fn measure(pair: &mut HubPair<'_>, events: usize) -> Result<Vec<Figur
 }
 
 /// Sends whole batches, and waits until the recipient has them.
-pub(super) fn send(pair: &mut HubPair<'_>, events: usize) -> Result<()> {
-    pair.deliver(events / BATCH_EVENTS, |pair| {
+pub(super) fn send_batches_and_wait(pair: &mut HubPair<'_>, events: usize) -> Result<()> {
+    pair.publish_and_await_delivery(events / BATCH_EVENTS, |pair| {
         for first in (0..events).step_by(REQUEST_EVENTS) {
             let receipt = pair.post(
                 PUBLISHER,

@@ -48,7 +48,7 @@ impl ObjectState {
             (Channel::Command, _) | (Channel::Console, Format::Misp) => true,
             (Channel::Api | Channel::Console, _) => false,
         };
-        require(is_possible)?;
+        some_if(is_possible)?;
 
         let mut version = build_empty_version(object, situation.now);
         let mut state = Self::new(object, &version);
@@ -88,7 +88,7 @@ impl ObjectState {
     ///
     /// Returns `None` if the action is not possible now; the state is then undefined.
     pub(super) fn apply(&mut self, action: Action, situation: &Situation) -> Option<Operation> {
-        require(self.can_attempt(action, situation))?;
+        some_if(self.can_attempt(action, situation))?;
 
         // All actions on one value take the first, so that they affect each other.
         let first = *self.current.values.keys().next()?;
@@ -117,7 +117,7 @@ impl ObjectState {
             | Action::FewerRecipients
             | Action::RemoveValue
             | Action::Embargo
-            | Action::Expire => self.restrict(action, first, situation),
+            | Action::Expire => self.make_stricter_version(action, first, situation),
         }
     }
 
@@ -134,7 +134,7 @@ impl ObjectState {
 
     /// Makes a version with a new TLP:RED value.
     fn add_red_value(&mut self, situation: &Situation) -> Option<Operation> {
-        require(self.object.format != Format::List && self.object.channel != Channel::Api)?;
+        some_if(self.object.format != Format::List && self.object.channel != Channel::Api)?;
         // A hub that loses or refuses this version cannot tell the new value from a raised one.
         self.make_dependants_optional();
         self.edit(Label::Red, situation)
@@ -157,12 +157,12 @@ impl ObjectState {
 
         self.is_record_lost &= version.time == self.current.time;
         self.last_file = version.clone();
-        self.deliver(version.clone(), situation);
+        self.set_current_version_and_holders(version.clone(), situation);
         Operation::Publish(version)
     }
 
     /// Makes a version the current one, and decides which hubs must get it.
-    fn deliver(&mut self, version: Version, situation: &Situation) {
+    fn set_current_version_and_holders(&mut self, version: Version, situation: &Situation) {
         // A report without the label of a comment leaves it out (`docs/guides/console.md`).
         if version.strictest_label_at(self.object.partner) < self.current.strictest_label_at(self.object.partner) {
             self.make_texts_optional(Content::Comment);
@@ -211,7 +211,7 @@ impl ObjectState {
 
         // A hub that has lost or missed the version gets it now. One that has refused it does not decide again.
         if situation.disturbance.is_none() && !self.is_refused() && self.object.channel != Channel::Api {
-            self.deliver(file.clone(), situation);
+            self.set_current_version_and_holders(file.clone(), situation);
         }
         Operation::Publish(file)
     }
@@ -222,7 +222,7 @@ impl ObjectState {
 
     fn edit(&mut self, new_label: Label, situation: &Situation) -> Option<Operation> {
         // A withdrawn event can be corrected, but a withdrawn feed has ended (`docs/guides/feeds.md`).
-        require(!self.is_withdrawn || (self.object.format != Format::List && self.object.channel != Channel::Api))?;
+        some_if(!self.is_withdrawn || (self.object.format != Format::List && self.object.channel != Channel::Api))?;
 
         let mut version = self.next_version(situation);
         let last = *version.values.keys().next_back()?;
@@ -236,28 +236,28 @@ impl ObjectState {
 
     fn add_recipient(&mut self, situation: &Situation) -> Option<Operation> {
         let mut version = self.current.clone();
-        require(
+        some_if(
             version == self.last_file && self.holders.contains(&Member::At) && self.object.channel != Channel::Api,
         )?;
-        require(situation.disturbance.is_none() && !self.is_refused())?;
-        require(version.embargo_until.is_none() && version.labels().any(|label| label > Label::Green))?;
-        require(!version.only && version.to.insert(self.object.bystander()))?;
+        some_if(situation.disturbance.is_none() && !self.is_refused())?;
+        some_if(version.embargo_until.is_none() && version.labels().any(|label| label > Label::Green))?;
+        some_if(!version.only && version.to.insert(self.object.other_recipient()))?;
         Some(self.publish(version, situation))
     }
 
     /// Makes the stricter version that `action` asks for, or returns `None` if it is not possible. `first` is the
     /// object's first value.
-    fn restrict(&mut self, action: Action, first: Marker, situation: &Situation) -> Option<Operation> {
+    fn make_stricter_version(&mut self, action: Action, first: Marker, situation: &Situation) -> Option<Operation> {
         let version = self.build_stricter_version(action, first, situation)?;
 
         // A system's account has no access to TLP:RED.
-        require(self.object.channel != Channel::Api || version.labels().all(|label| label < Label::Red))?;
+        some_if(self.object.channel != Channel::Api || version.labels().all(|label| label < Label::Red))?;
 
         if action != Action::RemoveValue {
             self.make_dependants_optional();
         }
         if self.can_correct_in_console(action) {
-            self.deliver(version.clone(), situation);
+            self.set_current_version_and_holders(version.clone(), situation);
             return Some(Operation::Correct(version));
         }
         Some(self.publish(version, situation))
@@ -323,48 +323,48 @@ impl ObjectState {
     }
 
     fn withdraw(&mut self, class: &'static str) -> Option<Operation> {
-        require(!self.holders.is_empty())?;
+        some_if(!self.holders.is_empty())?;
         self.is_withdrawn = true;
         self.make_dependants_optional();
         Some(Operation::Withdraw { class })
     }
 
     fn erase(&mut self, value: Marker, situation: &Situation) -> Option<Operation> {
-        require(self.holders.contains(&Member::At) && self.current.values.len() > VALUES_MIN)?;
+        some_if(self.holders.contains(&Member::At) && self.current.values.len() > VALUES_MIN)?;
 
         let mut version = self.next_version(situation);
         version.values.remove(&value);
-        self.deliver(version, situation);
+        self.set_current_version_and_holders(version, situation);
         self.erased.insert((Member::At, value));
         self.make_dependants_optional();
         Some(Operation::Erase(Member::At, value))
     }
 
     fn erase_at_recipient(&mut self, value: Marker, situation: &Situation) -> Option<Operation> {
-        let member = self.object.bystander();
-        require(self.can_read(member, value, Label::Red, situation) && !self.shared.values.contains(&value))?;
+        let member = self.object.other_recipient();
+        some_if(self.can_read(member, value, Label::Red, situation) && !self.shared.values.contains(&value))?;
         self.erased.insert((member, value));
         Some(Operation::Erase(member, value))
     }
 
     fn erase_from_case(&mut self, situation: &Situation) -> Option<Operation> {
         let name = self.case_name?;
-        require(situation.can_hear_origin(Member::Lu) && self.erased.insert((Member::At, name)))?;
+        some_if(situation.can_receive_from_origin(Member::Lu) && self.erased.insert((Member::At, name)))?;
         // Other hubs are not told the name, so all entries go. The plan says so (`docs/guides/personal-data.md`).
         self.make_texts_optional(Content::CaseEntry);
         Some(Operation::Erase(Member::At, name))
     }
 
     fn report_false_positive(&mut self, value: Marker, situation: &Situation) -> Option<Operation> {
-        require(self.can_read(self.object.partner, value, Label::Amber, situation))?;
+        some_if(self.can_read(self.object.partner, value, Label::Amber, situation))?;
         let label = self.current.values[&value].label;
         self.false_positives.insert(value, FalsePositive::Reported { time: situation.now, label });
         Some(Operation::FalsePositive(value))
     }
 
     fn share(&mut self, first: Marker, situation: &Situation) -> Option<Operation> {
-        let member = self.object.bystander();
-        require(situation.is_active(member))?;
+        let member = self.object.other_recipient();
+        some_if(situation.is_active(member))?;
 
         // A value of its own keeps the feed from being a copy of the object, or empty after an erasure.
         let own = self.new_marker(Content::Value, situation.now);
@@ -374,7 +374,7 @@ impl ObjectState {
         self.shared.values.extend(values);
 
         self.shared.holders = [member].into();
-        if situation.can_hear_origin(Member::Lu) {
+        if situation.can_receive_from_origin(Member::Lu) {
             self.shared.holders.extend(Member::value_variants());
         }
         Some(Operation::Share(self.shared.values.clone()))
@@ -383,7 +383,7 @@ impl ObjectState {
     fn can_read(&self, member: Member, value: Marker, ceiling: Label, situation: &Situation) -> bool {
         let reader =
             Reader { member, ceiling, may_read_embargoed: true, is_for_detection: false, finds_leftovers: false };
-        let is_up_to_date = situation.can_hear_origin(member) || self.sent_at < situation.since;
+        let is_up_to_date = situation.can_receive_from_origin(member) || self.sent_at < situation.since;
         situation.is_active(member)
             && is_up_to_date
             && !self.erased.contains(&(member, value))
@@ -393,8 +393,8 @@ impl ObjectState {
     fn write_text(&mut self, content: Content, quoted: Option<Marker>, situation: &Situation) -> Option<String> {
         let author = self.object.partner;
         let label = self.current.strictest_label_at(author)?;
-        require(label < Label::Red && situation.can_hear_origin(author))?;
-        require(quoted.is_none_or(|value| self.can_read(author, value, Label::Amber, situation)))?;
+        some_if(label < Label::Red && situation.can_receive_from_origin(author))?;
+        some_if(quoted.is_none_or(|value| self.can_read(author, value, Label::Amber, situation)))?;
 
         let holders = if content == Content::Comment { [author].into() } else { [author, Member::At].into() };
         if content == Content::Comment {
@@ -439,6 +439,6 @@ fn build_empty_version(object: Object, time: i64) -> Version {
     }
 }
 
-fn require(condition: bool) -> Option<()> {
+fn some_if(condition: bool) -> Option<()> {
     condition.then_some(())
 }

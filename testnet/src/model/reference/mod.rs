@@ -69,7 +69,7 @@ impl Model {
         let disturbance = self.situation.disturbance.take()?;
         for state in self.objects.values_mut() {
             if disturbance.is_restore() {
-                apply_restore(state, disturbance.member(), self.situation.since);
+                relax_expectations_after_restore(state, disturbance.affected_member(), self.situation.since);
             }
             state.is_record_lost |=
                 disturbance == Disturbance::RestoreOriginEarly && state.sent_at > self.situation.since;
@@ -98,17 +98,17 @@ fn needs_release_by_origin(action: Action) -> bool {
 ///
 /// Shared objects come back from the other hubs. TLP:RED, unshared parts and drafts since the backup may be lost,
 /// but no restriction is (`docs/guides/recovery.md`).
-fn apply_restore(state: &mut ObjectState, member: Member, backup_time: i64) {
-    drop_unshared_version(state, member, backup_time);
+fn relax_expectations_after_restore(state: &mut ObjectState, member: Member, backup_time: i64) {
+    make_unshared_version_optional(state, member, backup_time);
 
     // Only the partner writes draft comments and reports false positives.
     if member == state.object.partner {
-        drop_recent_annotations(state, backup_time);
+        make_recent_annotations_optional(state, backup_time);
     }
 }
 
 /// Stops requiring a version at `member` if it is newer than the backup and no peer can return all of it.
-fn drop_unshared_version(state: &mut ObjectState, member: Member, backup_time: i64) {
+fn make_unshared_version_optional(state: &mut ObjectState, member: Member, backup_time: i64) {
     let version = &state.current;
     let strictest = version.strictest_label_at(member);
     let was_shared_whole = [Member::Lu, Member::Ee].iter().any(|other| version.strictest_label_at(*other) == strictest);
@@ -125,7 +125,7 @@ fn drop_unshared_version(state: &mut ObjectState, member: Member, backup_time: i
 }
 
 /// Stops requiring the draft comments and false-positive reports that are newer than the backup.
-fn drop_recent_annotations(state: &mut ObjectState, backup_time: i64) {
+fn make_recent_annotations_optional(state: &mut ObjectState, backup_time: i64) {
     for (marker, text) in &mut state.texts {
         if text.written_at > backup_time && state.markers[marker].0 == Content::Comment {
             text.holders.clear();

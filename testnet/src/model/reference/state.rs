@@ -27,7 +27,7 @@ impl Situation {
     }
 
     /// Whether a hub can know what the origin has done.
-    pub(super) fn can_hear_origin(&self, member: Member) -> bool {
+    pub(super) fn can_receive_from_origin(&self, member: Member) -> bool {
         let is_blocked = matches!(self.disturbance, Some(Disturbance::BlockOrigin | Disturbance::BlockRecipient));
         self.is_active(member) && !(is_blocked && member == Member::Lu)
     }

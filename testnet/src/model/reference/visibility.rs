@@ -30,7 +30,7 @@ impl ObjectState {
         if self.erased.contains(&(reader.member, marker)) {
             return Visibility::MustNot;
         }
-        if !situation.can_hear_origin(reader.member) {
+        if !situation.can_receive_from_origin(reader.member) {
             return self.cut_off_visibility(marker, situation);
         }
 
@@ -99,7 +99,7 @@ impl ObjectState {
     /// A text follows its object, and the value that it quotes (`docs/guides/cases.md`).
     fn text_visibility(&self, text: &Text, reader: Reader, situation: &Situation) -> Visibility {
         // Its author withdraws it, once that hub knows.
-        if !situation.can_hear_origin(self.object.partner) {
+        if !situation.can_receive_from_origin(self.object.partner) {
             return Visibility::May;
         }
 

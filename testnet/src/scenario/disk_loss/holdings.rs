@@ -39,7 +39,7 @@ pub(super) struct HubStateSnapshot {
 
 impl HubStateSnapshot {
     /// Gives Austria one of each kind of state, and records how the hub shows it.
-    pub(super) fn create(network: &mut Network<'_>, directory: &Path) -> Result<Self> {
+    pub(super) fn populate_hub_and_capture(network: &mut Network<'_>, directory: &Path) -> Result<Self> {
         let objects = exchange_events(network, directory)?;
 
         let hub = network.hub(AUSTRIA);
@@ -77,7 +77,7 @@ impl HubStateSnapshot {
     fn read_state(&self, hub: Hub<'_>) -> Result<Vec<Value>> {
         let mut state = Vec::new();
         for uuid in &self.objects {
-            state.push(hub.show(uuid)?.with_context(|| format!("the event {uuid} is missing"))?.native);
+            state.push(hub.fetch_object(uuid)?.with_context(|| format!("the event {uuid} is missing"))?.native);
         }
         state.push(serde_json::from_slice(
             &self.runtime.block_on(self.client.get(&format!("events/view/{}", self.draft)))?,
@@ -100,7 +100,7 @@ fn exchange_events(network: &mut Network<'_>, directory: &Path) -> Result<Vec<St
             let name = format!("{label} for {country}");
             let (uuid, file) = write_tagged_event(directory, &name, json!([{ "name": label }]))?;
             network.hub(from).publish(&file, &["--to", country, "--lane", "urgent"])?;
-            network.wait_for(to, label, DEADLINE, |hub| Ok(hub.show(&uuid)?.map(drop)))?;
+            network.wait_for(to, label, DEADLINE, |hub| Ok(hub.fetch_object(&uuid)?.map(drop)))?;
             objects.push(uuid);
         }
     }

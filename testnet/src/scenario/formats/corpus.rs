@@ -53,7 +53,7 @@ pub(super) fn check_delivery(story: &StepReporter, network: &mut Network<'_>) ->
 
     for (format, folders) in SETS {
         if !folders.iter().all(|folder| corpus.join(folder).is_dir()) {
-            crate::skip::report_skipped("scenario formats", &format!("the corpus of {format}"), "data")?;
+            crate::skip::report_skip_or_fail("scenario formats", &format!("the corpus of {format}"), "data")?;
             continue;
         }
 
@@ -173,14 +173,20 @@ fn matches_file(format: &str, native: &Value, path: &Path) -> Result<bool> {
     Ok(match format {
         "sigma" | "yara" => native["text"] == text,
         "csaf" => parse_file()? == [native.clone()],
-        "stix" => extract_members(parse_file()?, "objects") == extract_members(vec![native.clone()], "objects"),
-        "intelmq" => extract_members(parse_file()?, "events") == extract_members(vec![native.clone()], "events"),
+        "stix" => {
+            extract_objects_or_events(parse_file()?, "objects")
+                == extract_objects_or_events(vec![native.clone()], "objects")
+        }
+        "intelmq" => {
+            extract_objects_or_events(parse_file()?, "events")
+                == extract_objects_or_events(vec![native.clone()], "events")
+        }
         other => bail!("unknown format {other}"),
     })
 }
 
 /// Extracts objects or events from their bundle, batch or list, because a hub generates its own wrapper.
-fn extract_members(documents: Vec<Value>, key: &str) -> Vec<Value> {
+fn extract_objects_or_events(documents: Vec<Value>, key: &str) -> Vec<Value> {
     let unwrap_document =
         |document: Value| document.get(key).unwrap_or(&document).as_array().cloned().unwrap_or_else(|| vec![document]);
     documents.into_iter().flat_map(unwrap_document).collect()

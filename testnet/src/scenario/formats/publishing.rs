@@ -80,7 +80,7 @@ impl Object {
 pub(super) fn publish(hub: Hub<'_>, files: &[PathBuf], options: &str) -> Result<Report> {
     let mut arguments = vec!["--json", "publish", "--lane", "urgent"];
     arguments.extend(options.split_whitespace());
-    let output = crate::process::run(hub.command(&arguments).args(files), &[0, 1, PENDING])?;
+    let output = crate::process::run_expecting_exit_codes(hub.command(&arguments).args(files), &[0, 1, PENDING])?;
     serde_json::from_slice(&output.stdout)
         .with_context(|| format!("unexpected output: {}", String::from_utf8_lossy(&output.stderr)))
 }
@@ -89,5 +89,5 @@ pub(super) fn publish(hub: Hub<'_>, files: &[PathBuf], options: &str) -> Result<
 pub(super) fn wait_for_delivery(network: &mut Network<'_>, report: &Report) -> Result<()> {
     network.wait_until_equal()?;
     let Some(last) = report.objects.iter().rfind(|object| object.released_unit_count() > 0) else { return Ok(()) };
-    network.wait_for(RECIPIENT, "the last object", ARRIVAL_DEADLINE, |hub| Ok(hub.show(&last.uuid)?.map(drop)))
+    network.wait_for(RECIPIENT, "the last object", ARRIVAL_DEADLINE, |hub| Ok(hub.fetch_object(&last.uuid)?.map(drop)))
 }

@@ -39,7 +39,8 @@ pub(super) fn check_rule_sets_load(
     }
 
     // The script fails if a tool rejects one of them.
-    let output = crate::process::run(Command::new(python).args(["-c", SCRIPT]).current_dir(&folder), &[0])?;
+    let output =
+        crate::process::run_expecting_exit_codes(Command::new(python).args(["-c", SCRIPT]).current_dir(&folder), &[0])?;
     story.print_text(String::from_utf8_lossy(&output.stdout).trim());
     Ok(())
 }

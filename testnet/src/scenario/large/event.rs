@@ -26,7 +26,7 @@ pub(super) enum LargeEventCase {
 }
 
 impl LargeEventCase {
-    pub(super) fn name(self) -> &'static str {
+    pub(super) fn description(self) -> &'static str {
         match self {
             Self::Fetched => "fetched and given by the hubs",
             Self::Whole => "all TLP:GREEN",
@@ -35,11 +35,11 @@ impl LargeEventCase {
     }
 
     pub(super) fn uuid(self) -> String {
-        fixture::uuid_of(self.name())
+        fixture::uuid_of(self.description())
     }
 
     pub(super) fn build_document(self, size: usize) -> String {
-        let (_, mut event) = fixture::small(self.name());
+        let (_, mut event) = fixture::small(self.description());
         // A title that names a stricter label would hold the whole event for review.
         event["Event"]["info"] = json!("Large event (fictional)");
         event["Event"]["Attribute"] = json!([]);
@@ -72,7 +72,7 @@ impl LargeEventCase {
 
     /// With the 19 fields that a MISP 2.5 server writes.
     fn build_attribute(self, n: usize) -> Value {
-        let uuid = fixture::uuid_of(&format!("{}/{n}", self.name()));
+        let uuid = fixture::uuid_of(&format!("{}/{n}", self.description()));
         let mut attribute = json!({
             "id": n.to_string(), "event_id": "4711", "object_id": "0", "object_relation": null, "uuid": uuid,
             "type": "domain", "category": "Network activity", "value": format!("h{n}.x{}.example.org", &uuid[..8]),

@@ -62,7 +62,7 @@ impl Indicator {
     }
 
     /// One of three spellings.
-    pub(super) fn spell(&self, variant: usize) -> String {
+    pub(super) fn spelling_variant(&self, variant: usize) -> String {
         let plain = &self.plain;
         match (self.kind, variant % 3) {
             (Kind::Hash, 1) | (Kind::Domain, 2) => plain.to_uppercase(),
@@ -91,7 +91,7 @@ fn split_url(url: &str) -> Option<(&str, &str)> {
 pub(super) fn load_indicators() -> Result<Vec<Indicator>> {
     let folder = std::env::var_os("CRESSET_TEST_DATA").map(PathBuf::from).unwrap_or_default().join(PLAYBOOKS);
     if !folder.is_dir() {
-        skip::report_skipped("matching real indicators", &format!("the test data `{PLAYBOOKS}`"), "data")?;
+        skip::report_skip_or_fail("matching real indicators", &format!("the test data `{PLAYBOOKS}`"), "data")?;
         return Ok((0..PER_KIND).flat_map(generate_indicators).collect());
     }
 

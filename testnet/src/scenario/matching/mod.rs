@@ -12,10 +12,10 @@ use serde_json::Value;
 
 use self::indicators::Indicator;
 use crate::consortium::{self, Consortium, DEADLINE};
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::hub::{Hub, NOT_FOUND};
 use crate::matching::{self, Query};
-use crate::process::{Programs, run as run_program};
+use crate::process::{Programs, run_expecting_exit_codes as run_program};
 use crate::story::StepReporter;
 use crate::{audit, withdrawal};
 
@@ -69,7 +69,7 @@ impl MatchingScenario<'_> {
 
     /// Returns the UUID of the object with [`HELD`].
     fn offer_values(&mut self) -> Result<String> {
-        matching::give_roles(&mut self.hubs, FRANCE)?;
+        matching::assign_matching_role(&mut self.hubs, FRANCE)?;
         self.hubs.hub(LUXEMBOURG).site.append_config("[matching]\nper_day_for = { EE = 16 }")?;
         self.hubs.hub(ESTONIA).site.append_config("[matching]")?;
         let object =
@@ -77,9 +77,10 @@ impl MatchingScenario<'_> {
 
         for (variant, (holder, stride)) in HOLDERS.into_iter().enumerate() {
             let hub = self.hubs.hub(holder);
-            let values = Vec::from_iter(self.indicators_by_stride(stride).map(|indicator| indicator.spell(variant)));
+            let values =
+                Vec::from_iter(self.indicators_by_stride(stride).map(|indicator| indicator.spelling_variant(variant)));
             matching::publish_matchable(hub, &self.directory.join(format!("seen-{}.txt", hub.site.country)), &values)?;
-            self.hubs.reconfigure(holder)?;
+            self.hubs.restart_hub(holder)?;
             let offered = matching::refresh_offer(&mut self.hubs.network, holder, AUSTRIA)?;
             let name = &hub.site.name;
             let count = values.len();
@@ -97,7 +98,8 @@ impl MatchingScenario<'_> {
     fn check_intersection(&self) -> Result<Query> {
         let file = self.directory.join("asked.txt");
         // Vary the spelling at a different period than the holders, to cover every combination.
-        let spellings = Vec::from_iter(self.indicators.iter().enumerate().map(|(n, indicator)| indicator.spell(n / 6)));
+        let spellings =
+            Vec::from_iter(self.indicators.iter().enumerate().map(|(n, indicator)| indicator.spelling_variant(n / 6)));
         std::fs::write(&file, spellings.join("\n"))?;
 
         let query = self.send_query(AUSTRIA, &["--file", &file.to_string_lossy(), "--reason", REASON, WAIT])?;
@@ -143,7 +145,8 @@ impl MatchingScenario<'_> {
     /// decrypts.
     fn check_holders_learn_nothing(&self, query: &Query) -> Result<()> {
         let needles = self.directory.join("needles.txt");
-        let spellings = self.indicators.iter().flat_map(|indicator| [0, 1, 2].map(|variant| indicator.spell(variant)));
+        let spellings =
+            self.indicators.iter().flat_map(|indicator| [0, 1, 2].map(|variant| indicator.spelling_variant(variant)));
         std::fs::write(&needles, Vec::from_iter(spellings.chain([REASON.to_owned()])).join("\n"))?;
         let unheld = self.check_searches_work(query, &needles)?;
 
@@ -175,7 +178,7 @@ impl MatchingScenario<'_> {
     /// Checks that a hub cannot read any of `needles` in its copy of the query. Returns the copy's blinded elements.
     fn check_decrypted_query(&self, hub: Hub<'_>, query: &Query, needles: &Path) -> Result<Vec<String>> {
         let name = &hub.site.name;
-        let stored = hub.show(&query.id)?.map(|shown| shown.native);
+        let stored = hub.fetch_object(&query.id)?.map(|shown| shown.native);
         ensure!(stored.is_some() == (hub.site.country != "FR"), "{name} has the query: {}", stored.is_some());
         let Some(stored) = stored else { return Ok(Vec::new()) };
 
@@ -240,11 +243,11 @@ impl MatchingScenario<'_> {
 
         // From here on, Estonia's operator decides on each query.
         self.hubs.hub(ESTONIA).site.append_config("answer = \"ask\"")?;
-        self.hubs.reconfigure(ESTONIA)?;
+        self.hubs.restart_hub(ESTONIA)?;
         matching::refresh_offer(&mut self.hubs.network, ESTONIA, AUSTRIA)?;
 
-        self.decide_on_query(&value, "approve")?.check_outcome("match", "EE match")?;
-        self.decide_on_query(&value, "refuse")?.check_outcome("unknown", "EE refused declined")?;
+        self.query_with_operator_decision(&value, "approve")?.check_outcome("match", "EE match")?;
+        self.query_with_operator_decision(&value, "refuse")?.check_outcome("unknown", "EE refused declined")?;
         Ok(())
     }
 
@@ -253,20 +256,20 @@ impl MatchingScenario<'_> {
         let austria = self.hubs.hub(AUSTRIA);
         self.hubs.network.stop(ESTONIA)?;
         let query = self.send_query(AUSTRIA, &[value, "--wait=0"])?;
-        eventually("Luxembourg's answer", DEADLINE, || {
+        poll_until_some("Luxembourg's answer", DEADLINE, || {
             matching::run_query(austria, &["show", &query.id])?
                 .check_outcome("unknown", "EE waiting, LU no-match")
                 .map(Some)
         })?;
 
-        self.hubs.network.restart(ESTONIA)?;
+        self.hubs.network.start_stopped_hub(ESTONIA)?;
         matching::run_query(austria, &["show", &query.id, WAIT])?.check_outcome("match", "EE match, LU no-match")?;
         self.story.print_text("While Estonia is stopped the result is unknown; it answers when it returns.");
         Ok(())
     }
 
     /// Queries Estonia for `value`, checks that the query waits for its operator's `decision`, and returns the result.
-    fn decide_on_query(&mut self, value: &str, decision: &str) -> Result<Query> {
+    fn query_with_operator_decision(&mut self, value: &str, decision: &str) -> Result<Query> {
         let austria = self.hubs.hub(AUSTRIA);
         let estonia = self.hubs.hub(ESTONIA);
         let query = self.send_query(AUSTRIA, &[value, "--to=EE", "--wait=0"])?;
@@ -283,7 +286,7 @@ impl MatchingScenario<'_> {
     fn check_quota_survives_crash(&mut self) -> Result<()> {
         // Quotas begin anew at midnight.
         const MARGIN: Duration = Duration::from_secs(120);
-        eventually("the next day", 2 * MARGIN, || {
+        poll_until_some("the next day", 2 * MARGIN, || {
             let now = jiff::Timestamp::now().as_second().unsigned_abs();
             Ok((86_400 - now % 86_400 > MARGIN.as_secs()).then_some(()))
         })?;
@@ -294,7 +297,7 @@ impl MatchingScenario<'_> {
         self.send_query(ESTONIA, &question)?.check_outcome("unknown", "LU refused quota")?;
 
         self.hubs.network.kill(LUXEMBOURG)?;
-        self.hubs.network.restart(LUXEMBOURG)?;
+        self.hubs.network.start_stopped_hub(LUXEMBOURG)?;
         self.send_query(ESTONIA, &question)?.check_outcome("unknown", "LU refused quota")?;
         self.send_query(AUSTRIA, &question)?.check_outcome("match", "LU match")?;
         self.story.print_text(
@@ -306,7 +309,7 @@ impl MatchingScenario<'_> {
     /// Checks that the auditor sees who queried whom and how often, but no value and no reason.
     fn check_audit(&mut self, query: &Query) -> Result<()> {
         let bundles = self.hubs.export("bundles")?;
-        let verdict = self.hubs.check_bundles(&bundles, &[])?.verdict;
+        let verdict = self.hubs.replay_bundles(&bundles, &[])?.verdict;
 
         let ask = |question: &[&str]| audit::run_query(self.hubs.programs, &bundles, &self.hubs.id, question);
         let listed = ask(&["matches", "--json"])?;

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::fixture;
 use crate::founding::GroupPlan;
 use crate::hub::Hub;
-use crate::process::run as run_program;
+use crate::process::run_expecting_exit_codes as run_program;
 
 pub(super) const GROUP: GroupPlan<'_> = GroupPlan { name: "Layers", members: &["AT", "LU"] };
 /// Small events beside the others, so that lists have pages.
@@ -105,5 +105,5 @@ pub(super) fn add_account_in_organisation(
 
 /// Records a skipped check, or fails if `CRESSET_REQUIRE` lists the requirement.
 pub(super) fn skip_check(what: &str, requirement: &str) -> Result<()> {
-    crate::skip::report_skipped("scenario national", what, requirement)
+    crate::skip::report_skip_or_fail("scenario national", what, requirement)
 }

@@ -100,7 +100,7 @@ fn build_command(python: &Path, hub: &Hub<'_>, client: &Client, filter: &str, ph
     let mut command = Command::new(python.with_file_name("schemathesis"));
     command.arg("run").arg(format!("{}/openapi.json", client.url)).args([filter, REVOKING_PATHS]);
     command.args(["--header", &format!("Authorization: {}", client.key), "--checks", CHECKS]);
-    command.arg("--tls-verify").arg(hub.site.certificate());
+    command.arg("--tls-verify").arg(hub.site.api_certificate_path());
     command.args(["--phases", phases, "--max-examples", EXAMPLES_MAX, "--workers", WORKERS]);
     command.args(["--no-shrink", "--generation-deterministic", "--warnings", "off"]);
     command.args(["--report", "json", "--report-json-path"]).arg(report);

@@ -11,10 +11,10 @@ use super::{
     ARRIVAL_DEADLINE, GROUP, ORGANISATION, PythonClientRunner, TestAccountCredentials, add_account,
     api_url_and_certificate, skip_check,
 };
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::fixture;
 use crate::hub::Hub;
-use crate::process::run as run_program;
+use crate::process::run_expecting_exit_codes as run_program;
 use crate::story::StepReporter;
 
 const PROGRAM: (&str, &str) = ("pymisp_sightings.py", include_str!("../../../clients/pymisp_sightings.py"));
@@ -55,7 +55,7 @@ pub(super) fn check_sightings_and_rules(
     publish_network_indicators(client)?;
 
     let analyst = add_account(&client.hub, "sensors@hub.example", "--kind organisation")?;
-    let outsider = add_outsider(&client.hub)?;
+    let outsider = add_unrelated_constituent(&client.hub)?;
     let (url, ca) = api_url_and_certificate(owner);
     let reader = add_account(owner, "sensors@other.example", "--kind person")?;
 
@@ -82,11 +82,11 @@ pub(super) fn check_sightings_and_rules(
         output.seconds
     ));
 
-    check_rules(story, &rules, client.directory)
+    validate_rules_with_suricata(story, &rules, client.directory)
 }
 
 /// Adds a constituent from an unrelated organisation.
-fn add_outsider(hub: &Hub<'_>) -> Result<TestAccountCredentials> {
+fn add_unrelated_constituent(hub: &Hub<'_>) -> Result<TestAccountCredentials> {
     let options = ["--organisation", "Shop", "--kind", "constituent"];
     let output =
         hub.run(&[["--json", "account", "add", "sensors@shop.example"].as_slice(), &options].concat(), &[0])?;
@@ -106,11 +106,11 @@ fn publish_network_indicators(client: &PythonClientRunner<'_>) -> Result<()> {
     let file = client.directory.join("detected.json");
     std::fs::write(&file, serde_json::to_vec_pretty(&event)?)?;
     client.hub.publish(&file, &[])?;
-    eventually("the event to be there", ARRIVAL_DEADLINE, || Ok(client.hub.show(&uuid)?.map(drop)))
+    poll_until_some("the event to be there", ARRIVAL_DEADLINE, || Ok(client.hub.fetch_object(&uuid)?.map(drop)))
 }
 
 /// Has Suricata load the rules, which fails at the first invalid one.
-fn check_rules(story: &StepReporter, rules: &Path, directory: &Path) -> Result<()> {
+fn validate_rules_with_suricata(story: &StepReporter, rules: &Path, directory: &Path) -> Result<()> {
     let text = std::fs::read_to_string(rules)?;
     let count = text.lines().filter(|line| line.starts_with("alert ")).count();
     ensure!(count == RULES, "{count} rules instead of {RULES}:\n{text}");

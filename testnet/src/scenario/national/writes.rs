@@ -10,7 +10,7 @@ use super::{
     ARRIVAL_DEADLINE, PythonClientRunner, ReplayScriptOutput, TestAccountCredentials, add_account,
     api_url_and_certificate, skip_check,
 };
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::hub::Hub;
 use crate::story::StepReporter;
 
@@ -78,7 +78,7 @@ fn check_contribution(
     );
 
     client.hub.run(&["contribution", "publish", &contribution.id.to_string()], &[0])?;
-    eventually("the contribution to arrive", ARRIVAL_DEADLINE, || Ok(elsewhere.show(&event)?.map(drop)))?;
+    poll_until_some("the contribution to arrive", ARRIVAL_DEADLINE, || Ok(elsewhere.fetch_object(&event)?.map(drop)))?;
     client.run::<WriteScriptOutput>(WRITES, plan("hears", json!(event))).map(drop)
 }
 

@@ -35,7 +35,7 @@ impl RenewalScenario<'_> {
         wait_for_more_objects(&clients)?;
         self.rotate_until_old_token_is_free(network)?;
         wait_for_more_objects(&clients)?;
-        let observations = check_uninterrupted(story, clients.stop(runtime.handle())?)?;
+        let observations = check_uninterrupted(story, clients.stop_and_collect_observations(runtime.handle())?)?;
 
         // The hub must now work with the new token alone.
         self.restart_with_config(network, &[&new_token], &replace_keys_section(&old_config, &keys)?)?;
@@ -62,7 +62,7 @@ impl RenewalScenario<'_> {
         network.stop(AUSTRIA)?;
         std::fs::write(site.config_file(), config)?;
         token::write_configuration(&token::configuration_file(&site.directory), tokens)?;
-        network.restart(AUSTRIA)?;
+        network.start_stopped_hub(AUSTRIA)?;
         network.wait_until_connected()
     }
 }

@@ -46,11 +46,11 @@ impl<'s, 'n, 'a> RestoreScenario<'s, 'n, 'a> {
     ) -> Result<()> {
         let hubs = self.topology.hubs.len() as u64;
         let victims: Vec<usize> = (0..rounds).map(|_| self.random.next_below(hubs) as usize).collect();
-        self.apply_to_hubs(&victims, title, accident)
+        self.apply_failure_to_hubs(&victims, title, accident)
     }
 
     /// Applies a failure to each of `victims` in turn.
-    pub(super) fn apply_to_hubs(
+    pub(super) fn apply_failure_to_hubs(
         &mut self,
         victims: &[usize],
         title: &str,
@@ -86,7 +86,7 @@ impl<'s, 'n, 'a> RestoreScenario<'s, 'n, 'a> {
         disk::remove(&backup)?;
 
         let began = Instant::now();
-        self.network.restart(victim)?;
+        self.network.start_stopped_hub(victim)?;
         self.network.wait_until_connected()?;
         let downtime = began.elapsed();
 
@@ -98,10 +98,10 @@ impl<'s, 'n, 'a> RestoreScenario<'s, 'n, 'a> {
         ))
     }
 
-    pub(super) fn crash_all_hubs(&mut self, victim: usize) -> Result<String> {
+    pub(super) fn check_recovery_after_total_crash(&mut self, victim: usize) -> Result<String> {
         let before = self.publish(victim)?;
         let began = Instant::now();
-        self.network.crash_all()?;
+        self.network.kill_and_restart_all()?;
         self.network.wait_until_connected()?;
         let downtime = began.elapsed();
         self.check_nothing_lost(victim, &before)?;
@@ -113,7 +113,7 @@ impl<'s, 'n, 'a> RestoreScenario<'s, 'n, 'a> {
         let backup = self.topology.root.join(self.next_unique_name("backup"));
         self.network.stop(victim)?;
         disk::copy(&self.topology.hubs[victim].directory, &backup)?;
-        self.network.restart(victim)?;
+        self.network.start_stopped_hub(victim)?;
         self.network.wait_until_connected()?;
         Ok(backup)
     }
@@ -127,8 +127,8 @@ impl<'s, 'n, 'a> RestoreScenario<'s, 'n, 'a> {
     pub(super) fn check_nothing_lost(&mut self, victim: usize, before: &AcknowledgedPublishes) -> Result<()> {
         let after = self.publish(victim)?;
         self.network.wait_until_equal()?;
-        crash::check_promises(self.network, victim, before)?;
-        crash::check_promises(self.network, victim, &after)
+        crash::check_acknowledged_data_present(self.network, victim, before)?;
+        crash::check_acknowledged_data_present(self.network, victim, &after)
     }
 
     pub(super) fn next_unique_name(&mut self, prefix: &str) -> String {

@@ -13,7 +13,12 @@ use crate::topology::Topology;
 /// How long the first heartbeat after a start may take.
 const HEARTBEAT_DEADLINE: Duration = Duration::from_secs(60);
 
-pub(super) fn run(story: &StepReporter, programs: &Programs, topology: &Topology, rounds: usize) -> Result<()> {
+pub(super) fn run_lone_hub_crashes(
+    story: &StepReporter,
+    programs: &Programs,
+    topology: &Topology,
+    rounds: usize,
+) -> Result<()> {
     founding::found_consortium(story, programs, topology, None)?;
     story.run_step("A hub that is alone crashes", || {
         let mut network = Network::start_connected(programs, topology)?;
@@ -22,7 +27,7 @@ pub(super) fn run(story: &StepReporter, programs: &Programs, topology: &Topology
         for _ in 0..rounds {
             let before = hub.leaves(&hub.site.country)?;
             network.kill(0)?;
-            network.restart(0)?;
+            network.start_stopped_hub(0)?;
 
             network.wait_for(0, "the log to go on", HEARTBEAT_DEADLINE, |hub| {
                 let signed = hub.status()?.signed_size;

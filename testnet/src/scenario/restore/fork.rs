@@ -19,7 +19,7 @@ const DEADLINE: Duration = Duration::from_secs(90);
 
 /// Forks one hub's log `rounds` times, and checks each time that the hub continues in a new generation and loses no
 /// object.
-pub(super) fn run(
+pub(super) fn run_fork_recovery_rounds(
     story: &StepReporter,
     programs: &Programs,
     topology: &Topology,
@@ -48,9 +48,9 @@ pub(super) fn run(
 /// Checks that the new generation of the log survives the loss of the data directory too.
 fn check_generation_survives_loss(topology: &Topology, network: &mut Network<'_>, round: u64) -> Result<()> {
     let after = publish(network, VICTIM, &topology.root, &format!("after-fork-{round}"))?;
-    crash::check_promises(network, VICTIM, &after)?;
+    crash::check_acknowledged_data_present(network, VICTIM, &after)?;
     delete_data_and_recover(topology, network)?;
-    crash::check_promises(network, VICTIM, &after)?;
+    crash::check_acknowledged_data_present(network, VICTIM, &after)?;
 
     // Publishing recreates the fence, without which an isolated hub never signs.
     publish(network, VICTIM, &topology.root, &format!("after-loss-{round}"))?;
@@ -70,8 +70,9 @@ fn wait_until_everywhere(network: &mut Network<'_>, orphaned: &crash::Acknowledg
     let hub_count = network.hubs().count();
     for object in &orphaned.objects {
         for n in 0..hub_count {
-            network
-                .wait_for(n, "what was published on the fork", DEADLINE, |hub| Ok(hub.show(&object.uuid)?.map(drop)))?;
+            network.wait_for(n, "what was published on the fork", DEADLINE, |hub| {
+                Ok(hub.fetch_object(&object.uuid)?.map(drop))
+            })?;
         }
     }
     Ok(())
@@ -83,7 +84,7 @@ fn delete_data_and_recover(topology: &Topology, network: &mut Network<'_>) -> Re
     network.kill(VICTIM)?;
     disk::remove(&topology.hubs[VICTIM].data_directory())?;
     network.hub(VICTIM).recover()?;
-    network.restart(VICTIM)?;
+    network.start_stopped_hub(VICTIM)?;
     network.wait_until_connected()
 }
 
@@ -93,7 +94,7 @@ fn fork_log(topology: &Topology, network: &mut Network<'_>, round: u64) -> Resul
     let backup = topology.root.join(format!("backup-fork-{round}"));
     network.stop(VICTIM)?;
     disk::copy(&data, &backup)?;
-    network.restart(VICTIM)?;
+    network.start_stopped_hub(VICTIM)?;
     network.wait_until_connected()?;
 
     // The peers get one branch.
@@ -103,7 +104,7 @@ fn fork_log(topology: &Topology, network: &mut Network<'_>, round: u64) -> Resul
     // With no peer to tell it of that branch, the restored hub signs another.
     network.stop_all()?;
     disk::restore(&backup, &data)?;
-    network.restart(VICTIM)?;
+    network.start_stopped_hub(VICTIM)?;
     network
         .wait_for(VICTIM, "a lonely hub to sign", DEADLINE, |hub| Ok((hub.status()?.gate == "open").then_some(())))?;
     let orphaned = publish(network, VICTIM, &topology.root, &format!("on-fork-{round}"))?;
@@ -114,7 +115,7 @@ fn fork_log(topology: &Topology, network: &mut Network<'_>, round: u64) -> Resul
 
 /// Restarts the peers, and waits until the forked hub stops signing.
 fn restart_peers_until_fork_is_noticed(topology: &Topology, network: &mut Network<'_>) -> Result<()> {
-    (0..topology.hubs.len()).filter(|n| *n != VICTIM).try_for_each(|n| network.restart(n))?;
+    (0..topology.hubs.len()).filter(|n| *n != VICTIM).try_for_each(|n| network.start_stopped_hub(n))?;
     network.wait_for(VICTIM, "the contradiction to be noticed", DEADLINE, |hub| {
         ensure!(hub.status()?.gate != "open", "it still signs");
         Ok(Some(()))

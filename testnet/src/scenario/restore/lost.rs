@@ -56,10 +56,10 @@ impl RestoreScenario<'_, '_, '_> {
         let elapsed = began.elapsed();
         check_openings_are_back(&recovered, backed_up)?;
 
-        self.network.restart(victim)?;
+        self.network.start_stopped_hub(victim)?;
         self.network.wait_until_connected()?;
         self.check_nothing_lost(victim, &before)?;
-        crash::check_promises(self.network, victim, &backed_up.objects)?;
+        crash::check_acknowledged_data_present(self.network, victim, &backed_up.objects)?;
         Ok(format_recovery(&recovered, elapsed))
     }
 }

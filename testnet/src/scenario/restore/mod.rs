@@ -71,7 +71,7 @@ pub(crate) fn run(directory: &Path, rounds: usize, seed: u64, only: &[RestoreSce
         run_with_two_hubs(&story, &programs, &create(2)?, rounds, seed)?;
     }
     if wanted(&RestoreScenarioPart::OneHub) {
-        alone::run(&story, &programs, &create(1)?, rounds)?;
+        alone::run_lone_hub_crashes(&story, &programs, &create(1)?, rounds)?;
     }
 
     story.print_text(&format!("All of it took {:.0} s.", story.elapsed_seconds()));
@@ -103,7 +103,7 @@ fn run_with_three_hubs(
     // The fork comes after this check, because it signs two roots for one size on purpose.
     check_one_root_per_size(story, &network, topology)?;
     if parts.contains(&RestoreScenarioPart::Fork) {
-        fork::run(story, programs, topology, &mut network, &founded.consortium, rounds)?;
+        fork::run_fork_recovery_rounds(story, programs, topology, &mut network, &founded.consortium, rounds)?;
     }
     network.stop_all()
 }
@@ -120,12 +120,14 @@ fn run_part(
         Database => scenario.apply_to_random_hubs(OLD_DATABASE, rounds, RestoreScenario::restore_old_database),
         Directory => scenario.apply_to_random_hubs(OLD_DIRECTORY, rounds, RestoreScenario::restore_old_directory),
         SecondNode => scenario.apply_to_random_hubs(SECOND_NODE, rounds, RestoreScenario::check_second_node_takeover),
-        Everybody => scenario.apply_to_random_hubs(EVERYBODY, rounds, RestoreScenario::crash_all_hubs),
+        Everybody => {
+            scenario.apply_to_random_hubs(EVERYBODY, rounds, RestoreScenario::check_recovery_after_total_crash)
+        }
         Deleted => {
             // Always the same victim: a hub that loses its disk also loses the backups that it keeps for others.
             let victims = vec![LOSER; rounds];
             let backed_up = scenario.wait_for_backup(LOSER, clock)?;
-            scenario.apply_to_hubs(&victims, "A data directory is deleted", |scenario, victim| {
+            scenario.apply_failure_to_hubs(&victims, "A data directory is deleted", |scenario, victim| {
                 scenario.check_recovery_of_deleted_directory(victim, &backed_up)
             })
         }
@@ -146,7 +148,7 @@ fn run_with_two_hubs(
     let mut scenario = RestoreScenario::new(story, programs, topology, &mut network, SeededRandom::new(seed));
     scenario.apply_to_random_hubs(OLD_DATABASE, rounds, RestoreScenario::restore_old_database)?;
     scenario.apply_to_random_hubs(OLD_DIRECTORY, rounds, RestoreScenario::restore_old_directory)?;
-    scenario.apply_to_random_hubs(EVERYBODY, rounds, RestoreScenario::crash_all_hubs)?;
+    scenario.apply_to_random_hubs(EVERYBODY, rounds, RestoreScenario::check_recovery_after_total_crash)?;
 
     check_one_root_per_size(story, &network, topology)?;
     network.stop_all()

@@ -46,7 +46,7 @@ impl RestoreScenario<'_, '_, '_> {
         disk::remove(&topology.hubs[0].directory)?;
 
         // The first node returns, and must have what the second published.
-        self.network.restart(victim)?;
+        self.network.start_stopped_hub(victim)?;
         self.network.wait_until_connected()?;
         self.check_nothing_lost(victim, &published)?;
         Ok(format!(

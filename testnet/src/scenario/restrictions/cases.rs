@@ -55,16 +55,16 @@ impl RestrictionCase {
         self
     }
 
-    fn with_id(self, line: &str, pointer: &'static str) -> Self {
+    fn with_setup_capturing_id(self, line: &str, pointer: &'static str) -> Self {
         Self { id: Some(pointer), ..self.with_setup(line) }
     }
 
     fn with_published_sample(self, name: &str) -> Self {
-        self.with_id(&format!("publish {name}.json"), "/objects/0/uuid")
+        self.with_setup_capturing_id(&format!("publish {name}.json"), "/objects/0/uuid")
     }
 
     fn with_account_id(self, name: &str) -> Self {
-        self.with_id(&format!("account list --search {name}"), "/accounts/0/id")
+        self.with_setup_capturing_id(&format!("account list --search {name}"), "/accounts/0/id")
     }
 
     fn expect_to_survive(self, loss: DataLossExtent) -> Self {
@@ -92,7 +92,7 @@ pub(super) fn isolating_cases() -> Vec<RestrictionCase> {
             "leave --confirm $ID --reason test --out departure",
             Prints("leave --dry-run", "as requested by"),
         )
-        .with_id("leave --dry-run", "/domain"),
+        .with_setup_capturing_id("leave --dry-run", "/domain"),
     ]
 }
 
@@ -127,7 +127,7 @@ fn logged_object_cases() -> Vec<RestrictionCase> {
         RestrictionCase::new("subject rectify wrong.example --to right.example --reason test --yes", Serves("wrong"))
             .with_published_sample("wrong"),
         RestrictionCase::new("alert clear $ID", Prints("alert show $ID", "all-clear"))
-            .with_id("alert send --title Outage --severity low --label green", "/id"),
+            .with_setup_capturing_id("alert send --title Outage --severity low --label green", "/id"),
     ]
 }
 
@@ -147,7 +147,7 @@ fn local_object_cases() -> Vec<RestrictionCase> {
             .with_setup("contacts state contacts.toml")
             .expect_to_survive(Database),
         RestrictionCase::new("match refresh", Prints("--json match list", "$ID"))
-            .with_id("match refresh", "/id")
+            .with_setup_capturing_id("match refresh", "/id")
             .expect_to_survive(Database),
     ]
 }
@@ -194,26 +194,26 @@ fn block_list_cases() -> Vec<RestrictionCase> {
 fn decision_cases() -> Vec<RestrictionCase> {
     vec![
         RestrictionCase::new("match refuse $ID", Prints("match list", "declined"))
-            .with_id("LU match ask 203.0.113.7 --to AT --wait 0s", "/id"),
+            .with_setup_capturing_id("LU match ask 203.0.113.7 --to AT --wait 0s", "/id"),
         // Only a publish that will go out is listed with a time, which ends in `Z`.
         RestrictionCase::new("publish undo $ID", Prints("publish waiting", "Z "))
             .with_setup("publish undone.json --hold 1h")
-            .with_id("publish waiting", "/holds/0/id")
+            .with_setup_capturing_id("publish waiting", "/holds/0/id")
             .expect_to_survive(Everything),
         // A restore may undo the remaining decisions: nothing is served, and the operator is asked again.
         RestrictionCase::new("review drop $ID --reason test", Prints("review list", "dropped"))
             .with_setup("publish dropped.json")
-            .with_id("review list", "/cases/0/id")
+            .with_setup_capturing_id("review list", "/cases/0/id")
             .allow_undo_by_restore(),
         RestrictionCase::new("review answer $ID --label amber+strict --reason test", Prints("review list", "answered"))
             .with_setup("publish answered.json")
-            .with_id("review list", "/cases/1/id")
+            .with_setup_capturing_id("review list", "/cases/1/id")
             .allow_undo_by_restore(),
         RestrictionCase::new("contribution refuse $ID --reason test", Prints("contribution list", "submitted"))
-            .with_id("contribution list", "/contributions/0/id")
+            .with_setup_capturing_id("contribution list", "/contributions/0/id")
             .allow_undo_by_restore(),
         RestrictionCase::new("withdrawals confirm $ID", Prints("withdrawals $ID", "a person decides"))
-            .with_id("LU publish confirmed.json", "/objects/0/uuid")
+            .with_setup_capturing_id("LU publish confirmed.json", "/objects/0/uuid")
             .with_setup("show $ID")
             .with_setup("LU withdraw $ID --class legal-order --reason test")
             .allow_undo_by_restore(),

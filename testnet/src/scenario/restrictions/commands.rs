@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use serde::Deserialize;
 
 use super::cases::RestrictionCase;
-use crate::process::{Programs, run};
+use crate::process::{Programs, run_expecting_exit_codes};
 
 pub(crate) const TABLES: &[&str] = &[
     include_str!("../../../../crates/app/control/commands.toml"),
@@ -73,7 +73,8 @@ fn list_classified_commands<'a>(tested: &BTreeSet<&'a str>, tables: &'a [Command
 
 /// Adds a command and all below it, as their help lists them.
 fn collect_commands(programs: &Programs, command: &str, commands: &mut BTreeSet<String>) -> Result<()> {
-    let output = run(programs.command("cresset").args(command.split_whitespace()).arg("--help"), &[0])?;
+    let output =
+        run_expecting_exit_codes(programs.command("cresset").args(command.split_whitespace()).arg("--help"), &[0])?;
     let help = String::from_utf8(output.stdout)?;
 
     let is_group = help.lines().any(|line| line.starts_with("Usage:") && line.ends_with("<COMMAND>"));

@@ -51,7 +51,7 @@ pub(super) fn sample_names() -> impl Iterator<Item = &'static str> {
 }
 
 /// Writes them all. `NAME-2.json` is the next version of an event, under TLP:AMBER+STRICT.
-pub(super) fn write_all(directory: &Path) -> Result<()> {
+pub(super) fn write_sample_files(directory: &Path) -> Result<()> {
     let write_json =
         |name: &str, content: Value| fs::write(directory.join(format!("{name}.json")), content.to_string());
 

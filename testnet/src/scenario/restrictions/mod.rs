@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
 use self::cases::{DataLossExtent, Probe, RestrictionCase};
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::hub::PENDING;
 use crate::misp::client::Client;
 use crate::network::Network;
@@ -59,7 +59,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         scenario.check_suspension_returns(&officers, &suspension)
     })?;
     story.run_step("Cut the hub off, and lose its data directory", || {
-        let list = founding::revoke(programs, topology, consortium, 2, &topology.hubs[LU].domain)?;
+        let list = founding::revoke_hub_certificates(programs, topology, consortium, 2, &topology.hubs[LU].domain)?;
         fs::copy(list, scenario.directory.join("issuing.crl"))?;
         scenario.check_isolation_survives(&isolating)
     })?;
@@ -131,7 +131,7 @@ struct RestrictionsScenario<'a> {
 impl<'a> RestrictionsScenario<'a> {
     /// Starts the hubs, and sets up what no command can: private matching, a contribution, and a block list that is in use.
     fn start(programs: &'a Programs, topology: &'a Topology, consortium: &str) -> Result<Self> {
-        files::write_all(&topology.root)?;
+        files::write_sample_files(&topology.root)?;
         let network = start_hubs_with_matching(programs, topology, consortium)?;
 
         let mut clients = BTreeMap::new();
@@ -158,7 +158,7 @@ impl<'a> RestrictionsScenario<'a> {
         loss: DataLossExtent,
     ) -> Result<()> {
         self.network.wait_until_equal()?;
-        let warnings = self.restore(loss, "first")?;
+        let warnings = self.simulate_loss_and_restore(loss, "first")?;
         self.recover(loss)?;
         self.check_restrictions_hold(applied, loss, &warnings)?;
 
@@ -173,13 +173,13 @@ impl<'a> RestrictionsScenario<'a> {
         let file = self.directory.join("suspension");
         officers.suspend(0, &officers.topology.hubs[EE], &file)?;
         let applied = self.apply_cases(cases, "second")?;
-        eventually("LU to learn of it", DEADLINE, || {
+        poll_until_some("LU to learn of it", DEADLINE, || {
             Ok(self.run_command("LU peers")?.contains("suspended").then_some(()))
         })?;
 
-        let warnings = self.restore(DataLossExtent::Everything, "second")?;
-        self.network.restart(AT)?;
-        eventually("the suspension to return", DEADLINE, || {
+        let warnings = self.simulate_loss_and_restore(DataLossExtent::Everything, "second")?;
+        self.network.start_stopped_hub(AT)?;
+        poll_until_some("the suspension to return", DEADLINE, || {
             self.check_restrictions_hold(&applied, DataLossExtent::Everything, &warnings).map(Some)
         })?;
 
@@ -190,8 +190,8 @@ impl<'a> RestrictionsScenario<'a> {
 
     fn check_isolation_survives(&mut self, cases: &[RestrictionCase]) -> Result<()> {
         let applied = self.apply_cases(cases, "third")?;
-        let warnings = self.restore(DataLossExtent::DataDirectory, "third")?;
-        self.network.restart(AT)?;
+        let warnings = self.simulate_loss_and_restore(DataLossExtent::DataDirectory, "third")?;
+        self.network.start_stopped_hub(AT)?;
         self.check_restrictions_hold(&applied, DataLossExtent::DataDirectory, &warnings)
     }
 
@@ -210,7 +210,7 @@ impl<'a> RestrictionsScenario<'a> {
             let expected = !self.run_probe(&case.probe, &id)?;
             self.retry_command(&case.command.replace("$ID", &id))?;
             let has_effect = || Ok((self.run_probe(&case.probe, &id)? == expected).then_some(()));
-            eventually(&format!("`{}` to change {:?}", case.command, case.probe), DEADLINE, has_effect)?;
+            poll_until_some(&format!("`{}` to change {:?}", case.command, case.probe), DEADLINE, has_effect)?;
             applied.push(AppliedRestrictionCase { case, id, expected });
         }
         Ok(applied)
@@ -230,7 +230,7 @@ impl<'a> RestrictionsScenario<'a> {
     }
 
     /// Stops the hub, deletes what is lost, and returns what `cresset restore` prints.
-    fn restore(&mut self, loss: DataLossExtent, backup: &str) -> Result<String> {
+    fn simulate_loss_and_restore(&mut self, loss: DataLossExtent, backup: &str) -> Result<String> {
         self.network.stop(AT)?;
         let data = self.network.hub(AT).site.data_directory();
         let consortium = fs::read_to_string(data.join("roster/consortium"))?;
@@ -263,7 +263,7 @@ impl<'a> RestrictionsScenario<'a> {
                 "wrong about `{warning}`: {output}"
             );
         }
-        self.network.restart(AT)?;
+        self.network.start_stopped_hub(AT)?;
         self.network.wait_until_connected()
     }
 
@@ -338,13 +338,14 @@ impl<'a> RestrictionsScenario<'a> {
 
     /// Repeats a command until what it refers to has arrived from another hub.
     fn retry_command(&self, line: &str) -> Result<String> {
-        eventually(&format!("`{line}` to succeed"), DEADLINE, || self.run_command(line).map(Some))
+        poll_until_some(&format!("`{line}` to succeed"), DEADLINE, || self.run_command(line).map(Some))
     }
 
     fn run_command(&self, line: &str) -> Result<String> {
         let (hub, line) = line.strip_prefix("LU ").map_or((AT, line), |rest| (LU, rest));
         let mut command = self.network.hub(hub).command(&Vec::from_iter(line.split_whitespace()));
-        let output = process::run(command.current_dir(self.directory), &[0, PENDING, NOT_RELEASED])?;
+        let output =
+            process::run_expecting_exit_codes(command.current_dir(self.directory), &[0, PENDING, NOT_RELEASED])?;
         Ok(String::from_utf8(output.stdout)?)
     }
 }

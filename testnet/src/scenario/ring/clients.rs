@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::fixture::{self, uuid_of};
 use crate::hub::Hub;
 use crate::misp::MockMispServers;
@@ -53,7 +53,7 @@ pub(super) fn check_push_and_pull(directory: &Path, first: &Hub<'_>, second: &Hu
 fn check_pulled_copy(servers: &MockMispServers, hub: &Client, uuid: &str, removed_count: usize) -> Result<()> {
     let reader = &servers.all[1];
     let copy =
-        eventually(&format!("{removed_count} elements gone from the MISP that pulls"), ARRIVAL_DEADLINE, || {
+        poll_until_some(&format!("{removed_count} elements gone from the MISP that pulls"), ARRIVAL_DEADLINE, || {
             servers.pull(reader, hub)?;
             Ok(reader.event(uuid).filter(|copy| has_only_remaining_texts(copy, removed_count)))
         })?;

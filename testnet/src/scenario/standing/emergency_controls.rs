@@ -23,7 +23,7 @@ pub(super) fn run(story: &StepReporter, topology: &Topology, network: &mut Netwo
 
     check_peer_block(topology, network, country)?;
     check_emergency_stop(topology, network)?;
-    check_records(network, country)?;
+    check_orders_and_impact(network, country)?;
 
     story.print_text("A blocked hub is disconnected and receives nothing; the emergency stop rejects publishes. Both survive restarts until an operator lifts them.");
     Ok(())
@@ -34,7 +34,7 @@ fn check_peer_block(topology: &Topology, network: &mut Network<'_>, country: &st
     network.hub(HERE).run(&["peer", "block", country, "--reason", "odd requests"], &[0])?;
     wait_for_peer_state(network, country, ("blocked", "away"))?;
     network.stop(HERE)?;
-    network.restart(HERE)?;
+    network.start_stopped_hub(HERE)?;
     wait_for_peer_state(network, country, ("blocked", "away"))?;
 
     let (_, second) = fixture::write_small(&topology.root, "event-without-the-blocked")?;
@@ -55,7 +55,7 @@ fn check_emergency_stop(topology: &Topology, network: &mut Network<'_>) -> Resul
         let stderr = String::from_utf8_lossy(&refused.stderr).into_owned();
         ensure!(refused.status.code() == Some(6) && stderr.contains("wrong marking"), "unexpected output: {stderr}");
         network.stop(HERE)?;
-        network.restart(HERE)?;
+        network.start_stopped_hub(HERE)?;
     }
 
     network.hub(HERE).run(&["release", "start", "--reason", "marking corrected"], &[0])?;
@@ -64,7 +64,7 @@ fn check_emergency_stop(topology: &Topology, network: &mut Network<'_>) -> Resul
 }
 
 /// Checks that `orders` lists the operators' reasons, and that `impact` lists only what `country` was given.
-fn check_records(network: &mut Network<'_>, country: &str) -> Result<()> {
+fn check_orders_and_impact(network: &mut Network<'_>, country: &str) -> Result<()> {
     let orders = network.hub(HERE).run(&["orders"], &[0])?;
     let orders = String::from_utf8_lossy(&orders.stdout).into_owned();
     ensure!(

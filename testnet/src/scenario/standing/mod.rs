@@ -34,7 +34,7 @@ const FAULT_MIN: i32 = 20;
 
 /// Suspends, reinstates, blocks and removes hubs in a network of ten. `seed` chooses the order, and which hub is
 /// told first.
-pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
+pub(crate) fn run_membership_scenario(directory: &Path, seed: u64) -> Result<()> {
     let programs = Programs::locate()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
@@ -111,20 +111,23 @@ impl MembershipScenario<'_, '_> {
         let neighbour = 1;
         let publisher = 2;
 
-        let suspension = self.suspend(victim, 0, disconnect_times)?;
+        let suspension = self.suspend_and_await_disconnection(victim, 0, disconnect_times)?;
         let uuid = self.publish_during_suspension(publisher, victim)?;
 
         // Both sides restart, so that the suspension must come from disk.
         self.network.stop(victim)?;
         self.network.stop(neighbour)?;
-        self.network.restart(victim)?;
-        self.network.restart(neighbour)?;
+        self.network.start_stopped_hub(victim)?;
+        self.network.start_stopped_hub(neighbour)?;
         self.check_session_is_limited(victim, neighbour)?;
 
         // Once reinstated, it gets the log entries that it missed, but not their content.
         self.reinstate(&suspension)?;
         self.network.wait_until_equal()?;
-        ensure!(self.network.hub(victim).show(&uuid)?.is_none(), "it opened what was published while it was suspended");
+        ensure!(
+            self.network.hub(victim).fetch_object(&uuid)?.is_none(),
+            "it opened what was published while it was suspended"
+        );
         story.print_text(
             "After a restart of it and of a neighbour it has limited sessions only. Reinstated, it catches up with every log, and \
              cannot open what was published meanwhile.",
@@ -137,7 +140,7 @@ impl MembershipScenario<'_, '_> {
         let (uuid, file) = fixture::write_small(&self.topology.root, "event-during-a-suspension")?;
         self.network.hub(publisher).publish(&file, &["--lane", "urgent"])?;
         for n in self.other_members(victim) {
-            self.network.wait_for(n, "the event", MEET_DEADLINE, |hub| hub.show(&uuid))?;
+            self.network.wait_for(n, "the event", MEET_DEADLINE, |hub| hub.fetch_object(&uuid))?;
         }
         Ok(uuid)
     }
@@ -164,7 +167,7 @@ impl MembershipScenario<'_, '_> {
         while !pairs.is_empty() {
             let next = self.random.next_below(pairs.len() as u64) as usize;
             let (victim, officer) = pairs.swap_remove(next);
-            let suspended = self.suspend(victim, officer, &mut cuts)?;
+            let suspended = self.suspend_and_await_disconnection(victim, officer, &mut cuts)?;
             self.reinstate(&suspended)?;
         }
         story.print_text(&format!("{runs} more suspensions by {OFFICERS} officers, each lifted again."));
@@ -172,7 +175,12 @@ impl MembershipScenario<'_, '_> {
     }
 
     /// Hands a suspension to some hub, and waits until every other one has cut the victim off.
-    fn suspend(&mut self, victim: usize, officer: usize, cuts: &mut DisconnectTimes) -> Result<TestSuspension> {
+    fn suspend_and_await_disconnection(
+        &mut self,
+        victim: usize,
+        officer: usize,
+        cuts: &mut DisconnectTimes,
+    ) -> Result<TestSuspension> {
         let site = &self.topology.hubs[victim];
         let statement = self.topology.root.join(format!("{}-{officer}.suspension", site.country));
         self.officers.suspend(officer, site, &statement)?;
@@ -191,7 +199,7 @@ impl MembershipScenario<'_, '_> {
     fn reinstate(&mut self, suspended: &TestSuspension) -> Result<()> {
         let lifted = suspended.statement.with_extension("lifted");
         self.officers.reinstate(suspended.officer, &suspended.statement, &lifted)?;
-        let messenger = self.pick_messenger(suspended.victim);
+        let messenger = self.pick_random_other_member(suspended.victim);
         self.network.hub(messenger).import_roster(&lifted)?;
         self.network.wait_until_connected()
     }
@@ -205,12 +213,12 @@ impl MembershipScenario<'_, '_> {
         // Remove from the front, because the last hubs publish and verify.
         let removed = Vec::from_iter(0..REMOVALS);
         for &victim in &removed {
-            self.remove_hub(victim, &mut disconnect_times)?;
+            self.remove_hub_and_time_disconnection(victim, &mut disconnect_times)?;
             events.push(self.publish_after_removal(victim)?);
 
             // After a restart, the removed hub dials every peer again.
             self.network.stop(victim)?;
-            self.network.restart(victim)?;
+            self.network.start_stopped_hub(victim)?;
         }
         disconnect_times.print_summary(story)?;
 
@@ -225,8 +233,12 @@ impl MembershipScenario<'_, '_> {
     }
 
     /// Has the officers sign a roster without `victim`, and times how soon the others disconnect it.
-    fn remove_hub(&mut self, victim: usize, disconnect_times: &mut DisconnectTimes) -> Result<()> {
-        let chain = self.officers.remove(&self.topology.hubs[victim])?;
+    fn remove_hub_and_time_disconnection(
+        &mut self,
+        victim: usize,
+        disconnect_times: &mut DisconnectTimes,
+    ) -> Result<()> {
+        let chain = self.officers.remove_hub_from_roster(&self.topology.hubs[victim])?;
         let version = format!("\"version\":{}", self.officers.version);
         self.import_and_time_disconnects(victim, &chain, &["roster accepted", &version], disconnect_times)
     }
@@ -248,7 +260,7 @@ impl MembershipScenario<'_, '_> {
         let hub = self.network.hub(victim);
         ensure!(hub.status()?.peers == 0, "{} is connected again", hub.site.name);
         for uuid in later_events {
-            ensure!(hub.show(uuid)?.is_none(), "{} opened what was published after its removal", hub.site.name);
+            ensure!(hub.fetch_object(uuid)?.is_none(), "{} opened what was published after its removal", hub.site.name);
         }
         Ok(())
     }
@@ -262,7 +274,7 @@ impl MembershipScenario<'_, '_> {
         cuts: &mut DisconnectTimes,
     ) -> Result<()> {
         let id = self.ids[victim].clone();
-        let messenger = self.pick_messenger(victim);
+        let messenger = self.pick_random_other_member(victim);
         let pushed = Timestamp::now();
         self.network.hub(messenger).import_roster(file)?;
         for n in self.other_members(victim) {
@@ -282,7 +294,7 @@ impl MembershipScenario<'_, '_> {
         (removed..HUBS).filter(|n| *n != victim).collect()
     }
 
-    fn pick_messenger(&mut self, victim: usize) -> usize {
+    fn pick_random_other_member(&mut self, victim: usize) -> usize {
         let others = self.other_members(victim);
         *self.random.pick(&others)
     }

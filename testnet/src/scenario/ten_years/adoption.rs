@@ -28,14 +28,15 @@ pub(crate) fn run(directory: &Path, releases: Option<&Path>) -> Result<()> {
 
     let story = StepReporter::new();
     let mut consortium = story.run_step("Name the issuing service and a carrier, and connect the officers", || {
-        Consortium::adopt(&programs, &topology, &story, PORTUGAL)
+        Consortium::adopt_unpacked_release(&programs, &topology, &story, PORTUGAL)
     })?;
     story.run_step("Luxembourg rotates its keys through Austria's hub", || consortium.rotate_keys(&[LUXEMBOURG]))?;
     story.run_step("Portugal joins, and gets history", || admit_portugal(&mut consortium, directory))?;
     story
         .run_step("A new root, under which all certificates renew", || renew_under_new_root(&mut consortium, clock))?;
-    story
-        .run_step("The audit, from the first leaf", || check_audit(&story, &programs, &consortium, clock, directory))?;
+    story.run_step("The audit, from the first leaf", || {
+        wait_for_audit_confirmation(&story, &programs, &consortium, clock, directory)
+    })?;
 
     consortium.network.stop_all()
 }
@@ -44,9 +45,9 @@ pub(crate) fn run(directory: &Path, releases: Option<&Path>) -> Result<()> {
 fn admit_portugal(consortium: &mut Consortium<'_>, directory: &Path) -> Result<()> {
     let (uuid, file) = fixture::write_small(directory, "before Portugal")?;
     consortium.network.hub(LUXEMBOURG).publish(&file, &[])?;
-    consortium.network.wait_for(AUSTRIA, "the event", DEADLINE, |hub| hub.show(&uuid))?;
+    consortium.network.wait_for(AUSTRIA, "the event", DEADLINE, |hub| hub.fetch_object(&uuid))?;
     consortium.admit_hub(PORTUGAL)?;
-    consortium.network.wait_for(PORTUGAL, "the earlier event", DEADLINE, |hub| hub.show(&uuid)).map(drop)
+    consortium.network.wait_for(PORTUGAL, "the earlier event", DEADLINE, |hub| hub.fetch_object(&uuid)).map(drop)
 }
 
 /// Replaces the root CA, lets every certificate renew, and checks that the hubs reconnect after a crash.
@@ -55,13 +56,13 @@ fn renew_under_new_root(consortium: &mut Consortium<'_>, clock: &ShiftedClock) -
     let hubs = consortium.network.running_hubs();
 
     // After 70 days every certificate is due for renewal.
-    consortium.expect_certificates(&hubs, |_| clock.set_to(clock.now()? + 70 * DAY_SECONDS))?;
-    consortium.network.crash_all()?;
+    consortium.trigger_and_await_new_certificates(&hubs, |_| clock.set_to(clock.now()? + 70 * DAY_SECONDS))?;
+    consortium.network.kill_and_restart_all()?;
     consortium.network.wait_until_connected()
 }
 
 /// Waits until the audit confirms every log up to now.
-fn check_audit(
+fn wait_for_audit_confirmation(
     story: &StepReporter,
     programs: &Programs,
     consortium: &Consortium<'_>,

@@ -9,7 +9,7 @@ use cresset_test_support::ports;
 use serde_json::Value;
 
 use super::people::{Person, Work};
-use crate::founding::{change_roster, newest_roster};
+use crate::founding::{change_roster, newest_roster_version};
 use crate::hub::Hub;
 use crate::network::Network;
 use crate::process::{Daemon, DaemonLifetime, Programs};
@@ -40,7 +40,11 @@ pub(super) struct Consortium<'a> {
 
 impl<'a> Consortium<'a> {
     /// Founds a consortium with the commands of the guide, and starts its issuing service. It has no hubs yet.
-    pub(super) fn found(programs: &'a Programs, topology: &'a Topology, story: &'a StepReporter) -> Result<Self> {
+    pub(super) fn found_without_hubs(
+        programs: &'a Programs,
+        topology: &'a Topology,
+        story: &'a StepReporter,
+    ) -> Result<Self> {
         let work = Work::new(programs, &topology.root)?;
 
         // Each key holder works in a directory of their own: three officers, and the two certificate authorities.
@@ -48,7 +52,7 @@ impl<'a> Consortium<'a> {
         let officers = [person("officer-1")?, person("officer-2")?, person("officer-3")?];
         let issuing = person("issuing")?;
         let root = person("root")?;
-        let desk_port = ports::take()?;
+        let desk_port = ports::reserve_free_port()?;
         let id = run_founding_ceremony(&work, &officers, &issuing, &root, desk_port)?;
 
         let network = Network::new_stopped(programs, topology, DaemonLifetime::Story);
@@ -67,23 +71,23 @@ impl<'a> Consortium<'a> {
             roster_version: 0,
         };
 
-        consortium.start_desk()?;
+        consortium.start_issuing_service()?;
 
         // The founding may have taken at most 10 commands and 8 exchanged files.
-        consortium.finish_task("Found", 10, 8)?;
+        consortium.check_and_print_task_effort("Found", 10, 8)?;
         Ok(consortium)
     }
 
     /// Takes over the key holders and the first `count` hubs of an unpacked release.
-    pub(super) fn adopt(
+    pub(super) fn adopt_unpacked_release(
         programs: &'a Programs,
         topology: &'a Topology,
         story: &'a StepReporter,
         count: usize,
     ) -> Result<Self> {
         let id = topology.consortium.clone().context("the archive names no consortium")?;
-        let desk_port = ports::take()?;
-        let roster_version = newest_roster(topology)? + 1;
+        let desk_port = ports::reserve_free_port()?;
+        let roster_version = newest_roster_version(topology)? + 1;
         let roster = issue_adoption_roster(programs, topology, &id, roster_version, desk_port, count)?;
 
         // Each key holder's old directory becomes a working directory of the current tools.
@@ -115,7 +119,7 @@ impl<'a> Consortium<'a> {
 
     /// Starts the issuing service and the first `count` hubs with `roster`, and connects the officers.
     fn start_adopted_members(&mut self, count: usize, roster: &Path) -> Result<()> {
-        self.start_desk()?;
+        self.start_issuing_service()?;
         for n in 0..count {
             self.start_adopted_hub(n, roster)?;
         }
@@ -124,12 +128,12 @@ impl<'a> Consortium<'a> {
         for officer in &self.officers {
             self.connect_officer(officer, officer.role)?;
         }
-        self.finish_task("Set up working directories, the issuing service and accounts", 12, 11)
+        self.check_and_print_task_effort("Set up working directories, the issuing service and accounts", 12, 11)
     }
 
     /// Gives an unpacked hub the new `roster`, and restarts it on this network.
     fn start_adopted_hub(&mut self, n: usize, roster: &Path) -> Result<()> {
-        self.network.restart(n)?;
+        self.network.start_stopped_hub(n)?;
         self.network.hub(n).import_roster(roster)?;
         self.network.stop(n)?;
 
@@ -137,7 +141,7 @@ impl<'a> Consortium<'a> {
         let site = &self.topology.hubs[n];
         let config = fs::read_to_string(site.config_file())?;
         fs::write(site.config_file(), config.replace(&format!("{:?}", site.network), &format!("{NETWORK:?}")))?;
-        self.network.restart(n)
+        self.network.start_stopped_hub(n)
     }
 
     /// Admits the first `count` hubs. They join by file, because no hub runs that could carry their requests.
@@ -145,13 +149,13 @@ impl<'a> Consortium<'a> {
         self.approve_first_requests(count)?;
         for n in 0..count {
             self.finish_enrolment_by_file(n)?;
-            self.network.restart(n)?;
+            self.network.start_stopped_hub(n)?;
         }
         self.wait_for_next_roster()?;
-        self.finish_task("Admit the first hubs", 2 * count + 4, 2 * count + 3)?;
+        self.check_and_print_task_effort("Admit the first hubs", 2 * count + 4, 2 * count + 3)?;
 
         self.officers.iter().try_for_each(|officer| self.connect_officer(officer, officer.role))?;
-        self.finish_task("Connect the officers to a hub", 6, 6)
+        self.check_and_print_task_effort("Connect the officers to a hub", 6, 6)
     }
 
     /// Has the first `count` hubs request their enrolment, and the officers approve it.
@@ -160,14 +164,14 @@ impl<'a> Consortium<'a> {
         let mut requests = String::new();
         let mut evidence = "--evidence".to_owned();
         for n in 0..count {
-            let (request, act) = self.request_enrolment(n)?;
+            let (request, act) = self.create_hub_and_enrolment_request(n)?;
             requests += &format!(" {}", self.work.deliver_file(&request, &third.directory)?);
             evidence += &format!(" {act}");
         }
 
         // The packet goes round the officers to the issuing CA.
         self.work.run_pki(third, &format!("continue {requests} {evidence}"))?;
-        self.work.run_pki_with_file(first, "continue", &third.packet(), &evidence)?;
+        self.work.run_pki_with_file(first, "continue", &third.packet_path(), &evidence)?;
         self.work.pass_packet(&[first, second, &self.issuing])?;
         Ok(())
     }
@@ -175,14 +179,14 @@ impl<'a> Consortium<'a> {
     /// Brings the issuing CA's packet to hub `n`, whose operator installs it.
     fn finish_enrolment_by_file(&self, n: usize) -> Result<()> {
         let hub = self.network.hub(n);
-        let packet = self.work.deliver_file(&self.issuing.packet(), &hub.site.directory)?;
+        let packet = self.work.deliver_file(&self.issuing.packet_path(), &hub.site.directory)?;
         self.work.run_as_operator(hub, &format!("enrol finish {packet}"))?;
         Ok(())
     }
 
     /// Admits hub `n` to the running consortium, and checks its recovery key.
     pub(super) fn admit_hub(&mut self, n: usize) -> Result<()> {
-        let (request, act) = self.request_enrolment(n)?;
+        let (request, act) = self.create_hub_and_enrolment_request(n)?;
         let [first, second, _] = &self.officers;
         self.work.run_pki_with_file(first, "continue", &request, &format!("--evidence {act}"))?;
         self.work.run_pki(second, &format!("continue --evidence {act}"))?;
@@ -192,9 +196,9 @@ impl<'a> Consortium<'a> {
 
         let hub = self.network.hub(n);
         let report = self.work.run_as_operator(hub, &format!("enrol finish --desk 127.0.0.1:{}", self.desk_port))?;
-        self.network.restart(n)?;
+        self.network.start_stopped_hub(n)?;
         self.network.wait_until_connected()?;
-        self.finish_task("Join", 5, 1)?;
+        self.check_and_print_task_effort("Join", 5, 1)?;
 
         self.check_recovery_key(n, report)
     }
@@ -220,7 +224,7 @@ impl<'a> Consortium<'a> {
 
     /// Changes every key of these hubs in one roster version.
     pub(super) fn rotate_keys(&mut self, hubs: &[usize]) -> Result<()> {
-        self.expect_certificates(hubs, |this| {
+        self.trigger_and_await_new_certificates(hubs, |this| {
             let renew = this.renew_command();
             for &n in hubs {
                 this.work.run_as_operator(this.network.hub(n), &renew)?;
@@ -232,25 +236,25 @@ impl<'a> Consortium<'a> {
             this.sign_pending_changes()
         })?;
         let countries: Vec<_> = hubs.iter().map(|n| self.topology.hubs[*n].country.as_str()).collect();
-        self.finish_task(&format!("Rotate all keys of {}", countries.join(", ")), hubs.len() + 2, 0)
+        self.check_and_print_task_effort(&format!("Rotate all keys of {}", countries.join(", ")), hubs.len() + 2, 0)
     }
 
     /// Rotates the keys of hub `n` with the officers and the issuing service offline, so that the roster reaches
     /// the hubs only through `enrol finish`.
     pub(super) fn rotate_keys_by_file(&mut self, n: usize) -> Result<()> {
         let address = self.officers_hub_url();
-        self.stop_desk()?;
+        self.stop_issuing_service()?;
         for officer in &self.officers[..2] {
             self.work.run_pki(officer, &format!("connect {address} --forget"))?;
         }
-        self.finish_task("Disconnect two officers", 2, 0)?;
+        self.check_and_print_task_effort("Disconnect two officers", 2, 0)?;
 
-        self.expect_certificates(&[n], |this| this.carry_renewal_by_file(n))?;
-        self.finish_task("Rotate a hub's keys by file", 5, 4)?;
+        self.trigger_and_await_new_certificates(&[n], |this| this.carry_renewal_by_file(n))?;
+        self.check_and_print_task_effort("Rotate a hub's keys by file", 5, 4)?;
 
-        self.start_desk()?;
+        self.start_issuing_service()?;
         self.officers[..2].iter().try_for_each(|officer| self.use_account(officer))?;
-        self.finish_task("Connect them and start the issuing service again", 3, 2)
+        self.check_and_print_task_effort("Connect them and start the issuing service again", 3, 2)
     }
 
     /// Carries a renewal request of hub `n` to the officers and the issuing CA, and their answer back.
@@ -277,13 +281,13 @@ impl<'a> Consortium<'a> {
         let successor = Person::new("officer-2", self.topology.root.join("officer-2-successor"))?;
         let [first, _, third] = &self.officers;
         self.work.run_pki(first, "continue")?;
-        self.work.init(&successor, &first.packet(), &format!("--consortium {}", self.id))?;
+        self.work.init_working_directory(&successor, &first.packet_path(), &format!("--consortium {}", self.id))?;
         self.work.pass_packet(&[&successor, first])?;
         self.work.run_pki(third, "continue")?;
         self.wait_for_next_roster()?;
         self.connect_officer(&successor, "successor")?;
         self.officers[1] = successor;
-        self.finish_task("Replace an officer", 6, 4)
+        self.check_and_print_task_effort("Replace an officer", 6, 4)
     }
 
     pub(super) fn renew_issuing_ca(&mut self) -> Result<()> {
@@ -292,7 +296,7 @@ impl<'a> Consortium<'a> {
         self.work.run_pki(&self.issuing, "continue")?;
         self.work.pass_packet(&[&self.issuing, &self.root, &self.issuing])?;
         ensure!(fs::read(&file)? != before, "the issuing CA has no new certificate");
-        self.finish_task("Renew the issuing CA", 3, 2)
+        self.check_and_print_task_effort("Renew the issuing CA", 3, 2)
     }
 
     pub(super) fn replace_root(&mut self) -> Result<()> {
@@ -301,7 +305,11 @@ impl<'a> Consortium<'a> {
         let before = fs::read(&file)?;
         let [first, second, _] = &self.officers;
         self.work.run_pki(&self.issuing, "continue")?;
-        self.work.init(&successor, &self.issuing.packet(), &format!("--consortium {}", self.id))?;
+        self.work.init_working_directory(
+            &successor,
+            &self.issuing.packet_path(),
+            &format!("--consortium {}", self.id),
+        )?;
         self.work.pass_packet(&[&successor, &self.root, first])?;
         self.work.run_pki(second, "continue")?;
         self.root = successor;
@@ -309,10 +317,10 @@ impl<'a> Consortium<'a> {
         self.network.wait_for(AUSTRIA, "the issuing service to use the new root", DEADLINE, |_| {
             Ok((fs::read(&file)? != before).then_some(()))
         })?;
-        self.finish_task("Replace the root", 5, 3)
+        self.check_and_print_task_effort("Replace the root", 5, 3)
     }
 
-    pub(super) fn start_desk(&mut self) -> Result<()> {
+    pub(super) fn start_issuing_service(&mut self) -> Result<()> {
         self.work.count_command();
         let directory = &self.issuing.directory;
         let mut command = self.programs.daemon_command("cresset-pki", DaemonLifetime::Story);
@@ -322,12 +330,12 @@ impl<'a> Consortium<'a> {
         Ok(())
     }
 
-    pub(super) fn stop_desk(&mut self) -> Result<()> {
+    pub(super) fn stop_issuing_service(&mut self) -> Result<()> {
         self.desk.take().context("the issuing service is not running")?.stop()
     }
 
     /// Runs `cause`, and waits until each of these hubs presents a new certificate.
-    pub(super) fn expect_certificates(
+    pub(super) fn trigger_and_await_new_certificates(
         &mut self,
         hubs: &[usize],
         cause: impl FnOnce(&mut Self) -> Result<()>,
@@ -341,13 +349,13 @@ impl<'a> Consortium<'a> {
         Ok(())
     }
 
-    pub(super) fn finish_task(&self, task: &str, commands_max: usize, files_max: usize) -> Result<()> {
-        self.story.print_text(&self.work.finish_task(task, commands_max, files_max)?);
+    pub(super) fn check_and_print_task_effort(&self, task: &str, commands_max: usize, files_max: usize) -> Result<()> {
+        self.story.print_text(&self.work.check_and_describe_task_effort(task, commands_max, files_max)?);
         Ok(())
     }
 
     /// Creates a hub on an empty token. Returns its request, and the name of the act, which officers get from the Member State.
-    fn request_enrolment(&self, n: usize) -> Result<(PathBuf, String)> {
+    fn create_hub_and_enrolment_request(&self, n: usize) -> Result<(PathBuf, String)> {
         let hub = self.network.hub(n);
         let site = hub.site;
         token::write_configuration(&token::configuration_file(&site.directory), &[site.directory.as_path()])?;
@@ -386,7 +394,8 @@ impl<'a> Consortium<'a> {
     }
 
     fn use_account(&self, officer: &Person) -> Result<()> {
-        let certificate = self.work.deliver_file(&self.topology.hubs[AUSTRIA].certificate(), &officer.directory)?;
+        let certificate =
+            self.work.deliver_file(&self.topology.hubs[AUSTRIA].api_certificate_path(), &officer.directory)?;
         self.work
             .run_pki(officer, &format!("connect {} --key-file account.key --ca {certificate}", self.officers_hub_url()))
     }
@@ -423,13 +432,13 @@ fn run_founding_ceremony(
 
     // Each further key holder starts from the packet of the one before.
     for pair in [first, second, third, issuing, root].windows(2) {
-        work.init(pair[1], &pair[0].packet(), "")?;
+        work.init_working_directory(pair[1], &pair[0].packet_path(), "")?;
     }
     work.pass_packet(&[root, first, second, third])?;
 
     // The others hear the id by telephone.
     let id = fs::read_to_string(third.directory.join("consortium.id"))?.trim().to_owned();
-    work.run_pki_with_file(issuing, "continue", &third.packet(), &format!("--consortium {id}"))?;
+    work.run_pki_with_file(issuing, "continue", &third.packet_path(), &format!("--consortium {id}"))?;
     Ok(id)
 }
 

@@ -34,7 +34,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let story = StepReporter::new();
 
     let consortium = story.run_step("Found the consortium", || {
-        let mut consortium = Consortium::found(&programs, &topology, &story)?;
+        let mut consortium = Consortium::found_without_hubs(&programs, &topology, &story)?;
         consortium.admit_first_hubs(FIRST_HUBS)?;
         Ok(consortium)
     })?;
@@ -42,7 +42,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let mut timeline = Timeline { consortium, clock, day: 0, events: Vec::new() };
     run_years(&story, &mut timeline)?;
     story.run_step("Nothing is lost", || check_nothing_lost(&story, &mut timeline))?;
-    story.run_step("The audit", || check_audit(&story, &programs, &timeline, directory))?;
+    story.run_step("The audit", || wait_for_audit_confirmation(&story, &programs, &timeline, directory))?;
 
     timeline.consortium.network.stop_all()
 }
@@ -60,7 +60,7 @@ fn run_years(story: &StepReporter, timeline: &mut Timeline<'_>) -> Result<()> {
     })?;
 
     // The certificate authorities fail, and are renewed.
-    story.run_step("Year 4: 120 days without the issuing service", || timeline.simulate_desk_outage())?;
+    story.run_step("Year 4: 120 days without the issuing service", || timeline.simulate_issuing_service_outage())?;
     story.run_step("Year 5: the issuing CA gets a new certificate", || {
         timeline.advance_quarters(2)?;
         timeline.consortium.renew_issuing_ca()?;
@@ -93,7 +93,12 @@ fn check_nothing_lost(story: &StepReporter, timeline: &mut Timeline<'_>) -> Resu
 }
 
 /// Waits until the audit confirms every log up to now.
-fn check_audit(story: &StepReporter, programs: &Programs, timeline: &Timeline<'_>, directory: &Path) -> Result<()> {
+fn wait_for_audit_confirmation(
+    story: &StepReporter,
+    programs: &Programs,
+    timeline: &Timeline<'_>,
+    directory: &Path,
+) -> Result<()> {
     let until = timeline.clock.now()?.cast_unsigned();
     timeline.clock.skip_a_slot()?;
     let Consortium { network, id, .. } = &timeline.consortium;
@@ -121,7 +126,7 @@ impl Timeline<'_> {
         self.advance_quarters(2)?;
         self.share_events()?;
         self.advance_quarters(2)?;
-        self.consortium.finish_task("Renew all certificates four times", 0, 0)?;
+        self.consortium.check_and_print_task_effort("Renew all certificates four times", 0, 0)?;
         self.consortium.rotate_keys(&[AUSTRIA])?;
         self.consortium.rotate_keys(&[LUXEMBOURG])?;
         self.consortium.rotate_keys_by_file(ESTONIA)
@@ -136,12 +141,16 @@ impl Timeline<'_> {
         self.finish_year(3)
     }
 
-    fn simulate_desk_outage(&mut self) -> Result<()> {
-        self.consortium.stop_desk()?;
+    fn simulate_issuing_service_outage(&mut self) -> Result<()> {
+        self.consortium.stop_issuing_service()?;
         self.expire_certificates(120, "cannot connect")?;
         let hubs = self.consortium.network.running_hubs();
-        self.consortium.expect_certificates(&hubs, Consortium::start_desk)?;
-        self.consortium.finish_task("Start the issuing service, which renews the expired certificates", 1, 0)?;
+        self.consortium.trigger_and_await_new_certificates(&hubs, Consortium::start_issuing_service)?;
+        self.consortium.check_and_print_task_effort(
+            "Start the issuing service, which renews the expired certificates",
+            1,
+            0,
+        )?;
         self.share_events()?;
         self.advance_days(60)?;
         self.finish_year(2)
@@ -157,10 +166,12 @@ impl Timeline<'_> {
             self.share_events()?;
             self.consortium.rotate_keys(&[AUSTRIA, LUXEMBOURG, FRANCE])?;
         }
-        self.consortium.expect_certificates(&[ESTONIA], |consortium| consortium.network.restart(ESTONIA))?;
+        self.consortium.trigger_and_await_new_certificates(&[ESTONIA], |consortium| {
+            consortium.network.start_stopped_hub(ESTONIA)
+        })?;
         self.consortium.network.wait_until_connected()?;
         self.wait_for_events()?;
-        self.consortium.finish_task("Return after 183 days", 0, 0)?;
+        self.consortium.check_and_print_task_effort("Return after 183 days", 0, 0)?;
         self.finish_year(2)
     }
 
@@ -168,8 +179,8 @@ impl Timeline<'_> {
         self.advance_quarters(4)?;
         self.expire_certificates(91, "the roster has expired")?;
         let hubs = self.consortium.network.running_hubs();
-        self.consortium.expect_certificates(&hubs, Consortium::sign_pending_changes)?;
-        self.consortium.finish_task("Renew the expired roster and certificates", 2, 0)?;
+        self.consortium.trigger_and_await_new_certificates(&hubs, Consortium::sign_pending_changes)?;
+        self.consortium.check_and_print_task_effort("Renew the expired roster and certificates", 2, 0)?;
         self.finish_year(0)
     }
 
@@ -210,7 +221,7 @@ impl Timeline<'_> {
     fn advance_days(&mut self, days: i64) -> Result<()> {
         self.day += days;
         let hubs = self.consortium.network.running_hubs();
-        self.consortium.expect_certificates(&hubs, |_| self.clock.set_ahead(self.day))
+        self.consortium.trigger_and_await_new_certificates(&hubs, |_| self.clock.set_ahead(self.day))
     }
 
     /// Every running hub publishes an event, and receives those of the others.
@@ -231,7 +242,7 @@ impl Timeline<'_> {
             let events = self.events.iter().filter(|event| n != FRANCE || event.is_for_france);
             let expected: BTreeSet<String> = events.map(|event| event.uuid.clone()).collect();
             self.consortium.network.wait_for(n, "the events", DEADLINE, |hub| {
-                let held: BTreeSet<String> = hub.list()?.into_iter().map(|object| object.uuid).collect();
+                let held: BTreeSet<String> = hub.list_newest_objects()?.into_iter().map(|object| object.uuid).collect();
                 ensure!(held == expected, "missing: {:?}; unexpected: {:?}", &expected - &held, &held - &expected);
                 Ok(Some(()))
             })?;

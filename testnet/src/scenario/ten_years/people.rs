@@ -9,7 +9,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 use crate::hub::Hub;
-use crate::process::{Programs, run};
+use crate::process::{Programs, run_expecting_exit_codes};
 
 /// More than any command asks.
 const CONFIRMATIONS: usize = 32;
@@ -27,7 +27,7 @@ impl Person {
     }
 
     /// The packet that this person's last command wrote.
-    pub(super) fn packet(&self) -> PathBuf {
+    pub(super) fn packet_path(&self) -> PathBuf {
         self.directory.join(format!("exchange/{}.packet", self.role))
     }
 }
@@ -53,7 +53,7 @@ impl<'a> Work<'a> {
     pub(super) fn run_pki(&self, person: &Person, line: &str) -> Result<()> {
         let mut command = self.programs.command("cresset-pki");
         command.stdin(File::open(&self.confirmations)?);
-        self.execute(command, &person.directory, line).map(drop)
+        self.run_and_record_command(command, &person.directory, line).map(drop)
     }
 
     /// Hands a person a file, which they give to `cresset-pki VERB FILE OPTIONS`.
@@ -63,18 +63,18 @@ impl<'a> Work<'a> {
     }
 
     /// Sets up a person's working directory from a packet.
-    pub(super) fn init(&self, person: &Person, packet: &Path, options: &str) -> Result<()> {
+    pub(super) fn init_working_directory(&self, person: &Person, packet: &Path, options: &str) -> Result<()> {
         self.run_pki_with_file(person, "init", packet, &format!("--role {} --key-files {options}", person.role))
     }
 
     /// Each person after the first continues with the packet of the one before.
     pub(super) fn pass_packet(&self, people: &[&Person]) -> Result<()> {
-        people.windows(2).try_for_each(|pair| self.run_pki_with_file(pair[1], "continue", &pair[0].packet(), ""))
+        people.windows(2).try_for_each(|pair| self.run_pki_with_file(pair[1], "continue", &pair[0].packet_path(), ""))
     }
 
     /// Runs `cresset` as a hub's operator, and returns its output.
     pub(super) fn run_as_operator(&self, hub: Hub<'_>, line: &str) -> Result<Vec<u8>> {
-        self.execute(hub.command(&[]), &hub.site.directory, line)
+        self.run_and_record_command(hub.command(&[]), &hub.site.directory, line)
     }
 
     /// Copies a file to somebody else's directory, and returns its name.
@@ -90,7 +90,12 @@ impl<'a> Work<'a> {
     }
 
     /// Checks and describes the work since the last call.
-    pub(super) fn finish_task(&self, task: &str, commands_max: usize, files_max: usize) -> Result<String> {
+    pub(super) fn check_and_describe_task_effort(
+        &self,
+        task: &str,
+        commands_max: usize,
+        files_max: usize,
+    ) -> Result<String> {
         let commands = self.commands.take();
         let files = self.files.take();
         let summary = format!("{task}: commands {commands}, files {files}");
@@ -101,11 +106,11 @@ impl<'a> Work<'a> {
         Ok(summary)
     }
 
-    fn execute(&self, mut command: Command, directory: &Path, line: &str) -> Result<Vec<u8>> {
+    fn run_and_record_command(&self, mut command: Command, directory: &Path, line: &str) -> Result<Vec<u8>> {
         self.count_command();
         let mut transcript = &self.transcript;
         writeln!(transcript, "\n{}$ {line}", directory.display())?;
-        let output = run(command.current_dir(directory).args(line.split_whitespace()), &[0])?;
+        let output = run_expecting_exit_codes(command.current_dir(directory).args(line.split_whitespace()), &[0])?;
         transcript.write_all(&output.stderr)?;
         transcript.write_all(&output.stdout)?;
         Ok(output.stdout)

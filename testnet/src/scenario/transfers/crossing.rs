@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 use super::{GROUP, TransfersScenario, deliver_until};
 use crate::answers::SearchCommandJson;
 use crate::consortium::{BRIDGE, Consortium, DEADLINE, MEMBER};
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::hub::{Hub, NOT_FOUND};
-use crate::process::run;
+use crate::process::run_expecting_exit_codes;
 use crate::{audit, fixture, withdrawal};
 
 /// The attributes of each event, with the tag that limits each.
@@ -83,7 +83,7 @@ impl Event {
 
     /// Waits until the hub at `place` has exactly the `expected` layers of the event, and returns them.
     fn wait_for_layers(&self, hub: Hub<'_>, place: &str, expected: &str) -> Result<String> {
-        eventually(&format!("the event of {} at {place}", self.owner), DEADLINE, || {
+        poll_until_some(&format!("the event of {} at {place}", self.owner), DEADLINE, || {
             let layers = self.find_layers_at_hub(hub)?;
             ensure!(layers == expected, "it has `{layers}`, and not `{expected}`");
             Ok(Some(layers))
@@ -105,10 +105,11 @@ impl TransfersScenario<'_> {
         for (hub, rule) in rules {
             let file = hub.site.directory.join("national.cedar");
             std::fs::write(&file, rule)?;
-            run(hub.command(&["policy", "adopt", "--reason", "transfers"]).arg(&file), &[0])?;
+            run_expecting_exit_codes(hub.command(&["policy", "adopt", "--reason", "transfers"]).arg(&file), &[0])?;
         }
 
-        let events = Events { member: self.publish(austria)?, bridge: self.publish(luxembourg)? };
+        let events =
+            Events { member: self.publish_layered_event(austria)?, bridge: self.publish_layered_event(luxembourg)? };
 
         let mut rows = vec![["event of", "at", "has"].map(str::to_owned).to_vec()];
         rows.extend(self.check_layers(&events.member, MEMBER)?);
@@ -121,7 +122,7 @@ impl TransfersScenario<'_> {
 
     /// Delivers an event of the west's hub `owner` on both routes, and checks its layers at each hub. Returns rows for a table.
     fn check_layers(&mut self, event: &Event, owner: usize) -> Result<Vec<Vec<String>>> {
-        let find_event = |hub: Hub<'_>| hub.show(&event.uuid);
+        let find_event = |hub: Hub<'_>| hub.fetch_object(&event.uuid);
         deliver_until(&self.bridge, (&mut self.north.network, MEMBER), "the event", find_event)?;
         deliver_until(&self.air_gap, (&mut self.inside.network, MEMBER), "the event", find_event)?;
 
@@ -159,7 +160,7 @@ impl TransfersScenario<'_> {
     }
 
     /// Publishes an event with all layers, addressed to the west's group. `--to` would also deliver TLP:RED, and then nothing of it crosses.
-    fn publish(&self, owner: Hub<'_>) -> Result<Event> {
+    fn publish_layered_event(&self, owner: Hub<'_>) -> Result<Event> {
         let (uuid, mut document) = fixture::small(&format!("layers of {}", owner.site.country));
         let event = Event { uuid, owner: owner.site.country.clone() };
         let attribute = |(layer, tag): (&str, &str)| {
@@ -183,12 +184,12 @@ impl TransfersScenario<'_> {
         let uuid = &events.member.uuid;
         withdrawal::withdraw(self.west.hub(MEMBER), uuid, "personal-data", "it names a customer")?;
         for (spool, side) in [(&self.bridge, &mut self.north), (&self.air_gap, &mut self.inside)] {
-            let is_gone = |hub: Hub<'_>| Ok(hub.show(uuid)?.is_none().then_some(()));
+            let is_gone = |hub: Hub<'_>| Ok(hub.fetch_object(uuid)?.is_none().then_some(()));
             deliver_until(spool, (&mut side.network, MEMBER), "the withdrawal", is_gone)?;
             side.wait_for_withdrawal(uuid)?;
             for hub in side.network.hubs() {
                 ensure!(events.member.find_layers_at_hub(hub)?.is_empty(), "{} still has values of it", hub.site.name);
-                ensure!(hub.show(&events.bridge.uuid)?.is_some(), "{} has lost the other event", hub.site.name);
+                ensure!(hub.fetch_object(&events.bridge.uuid)?.is_some(), "{} has lost the other event", hub.site.name);
             }
         }
         self.story
@@ -200,18 +201,18 @@ impl TransfersScenario<'_> {
     pub(super) fn check_audit(&mut self, events: &Events) -> Result<()> {
         let west = self.west.export("bundles")?;
         let north = self.north.export("bundles")?;
-        self.west.check_bundles(&west, &[])?;
+        self.west.replay_bundles(&west, &[])?;
 
         // The west's roster alone is enough to verify the origins.
         let replay =
-            self.north.check_bundles(&north, &[&format!("--partner-roster={}", self.west.roster().display())])?;
+            self.north.replay_bundles(&north, &[&format!("--partner-roster={}", self.west.roster().display())])?;
         let report = &replay.section("transfers")[0];
         ensure!(report["objects_arrived"] == 2 && report["origins_verified"] == 2, "the report says {report}");
 
         let uuid = events.member.uuid.as_str();
         self.check_sender_records(&north, &west)?;
         self.check_transfer_lists(&north, &west, uuid)?;
-        self.check_journey(&north, &west, uuid)
+        self.check_and_print_event_trace(&north, &west, uuid)
     }
 
     /// Checks that with the west's bundles, the auditor also finds the sender's records.
@@ -251,7 +252,7 @@ impl TransfersScenario<'_> {
     }
 
     /// Checks that the event's journey has its steps in both consortia, and prints it.
-    fn check_journey(&self, north: &[PathBuf], west: &[PathBuf], uuid: &str) -> Result<()> {
+    fn check_and_print_event_trace(&self, north: &[PathBuf], west: &[PathBuf], uuid: &str) -> Result<()> {
         let ask = |question: &[&str]| self.ask_joint_audit(north, west, question);
         let steps = audit::extract_rows(&ask(&["journey", uuid, "--json"])?, &["hub", "step"])?;
         let expected = [

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::spool::{FileInTransit, Spool};
 use super::{TransfersScenario, deliver_until};
 use crate::consortium::{self, BRIDGE, DEADLINE, MEMBER};
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::hub::Hub;
 use crate::preload::ShiftedClock;
 use crate::{fixture, skip, withdrawal};
@@ -130,7 +130,7 @@ impl TransfersScenario<'_> {
         deliver_until(&self.air_gap, (&mut self.inside.network, MEMBER), "Austria's objects", check_versions)?;
 
         for uuid in (0..CHANGES).map(|n| build_event(n, n).0).filter(|uuid| expected.contains_key(uuid)) {
-            let content = |hub: Hub<'_>| hub.show(&uuid).map(|shown| shown.map(|shown| shown.native));
+            let content = |hub: Hub<'_>| hub.fetch_object(&uuid).map(|shown| shown.map(|shown| shown.native));
             let sent = content(self.west.hub(BRIDGE))?;
             let arrived = content(self.north.hub(MEMBER))?;
             ensure!(sent == arrived, "{sent:?} has arrived as {arrived:?}");
@@ -161,7 +161,7 @@ impl TransfersScenario<'_> {
             if n == kill_sender_at {
                 self.west.wait_for_object(BRIDGE, &build_event(n, n).0)?;
                 self.west.network.kill(BRIDGE)?;
-                self.west.network.restart(BRIDGE)?;
+                self.west.network.start_stopped_hub(BRIDGE)?;
             }
 
             // Waiting here gives each change a file of its own.
@@ -170,7 +170,7 @@ impl TransfersScenario<'_> {
 
             if n == kill_receiver_at {
                 self.north.network.kill(BRIDGE)?;
-                self.north.network.restart(BRIDGE)?;
+                self.north.network.start_stopped_hub(BRIDGE)?;
             }
         }
         Ok(deliveries)
@@ -246,7 +246,7 @@ impl TransfersScenario<'_> {
 
     /// Checks that bad files are set aside. Uses the isolated hub, whose clock can jump without affecting a peer.
     pub(super) fn check_bad_files_are_set_aside(&mut self, clock: Option<&ShiftedClock>) -> Result<()> {
-        let Some(clock) = clock else { return skip::report_skipped("setting files aside", "a C compiler", "cc") };
+        let Some(clock) = clock else { return skip::report_skip_or_fail("setting files aside", "a C compiler", "cc") };
         let uuid = build_event(CHANGES, CHANGES).0;
 
         // One event makes a file on each route. The bridge's file is foreign to the isolated hub.
@@ -262,7 +262,9 @@ impl TransfersScenario<'_> {
         for file in &sound {
             self.air_gap.deliver(file)?;
         }
-        deliver_until(&self.air_gap, (&mut self.inside.network, MEMBER), "the sound file", |hub| hub.show(&uuid))?;
+        deliver_until(&self.air_gap, (&mut self.inside.network, MEMBER), "the sound file", |hub| {
+            hub.fetch_object(&uuid)
+        })?;
         self.story.print_text("They have no effect, and a valid file is imported afterwards.");
         Ok(())
     }
@@ -310,7 +312,7 @@ fn read_import_state(hub: Hub<'_>) -> Result<(ServedObjectVersions, Value, Value
 }
 
 fn wait_for_files(spool: &Spool) -> Result<Vec<FileInTransit>> {
-    eventually("a file", DEADLINE, || {
+    poll_until_some("a file", DEADLINE, || {
         let files = spool.take_finished_files()?;
         Ok((!files.is_empty()).then_some(files))
     })
@@ -374,5 +376,5 @@ fn list_missing_files(hub: Hub<'_>) -> Result<BTreeSet<u64>> {
 }
 
 fn list_served_versions(hub: Hub<'_>) -> Result<ServedObjectVersions> {
-    Ok(hub.list()?.into_iter().map(|object| (object.uuid, object.version)).collect())
+    Ok(hub.list_newest_objects()?.into_iter().map(|object| (object.uuid, object.version)).collect())
 }

@@ -81,7 +81,7 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
 /// Connects the consortia, and transfers events first without faults, then with them.
 fn run_steps(scenario: &mut TransfersScenario<'_>, seed: u64, isolated_clock: Option<&ShiftedClock>) -> Result<()> {
     let story = scenario.story;
-    story.run_step("List the partners, and set up the transfers", || scenario.connect())?;
+    story.run_step("List the partners, and set up the transfers", || scenario.configure_partners_and_transfers())?;
     let events = story.run_step("Two events cross, redacted by both policies", || scenario.check_events_cross())?;
     story.run_step("The withdrawal of one crosses", || scenario.check_withdrawal_crosses(&events))?;
     story.run_step("The far auditor verifies the origin", || scenario.check_audit(&events))?;
@@ -98,7 +98,7 @@ fn run_steps(scenario: &mut TransfersScenario<'_>, seed: u64, isolated_clock: Op
 impl TransfersScenario<'_> {
     /// Lists the partners in each roster, and configures the transfers from the west over the bridge and the air
     /// gap.
-    fn connect(&mut self) -> Result<()> {
+    fn configure_partners_and_transfers(&mut self) -> Result<()> {
         let Self { west, north, inside, .. } = self;
         west.change_roster(&[format!("--group={GROUP}=AT,LU")])?;
         west.appoint_bridge(&[(north.name, &north.id), (self.bridge_tap.name, &self.bridge_tap.consortium_id())])?;
@@ -108,10 +108,10 @@ impl TransfersScenario<'_> {
         self.configure_bridge()?;
         self.configure_air_gap()?;
 
-        self.west.reconfigure(MEMBER)?;
-        self.west.reconfigure(BRIDGE)?;
-        self.north.reconfigure(BRIDGE)?;
-        self.inside.reconfigure(MEMBER)?;
+        self.west.restart_hub(MEMBER)?;
+        self.west.restart_hub(BRIDGE)?;
+        self.north.restart_hub(BRIDGE)?;
+        self.inside.restart_hub(MEMBER)?;
         self.story.print_text(
             "The bridge's ceiling is TLP:GREEN; the air gap's account may read TLP:AMBER. Each transfer has a duplicate \
              with the same settings, whose files the scenario can decrypt.",
@@ -124,16 +124,16 @@ impl TransfersScenario<'_> {
         let sender = self.west.hub(BRIDGE);
         let key = consortium::configure_incoming_transfer(self.north.hub(BRIDGE), self.west.name, &self.bridge.to)?;
         consortium::configure_outgoing_transfer(sender, self.north.name, BRIDGE_ACCOUNT, &key, &self.bridge.from)?;
-        self.bridge_tap.attach(sender, BRIDGE_ACCOUNT)
+        self.bridge_tap.configure_sending_hub(sender, BRIDGE_ACCOUNT)
     }
 
     /// Configures the transfer from Austria to the isolated hub, with what one constituent account may read.
     fn configure_air_gap(&self) -> Result<()> {
         let sender = self.west.hub(MEMBER);
         let key = consortium::configure_incoming_transfer(self.inside.hub(MEMBER), self.west.name, &self.air_gap.to)?;
-        consortium::add_account(sender, ISOLATED_ACCOUNT, "--kind constituent --need-to-know")?;
+        consortium::add_read_only_account(sender, ISOLATED_ACCOUNT, "--kind constituent --need-to-know")?;
         consortium::configure_outgoing_transfer(sender, self.inside.name, ISOLATED_ACCOUNT, &key, &self.air_gap.from)?;
-        self.air_gap_tap.attach(sender, ISOLATED_ACCOUNT)
+        self.air_gap_tap.configure_sending_hub(sender, ISOLATED_ACCOUNT)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use cresset_federation::is_file_name;
+use cresset_federation::is_importable_file_name;
 
 pub(super) struct Spool {
     /// Where the sender writes.
@@ -60,7 +60,7 @@ impl Spool {
 pub(super) fn list_transfer_files(directory: &Path) -> Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in std::fs::read_dir(directory)? {
-        names.extend(entry?.file_name().into_string().ok().filter(|name| is_file_name(name)));
+        names.extend(entry?.file_name().into_string().ok().filter(|name| is_importable_file_name(name)));
     }
     names.sort();
     Ok(names)

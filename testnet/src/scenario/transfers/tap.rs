@@ -32,7 +32,7 @@ impl InspectingReceiver {
     }
 
     /// Configures a hub to send it what an account may read.
-    pub(super) fn attach(&self, sender: Hub<'_>, account: &str) -> Result<()> {
+    pub(super) fn configure_sending_hub(&self, sender: Hub<'_>, account: &str) -> Result<()> {
         let key = self.directory.with_extension("key");
         std::fs::write(&key, self.key.public_key().to_text())?;
         consortium::configure_outgoing_transfer(sender, self.name, account, &key, &self.directory)

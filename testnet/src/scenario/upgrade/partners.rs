@@ -45,7 +45,7 @@ pub(super) fn check_old_hubs_keep_working(
 
     // The logs of old and new hubs must pass one audit.
     let bundles = west.export("bundles")?;
-    west.check_bundles(&bundles, &[&format!("--partner-roster={}", north.roster().display())])?;
+    west.replay_bundles(&bundles, &[&format!("--partner-roster={}", north.roster().display())])?;
     story.print_text(&format!(
         "{}: each accepts the roster, receives an imported event, publishes across the bridge, and sees nothing of a match \
          between two other hubs. Those that support withdrawals apply the partner's. All bundles verify.",
@@ -62,7 +62,7 @@ fn assign_programs<'a>(west: &mut Consortium<'a>, current: &'a Programs, old: &'
     for (n, programs) in [current; FIRST_OLD].into_iter().chain(old).enumerate() {
         if programs.directory() != old[0].directory() {
             west.network.set_programs(n, programs);
-            west.reconfigure(n)?;
+            west.restart_hub(n)?;
         }
     }
     Ok(())
@@ -105,8 +105,8 @@ fn set_up_bridge_and_matching(west: &mut Consortium<'_>, north: &mut Consortium<
     consortium::link_bridges(west, north)?;
     consortium::link_bridges(north, west)?;
     west.hub(BRIDGE).site.append_config("[matching]")?;
-    west.reconfigure(BRIDGE)?;
-    north.reconfigure(BRIDGE)
+    west.restart_hub(BRIDGE)?;
+    north.restart_hub(BRIDGE)
 }
 
 fn check_match_leaves_old_hubs_unchanged(
@@ -116,7 +116,7 @@ fn check_match_leaves_old_hubs_unchanged(
 ) -> Result<()> {
     let old_hubs = FIRST_OLD..countries.len();
     west.network.wait_until_equal()?;
-    let before = old_hubs.clone().map(|n| fetch_holdings(west.hub(n))).collect::<Result<Vec<_>>>()?;
+    let before = old_hubs.clone().map(|n| fetch_object_count_and_held(west.hub(n))).collect::<Result<Vec<_>>>()?;
 
     matching::publish_matchable(west.hub(BRIDGE), &directory.join("seen.txt"), &[VALUE.to_owned()])?;
     matching::refresh_offer(&mut west.network, BRIDGE, MEMBER)?;
@@ -124,13 +124,13 @@ fn check_match_leaves_old_hubs_unchanged(
 
     west.network.wait_until_equal()?;
     for (n, before) in old_hubs.zip(before) {
-        let after = fetch_holdings(west.hub(n))?;
+        let after = fetch_object_count_and_held(west.hub(n))?;
         ensure!(after == before, "matching has changed {before:?} to {after:?} at {}", countries[n]);
     }
     Ok(())
 }
 
 /// How many objects a hub has, and what it holds back; every release answers this.
-fn fetch_holdings(hub: Hub<'_>) -> Result<(u64, Value)> {
+fn fetch_object_count_and_held(hub: Hub<'_>) -> Result<(u64, Value)> {
     Ok((hub.status()?.objects, hub.run_json(&["held"])?))
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 use crate::crash::{self, AcknowledgedPublishes};
-use crate::founding::{change_roster, newest_roster};
+use crate::founding::{change_roster, newest_roster_version};
 use crate::hub::Hub;
 use crate::network::Network;
 use crate::process::{DaemonLifetime, Programs};
@@ -72,7 +72,7 @@ fn check_new_event_spreads(network: &mut Network<'_>, n: usize, root: &Path) -> 
     let event = fixture::write_small(root, &format!("upgraded-{n}"))?.1;
     let objects = network.hub(n).publish(&event, &["--lane", "urgent"])?.objects;
     network.wait_until_equal()?;
-    crash::check_promises(network, n, &AcknowledgedPublishes { objects, unanswered: 0 })
+    crash::check_acknowledged_data_present(network, n, &AcknowledgedPublishes { objects, unanswered: 0 })
 }
 
 /// Audits the logs from their first leaf. The verdict must be WITNESSED, or SIGNED-ONLY if there is just one hub.
@@ -120,7 +120,7 @@ fn check_audit_of_single_hub(
 
 /// The archived officers sign a roster with the hubs' ports on this machine; returns its file.
 fn issue_roster_with_local_ports(programs: &Programs, topology: &Topology, consortium: &str) -> Result<PathBuf> {
-    let version = newest_roster(topology)? + 1;
+    let version = newest_roster_version(topology)? + 1;
     let endpoints = Vec::from_iter(
         topology
             .hubs

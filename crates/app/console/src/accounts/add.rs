@@ -15,7 +15,7 @@ use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render_w
 use super::present::{KEY_DAYS_DEFAULT, list_group_options, parse_key_days, show_key, try_account_change};
 use super::{assets, rights};
 use crate::navigation;
-use crate::operations::user_number;
+use crate::operations::derive_user_number;
 
 #[derive(Template)]
 #[template(path = "accounts/new.html")]
@@ -41,7 +41,7 @@ pub(super) async fn show_form(viewer: Viewer, query: FormFields) -> PageResult {
 }
 
 /// Adds the account that the form describes, and shows its API key. On invalid input, shows the form again.
-pub(super) async fn submit_form(viewer: Viewer, Form { fields: mut form, .. }: Form) -> PageResult {
+pub(super) async fn handle_add_account(viewer: Viewer, Form { fields: mut form, .. }: Form) -> PageResult {
     viewer.require_operator()?;
     let (kind, client_kind) = parse_account_kind(&viewer, &form)?;
     let rights = rights::parse_chosen_rights(&viewer.account, client_kind, &form)?;
@@ -50,7 +50,7 @@ pub(super) async fn submit_form(viewer: Viewer, Form { fields: mut form, .. }: F
     let email = assets::parse_email(&mut form);
     let assets = assets::parse_assets(&mut form);
 
-    let user = user_number(&viewer.account.id);
+    let user = derive_user_number(&viewer.account.id);
     match try_account_change(&viewer, &mut form, move |admin| add_account(admin, user, request, email, assets)).await? {
         Some(added) => show_key(&viewer, added, client_kind == ClientKind::Person),
         None => render_form(&viewer, form),
@@ -111,11 +111,11 @@ fn add_account(
     email: Option<String>,
     assets: AssetLists,
 ) -> Result<AccountList, AccountError> {
-    let added = admin.apply_request(user, request)?;
+    let added = admin.apply_and_log_account_change(user, request)?;
     let account = added.accounts.first().ok_or(AccountError::NotFound)?.id.clone();
 
     if let Err(error) = set_email_and_assets(admin, user, &account, email, assets) {
-        admin.apply_request(user, AccountRequest::Remove { account })?;
+        admin.apply_and_log_account_change(user, AccountRequest::Remove { account })?;
         return Err(error);
     }
     Ok(added)
@@ -129,7 +129,7 @@ fn set_email_and_assets(
     assets: AssetLists,
 ) -> Result<(), AccountError> {
     if email.is_some() {
-        admin.apply_request(user, AccountRequest::Email { account: account.to_owned(), email })?;
+        admin.apply_and_log_account_change(user, AccountRequest::Email { account: account.to_owned(), email })?;
     }
     if assets != AssetLists::default() {
         admin.change_assets(user, &AssetRequest { order: AssetChange::Add, account: account.to_owned(), assets })?;

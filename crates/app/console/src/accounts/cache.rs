@@ -20,7 +20,7 @@ impl<T> Default for OperatorCache<T> {
 
 impl<T: Send + 'static> OperatorCache<T> {
     /// Replaces the operator's entry, and returns the ticket needed to retrieve it.
-    pub(super) fn put(&self, owner: AccountId, value: T) -> String {
+    pub(super) fn store_and_issue_ticket(&self, owner: AccountId, value: T) -> String {
         let ticket = Uuid::new_v4().to_string();
         self.0.lock().insert(owner, (ticket.clone(), value));
 

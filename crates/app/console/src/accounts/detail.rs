@@ -19,7 +19,7 @@ use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render_w
 use super::present::{AccountRow, KEY_DAYS_DEFAULT, list_group_options, parse_key_days, show_key, try_account_change};
 use super::{assets, rights};
 use crate::navigation;
-use crate::operations::user_number;
+use crate::operations::derive_user_number;
 
 #[derive(Template)]
 #[template(path = "accounts/detail.html")]
@@ -97,7 +97,7 @@ async fn apply_action(
     action: &str,
     form: &mut FormFields,
 ) -> Result<Option<AccountList>, PageError> {
-    let user = user_number(&viewer.account.id);
+    let user = derive_user_number(&viewer.account.id);
 
     match action {
         "assets" => {
@@ -111,7 +111,7 @@ async fn apply_action(
         }
         _ => {
             let request = parse_account_request(target, action, form)?;
-            try_account_change(viewer, form, move |admin| admin.apply_request(user, request)).await
+            try_account_change(viewer, form, move |admin| admin.apply_and_log_account_change(user, request)).await
         }
     }
 }
@@ -188,7 +188,7 @@ async fn set_rights(viewer: &Viewer, account: &Account, form: &FormFields) -> Re
     let accounts = viewer.context().accounts.clone();
     let id = account.id;
     viewer.run_blocking_for_page(move || Ok(accounts.change(&id, change).map_err(ServiceError::from)?)).await?;
-    tracing::info!(account = %id, uid = user_number(&viewer.account.id), "the rights of an account were changed");
+    tracing::info!(account = %id, uid = derive_user_number(&viewer.account.id), "the rights of an account were changed");
     Ok(())
 }
 
@@ -237,7 +237,7 @@ fn render_account(
     let template = DetailPage {
         row: AccountRow::new(&account, page.now),
         sector: account.organisation.sector.map(|sector| sector_name(sector.name())),
-        user: if is_person { Some(user_number(&account.id)) } else { None },
+        user: if is_person { Some(derive_user_number(&account.id)) } else { None },
         form: with_stored_values(submitted, &account),
         obstacle: rights::find_refusal_reason(operator, &account),
         may_give_key: rights::may_give_key(operator, &account),

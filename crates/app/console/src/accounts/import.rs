@@ -9,7 +9,7 @@ use cresset_constituents::ProductPreview;
 use cresset_gateway::accounts::{Account, AccountAdmin, AccountError, Accounts, ImportOptions, ImportReport};
 use cresset_hub::access::AccountId;
 use cresset_ui::{
-    CSV, Form, FormFields, Page, PageError, PageResult, Upload, Viewer, file_response, render, render_with_status,
+    CSV, Form, FormFields, Page, PageError, PageResult, Upload, Viewer, download_response, render, render_with_status,
 };
 use zeroize::Zeroizing;
 
@@ -18,7 +18,7 @@ use super::cache::OperatorCache;
 use super::present::{KEY_DAYS_DEFAULT, parse_key_days, try_account_change};
 use super::rights::find_refusal_reason;
 use crate::navigation;
-use crate::operations::user_number;
+use crate::operations::derive_user_number;
 
 const LISTED_MAX: usize = 100;
 
@@ -70,7 +70,7 @@ pub(super) async fn submit_form(State(pending): State<Arc<PendingImports>>, view
                 PageError::bad_request("The keys were already downloaded, or the download expired after an hour.")
                     .with_hint("Import the file again, with new keys for the accounts that exist.")
             })?;
-            Ok(file_response("account-keys.csv", CSV, keys.as_str().to_owned()))
+            Ok(download_response("account-keys.csv", CSV, keys.as_str().to_owned()))
         }
         _ => show_dry_run(&pending, &viewer, fields, files).await,
     }
@@ -100,7 +100,7 @@ async fn show_dry_run(
     // The ticket lets the operator confirm this very file without uploading it again.
     report.accounts.truncate(LISTED_MAX);
     let previews = assets::preview_products(viewer, std::mem::take(&mut report.products)).await?;
-    let ticket = pending.files.put(viewer.account.id, (file, options));
+    let ticket = pending.files.store_and_issue_ticket(viewer.account.id, (file, options));
     render(&DryRunPage {
         page: viewer.new_page(navigation::ACCOUNTS, "Dry run of the import"),
         report,
@@ -151,9 +151,9 @@ async fn confirm_import(pending: &Arc<PendingImports>, viewer: &Viewer, mut form
     let apply = move |admin: &AccountAdmin| -> Result<_, AccountError> {
         // Check again, because accounts may have changed since the dry run.
         authorise_import(admin, &accounts, &operator, &file, &options)?;
-        let mut report = admin.import(user_number(&operator.id), file, &options)?;
+        let mut report = admin.import_accounts_file(derive_user_number(&operator.id), file, &options)?;
         if report.keys > 0 {
-            shared.keys.put(operator.id, Zeroizing::new(report.take_keys()));
+            shared.keys.store_and_issue_ticket(operator.id, Zeroizing::new(report.take_new_keys_as_csv()));
         }
         Ok(format!("/accounts/import?created={}&updated={}", report.created, report.updated))
     };
@@ -173,7 +173,7 @@ fn authorise_import(
     options: &ImportOptions,
 ) -> Result<ImportReport, AccountError> {
     let options = ImportOptions { dry_run: true, ..options.clone() };
-    let report = admin.import(user_number(&operator.id), file.to_vec(), &options)?;
+    let report = admin.import_accounts_file(derive_user_number(&operator.id), file.to_vec(), &options)?;
 
     let index = accounts.snapshot();
     for row in &report.accounts {

@@ -3,7 +3,7 @@
 use askama::Template;
 use cresset_gateway::accounts::{AccountKind, AccountQuery};
 use cresset_hub::access::AccountId;
-use cresset_ui::{CSV, Form, FormFields, Page, PageResult, Viewer, file_response, render};
+use cresset_ui::{CSV, Form, FormFields, Page, PageResult, Viewer, download_response, render};
 
 use super::present::{AccountRow, KEY_WARN_DAYS, new_account_admin};
 use crate::navigation;
@@ -52,22 +52,23 @@ pub(super) async fn search_accounts(viewer: Viewer, Form { fields, .. }: Form) -
 pub(super) async fn export_constituents(viewer: Viewer, Form { fields, .. }: Form) -> PageResult {
     viewer.require_operator()?;
     let admin = new_account_admin(&viewer);
-    let table = viewer.run_blocking_for_page(move || Ok(admin.export(fields.optional_text("search")))).await?;
-    Ok(file_response("constituents.csv", CSV, table))
+    let table =
+        viewer.run_blocking_for_page(move || Ok(admin.export_constituents_csv(fields.optional_text("search")))).await?;
+    Ok(download_response("constituents.csv", CSV, table))
 }
 
 /// Renders one page of the accounts that match the form. Only operators see any accounts.
 async fn render_list(viewer: Viewer, form: FormFields) -> PageResult {
     let page = viewer.new_page(navigation::ACCOUNTS, "Accounts");
     let mut template = ListPage { page, form, filters: FILTERS, accounts: Vec::new(), offset: 0, total: 0 };
-    if !viewer.may_act() {
+    if !viewer.may_make_changes() {
         return render(&template);
     }
 
     let admin = new_account_admin(&viewer);
     let query = parse_query(&template.form);
     template.offset = query.offset;
-    let matches = viewer.run_blocking_for_page(move || Ok(admin.find(&query))).await?;
+    let matches = viewer.run_blocking_for_page(move || Ok(admin.list_matching_accounts(&query))).await?;
 
     let index = viewer.context().accounts.snapshot();
     let now = template.page.now;

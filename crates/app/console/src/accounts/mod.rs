@@ -20,7 +20,7 @@ pub(crate) fn routes() -> Router {
     Router::new()
         .route("/accounts", get(list::show_accounts).post(list::search_accounts))
         .route("/accounts/export", post(list::export_constituents))
-        .route("/accounts/new", get(add::show_form).post(add::submit_form))
+        .route("/accounts/new", get(add::show_form).post(add::handle_add_account))
         .route("/accounts/import", get(import::show_form).post(import::submit_form))
         .route("/accounts/{id}", get(detail::show_account).post(detail::handle_action))
         .route("/connections/alert-role", post(detail::set_alert_role))

@@ -7,7 +7,9 @@ use axum::extract::{Path, State};
 use cresset_alerts::{AlertAuthor, AlertEntry, AlertError, AlertForm, AlertService, UpdateForm};
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, parse_object_id, render_with_status};
 
-use super::forms::{self, Alerts, SelectOptions, add_form_error, read_text_area, respond_after_send, split_field};
+use super::forms::{
+    self, Alerts, SelectOptions, add_form_error, read_text_area, redirect_or_show_warnings, split_field,
+};
 use super::present::ShowAlert;
 use crate::navigation;
 
@@ -44,7 +46,7 @@ pub(super) async fn send_alert(State(alerts): Alerts, viewer: Viewer, Form { mut
     let alert = read_alert_form(&fields);
     let author = AlertAuthor::from_console_account(&viewer.account);
     match alerts.send(&author, alert).await {
-        Ok(sent) => respond_after_send(&viewer, sent.clone(), format!("/alerts/{}", sent.id)),
+        Ok(sent) => redirect_or_show_warnings(&viewer, sent.clone(), format!("/alerts/{}", sent.id)),
         Err(error) => {
             add_form_error(&mut fields, error)?;
             render_new_alert_form(&viewer, fields)
@@ -92,7 +94,7 @@ pub(super) async fn update_alert(
     let author = AlertAuthor::from_console_account(&viewer.account);
 
     match alerts.update(&author, parse_object_id(&id)?, read_update_form(&fields)).await {
-        Ok(sent) => respond_after_send(&viewer, sent, entry.path()),
+        Ok(sent) => redirect_or_show_warnings(&viewer, sent, entry.path()),
         Err(error) => add_form_error(&mut fields, error).and_then(|()| render_update_form(&viewer, entry, fields)),
     }
 }
@@ -125,7 +127,7 @@ pub(super) async fn send_all_clear(
     let reason = read_text_area(&fields, "reason");
 
     match alerts.send_all_clear(&author, parse_object_id(&id)?, reason).await {
-        Ok(sent) => respond_after_send(&viewer, sent, entry.path()),
+        Ok(sent) => redirect_or_show_warnings(&viewer, sent, entry.path()),
         Err(mut error) => {
             rename_note_field(&mut error);
             let mut form = prefill_update_form(&entry).with_value("reason", fields.raw("reason"));

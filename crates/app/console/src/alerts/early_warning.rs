@@ -7,7 +7,7 @@ use axum::extract::{Path, State};
 use cresset_alerts::{AlertAuthor, AlertService, EarlyWarningDraft, EarlyWarningForm};
 use cresset_ui::{Form, FormFields, Page, PageResult, Viewer, parse_object_id, render_with_status, text};
 
-use super::forms::{Alerts, add_form_error, read_text_area, respond_after_send, to_page_error};
+use super::forms::{Alerts, add_form_error, read_text_area, redirect_or_show_warnings, to_page_error};
 use crate::navigation;
 
 #[derive(Template)]
@@ -39,7 +39,7 @@ pub(super) async fn send_early_warning(
         .send_early_warning(&AlertAuthor::from_console_account(&viewer.account), parse_object_id(&id)?, warning)
         .await
     {
-        Ok(sent) => respond_after_send(&viewer, sent.clone(), format!("/alerts/{}", sent.id)),
+        Ok(sent) => redirect_or_show_warnings(&viewer, sent.clone(), format!("/alerts/{}", sent.id)),
         Err(error) => {
             add_form_error(&mut fields, error)?;
             render_draft(&alerts, &viewer, id, Some(fields)).await

@@ -30,7 +30,7 @@ struct AlertSentPage {
 }
 
 /// Redirects to `next`, or first shows the warnings if there are any.
-pub(super) fn respond_after_send(viewer: &Viewer, mut sent: AlertSendResult, next: String) -> PageResult {
+pub(super) fn redirect_or_show_warnings(viewer: &Viewer, mut sent: AlertSendResult, next: String) -> PageResult {
     sent.warnings = [queued::describe_recipients(&sent.queued), sent.warnings].concat();
     if sent.warnings.is_empty() {
         return Ok(Redirect::to(&next).into_response());

@@ -5,7 +5,7 @@ use cresset_api::output::join_abridged;
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
-use cresset_hub::text::mark_exercise;
+use cresset_hub::text::title_with_exercise_marker;
 use cresset_interop::alert::ALERT_MEDIA_TYPE;
 use cresset_matching::LocalMatches;
 use cresset_protocol::ids::ObjectUuid;
@@ -108,7 +108,7 @@ impl ShowMessage for MessageEntry {
                 None => message.text.clone(),
             },
         };
-        mark_exercise(&text, self.message.as_ref().is_some_and(|message| message.exercise))
+        title_with_exercise_marker(&text, self.message.as_ref().is_some_and(|message| message.exercise))
     }
 }
 
@@ -124,7 +124,7 @@ pub(crate) fn kind_name(kind: AlertKind) -> String {
 pub(crate) fn resolve_reference(reader: &Reader<'_>, id: &str) -> Result<Option<(String, String)>, StoreError> {
     let Ok(uuid) = ObjectUuid::parse_hyphenated(id) else { return Ok(None) };
     let Some(handle) = reader.current_handle(&uuid)? else { return Ok(None) };
-    let Some(grant) = reader.with_red().visibility(&handle)?.grant() else { return Ok(None) };
+    let Some(grant) = reader.with_red().resolve_visibility(&handle)?.grant() else { return Ok(None) };
     let section = if handle.media_type() == Some(ALERT_MEDIA_TYPE) { "alerts" } else { "objects" };
     let is_red = grant.strictest_tlp() == Tlp::Red;
     let title = if is_red { None } else { reader.describe(&handle, &grant)?.title.filter(|title| !title.is_empty()) };

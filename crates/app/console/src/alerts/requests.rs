@@ -8,7 +8,7 @@ use cresset_alerts::{AlertAuthor, AlertFilter, AlertService, MessageEntry, Messa
 use cresset_matching::LocalMatches;
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, parse_object_id, render, render_with_status};
 
-use super::forms::{self, Alerts, SelectOptions, add_form_error, read_text_area, respond_after_send};
+use super::forms::{self, Alerts, SelectOptions, add_form_error, read_text_area, redirect_or_show_warnings};
 use super::present::{self, ShowMessage};
 use crate::navigation;
 
@@ -74,7 +74,7 @@ pub(super) async fn send_request(State(alerts): Alerts, viewer: Viewer, Form { m
     };
 
     match alerts.send_message(&AlertAuthor::from_console_account(&viewer.account), message).await {
-        Ok(sent) => respond_after_send(&viewer, sent.clone(), format!("/alerts/requests/{}", sent.id)),
+        Ok(sent) => redirect_or_show_warnings(&viewer, sent.clone(), format!("/alerts/requests/{}", sent.id)),
         Err(error) => add_form_error(&mut fields, error).and_then(|()| render_request_form(&viewer, fields)),
     }
 }
@@ -97,7 +97,7 @@ pub(super) async fn send_answer(
     let message = read_answer_form(&fields, about.clone());
 
     match alerts.send_message(&AlertAuthor::from_console_account(&viewer.account), message).await {
-        Ok(sent) => respond_after_send(&viewer, sent, format!("/alerts/requests/{about}")),
+        Ok(sent) => redirect_or_show_warnings(&viewer, sent, format!("/alerts/requests/{about}")),
         Err(error) => {
             add_form_error(&mut fields, error)?;
             render_thread(alerts, &viewer, &id, fields).await

@@ -35,14 +35,14 @@ impl NotesCard {
         let hub = &viewer.context().hub;
         let id = object.handle().object.uuid;
         let list = list_object_notes(hub, reader, &id)?;
-        let is_content = !object.handle().is_reference() && !is_annotation_event(&id);
+        let is_content = !object.handle().is_auxiliary() && !is_annotation_event(&id);
         Ok(Self {
             page: viewer.new_page(navigation::CASES, ""),
             about: id.hyphenated(),
             list: list.unwrap_or(NoteList { notes: Vec::new(), more: false }),
             has_closed_red: has_red_notes(reader, &id)?,
-            takes_notes: viewer.may_act() && is_content && object.grant().kind() == ObjectKind::Intelligence,
-            is_correctable: viewer.may_act() && is_correctable(hub, object),
+            takes_notes: viewer.may_make_changes() && is_content && object.grant().kind() == ObjectKind::Intelligence,
+            is_correctable: viewer.may_make_changes() && is_correctable(hub, object),
         })
     }
 }
@@ -54,7 +54,7 @@ pub(crate) fn is_correctable(hub: &HubInfo, object: &AuthorisedView) -> bool {
         && handle.media_type() == Some(MISP_MEDIA_TYPE)
         && handle.units <= CORRECTABLE_UNITS_MAX
         && object.view().share().origin_proof.is_none()
-        && object.grant().shows_all()
+        && object.grant().shows_all_unchanged()
         && !object.grant().is_edition()
         && !is_annotation_event(&handle.object.uuid)
 }

@@ -16,7 +16,7 @@ pub(crate) use card::{NotesCard, find_dedicated_page, is_correctable};
 pub(crate) fn routes(alerts: Arc<AlertService>) -> Router {
     Router::new()
         .route("/cases", get(pages::show_cases))
-        .route("/cases/{id}", get(pages::show_case).post(pages::open_case))
-        .route("/notes/{id}", get(pages::show_notes).post(pages::open_notes))
+        .route("/cases/{id}", get(pages::show_case).post(pages::show_case_with_red))
+        .route("/notes/{id}", get(pages::show_notes).post(pages::show_notes_with_red))
         .with_state(alerts)
 }

@@ -67,7 +67,12 @@ pub(super) async fn show_case(State(alerts): Alerts, viewer: Viewer, Path(id): P
     read_and_render(alerts, viewer, &id, RedContent::Closed, render_case).await
 }
 
-pub(super) async fn open_case(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>, _: Form) -> PageResult {
+pub(super) async fn show_case_with_red(
+    State(alerts): Alerts,
+    viewer: Viewer,
+    Path(id): Path<String>,
+    _: Form,
+) -> PageResult {
     read_and_render(alerts, viewer, &id, RedContent::Opened, render_case).await
 }
 
@@ -75,7 +80,12 @@ pub(super) async fn show_notes(State(alerts): Alerts, viewer: Viewer, Path(id): 
     read_and_render(alerts, viewer, &id, RedContent::Closed, render_notes).await
 }
 
-pub(super) async fn open_notes(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>, _: Form) -> PageResult {
+pub(super) async fn show_notes_with_red(
+    State(alerts): Alerts,
+    viewer: Viewer,
+    Path(id): Path<String>,
+    _: Form,
+) -> PageResult {
     read_and_render(alerts, viewer, &id, RedContent::Opened, render_notes).await
 }
 
@@ -159,7 +169,7 @@ fn render_notes(
 
 fn find_strictest_tlp(reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<Tlp>, PageError> {
     let Some(handle) = reader.current_handle(id)? else { return Ok(None) };
-    Ok(reader.with_red().visibility(&handle)?.grant().map(|grant| grant.strictest_tlp()))
+    Ok(reader.with_red().resolve_visibility(&handle)?.grant().map(|grant| grant.strictest_tlp()))
 }
 
 /// The objects of a case, each once.

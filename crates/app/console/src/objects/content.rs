@@ -218,7 +218,7 @@ impl PagedObjectContent {
             ObjectPageKind::Report => self.indicators = rows::build_scored_rows(context, reader, object, positions)?,
             ObjectPageKind::Events => {
                 self.indicators = rows::build_scored_rows(context, reader, object, positions)?;
-                rows::add_events(context, object, &mut self.indicators);
+                rows::add_intelmq_event_details(context, object, &mut self.indicators);
             }
             ObjectPageKind::Advisory => {
                 let catalogue = request.exploited.load_catalogue()?;

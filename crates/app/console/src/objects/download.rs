@@ -9,7 +9,7 @@ use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_interop::{Formats, short_name};
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::{FormFields, PageError, PageResult, Viewer, file_response, parse_object_id};
+use cresset_ui::{FormFields, PageError, PageResult, Viewer, download_response, parse_object_id};
 use tokio::time::Instant;
 
 /// Conversion targets as `(media type, query value, display name)`.
@@ -19,7 +19,7 @@ const FILES: [(FileKind, &str, Option<&str>); 3] =
     [(FileKind::Yara, "yar", Some("//")), (FileKind::Sigma, "yml", Some("#")), (FileKind::File, "bin", None)];
 
 /// The other formats to which an object with indicators can be converted, as `(query value, display name)`.
-pub(super) fn list_conversions(media_type: &str) -> Vec<(&'static str, &'static str)> {
+pub(super) fn list_conversion_formats(media_type: &str) -> Vec<(&'static str, &'static str)> {
     CONVERSIONS.into_iter().filter(|(known, ..)| *known != media_type).map(|(_, name, label)| (name, label)).collect()
 }
 
@@ -37,7 +37,7 @@ pub(super) async fn download_object(viewer: Viewer, Path(uuid): Path<String>, re
         return Err(PageError::not_found());
     };
     // The content is untrusted, so use a media type that browsers do not render.
-    Ok(file_response(&name, "application/octet-stream", content))
+    Ok(download_response(&name, "application/octet-stream", content))
 }
 
 /// Returns the file name, prefixed with the strictest TLP, and the content. An empty `format` keeps the object's format.

@@ -58,14 +58,14 @@ pub(super) fn build_scored_rows(
         .collect();
 
     // Assess the page's indicators in one batch, then copy each result to its row.
-    let false_positives = context.sightings.false_positives()?;
+    let false_positives = context.sightings.load_false_positives()?;
     let assessor = IndicatorAssessor::new(reader, &context.sightings)?.with_scores();
     let decisions = assessor.assess_indicators(Some(object.handle()), &on_page)?;
 
     for (indicator, decision) in on_page.iter().zip(decisions) {
         let Some(row) = rows_by_uuid.get_mut(&indicator.uuid) else { continue };
         row.is_reported = !false_positives.find_excluding_sightings(reader, indicator).is_empty();
-        row.set_verdict(&decision);
+        row.set_score_or_exclusion(&decision);
     }
     Ok(rows)
 }
@@ -77,7 +77,7 @@ impl IndicatorRow {
     }
 
     /// Records the indicator's score, or why it is unfit for detection.
-    fn set_verdict(&mut self, decision: &DetectionDecision) {
+    fn set_score_or_exclusion(&mut self, decision: &DetectionDecision) {
         if !decision.is_fit_for_detection() {
             self.verdict = format!("Not for detection: {decision}");
             return;
@@ -91,7 +91,7 @@ impl IndicatorRow {
 }
 
 /// Adds the IntelMQ event details to the rows of a batch.
-pub(super) fn add_events(context: &GatewayContext, object: &AuthorisedView, rows: &mut [IndicatorRow]) {
+pub(super) fn add_intelmq_event_details(context: &GatewayContext, object: &AuthorisedView, rows: &mut [IndicatorRow]) {
     let (Some(first), Some(last)) = (rows.first(), rows.last()) else { return };
     let range = first.unit.position..last.unit.position + EVENT_UNITS_MAX;
     let schema = units::find_schema(context, object);

@@ -29,6 +29,6 @@ pub(crate) fn routes(context: &GatewayContext) -> Router {
         .route("/objects/{uuid}", get(object::show_object).post(object::open_red_object))
         .route("/objects/{uuid}/parts", get(object::show_parts).post(object::open_red_parts))
         .route("/objects/{uuid}/download", get(download::download_object))
-        .route("/objects/{uuid}/sightings", post(sightings::report_sighting))
+        .route("/objects/{uuid}/sightings", post(sightings::handle_sighting_form))
         .with_state(Arc::new(ExploitedListStore::new(context)))
 }

@@ -2,7 +2,7 @@
 
 use cresset_gateway::HubInfo;
 use cresset_hub::access::{ObjectHandle, ReadGrant, Reader};
-use cresset_hub::text::mark_exercise;
+use cresset_hub::text::title_with_exercise_marker;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
@@ -23,7 +23,7 @@ pub(super) struct TitledObject {
 impl TitledObject {
     /// Returns `None` if the object is absent, hidden or destroyed. Never reads TLP:RED content.
     pub(super) fn new(reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<Self>, StoreError> {
-        let Some(handle) = reader.versions(id)?.pop() else { return Ok(None) };
+        let Some(handle) = reader.list_version_handles(id)?.pop() else { return Ok(None) };
         let Some(grant) = reader.decide_uncached(&handle)? else { return Ok(None) };
         let tlp = grant.strictest_tlp();
         let reader_without_red = reader.for_related_objects();
@@ -37,7 +37,7 @@ impl TitledObject {
             None if handle.is_withdrawn => "TLP:RED object",
             None => CLOSED,
         };
-        let title = mark_exercise(title, title_grant.as_ref().is_some_and(ReadGrant::shows_exercise));
+        let title = title_with_exercise_marker(title, title_grant.as_ref().is_some_and(ReadGrant::shows_exercise));
         Ok(Some(Self { title, handle, tlp }))
     }
 }

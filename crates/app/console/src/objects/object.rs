@@ -10,7 +10,7 @@ use cresset_analysis::pages::{RelatedObjectsCard, SEARCH};
 use cresset_gateway::GatewayContext;
 use cresset_gateway::limits::pad_latency;
 use cresset_hub::access::{AuthorisedView, ObjectHandle, Reader};
-use cresset_hub::catalog::source_name;
+use cresset_hub::catalog::creator_organisation_name;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::anchoring::AnchoringLevel;
 use cresset_hub::publish::queued;
@@ -23,7 +23,7 @@ use cresset_ui::{Form, FormFields, Page, PageError, PageResult, StatusTone, View
 use tokio::time::Instant;
 
 use super::content::{ObjectPageKind, ObjectRequest, PagedObjectContent};
-use super::download::list_conversions;
+use super::download::list_conversion_formats;
 use super::naming::{CLOSED, TitledObject, format_origin};
 use super::outline::TopicNameList;
 use super::sightings::{ObjectSightingCounts, SightingRowCounts};
@@ -141,7 +141,7 @@ fn render_object(
     // Find the current version, and check whether what the viewer may see of it includes TLP:RED.
     let Some(handle) = reader.current_handle(id)? else { return Ok(None) };
     let red_reader = reader.with_red();
-    let Some(grant) = red_reader.visibility(&handle)?.grant() else { return Ok(None) };
+    let Some(grant) = red_reader.resolve_visibility(&handle)?.grant() else { return Ok(None) };
     let has_red = grant.strictest_tlp() == Tlp::Red;
 
     // Some types have their own page, unless the viewer asks for the plain list of the object's parts.
@@ -256,11 +256,11 @@ impl ObjectPageDetails {
             may_concern_constituents: kind.may_concern_constituents(),
             tlp: grant.strictest_tlp(),
             limits: units::describe_object_limits(context, object),
-            conversions: if content.overview.has_indicators { list_conversions(media_type) } else { Vec::new() },
+            conversions: if content.overview.has_indicators { list_conversion_formats(media_type) } else { Vec::new() },
             content,
             observed: times.observed.map(|(first, last)| format_day_range(first, last)),
             reported: format_utc_day(times.reported) + if times.is_undated { UNDATED } else { "" },
-            creator: source_name(schema, object.view().units()),
+            creator: creator_organisation_name(schema, object.view().units()),
             origin: match transferred {
                 Some(source) => source.to_string(),
                 None => format_origin(&context.hub, handle, grant),
@@ -327,7 +327,7 @@ fn locate_leaf(context: &GatewayContext, object: &AuthorisedView) -> Option<(Str
 /// Lists the newest versions that are not withdrawn and that the reader may see, newest first.
 fn list_visible_versions(reader: &Reader<'_>, id: &ObjectUuid) -> Result<Vec<ObjectHandle>, PageError> {
     let mut versions = Vec::new();
-    for version in reader.versions(id)?.into_iter().rev() {
+    for version in reader.list_version_handles(id)?.into_iter().rev() {
         if versions.len() < VERSIONS_MAX && !version.is_withdrawn && reader.decide_uncached(&version)?.is_some() {
             versions.push(version);
         }

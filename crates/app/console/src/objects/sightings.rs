@@ -82,7 +82,11 @@ fn is_own_false_positive(entry: &VisibleSighting) -> bool {
 }
 
 /// Reports an indicator as seen or as a false positive, or takes a false positive back. Then returns to its row.
-pub(super) async fn report_sighting(viewer: Viewer, Path(uuid): Path<String>, Form { fields, .. }: Form) -> PageResult {
+pub(super) async fn handle_sighting_form(
+    viewer: Viewer,
+    Path(uuid): Path<String>,
+    Form { fields, .. }: Form,
+) -> PageResult {
     viewer.require_operator()?;
 
     let (action, attribute) = find_pressed_button(&fields)?;
@@ -94,7 +98,7 @@ pub(super) async fn report_sighting(viewer: Viewer, Path(uuid): Path<String>, Fo
     let recording = viewer.read(move |reader| {
         let with_red = reader.with_red();
         let reader = if opens_red { &with_red } else { reader };
-        apply_action(&context, reader, action, event, attribute)
+        record_or_remove_sighting(&context, reader, action, event, attribute)
     });
     recording.await?;
 
@@ -110,7 +114,7 @@ fn find_pressed_button(fields: &FormFields) -> Result<(SightingFormAction, Strin
 }
 
 /// Records or removes a sighting of the indicator `attribute` in the object `event`.
-fn apply_action(
+fn record_or_remove_sighting(
     context: &GatewayContext,
     reader: &Reader<'_>,
     action: SightingFormAction,
@@ -149,7 +153,7 @@ fn remove_false_positives(
     for entry in sightings.list_visible(reader, object.handle())? {
         let sighting = entry.reported.sighting;
         if is_own_false_positive(&entry) && sighting.attribute == attribute {
-            sightings.remove_own(principal, &sighting.uuid, |uuid| *uuid == sighting.uuid)?;
+            sightings.remove_first_permitted(principal, &sighting.uuid, |uuid| *uuid == sighting.uuid)?;
         }
     }
 
@@ -169,8 +173,8 @@ fn remove_false_positives_by_value(
     let schema = super::units::find_schema(context, object);
 
     for indicator in indicators(schema, object.view()).filter(|indicator| indicator.uuid == attribute) {
-        for sighting in sightings.false_positives()?.find_excluding_sightings(reader, &indicator) {
-            sightings.remove_own(principal, &sighting, |uuid| *uuid == sighting)?;
+        for sighting in sightings.load_false_positives()?.find_excluding_sightings(reader, &indicator) {
+            sightings.remove_first_permitted(principal, &sighting, |uuid| *uuid == sighting)?;
         }
     }
     Ok(())

@@ -5,7 +5,7 @@ use std::ops::Range;
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::AuthorisedView;
 use cresset_hub::catalog::title;
-use cresset_hub::text::{escape_untrusted, mark_exercise};
+use cresset_hub::text::{escape_untrusted, title_with_exercise_marker};
 use cresset_interop::fields::text;
 use cresset_interop::observable::values_in;
 use cresset_policy::render::kind_name;
@@ -68,7 +68,7 @@ pub(super) fn build_rows_at(context: &GatewayContext, object: &AuthorisedView, p
 
 pub(crate) fn format_heading(context: &GatewayContext, object: &AuthorisedView) -> String {
     let title = title(find_schema(context, object), object.view().units());
-    mark_exercise(if title.is_empty() { UNTITLED } else { &title }, object.grant().shows_exercise())
+    title_with_exercise_marker(if title.is_empty() { UNTITLED } else { &title }, object.grant().shows_exercise())
 }
 
 pub(crate) fn find_schema<'c>(context: &'c GatewayContext, object: &AuthorisedView) -> &'c dyn Schema {

@@ -91,7 +91,7 @@ pub(crate) fn routes(operations: &OperatorServices) -> Router {
 async fn show_list_or_confirmation(State(register): RegisterState, viewer: Viewer, mut form: FormFields) -> PageResult {
     let person = viewer.clone();
     let rendering = viewer.read(move |reader| match form.parse_field("object", parse_uuid) {
-        Some(object) if person.may_act() => render_confirmation(&register, &person, reader, &object, form),
+        Some(object) if person.may_make_changes() => render_confirmation(&register, &person, reader, &object, form),
         _ => render_list(&register, &person, reader, form),
     });
     rendering.await
@@ -241,7 +241,7 @@ fn find_titled_object(
     id: &ObjectUuid,
 ) -> Result<Option<TitledObject>, PageError> {
     let Some(mut named) = TitledObject::new(&reader.with_red(), id)? else { return Ok(None) };
-    if named.handle.is_withdrawn && register.is_held(id)? {
+    if named.handle.is_withdrawn && register.is_under_legal_hold(id)? {
         named.title = "Object under legal hold".to_owned();
     }
     Ok(Some(named))

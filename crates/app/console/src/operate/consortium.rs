@@ -23,7 +23,7 @@ struct ConsortiumPage {
 /// Shows every hub of the roster with its status, on a map and in a table.
 pub(super) async fn show_consortium(State(operations): Operations, viewer: Viewer) -> PageResult {
     // Only operators see the progress of history transfers, whose counts include objects that a viewer may not read.
-    let history = if viewer.may_act() {
+    let history = if viewer.may_make_changes() {
         let service = operations.history.clone();
         viewer.run_blocking_for_page(move || Ok(service.progress()?)).await?
     } else {

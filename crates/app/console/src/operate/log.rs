@@ -8,7 +8,7 @@ use cresset_hub::log::anchoring::AnchoringLevel;
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_ui::text::{country, sentence};
 use cresset_ui::{
-    FormFields, Page, PageError, PageResult, Role, StatusTone, Viewer, file_response, render, render_with_status,
+    FormFields, Page, PageError, PageResult, Role, StatusTone, Viewer, download_response, render, render_with_status,
 };
 
 use crate::navigation;
@@ -52,13 +52,13 @@ pub(super) async fn show_log(State(operations): Operations, viewer: Viewer, mut 
     let read = move || {
         let logs = operations.logs;
         let origin = origin.as_deref();
-        let confirmation = logs.load_confirmation(origin)?.explanation();
+        let confirmation = logs.load_confirmation(origin)?.explain_status();
         let (log, leaves) = logs.list_leaves(origin, before, LEAVES)?;
         let search_result = index_or_hash.map(|index_or_hash| logs.find_leaf(origin, &index_or_hash));
         Ok((log, leaves, confirmation, search_result))
     };
     let (log, leaves, confirmation, search_result) = viewer.run_blocking_for_page(read).await?;
-    let found = accept_search_result(&mut form, search_result)?;
+    let found = leaf_or_field_error(&mut form, search_result)?;
 
     // Offer the logs of all hubs, with the current one selected.
     let roster = viewer.context().hub.membership().roster.clone();
@@ -77,7 +77,7 @@ pub(super) async fn show_log(State(operations): Operations, viewer: Viewer, mut 
 }
 
 /// Returns the leaf that was found. A failed search becomes a field error, so that the log is still shown.
-fn accept_search_result(
+fn leaf_or_field_error(
     form: &mut FormFields,
     search_result: Option<Result<Option<Leaf>, ServiceError>>,
 ) -> Result<Option<Leaf>, PageError> {
@@ -109,7 +109,7 @@ pub(super) async fn download_proof(State(operations): Operations, viewer: Viewer
             Ok(operations.logs.prove_inclusion(query.optional_text("origin").as_deref(), index)?)
         })
         .await?;
-    Ok(file_response(&format!("leaf-{index}.tlog-proof"), "text/plain; charset=utf-8", proof))
+    Ok(download_response(&format!("leaf-{index}.tlog-proof"), "text/plain; charset=utf-8", proof))
 }
 
 pub(super) async fn show_access_log(State(operations): Operations, viewer: Viewer, query: FormFields) -> PageResult {

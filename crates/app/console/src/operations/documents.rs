@@ -61,7 +61,7 @@ impl PendingDocumentReader {
 
     /// Parses the first object of a document. Returns `None` on a parse error, which only the command line reports.
     pub(super) fn parse_first_object(&self, media_type: Option<&str>, document: &[u8]) -> Option<VerifiedView> {
-        self.publisher.draft_views(media_type, document).ok()?.into_iter().next()
+        self.publisher.parse_draft_views(media_type, document).ok()?.into_iter().next()
     }
 
     /// Summarises an object; `None` unless the reader may see all of it. The result is cached unless it contains TLP:RED.
@@ -94,7 +94,7 @@ impl PendingDocumentReader {
         let view = authorised.view();
         let grant = authorised.grant();
         let title = title(self.access.formats().schema(&view.share().media_type), view.units());
-        PendingObjectSummary { title, tlp: grant.strictest_tlp(), is_whole: grant.shows_all() }
+        PendingObjectSummary { title, tlp: grant.strictest_tlp(), is_whole: grant.shows_all_unchanged() }
     }
 }
 
@@ -107,18 +107,19 @@ impl UnpublishedObject {
         }
 
         let whole = load()?;
-        let grant = reader.with_red().as_author(is_author).draft_grant(&self.handle, &whole)?;
-        grant.shows_all().then(|| grant.strictest_tlp())
+        let grant = reader.with_red().unredacted_if_author(is_author).decide_draft_access(&self.handle, &whole)?;
+        grant.shows_all_unchanged().then(|| grant.strictest_tlp())
     }
 
     /// Returns the object only if the reader may see all of it. Reads of TLP:RED are logged.
-    pub(super) fn open(
+    pub(super) fn open_if_fully_visible(
         &self,
         reader: &Reader<'_>,
         whole: VerifiedView,
     ) -> Result<Option<AuthorisedView>, ServiceError> {
-        let authorised = reader.with_red().as_author(self.is_authored_by(reader)).open_draft(&self.handle, whole)?;
-        Ok(authorised.filter(|authorised| authorised.grant().shows_all()))
+        let authorised =
+            reader.with_red().unredacted_if_author(self.is_authored_by(reader)).open_draft(&self.handle, whole)?;
+        Ok(authorised.filter(|authorised| authorised.grant().shows_all_unchanged()))
     }
 
     fn is_authored_by(&self, reader: &Reader<'_>) -> bool {
@@ -128,7 +129,7 @@ impl UnpublishedObject {
 
 /// The numeric user id that identifies the reader's account in the record of operator actions.
 pub(super) fn reader_user_number(reader: &Reader<'_>) -> u32 {
-    user_number(&reader.principal().account)
+    derive_user_number(&reader.principal().account)
 }
 
 pub(super) fn to_caller(reader: &Reader<'_>) -> Caller {
@@ -138,14 +139,14 @@ pub(super) fn to_caller(reader: &Reader<'_>) -> Caller {
 /// Returns the name of the account with this user number, or `user N` if there is none.
 pub(super) fn find_user_name(accounts: &Accounts, user: u32) -> String {
     let accounts = accounts.snapshot();
-    let account = accounts.all().find(|account| user_number(&account.id) == user);
+    let account = accounts.all().find(|account| derive_user_number(&account.id) == user);
     account.map_or_else(|| format!("user {user}"), |account| account.name.clone())
 }
 
 /// The error for both missing and hidden items, so that callers cannot tell them apart.
 pub(super) fn not_found_error() -> ServiceError {
-    ServiceError::not_found_text("no such pending item, or your account may not see it")
-        .hint("somebody may have decided on it already")
+    ServiceError::not_found_with_message("no such pending item, or your account may not see it")
+        .with_hint("somebody may have decided on it already")
 }
 
 /// Runs asynchronous control logic from a blocking thread.
@@ -155,7 +156,7 @@ pub(super) fn block_on<T>(work: impl Future<Output = T>) -> T {
 
 /// Derives the number that identifies an account in recorded actions, in place of the command line's Unix user id. The top bit is
 /// set, unlike in Unix user ids. Two accounts that collide count as one person, which at worst blocks a second approval.
-pub fn user_number(account: &AccountId) -> u32 {
+pub fn derive_user_number(account: &AccountId) -> u32 {
     let [a, b, c, d, ..] = *account.as_bytes();
     u32::from_be_bytes([a, b, c, d]) | CONSOLE_USER_BIT
 }

@@ -43,10 +43,10 @@ pub(super) fn plan_release(
 /// Refuses options that would override what the document's author has decided.
 fn check_options(input: &PlanInput, options: &ReleaseOptions) -> Result<(), ServiceError> {
     if options.widens_distribution && !input.may_widen {
-        return Err(ServiceError::usage("only the author of this event can change its distribution"));
+        return Err(ServiceError::usage_error("only the author of this event can change its distribution"));
     }
     if options.label.is_some() && matches!(input.origin, PlanOrigin::Contribution(_)) {
-        return Err(ServiceError::usage("a contribution is released with its author's label"));
+        return Err(ServiceError::usage_error("a contribution is released with its author's label"));
     }
     Ok(())
 }
@@ -82,10 +82,10 @@ fn parse_objects(
     let parameters = publisher.resolve_parameters(query)?;
     let (native, _) = block_on(publisher.run_intake(document.to_vec(), options, Some(maker), parameters))?;
 
-    let views = publisher.draft_views(query.media_type.as_deref(), &native)?;
+    let views = publisher.parse_draft_views(query.media_type.as_deref(), &native)?;
     if views.len() > OBJECTS_MAX {
-        return Err(ServiceError::usage(format!("the file has more than {OBJECTS_MAX} objects"))
-            .hint("release it with `cresset publish`"));
+        return Err(ServiceError::usage_error(format!("the file has more than {OBJECTS_MAX} objects"))
+            .with_hint("release it with `cresset publish`"));
     }
     Ok(views)
 }

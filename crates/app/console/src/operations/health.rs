@@ -34,7 +34,7 @@ pub(super) fn check_hub(
     checks.extend(status.collect_deadlines().iter().map(|one| convert_finding(check_deadline(one, now))));
 
     // PostgreSQL may be backed up with its own tools, which the hub cannot detect.
-    if disk.database_dir().is_some() || disk.last_backup().is_some() {
+    if disk.database_dir().is_some() || disk.last_backup_time().is_some() {
         checks.push(check_last_backup(log, disk));
     }
 
@@ -112,7 +112,7 @@ fn check_storage(disk: &StoreMaintenance) -> HealthCheck {
 
 fn check_last_backup(log: &LocalLog, disk: &StoreMaintenance) -> HealthCheck {
     let remedy = "run `cresset backup DIRECTORY` daily";
-    let Some(time) = disk.last_backup() else {
+    let Some(time) = disk.last_backup_time() else {
         return new_check("Backup", HealthLevel::Warning, "no backup has been made", remedy);
     };
     let age = log.now().0.saturating_sub(time);

@@ -77,7 +77,7 @@ impl LogReader {
         let index = match (index_or_hash.to_lowercase().parse::<NodeHash>(), index_or_hash.parse::<u64>()) {
             (Ok(hash), _) => self.log.logs().index_of(&log, &hash)?.map(|index| index.0),
             (_, Ok(index)) => Some(index),
-            _ => return Err(ServiceError::usage("enter an index such as 42, or a leaf hash in hexadecimal")),
+            _ => return Err(ServiceError::usage_error("enter an index such as 42, or a leaf hash in hexadecimal")),
         };
 
         let size = self.log.logs().log_size(&log)?.0;

@@ -1,7 +1,7 @@
 //! The back end of the operator pages. It calls the same services as the control API.
 //!
 //! Every method blocks. Methods that handle content take the viewer's [`Reader`] and treat hidden content as absent. The pages must
-//! check roles themselves. Actions are recorded under the person's [`user_number`].
+//! check roles themselves. Actions are recorded under the person's [`derive_user_number`].
 
 mod documents;
 mod dry_run;
@@ -38,7 +38,7 @@ use self::planning::ConsoleReleasePlanner;
 use self::plans::PendingPlanReader;
 use self::policy::PolicyReader;
 
-pub use self::documents::user_number;
+pub use self::documents::derive_user_number;
 pub(crate) use self::log::{AccessEntry, Leaf};
 pub use self::pending::PendingPlans;
 pub(crate) use self::policy::{PolicyInForce, TlpReleasePreview};

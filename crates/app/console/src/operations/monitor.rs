@@ -42,7 +42,7 @@ impl NodeMonitor {
         let logs = self.log.logs();
         let peers = self.status.list_peers().peers;
         let contact_cards = self.contacts.list_contacts()?.hubs;
-        let observations = logs.observations(&self.log.id)?;
+        let observations = logs.observed_heads(&self.log.id)?;
         let own_head = logs.head(&self.log.id)?;
 
         let mut members = Vec::new();

@@ -89,7 +89,9 @@ impl PendingPlans {
         let bytes: usize = plans.iter().chain([&plan]).map(|plan| plan.input.document.len()).sum();
         if plans.len() >= PLANS_MAX || bytes > BYTES_MAX {
             let message = format!("the console keeps at most {PLANS_MAX} plans or {} MiB", BYTES_MAX >> 20);
-            return Err(ServiceError::retryable_error(message).hint("release or discard one, or use `cresset publish`"));
+            return Err(
+                ServiceError::retryable_error(message).with_hint("release or discard one, or use `cresset publish`")
+            );
         }
         plans.push(plan);
         Ok(())

@@ -19,7 +19,7 @@ use cresset_policy::release::ReleaseAudit;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 
 use super::documents::{
-    PendingDocumentReader, block_on, find_user_name, not_found_error, reader_user_number, to_caller, user_number,
+    PendingDocumentReader, block_on, derive_user_number, find_user_name, not_found_error, reader_user_number, to_caller,
 };
 use super::dry_run::plan_release;
 use super::pending::{PendingPlan, PlanInput, PlanOrigin};
@@ -53,7 +53,7 @@ impl ConsoleReleasePlanner {
             plan_release(&self.documents, reader_user_number(reader), self.load_input(reader, source)?, options)?;
         self.check_replaces_nothing_hidden(reader, &plan.plan)?;
         if self.plans.summarise_plan(reader, &plan)?.is_none() {
-            return Err(ServiceError::usage("with these options your account may not see all of the document"));
+            return Err(ServiceError::usage_error("with these options your account may not see all of the document"));
         }
 
         let id = plan.id;
@@ -82,11 +82,11 @@ impl ConsoleReleasePlanner {
         let mut is_author_only = false;
         for ((object, planned), affected) in plan.objects.iter().zip(&plan.plan.objects).zip(&plan.affected) {
             let unpublished = self.plans.create_handle(&plan, &object.view);
-            let Some(view) = unpublished.open(reader, object.view.clone())? else { return Ok(None) };
+            let Some(view) = unpublished.open_if_fully_visible(reader, object.view.clone())? else { return Ok(None) };
 
             // An author always sees their own upload. Find out whether policy alone would allow that too.
-            let policy_grant = reader.with_red().draft_grant(view.handle(), &object.view);
-            is_author_only |= !policy_grant.is_some_and(|grant| grant.shows_all());
+            let policy_grant = reader.with_red().decide_draft_access(view.handle(), &object.view);
+            is_author_only |= !policy_grant.is_some_and(|grant| grant.shows_all_unchanged());
 
             let warnings = [describe_visible_changes(reader, affected)?, object.warnings.clone()].concat();
             let hubs = self.explain_recipients(&engine, &planned.table);
@@ -106,7 +106,7 @@ impl ConsoleReleasePlanner {
     ) -> Result<ReleasePlanView, ServiceError> {
         // The approval service knows who has approved, and whether the plan can still be executed.
         let (query, body) = encode_plan_request(plan);
-        let state = self.approvals.inspect_plan(&query, &body)?;
+        let state = self.approvals.report_plan_status(&query, &body)?;
         let sign_off = |user, at| PlanSignOff { user, name: find_user_name(&self.documents.accounts, user), at };
         let approvals = state.approved_by.iter().map(|approval| sign_off(approval.uid, UnixSeconds(approval.at)));
 
@@ -138,16 +138,16 @@ impl ConsoleReleasePlanner {
         if plan.maker == reader_user_number(reader)
             || plan.input.origin == PlanOrigin::Upload(reader_user_number(reader))
         {
-            return Err(ServiceError::usage("you cannot approve your own plan")
-                .hint("a second person signs in and approves it"));
+            return Err(ServiceError::usage_error("you cannot approve your own plan")
+                .with_hint("a second person signs in and approves it"));
         }
         let (query, body) = encode_plan_request(&plan);
-        self.approvals.approve_as(reader_user_number(reader), method, query, &body).map(drop)
+        self.approvals.record_approval_by_user(reader_user_number(reader), method, query, &body).map(drop)
     }
 
     /// Publishes the release plan `id`, or fails without releasing anything. `digest` identifies the plan that the
     /// operator saw, and `is_text_read` says that they have read any free text in it that the hub cannot interpret.
-    pub(crate) fn release(
+    pub(crate) fn publish_confirmed_plan(
         &self,
         reader: &Reader<'_>,
         method: SignInMethod,
@@ -157,8 +157,8 @@ impl ConsoleReleasePlanner {
     ) -> Result<PublishResponse, ServiceError> {
         let plan = self.find_confirmed_plan(reader, id, digest)?;
         if self.needs_text_confirmation(&plan) && !is_text_read {
-            return Err(ServiceError::usage("the list has text that the hub does not understand")
-                .hint("read it and confirm that it allows this release, or discard the plan"));
+            return Err(ServiceError::usage_error("the list has text that the hub does not understand")
+                .with_hint("read it and confirm that it allows this release, or discard the plan"));
         }
 
         // The operator must be able to see all that the plan replaces, and the two-person rule must be met.
@@ -187,7 +187,7 @@ impl ConsoleReleasePlanner {
         let upload = PlanOrigin::Upload(reader_user_number(reader));
 
         match source {
-            DocumentSource::File(content, query) => self.import_file(upload, content, *query),
+            DocumentSource::File(content, query) => self.convert_uploaded_file(upload, content, *query),
             DocumentSource::Derived { document, inputs } => {
                 let query = PublishQuery { derived_from: Some(inputs), ..PublishQuery::default() };
                 Ok(PlanInput::new(upload, document, query))
@@ -205,7 +205,7 @@ impl ConsoleReleasePlanner {
     }
 
     /// Converts an uploaded file into a document that can be planned.
-    fn import_file(
+    fn convert_uploaded_file(
         &self,
         origin: PlanOrigin,
         content: Vec<u8>,
@@ -216,7 +216,7 @@ impl ConsoleReleasePlanner {
         query.unread_text = if would_hold { Some(UnreadTextAction::Warn) } else { None };
 
         let (document, notes, layout) = block_on(self.documents.publisher.import_with_layout(content, &mut query))?;
-        refuse_feed_header(&document).map_err(|error| ServiceError::usage(error.cause).hint(error.hint))?;
+        refuse_feed_header(&document).map_err(|error| ServiceError::usage_error(error.cause).with_hint(error.hint))?;
         Ok(PlanInput { origin, document, query, may_widen: true, notes, layout })
     }
 
@@ -273,10 +273,13 @@ impl ConsoleReleasePlanner {
     fn check_replaces_nothing_hidden(&self, reader: &Reader<'_>, plan: &PlanFile) -> Result<(), ServiceError> {
         for object in &plan.objects {
             let Some(stored) = reader.current_handle(&object.table.object)? else { continue };
-            if !matches!(reader.with_red().visibility(&stored)?, Visibility::Visible(grant) if grant.shows_all()) {
+            if !matches!(reader.with_red().resolve_visibility(&stored)?, Visibility::Visible(grant) if grant.shows_all_unchanged())
+            {
                 let uuid = object.table.object.hyphenated();
-                return Err(ServiceError::usage(format!("your account cannot release an object with the UUID {uuid}"))
-                    .hint("ask a colleague, or use `cresset publish`"));
+                return Err(ServiceError::usage_error(format!(
+                    "your account cannot release an object with the UUID {uuid}"
+                ))
+                .with_hint("ask a colleague, or use `cresset publish`"));
             }
         }
         Ok(())
@@ -290,16 +293,17 @@ impl ConsoleReleasePlanner {
         if rule == SecondPersonRule::Any || !plan.objects.iter().any(|object| object.table.needs_second_person()) {
             return Ok(());
         }
-        rule.check(method)?;
+        rule.require_accepted_method(method)?;
 
         // Every approver must still have an enabled account. Otherwise one person could approve, remove the account, and
         // add another with the same certificate or subject.
-        let is_current = |user| accounts.all().any(|account| account.is_enabled() && user_number(&account.id) == user);
+        let is_current =
+            |user| accounts.all().any(|account| account.is_enabled() && derive_user_number(&account.id) == user);
         if publisher.load_approvals(&plan.digest())?.iter().all(|approval| is_current(approval.by.user)) {
             return Ok(());
         }
-        Err(ServiceError::usage("the account that approved this plan was disabled or removed")
-            .hint("make another dry run, and have that approved"))
+        Err(ServiceError::usage_error("the account that approved this plan was disabled or removed")
+            .with_hint("make another dry run, and have that approved"))
     }
 
     /// Returns the plan if it matches the digest that the person confirmed and its review case, if any, is still open.
@@ -311,13 +315,13 @@ impl ConsoleReleasePlanner {
     ) -> Result<Arc<PendingPlan>, ServiceError> {
         let plan = self.plans.find_visible(reader, id)?.ok_or_else(not_found_error)?;
         if plan.plan.digest().to_string() != digest {
-            return Err(
-                ServiceError::usage("the confirmed digest does not match this plan").hint("read the plan again")
-            );
+            return Err(ServiceError::usage_error("the confirmed digest does not match this plan")
+                .with_hint("read the plan again"));
         }
         if let PlanOrigin::Review(case) = plan.input.origin {
-            let closed =
-                |_| ServiceError::usage("the plan's review case was closed meanwhile").hint("discard the plan");
+            let closed = |_| {
+                ServiceError::usage_error("the plan's review case was closed meanwhile").with_hint("discard the plan")
+            };
             self.queues.reviews.find_case(case).map_err(closed)?;
         }
         Ok(plan)
@@ -420,5 +424,5 @@ fn describe_visible_changes(reader: &Reader<'_>, affected: &[AffectedObject]) ->
 fn is_object_visible(reader: &Reader<'_>, uuid: &str) -> Result<bool, ServiceError> {
     let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(ServiceError::internal)?;
     let Some(stored) = reader.current_handle(&uuid)? else { return Ok(false) };
-    Ok(matches!(reader.with_red().visibility(&stored)?, Visibility::Visible(_)))
+    Ok(matches!(reader.with_red().resolve_visibility(&stored)?, Visibility::Visible(_)))
 }

@@ -65,7 +65,7 @@ impl PolicyReader {
     /// Previews, for each TLP, whether the hub with this domain would receive an indicator.
     pub(crate) fn preview_releases(&self, domain: &str) -> Result<Vec<TlpReleasePreview>, ServiceError> {
         let snapshot = self.publisher.membership().snapshot();
-        let hub = snapshot.roster.find(domain).map_err(ServiceError::usage)?.id;
+        let hub = snapshot.roster.find(domain).map_err(ServiceError::usage_error)?.id;
         let mut named = PublishParameters::default();
         named.addressing.to.insert(hub);
         let preview = |tlp| {
@@ -92,7 +92,7 @@ impl PolicyReader {
             let unit = u32::try_from(plan.units.iter().position(|unit| unit.kind == UnitKind::Attribute)?).ok()?;
             explain_decisions(&engine, &plan.audit, at).into_iter().find(|outcome| outcome.units.contains(&unit))
         });
-        outcome.ok_or_else(|| ServiceError::usage("choose a hub other than this one"))
+        outcome.ok_or_else(|| ServiceError::usage_error("choose a hub other than this one"))
     }
 }
 

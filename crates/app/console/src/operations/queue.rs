@@ -132,7 +132,9 @@ impl DecisionQueues {
                 questions = self.find_open_questions(id, case)?;
                 options = self.recover_release_options(case);
             }
-            QueuePayload::Contribution(contribution) => (replaces, obstacle) = self.check_replacements(contribution)?,
+            QueuePayload::Contribution(contribution) => {
+                (replaces, obstacle) = self.find_replaced_ids_and_objection(contribution)?
+            }
             QueuePayload::Hold(held) => obstacle = held.refused.clone(),
             QueuePayload::Plan(_) => {}
         }
@@ -142,7 +144,7 @@ impl DecisionQueues {
     }
 
     /// Returns the ids that a contribution would replace, and an objection if any belongs to somebody else.
-    fn check_replacements(
+    fn find_replaced_ids_and_objection(
         &self,
         contribution: &ContributionSummary,
     ) -> Result<(Vec<String>, Option<String>), ServiceError> {
@@ -163,7 +165,7 @@ impl DecisionQueues {
         }
 
         match (self.create_handle(item), self.load_content(item)) {
-            (Some(object), Some(whole)) => object.open(reader, whole),
+            (Some(object), Some(whole)) => object.open_if_fully_visible(reader, whole),
             _ => Ok(None),
         }
     }
@@ -185,7 +187,7 @@ impl DecisionQueues {
             (PendingKind::Received, QueueDecision::Admit) => {
                 self.reviews.decide_case(caller, ReviewDecisionRequest::Release { id, reason }).map(drop)
             }
-            (_, QueueDecision::Admit) => Err(ServiceError::usage("only another hub's object can be admitted")),
+            (_, QueueDecision::Admit) => Err(ServiceError::usage_error("only another hub's object can be admitted")),
 
             // Each queue has its own way to reject an item.
             (PendingKind::Received | PendingKind::Review, QueueDecision::Reject) => {
@@ -354,7 +356,7 @@ impl DecisionQueues {
         let open = [
             (OpenQuestionKind::Label, object.units.markings().any(|marking| marking.tlp_is_default)),
             (OpenQuestionKind::Role, !case.units_of_unknown_role(object).is_empty()),
-            (OpenQuestionKind::Signs, !cresset_hub::review::unresolved_signs(&parsed).is_empty()),
+            (OpenQuestionKind::Signs, !cresset_hub::review::unresolved_restriction_fingerprints(&parsed).is_empty()),
             (OpenQuestionKind::Distribution, case.has_distribution_question()),
         ];
         Ok(open.into_iter().filter_map(|(question, is_open)| is_open.then_some(question)).collect())

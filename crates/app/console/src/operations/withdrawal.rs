@@ -39,7 +39,7 @@ impl WithdrawalRegister {
         reason: &str,
     ) -> Result<(), ServiceError> {
         if !self.is_own_and_visible(reader, object)? {
-            return Err(ServiceError::not_found_text(
+            return Err(ServiceError::not_found_with_message(
                 "this hub has published no such object that your account may see",
             ));
         }
@@ -59,7 +59,7 @@ impl WithdrawalRegister {
     fn is_own_and_visible(&self, reader: &Reader<'_>, object: &ObjectUuid) -> Result<bool, ServiceError> {
         // `decide_uncached` also accepts an object that is already withdrawn, whose withdrawal can be raised to a
         // stricter class.
-        Ok(match reader.versions(object)?.pop() {
+        Ok(match reader.list_version_handles(object)?.pop() {
             Some(newest) if newest.origin == self.hub => reader.with_red().decide_uncached(&newest)?.is_some(),
             _ => false,
         })
@@ -76,7 +76,7 @@ impl WithdrawalRegister {
         let own = recalls.iter().filter_map(|recall| self.describe_if_visible(reader, recall).transpose());
         let mut list = WithdrawalList { own: own.take(limit).collect::<Result<_, _>>()?, received: Vec::new() };
 
-        let mut cases = self.withdrawals.cases()?;
+        let mut cases = self.withdrawals.list_cases()?;
         cases.retain(|case| case.origin != self.hub);
         cases.sort_by_key(|case| std::cmp::Reverse(case.since));
         for object in cases.iter().filter_map(|case| case.object) {
@@ -114,7 +114,7 @@ impl WithdrawalRegister {
         Ok(self.recalls.merge_cases_by_object(cases)?.pop())
     }
 
-    pub(crate) fn is_held(&self, object: &ObjectUuid) -> Result<bool, ServiceError> {
+    pub(crate) fn is_under_legal_hold(&self, object: &ObjectUuid) -> Result<bool, ServiceError> {
         Ok(self.withdrawals.legal_hold(object)?.is_some())
     }
 
@@ -129,10 +129,10 @@ impl WithdrawalRegister {
             Some(own) => own.here,
             None => self.find_received(reader, object)?.map(|received| received.here),
         };
-        let copy = copy.ok_or_else(|| ServiceError::not_found_text("this hub has no such withdrawn copy"))?;
+        let copy = copy.ok_or_else(|| ServiceError::not_found_with_message("this hub has no such withdrawn copy"))?;
         if copy.state == CopyState::Held {
-            return Err(ServiceError::usage("the copy is under a legal hold")
-                .hint("release the hold first, with `cresset legal-hold release`"));
+            return Err(ServiceError::usage_error("the copy is under a legal hold")
+                .with_hint("release the hold first, with `cresset legal-hold release`"));
         }
 
         let request = ConfirmDestructionRequest { object: Some(object.hyphenated()), from: None, reason };
@@ -156,7 +156,7 @@ impl WithdrawalRegister {
     /// Whether policy allowed the reader to see the newest version. A destroyed object has no marking left to check, so it requires
     /// TLP:RED clearance.
     fn was_visible_to(&self, reader: &Reader<'_>, object: &ObjectUuid) -> Result<bool, ServiceError> {
-        let Some(newest) = reader.versions(object)?.pop() else { return Ok(false) };
+        let Some(newest) = reader.list_version_handles(object)?.pop() else { return Ok(false) };
         if reader.with_red().decide_uncached(&newest)?.is_some() {
             return Ok(true);
         }

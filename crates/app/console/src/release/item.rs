@@ -216,7 +216,7 @@ impl PendingItemAction {
                 ActionResult::Redirect(kind.path(id))
             }
             Self::Release { digest, is_text_read } => {
-                let response = releases.release(reader, method, id, &digest, is_text_read)?;
+                let response = releases.publish_confirmed_plan(reader, method, id, &digest, is_text_read)?;
                 match response.hold {
                     // A delayed release can still be cancelled on its own page.
                     Some(hold) => ActionResult::Redirect(PendingKind::Hold.path(hold.id)),

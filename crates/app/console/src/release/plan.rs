@@ -6,7 +6,7 @@ use cresset_ui::{FormFields, Page, PageResult, Pager, Viewer, render_with_status
 use super::matrix::PlanMatrix;
 use super::options_form::{self, ReleaseFormChoices};
 use crate::navigation;
-use crate::operations::{ReleasePlanView, user_number};
+use crate::operations::{ReleasePlanView, derive_user_number};
 
 #[derive(Template)]
 #[template(path = "release/plan.html")]
@@ -62,11 +62,11 @@ impl PlanPermissions {
         let context = viewer.context();
 
         // Under the two-person rule, only some sign-in methods count, and somebody else must have approved.
-        let user = user_number(&viewer.account.id);
+        let user = derive_user_number(&viewer.account.id);
         let needs_two_people = !plan.second_person.is_empty();
         let needs_sign_in = needs_two_people && !context.publisher.policy().second_person.accepts_method(viewer.method);
         let needs_other_approver = needs_two_people && plan.approvals.iter().all(|approval| approval.user == user);
-        let may_decide = viewer.may_act() && !needs_sign_in && plan.outdated.is_none() && plan.has_effect;
+        let may_decide = viewer.may_make_changes() && !needs_sign_in && plan.outdated.is_none() && plan.has_effect;
 
         Self {
             needs_sign_in,

@@ -11,7 +11,11 @@ use cresset_ui::{ConsoleSite, Role, SecretPurpose};
 const LISTED_MAX: usize = 20;
 
 /// Issues a one-time sign-in link. This call blocks.
-pub(crate) fn issue(site: &ConsoleSite, url: &str, request: &LinkRequest) -> Result<SignInLink, ServiceError> {
+pub(crate) fn issue_sign_in_link(
+    site: &ConsoleSite,
+    url: &str,
+    request: &LinkRequest,
+) -> Result<SignInLink, ServiceError> {
     let account = find_sign_in_account(&site.context.accounts.snapshot(), request.account.as_deref())?;
     let expires = site.context.hub.now().0.saturating_add(SecretPurpose::Link.lifetime_s());
     let code = site.sessions.issue_secret(SecretPurpose::Link, &account.id, SignInMethod::Link)?;
@@ -29,14 +33,16 @@ fn find_sign_in_account(accounts: &AccountIndex, wanted: Option<&str>) -> Result
         [account] => Ok(Arc::clone(account)),
         [] => {
             let named = wanted.map(|wanted| format!(" with the id or name `{wanted}`")).unwrap_or_default();
-            Err(ServiceError::not_found_text(format!("there is no enabled account of a person or auditor{named}"))
-                .hint("cresset account add NAME --kind person --organisation ORGANISATION --publishes"))
+            Err(ServiceError::not_found_with_message(format!(
+                "there is no enabled account of a person or auditor{named}"
+            ))
+            .with_hint("cresset account add NAME --kind person --organisation ORGANISATION --publishes"))
         }
         several => {
             let names: Vec<_> =
                 several.iter().take(LISTED_MAX).map(|account| format!("{} ({})", account.name, account.id)).collect();
-            Err(ServiceError::usage(format!("{} accounts can sign in: {}", several.len(), names.join(", ")))
-                .hint("name one: cresset console link ACCOUNT"))
+            Err(ServiceError::usage_error(format!("{} accounts can sign in: {}", several.len(), names.join(", ")))
+                .with_hint("name one: cresset console link ACCOUNT"))
         }
     }
 }

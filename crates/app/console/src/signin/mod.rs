@@ -6,6 +6,6 @@ mod routes;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use link::issue as issue_link;
+pub(crate) use link::issue_sign_in_link as issue_link;
 pub(crate) use oidc::OidcProvider;
 pub(crate) use routes::{SignInState, routes};

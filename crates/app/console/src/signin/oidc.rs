@@ -81,14 +81,14 @@ impl OidcProvider {
     /// Where the browser goes to sign in.
     pub(super) async fn authorization_url(&self, attempt: &SessionSecret, callback: &str) -> Result<String, String> {
         let mut url = self.get_or_discover_endpoints().await?.authorization.clone();
-        let challenge = BASE64URL_NOPAD.encode(&Sha256::digest(attempt.derive("verifier")));
+        let challenge = BASE64URL_NOPAD.encode(&Sha256::digest(attempt.derive_for_label("verifier")));
         url.query_pairs_mut().extend_pairs([
             ("response_type", "code"),
             ("scope", if self.settings.claim == "sub" { "openid" } else { "openid profile email" }),
             ("client_id", &self.settings.client_id),
             ("redirect_uri", callback),
-            ("state", &attempt.derive("state")),
-            ("nonce", &attempt.derive("nonce")),
+            ("state", &attempt.derive_for_label("state")),
+            ("nonce", &attempt.derive_for_label("nonce")),
             ("code_challenge", &challenge),
             ("code_challenge_method", "S256"),
         ]);
@@ -107,7 +107,8 @@ impl OidcProvider {
 
         // The verifier awaits this future only if it needs claims that the ID token lacks.
         let user_info = self.fetch_user_info(tokens.access_token.as_deref());
-        let subject = endpoints.verifier.verify_id_token(&tokens.id_token, &attempt.derive("nonce"), user_info).await;
+        let subject =
+            endpoints.verifier.verify_id_token(&tokens.id_token, &attempt.derive_for_label("nonce"), user_info).await;
         subject.map_err(|reason| format!("the ID token was rejected: {reason}"))
     }
 
@@ -130,11 +131,13 @@ impl OidcProvider {
             .append_pair("grant_type", "authorization_code")
             .append_pair("code", code)
             .append_pair("redirect_uri", callback)
-            .append_pair("code_verifier", &attempt.derive("verifier"))
+            .append_pair("code_verifier", &attempt.derive_for_label("verifier"))
             .extend_pairs(client_fields)
             .finish();
-        let mut request =
-            token_endpoint.post().header(header::CONTENT_TYPE, "application/x-www-form-urlencoded").body(body);
+        let mut request = token_endpoint
+            .build_post_request()
+            .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
+            .body(body);
         if let Some(authorization) = authorization {
             request = request.header(header::AUTHORIZATION, authorization);
         }
@@ -182,11 +185,11 @@ impl OidcProvider {
         let response = response.map_err(|error| error.to_string())?;
         let document: OidcDiscoveryDocument = serde_json::from_slice(&response.body)
             .map_err(|_| format!("`issuer` returned {} without an OpenID configuration", response.status))?;
-        self.open_endpoints(document)
+        self.build_endpoint_clients(document)
     }
 
     /// Checks a discovery document, and creates the clients and the token verifier for the endpoints in it.
-    fn open_endpoints(&self, document: OidcDiscoveryDocument) -> Result<OidcEndpoints, String> {
+    fn build_endpoint_clients(&self, document: OidcDiscoveryDocument) -> Result<OidcEndpoints, String> {
         // The document must be about the issuer that was asked (OpenID Connect Discovery 1.0 section 4.3).
         if document.issuer != self.settings.issuer {
             return Err(format!(

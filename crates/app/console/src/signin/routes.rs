@@ -48,7 +48,7 @@ struct SignInPage<'a> {
 pub(crate) fn routes(state: Arc<SignInState>) -> Router {
     Router::new()
         .route("/signin", get(show_sign_in_methods))
-        .route("/signin/link", get(confirm_link).post(sign_in_by_link))
+        .route("/signin/link", get(show_link_confirmation).post(sign_in_by_link))
         .route("/signin/certificate", post(sign_in_by_certificate))
         .route("/signin/oidc", get(redirect_to_provider))
         .route("/signin/callback", get(handle_provider_callback))
@@ -66,10 +66,12 @@ async fn show_sign_in_methods(
 }
 
 /// Asks for confirmation without redeeming the link, because chat clients and mail filters prefetch links.
-async fn confirm_link(State(state): State<Arc<SignInState>>, query: FormFields) -> PageResult {
+async fn show_link_confirmation(State(state): State<Arc<SignInState>>, query: FormFields) -> PageResult {
     let Some(link) = SessionSecret::parse(query.text("code")) else { return state.render_refusal(USED_LINK) };
     let site = state.site.clone();
-    match cresset_tasks::spawn_blocking(move || site.sessions.find_account(SecretPurpose::Link, &link)).await?? {
+    match cresset_tasks::spawn_blocking(move || site.sessions.resolve_or_expire_secret(SecretPurpose::Link, &link))
+        .await??
+    {
         Some((account, _)) => {
             render(&SignInPage { link: Some((query.text("code"), account.name.clone())), ..state.default_page() })
         }

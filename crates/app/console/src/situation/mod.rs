@@ -129,7 +129,10 @@ fn draw_situation_map(warnings: &[AlertEntry], attached: &BTreeSet<String>, tren
     // In reverse, so that the most severe report is drawn on top.
     for entry in warnings.iter().take(DRAWN_MAX).rev() {
         if present::draw_sensor(&mut map, entry) && attached.contains(&entry.id) {
-            map.link_point(format!("Attachments about {}", entry.title()), format!("/attachments?about={}", entry.id));
+            map.link_last_point(
+                format!("Attachments about {}", entry.title()),
+                format!("/attachments?about={}", entry.id),
+            );
         }
     }
     map

@@ -214,14 +214,14 @@ impl TrendPeriod<'_> {
 
         let rest = split_off_overflow(&mut rows);
         for (key, sums) in rows {
-            bars.push_linked(name(key), sums.current, Some(sums.previous), selection_url(&select(vec![key])));
+            bars.add_linked_row(name(key), sums.current, Some(sums.previous), selection_url(&select(vec![key])));
         }
 
         // In the "others" row, count an object once even if it matches several keys, as the linked list does.
         let has_other_key = |count: &DailyCount| keys(count).into_iter().any(|key| rest.contains(&key));
         if let Some(sums) = self.count_matching(has_other_key) {
             let label = format!("{} others", rest.len());
-            bars.push_linked(label, sums.current, Some(sums.previous), selection_url(&select(rest)));
+            bars.add_linked_row(label, sums.current, Some(sums.previous), selection_url(&select(rest)));
         }
         bars
     }

@@ -20,7 +20,7 @@ struct VisitTimes {
 
 /// Records a request, and returns when the previous visit ended. This call blocks.
 pub(super) fn record_request(context: &GatewayContext, account: &AccountId) -> Result<Option<u64>, StoreError> {
-    let rows = context.storage.key_values(Dataset::ConsoleVisits);
+    let rows = context.storage.key_value_store(Dataset::ConsoleVisits);
     let name = account.to_string();
     let now = context.hub.now().0;
     let known: VisitTimes = rows.get(&name)?.and_then(|row| serde_json::from_slice(&row).ok()).unwrap_or_default();

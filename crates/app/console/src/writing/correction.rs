@@ -60,7 +60,7 @@ impl StoredEvent {
     }
 
     /// Addresses a case to the form's hubs, and returns the tag that keeps it among them.
-    pub(super) fn set_participants(&mut self, hub: &HubInfo, form: &mut FormFields) -> String {
+    pub(super) fn address_case_and_build_tag(&mut self, hub: &HubInfo, form: &mut FormFields) -> String {
         let domains = form.get_all("to");
         if domains.is_empty() {
             form.add_error("to", "Name at least one other hub.");

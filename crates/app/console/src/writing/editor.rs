@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 use super::correction::StoredEvent;
 use super::event::{AttributeRow, EventHeader, PROGRESS, ROWS_MAX, append_to_list};
 use super::paste::PastedText;
-use super::plan::plan_draft;
+use super::plan::plan_draft_and_redirect;
 use crate::alerts::forms::{self, SelectOptions};
 use crate::navigation;
 use crate::operations::Operations;
@@ -42,7 +42,7 @@ pub(super) async fn show_empty_editor(viewer: Viewer) -> PageResult {
 /// again.
 ///
 /// A correction also starts here, because opening TLP:RED requires a POST.
-pub(super) async fn submit_editor(State(operations): Operations, viewer: Viewer, form: Form) -> PageResult {
+pub(super) async fn handle_editor_form(State(operations): Operations, viewer: Viewer, form: Form) -> PageResult {
     viewer.require_operator()?;
     let form = form.fields;
     let now = viewer.context().hub.now().0;
@@ -60,7 +60,7 @@ pub(super) async fn submit_editor(State(operations): Operations, viewer: Viewer,
     // Plan the release. Any error is added to the form, and shown in the editor.
     if let Some(draft) = draft_event(&viewer, &mut form, stored, &rows, pasted.as_ref(), now) {
         let layout = pasted.as_ref().and_then(|pasted| pasted.layout.clone());
-        match viewer.read(move |reader| Ok(plan_draft(&operations, reader, draft, layout))).await? {
+        match viewer.read(move |reader| Ok(plan_draft_and_redirect(&operations, reader, draft, layout))).await? {
             Ok(response) => return Ok(response),
             Err(error) => form.add_service_error("", error)?,
         }
@@ -105,7 +105,7 @@ fn draft_event(
     if let Some(case) = &mut stored
         && case.is_case
     {
-        header.tags.push(case.set_participants(&viewer.context().hub, form));
+        header.tags.push(case.address_case_and_build_tag(&viewer.context().hub, form));
     }
 
     validate_edits(form, stored.as_ref(), rows, pasted);

@@ -241,14 +241,14 @@ impl AttributeRow {
 }
 
 pub(super) fn iter_undeleted<'v>(parent: &'v Value, key: &str) -> impl Iterator<Item = &'v Value> + use<'v> {
-    parent.get(key).and_then(Value::as_array).into_iter().flatten().filter(|member| !is_set(member, "deleted"))
+    parent.get(key).and_then(Value::as_array).into_iter().flatten().filter(|member| !is_flag_true(member, "deleted"))
 }
 
 pub(super) fn read_string<'v>(element: &'v Value, key: &str) -> &'v str {
     element.get(key).and_then(Value::as_str).unwrap_or_default()
 }
 
-pub(super) fn is_set(element: &Value, key: &str) -> bool {
+pub(super) fn is_flag_true(element: &Value, key: &str) -> bool {
     is_true(element.get(key))
 }
 
@@ -287,11 +287,11 @@ fn parse_tlp_tag(tag: &str) -> Option<Tlp> {
 }
 
 fn is_description(report: &Value) -> bool {
-    read_string(report, "name") == DESCRIPTION_REPORT && !is_set(report, "deleted")
+    read_string(report, "name") == DESCRIPTION_REPORT && !is_flag_true(report, "deleted")
 }
 
 fn is_for_detection(attribute: &Value) -> bool {
-    attribute.get("to_ids").is_none() || is_set(attribute, "to_ids")
+    attribute.get("to_ids").is_none() || is_flag_true(attribute, "to_ids")
 }
 
 /// A text as a browser returns it from a one-line field.

@@ -17,7 +17,7 @@ use crate::operations::OperatorServices;
 
 pub(crate) fn routes(alerts: Arc<AlertService>, operations: &OperatorServices) -> Router {
     let editor = Router::new()
-        .route("/write", get(editor::show_empty_editor).post(editor::submit_editor))
+        .route("/write", get(editor::show_empty_editor).post(editor::handle_editor_form))
         .with_state(operations.clone());
     Router::new()
         .route("/cases/new", get(notes::show_case_form).post(notes::submit_case))

@@ -7,11 +7,11 @@ use axum::extract::State;
 use cresset_alerts::cases::{CaseFilter, CaseForm, NoteForm, is_case};
 use cresset_alerts::{AlertError, AlertService};
 use cresset_hub::access::Reader;
-use cresset_hub::text::mark_exercise;
+use cresset_hub::text::title_with_exercise_marker;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render_with_status};
 
-use super::plan::plan_draft;
+use super::plan::plan_draft_and_redirect;
 use crate::alerts::forms::{self, SelectOptions, add_form_error, read_text_area};
 use crate::alerts::present::resolve_reference;
 use crate::navigation;
@@ -57,7 +57,7 @@ pub(super) async fn submit_case(State((alerts, operations)): Services, viewer: V
     };
     let planned = viewer.read(move |reader| {
         let draft = alerts.draft_case(&case);
-        Ok(draft.and_then(|draft| plan_draft(&operations, reader, draft, None).map_err(AlertError::from)))
+        Ok(draft.and_then(|draft| plan_draft_and_redirect(&operations, reader, draft, None).map_err(AlertError::from)))
     });
     planned.await?.or_else(|error| add_form_error(&mut fields, error).and_then(|()| render_case_form(&viewer, fields)))
 }
@@ -81,7 +81,8 @@ pub(super) async fn submit_note(State((alerts, operations)): Services, viewer: V
         let alerts = alerts.clone();
         let planned = viewer.read(move |reader| {
             let draft = alerts.draft_note(&reader.with_red(), &note);
-            Ok(draft.and_then(|draft| plan_draft(&operations, reader, draft, None).map_err(AlertError::from)))
+            Ok(draft
+                .and_then(|draft| plan_draft_and_redirect(&operations, reader, draft, None).map_err(AlertError::from)))
         });
         match planned.await? {
             Ok(response) => return Ok(response),
@@ -126,7 +127,8 @@ fn list_open_case_options(alerts: &AlertService, reader: &Reader<'_>) -> Result<
     let filter = CaseFilter { open: true, ..CaseFilter::default() };
     let cases = alerts.list_cases(&reader.with_red(), &filter)?.cases;
     let options = cases.into_iter().map(|case| {
-        let title = mark_exercise(if case.title.is_empty() { &case.id } else { &case.title }, case.exercise);
+        let title =
+            title_with_exercise_marker(if case.title.is_empty() { &case.id } else { &case.title }, case.exercise);
         (case.id, format!("{title} ({})", case.tlp))
     });
     Ok(options.collect())

@@ -12,7 +12,7 @@ use data_encoding::HEXLOWER;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use super::event::{ROWS_MAX, is_set, iter_undeleted, read_string, tag_names};
+use super::event::{ROWS_MAX, is_flag_true, iter_undeleted, read_string, tag_names};
 
 const TEXT_BYTES_MAX: usize = 1 << 20;
 
@@ -60,7 +60,7 @@ impl PastedText {
 
         // The form's ticks replace the hub's proposal only if they were made for this very text.
         if form.has("digest", &digest) {
-            apply_ticks(form, &mut values);
+            apply_checkbox_selection(form, &mut values);
         }
         Ok(Some(Self { values, tags: tag_names(&event), digest, layout, notes }))
     }
@@ -86,7 +86,7 @@ impl PastedText {
 }
 
 /// Copies the form's check boxes to the values.
-fn apply_ticks(form: &FormFields, values: &mut [FoundValue]) {
+fn apply_checkbox_selection(form: &FormFields, values: &mut [FoundValue]) {
     for (number, value) in values.iter_mut().enumerate() {
         value.is_picked = form.has("pick", number);
         value.is_detected = form.has("pick_detect", number);
@@ -96,7 +96,7 @@ fn apply_ticks(form: &FormFields, values: &mut [FoundValue]) {
 impl FoundValue {
     /// Wraps a MISP attribute, with the hub's proposal of whether to pick it and use it for detection.
     fn new(attribute: &Value, doubtful: &BTreeSet<String>) -> Self {
-        let is_for_detection = is_set(attribute, "to_ids") && !doubtful.contains(read_string(attribute, "value"));
+        let is_for_detection = is_flag_true(attribute, "to_ids") && !doubtful.contains(read_string(attribute, "value"));
         let is_proposed = is_for_detection || read_string(attribute, "type") == "vulnerability";
         Self { attribute: attribute.clone(), is_picked: is_proposed, is_detected: is_for_detection }
     }
@@ -178,9 +178,10 @@ fn extract_sentence_values(text: &str, listed: Option<&ImportedText>) -> (Option
 }
 
 fn too_large_error(limit: &str) -> ServiceError {
-    ServiceError::usage(format!("the text has more than {limit}")).hint("paste a part, or release it as a file")
+    ServiceError::usage_error(format!("the text has more than {limit}"))
+        .with_hint("paste a part, or release it as a file")
 }
 
 fn no_indicator_error() -> ServiceError {
-    ServiceError::usage("the hub finds no indicator in this text").hint("use it as the description instead")
+    ServiceError::usage_error("the hub finds no indicator in this text").with_hint("use it as the description instead")
 }

@@ -9,7 +9,7 @@ use cresset_interop::ListLayout;
 use crate::operations::{DocumentSource, OperatorServices, PendingKind, ReleaseOptions};
 
 /// Makes the dry run, and leads to its plan. `layout` says how a pasted text was read.
-pub(super) fn plan_draft(
+pub(super) fn plan_draft_and_redirect(
     operations: &OperatorServices,
     reader: &Reader<'_>,
     PublishDraft { document, mut query }: PublishDraft,

@@ -10,7 +10,7 @@ use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, Params, REQUEST_BYTES_MAX, read, read_json, run_blocking};
+use cresset_api::http::{ApiResult, Params, REQUEST_BYTES_MAX, read_body_within_limit, read_json, run_blocking};
 use cresset_gateway::accounts::{
     AccountAdmin, AccountList, AccountQuery, AssetRequest, IMPORT_BYTES_MAX, ImportOptions, ImportReport,
     OrganisationAssets,
@@ -48,19 +48,19 @@ pub(crate) fn routes(admin: Arc<AccountAdmin>) -> Router {
 }
 
 async fn handle_list(State(admin): AccountAdminState, Params(query): Params<AccountQuery>) -> ApiResult<AccountList> {
-    Ok(Json(run_blocking(move || Ok(admin.find(&query))).await?))
+    Ok(Json(run_blocking(move || Ok(admin.list_matching_accounts(&query))).await?))
 }
 
 async fn handle_change(State(admin): AccountAdminState, caller: Caller, body: Body) -> ApiResult<AccountList> {
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(run_blocking(move || Ok(admin.apply_request(caller.require_uid()?, request)?)).await?))
+    Ok(Json(run_blocking(move || Ok(admin.apply_and_log_account_change(caller.require_uid()?, request)?)).await?))
 }
 
 async fn handle_get_assets(
     State(admin): AccountAdminState,
     Params(query): Params<AssetsQuery>,
 ) -> ApiResult<OrganisationAssets> {
-    Ok(Json(admin.assets(&query.account)?))
+    Ok(Json(admin.organisation_assets(&query.account)?))
 }
 
 async fn handle_change_assets(
@@ -79,10 +79,10 @@ async fn handle_import(
     body: Body,
 ) -> ApiResult<ImportReport> {
     let uid = caller.require_uid()?;
-    let file = read(body, IMPORT_BYTES_MAX).await?;
-    Ok(Json(run_blocking(move || Ok(admin.import(uid, file, &options)?)).await?))
+    let file = read_body_within_limit(body, IMPORT_BYTES_MAX).await?;
+    Ok(Json(run_blocking(move || Ok(admin.import_accounts_file(uid, file, &options)?)).await?))
 }
 
 async fn handle_export(State(admin): AccountAdminState, Params(query): Params<ExportQuery>) -> ApiResult<AccountTable> {
-    Ok(Json(run_blocking(move || Ok(AccountTable { csv: admin.export(query.search) })).await?))
+    Ok(Json(run_blocking(move || Ok(AccountTable { csv: admin.export_constituents_csv(query.search) })).await?))
 }

@@ -123,7 +123,7 @@ fn import_list(
 ) -> Result<BenignResponse, CommandError> {
     let query = QueryStringBuilder::from_parameter("reason", Some(&options.reason))
         .with_parameter("expires_in_s", options.expires);
-    Ok(client.upload("/v1/benign/lists", query, files::read(path, LIST_BYTES_MAX)?)?)
+    Ok(client.upload("/v1/benign/lists", query, files::read_file_or_stdin(path, LIST_BYTES_MAX)?)?)
 }
 
 /// Replaces each directory with the warning lists in it. A directory without any is an error.

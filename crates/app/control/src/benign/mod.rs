@@ -10,7 +10,7 @@ use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, Params, UploadLimiter, read, read_json};
+use cresset_api::http::{ApiResult, Params, UploadLimiter, read_body_within_limit, read_json};
 use cresset_api::orders::{OperatorActionLog, validate_operator_reason};
 use cresset_api::output::join_abridged;
 use cresset_hub::benign::{BenignEntry, BenignEntryOptions, BenignValueService};
@@ -51,7 +51,7 @@ pub(crate) fn routes(benign: BenignValues) -> Router {
 
 async fn handle_list(State(control): State<BenignValues>) -> Json<BenignResponse> {
     let configured_lists = control.benign.configured_lists().iter().map(|list| list.name.clone()).collect();
-    Json(BenignResponse { entries: control.benign.entries(), configured_lists, warnings: Vec::new() })
+    Json(BenignResponse { entries: control.benign.entries_in_force(), configured_lists, warnings: Vec::new() })
 }
 
 async fn handle_change(State(control): State<BenignValues>, caller: Caller, body: Body) -> ApiResult<BenignResponse> {
@@ -66,7 +66,7 @@ async fn handle_import(
     body: Body,
 ) -> ApiResult<BenignResponse> {
     let _permit = control.uploads.try_acquire()?;
-    let json = read(body, LIST_BYTES_MAX).await?;
+    let json = read_body_within_limit(body, LIST_BYTES_MAX).await?;
     Ok(Json(block_in_place(|| control.import_list(caller, json, query))?))
 }
 
@@ -74,12 +74,16 @@ impl BenignValues {
     /// Applies a change and records the operator who made it. Blocks the thread.
     pub fn apply_change(&self, caller: Caller, request: BenignRequest) -> Result<BenignResponse, ServiceError> {
         if request.values.is_empty() {
-            return Err(ServiceError::usage("the request contains no values"));
+            return Err(ServiceError::usage_error("the request contains no values"));
         }
         let (uid, options) = build_entry_options(caller, request.reason, request.expires_in_s)?;
         let (verb, entries) = match request.order {
-            BenignChange::Add => ("mark as benign", self.benign.add(&request.values, false, &options)?),
-            BenignChange::Allow => ("allow in block lists", self.benign.add(&request.values, true, &options)?),
+            BenignChange::Add => {
+                ("mark as benign", self.benign.mark_benign_or_allowed(&request.values, false, &options)?)
+            }
+            BenignChange::Allow => {
+                ("allow in block lists", self.benign.mark_benign_or_allowed(&request.values, true, &options)?)
+            }
             BenignChange::Remove => ("remove from the guard", self.benign.remove(&request.values)?),
         };
         self.record_action(verb, &entries, uid, options);

@@ -59,7 +59,7 @@ pub fn run(client: &ControlClient, arguments: &ContactsArguments, output: Output
 }
 
 fn read_contacts_file(path: &Path) -> Result<Vec<ContactEntry>, CommandError> {
-    let text = files::read(path, CONTACTS_BYTES_MAX)?;
+    let text = files::read_file_or_stdin(path, CONTACTS_BYTES_MAX)?;
     let file: Result<ContactsFile, _> = toml::from_str(&String::from_utf8_lossy(&text));
     let file = file.map_err(|source| CommandError::Contacts { path: path.to_owned(), source: Box::new(source) })?;
     Ok(file.contact)
@@ -68,7 +68,7 @@ fn read_contacts_file(path: &Path) -> Result<Vec<ContactEntry>, CommandError> {
 fn export_for_associate(client: &ControlClient, to: &str, out: &Path, output: Output) -> CommandResult {
     let answer: ContactCopyResponse =
         client.get_with_query("/v1/contacts/copy", QueryStringBuilder::from_parameter("to", Some(to)))?;
-    files::write_hex(out, &answer.file)?;
+    files::write_decoded_hex(out, &answer.file)?;
     output.print_success(&answer, |answer| {
         format!(
             "Contacts of {} hubs, encrypted to `{}`, are in {}. The recipient opens them with `cresset-pki associate open`.\n",

@@ -9,7 +9,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
-use cresset_api::http::{ApiResult, Params, read};
+use cresset_api::http::{ApiResult, Params, read_body_within_limit};
 use cresset_crypto::hpke_seal;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
@@ -50,14 +50,14 @@ async fn handle_list(State(control): RouteState) -> ApiResult<ContactsResponse> 
 
 /// Replaces, confirms or erases this hub's contacts, and sends the result to the other hubs.
 async fn handle_change(State(control): RouteState, body: Body) -> ApiResult<ContactsResponse> {
-    let body = read(body, CONTACTS_BYTES_MAX).await?;
+    let body = read_body_within_limit(body, CONTACTS_BYTES_MAX).await?;
     // Discard the parser's error, which may quote the personal data in the request.
     let request: ContactsRequest =
-        serde_json::from_slice(&body).map_err(|_| ServiceError::usage("invalid contacts request"))?;
+        serde_json::from_slice(&body).map_err(|_| ServiceError::usage_error("invalid contacts request"))?;
 
     let contacts = control.resolve_new_contacts(request)?;
     let card = ContactCard { confirmed: control.log.now(), contacts };
-    card.check().map_err(ServiceError::usage)?;
+    card.check().map_err(ServiceError::usage_error)?;
     contacts::set_own_card(&control.sync, &card.to_bytes())?;
     Ok(Json(control.list_contacts()?))
 }
@@ -70,11 +70,13 @@ async fn handle_encrypted_copy(
     let ContactCopyQuery { to } = query;
     let snapshot = control.log.membership.snapshot();
     let Some(associate) = snapshot.associates.iter().find(|associate| associate.name == to) else {
-        return Err(ServiceError::not_found_text(format!("no associate `{to}` in the roster")).into());
+        return Err(ServiceError::not_found_with_message(format!("no associate `{to}` in the roster")).into());
     };
     if !associate.role.may_read(AssociateDataKind::Contacts) {
         let role = associate.role.word();
-        return Err(ServiceError::usage(format!("`{to}` is listed as {role}, which may not read contacts")).into());
+        return Err(
+            ServiceError::usage_error(format!("`{to}` is listed as {role}, which may not read contacts")).into()
+        );
     }
 
     let directory = control.load_directory()?;
@@ -99,13 +101,17 @@ impl ContactService {
     fn resolve_new_contacts(&self, request: ContactsRequest) -> Result<Vec<Contact>, ServiceError> {
         let contacts = match request {
             ContactsRequest::State { contacts } if contacts.is_empty() => {
-                return Err(ServiceError::usage("the contact list is empty")
-                    .hint("to remove all contacts, run `cresset contacts erase`"));
+                return Err(ServiceError::usage_error("the contact list is empty")
+                    .with_hint("to remove all contacts, run `cresset contacts erase`"));
             }
             ContactsRequest::State { contacts } => contacts.into_iter().map(Contact::from).collect(),
             ContactsRequest::Renew => match self.load_own_card()? {
                 Some(card) if !card.contacts.is_empty() => card.contacts,
-                _ => return Err(ServiceError::not_found_text("this hub has not set any contacts").hint(STATE)),
+                _ => {
+                    return Err(
+                        ServiceError::not_found_with_message("this hub has not set any contacts").with_hint(STATE)
+                    );
+                }
             },
             ContactsRequest::Erase => Vec::new(),
         };
@@ -158,5 +164,5 @@ impl ContactService {
 const STATE: &str = "`cresset contacts state FILE`";
 
 fn parse_card(stored: &StoredContacts) -> Result<ContactCard, ServiceError> {
-    ContactCard::from_bytes(&stored.card).map_err(ServiceError::integrity)
+    ContactCard::from_bytes(&stored.card).map_err(ServiceError::integrity_error)
 }

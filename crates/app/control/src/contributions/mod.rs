@@ -100,7 +100,7 @@ impl ContributionService {
             unit: label_unit(at, &unit),
             value: format_unit_value(format.schema(), &unit),
         });
-        let native = String::from_utf8(native).map_err(ServiceError::integrity)?;
+        let native = String::from_utf8(native).map_err(ServiceError::integrity_error)?;
         Ok(ContributionResponse { summary, units: units.collect(), native, replaces })
     }
 
@@ -146,7 +146,7 @@ impl ContributionService {
             Some(submission) => {
                 (self.summarise_submission(accounts, number, submission)?, self.submissions.document(number)?)
             }
-            None => self.contributions.inspect(accounts, id)?,
+            None => self.contributions.load_submission(accounts, id)?,
         })
     }
 
@@ -198,7 +198,7 @@ impl ContributionService {
                 self.submissions.refuse(number)?;
                 self.summarise_submission(accounts, number, submission)?
             }
-            None => self.contributions.refuse(accounts, request.id, reason.clone())?,
+            None => self.contributions.reject_submission(accounts, request.id, reason.clone())?,
         };
         self.action_log.record_action(uid, format!("refuse contribution {} ({})", refused.id, refused.event), reason);
         Ok(refused)

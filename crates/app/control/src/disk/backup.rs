@@ -63,7 +63,7 @@ pub fn back_up(
         // Monitoring counts only a backup that is both readable and complete.
         warnings.extend(record_backup_time(store, now));
     }
-    warnings.extend(back_up_decisions(store, data_dir, directory));
+    warnings.extend(back_up_erasures_and_actions(store, data_dir, directory));
     warnings.extend(list_content_warnings(store, directory, &name)?);
 
     // Report an attachment error only now, so that the list of erased values is backed up even if attachments do not fit.
@@ -85,7 +85,7 @@ fn record_backup_time(store: &Store, now: UnixSeconds) -> Option<String> {
 
 /// Copies erasures and operator actions, so that they also survive the restore of an earlier backup in this
 /// directory. Returns a warning for each failure.
-fn back_up_decisions(store: &Store, data_dir: &DataDir, directory: &Path) -> Vec<String> {
+fn back_up_erasures_and_actions(store: &Store, data_dir: &DataDir, directory: &Path) -> Vec<String> {
     let mut warnings = Vec::new();
     if let Err(error) = copy_to_backups(store, directory) {
         warnings.push(format!("restoring an earlier backup could bring back data that was erased since: {error}"));
@@ -112,7 +112,7 @@ fn list_content_warnings(store: &Store, directory: &Path, name: &str) -> Result<
 }
 
 /// If the journal of operator actions is lost, lists what to repeat. Call it before the hub starts and creates a new journal.
-pub fn journal_warning(fence_dir: &Path) -> Option<String> {
+pub fn lost_journal_warning(fence_dir: &Path) -> Option<String> {
     (!journal::is_live_and_intact(fence_dir)).then(|| {
         format!(
             "the journal in {} is missing or incomplete, so operator actions after the newest backup may be undone. \

@@ -99,7 +99,7 @@ impl StoreMaintenance {
 
         *self.inspection.lock() = FsckState { running: true, part: "attachments".to_owned(), ..FsckState::default() };
         let mut response = build_fsck_response(&self.store, &report);
-        match self.attachments.verify() {
+        match self.attachments.find_damaged_own_attachments() {
             Ok(damaged) => response.findings.extend(damaged.into_iter().map(attachment_finding)),
             Err(error) if response.findings.is_empty() => return Err(error.to_string()),
             // If the attachments cannot be checked, still report the damage that was found in the store.
@@ -114,7 +114,7 @@ impl StoreMaintenance {
     }
 
     /// When the last backup was made, in POSIX seconds.
-    pub fn last_backup(&self) -> Option<u64> {
+    pub fn last_backup_time(&self) -> Option<u64> {
         backup::last_backup_time(&self.store)
     }
 

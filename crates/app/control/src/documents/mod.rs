@@ -11,7 +11,7 @@ use clap::Args;
 use cresset_api::files::{self, file_intake_error};
 use cresset_api::{CommandError, inputs};
 use cresset_hub::inputs::DerivationInputs;
-use cresset_hub::publish::file::{UNREAD_TEXT_HELD, apply_date, import_with_options};
+use cresset_hub::publish::file::{UNREAD_TEXT_HELD, fill_missing_dates, import_with_options};
 use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
 use cresset_interop::extract::CodePage;
 use cresset_interop::feed::{FeedOptions, refuse_feed_header};
@@ -104,7 +104,7 @@ impl ValidatedFile {
 
 impl ValidatedFiles {
     /// Reads and validates all files. If there are MISP files, one invalid file aborts the command; otherwise only that file fails.
-    pub fn check(paths: &[PathBuf], options: &FileOptions) -> Result<Self, CommandError> {
+    pub fn read_and_validate(paths: &[PathBuf], options: &FileOptions) -> Result<Self, CommandError> {
         let files = expand_paths(paths, options)?;
         let mut result =
             Self { formats: Formats::default(), options: options.clone(), files: Vec::new(), failed: Vec::new() };
@@ -114,7 +114,7 @@ impl ValidatedFiles {
         let mut has_other_format = false;
         for path in files {
             // Convert the file, and remember which kinds of format have been seen.
-            let content = files::read(&path, DOCUMENT_BYTES_MAX)?;
+            let content = files::read_file_or_stdin(&path, DOCUMENT_BYTES_MAX)?;
             let imported = result.import(content, &path);
             match &imported {
                 Ok((document, _)) if document.name == "misp" => has_misp = true,
@@ -173,7 +173,7 @@ impl ValidatedFiles {
             imported.document = accept_uninspected(&imported.document)?;
         }
         if let Some(seen) = &self.options.seen {
-            imported.document = apply_date(&imported.document, layout.as_mut(), seen)?;
+            imported.document = fill_missing_dates(&imported.document, layout.as_mut(), seen)?;
         }
         if list.feed.is_none() {
             refuse_feed_header(&imported.document)?;
@@ -250,7 +250,7 @@ impl ValidatedFiles {
         }
 
         let path = &document.path;
-        let imported = self.import(files::read(path, DOCUMENT_BYTES_MAX)?, path);
+        let imported = self.import(files::read_file_or_stdin(path, DOCUMENT_BYTES_MAX)?, path);
         let (imported, layout) = imported.map_err(|error| file_intake_error(path, &error))?;
         // The user's decision applies only to the content that was first read.
         if layout != document.layout {
@@ -270,7 +270,7 @@ impl ValidatedFiles {
     }
 
     /// The source objects that a file is derived from, per its sidecar file. They are the same for all files of a batch.
-    pub(crate) fn inputs(&self, file: usize) -> Option<&DerivationInputs> {
+    pub(crate) fn derivation_inputs(&self, file: usize) -> Option<&DerivationInputs> {
         self.files.get(file)?.inputs.as_ref()
     }
 }
@@ -343,7 +343,7 @@ mod tests {
     use super::*;
 
     fn check(folder: &tempfile::TempDir, format: Option<&str>) -> Result<ValidatedFiles, CommandError> {
-        ValidatedFiles::check(
+        ValidatedFiles::read_and_validate(
             &[folder.path().to_owned()],
             &FileOptions { format: format.map(str::to_owned), ..FileOptions::default() },
         )
@@ -432,7 +432,7 @@ mod tests {
         let check = |format: &str| {
             let options =
                 FileOptions { format: Some(format.to_owned()), not_inspected: true, ..FileOptions::default() };
-            ValidatedFiles::check(&[files.path().to_owned()], &options)
+            ValidatedFiles::read_and_validate(&[files.path().to_owned()], &options)
         };
         let body = check("file").unwrap().append_batch(Vec::new(), 0..1).unwrap();
         assert!(String::from_utf8(body).unwrap().contains(r#""not_inspected":true"#));
@@ -446,7 +446,10 @@ mod tests {
         let events = folder(&[("a.json", event), ("a.json.inputs", input), ("b.json", event), ("c.json", event)]);
         let documents = check(&events, None).unwrap();
         assert_eq!(documents.split_into_batches(), [0..1, 1..3]);
-        assert_eq!((documents.inputs(0).unwrap().to_string(), documents.inputs(1)), (input.to_owned(), None));
+        assert_eq!(
+            (documents.derivation_inputs(0).unwrap().to_string(), documents.derivation_inputs(1)),
+            (input.to_owned(), None)
+        );
         assert_eq!(check(&events, Some("file")).unwrap().files.len(), 3);
 
         fs::write(events.path().join("b.json.inputs"), "\n17").unwrap();

@@ -10,7 +10,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
-use cresset_api::http::{ApiResult, Params, UploadLimiter, read};
+use cresset_api::http::{ApiResult, Params, UploadLimiter, read_body_within_limit};
 use cresset_hub::log::LocalLog;
 use cresset_hub::policy::PolicyService;
 use cresset_hub::publish::Publisher;
@@ -49,7 +49,7 @@ async fn handle_explain_document(
     body: Body,
 ) -> ApiResult<ExplainResponse> {
     let _permit = control.uploads.try_acquire()?;
-    Ok(Json(control.explain(query, Some(read(body, DOCUMENT_BYTES_MAX).await?)).await?))
+    Ok(Json(control.explain(query, Some(read_body_within_limit(body, DOCUMENT_BYTES_MAX).await?)).await?))
 }
 
 async fn handle_why_not(
@@ -65,5 +65,5 @@ async fn handle_why_not_document(
     body: Body,
 ) -> ApiResult<ExplainResponse> {
     let _permit = control.uploads.try_acquire()?;
-    Ok(Json(control.suggest_changes(query, Some(read(body, DOCUMENT_BYTES_MAX).await?)).await?))
+    Ok(Json(control.suggest_changes(query, Some(read_body_within_limit(body, DOCUMENT_BYTES_MAX).await?)).await?))
 }

@@ -32,15 +32,19 @@ impl PolicyExplainer {
         let subject = self.resolve_target(&query, file)?;
         let recipient = self.resolve_recipient(&query.hub)?;
         run_blocking(move || {
-            let objects = match subject {
-                ExplainTarget::Published(uuid) => {
-                    vec![recipient.explain_published(&PublishedVersion::find(&recipient.explainer.publisher, &uuid)?)?]
-                }
-                ExplainTarget::Document(file, parameters) => {
-                    let planned = recipient.explainer.plan_file(file, &parameters)?;
-                    planned.iter().map(|planned| recipient.explain_planned(planned)).collect::<Result<_, _>>()?
-                }
-            };
+            let objects =
+                match subject {
+                    ExplainTarget::Published(uuid) => {
+                        vec![recipient.explain_published(&PublishedVersion::load_newest(
+                            &recipient.explainer.publisher,
+                            &uuid,
+                        )?)?]
+                    }
+                    ExplainTarget::Document(file, parameters) => {
+                        let planned = recipient.explainer.plan_file(file, &parameters)?;
+                        planned.iter().map(|planned| recipient.explain_planned(planned)).collect::<Result<_, _>>()?
+                    }
+                };
             Ok(recipient.build_response(objects))
         })
         .await
@@ -62,14 +66,14 @@ impl PolicyExplainer {
             (Some(native), None) => {
                 Ok(ExplainTarget::Document(native, self.publisher.resolve_parameters(&query.to_publish_query())?))
             }
-            (None, Some(uuid)) if !query.is_addressed() => {
+            (None, Some(uuid)) if !query.has_addressing_options() => {
                 let uuid = ObjectUuid::parse_hyphenated(uuid);
-                uuid.map(ExplainTarget::Published).map_err(|_| ServiceError::usage("`object` must be a UUID"))
+                uuid.map(ExplainTarget::Published).map_err(|_| ServiceError::usage_error("`object` must be a UUID"))
             }
-            _ => Err(ServiceError::usage(
+            _ => Err(ServiceError::usage_error(
                 "a published object can be explained only with the recipients that it was addressed to",
             )
-            .hint("to try other recipients, pass the file instead of the UUID")),
+            .with_hint("to try other recipients, pass the file instead of the UUID")),
         }
     }
 
@@ -82,9 +86,9 @@ impl PolicyExplainer {
     fn resolve_recipient(&self, text: &str) -> Result<ExplainedRecipient, ServiceError> {
         let control = self.clone();
         let snapshot = self.log.membership.snapshot();
-        let hub = snapshot.roster.find(text).map_err(ServiceError::not_found_text)?.clone();
+        let hub = snapshot.roster.find(text).map_err(ServiceError::not_found_with_message)?.clone();
         if hub.id == control.log.me {
-            return Err(ServiceError::usage("you named the local hub; name another hub"));
+            return Err(ServiceError::usage_error("you named the local hub; name another hub"));
         }
         Ok(ExplainedRecipient { explainer: control, snapshot, hub })
     }
@@ -122,7 +126,7 @@ impl ExplainedRecipient {
 
     /// Plans a published object again. Also returns the units that this hub has already received.
     fn plan_published_object(&self, uuid: &ObjectUuid) -> Result<(Vec<PlannedPublish>, BTreeSet<u32>), ServiceError> {
-        let published = PublishedVersion::find(&self.explainer.publisher, uuid)?;
+        let published = PublishedVersion::load_newest(&self.explainer.publisher, uuid)?;
         let (parsed, parameters) = published.to_object_and_parameters()?;
         let planned = publish::plan_as_marked(&self.explainer.publisher, parsed, &parameters)?;
 
@@ -290,8 +294,8 @@ fn load_deciding_engine(control: &PolicyExplainer, table: &ReleaseAudit) -> Resu
     };
     let bundles: Vec<PolicyBundle> = table.bundles.iter().map(bundle).collect::<Result<_, ServiceError>>()?;
     Engine::with_bundles(&bundles).map(Arc::new).map_err(|_| {
-        ServiceError::usage("the decision was made by another version of this program")
-            .hint("export its record with `cresset export`, and read it with that version of `cresset-audit`")
+        ServiceError::usage_error("the decision was made by another version of this program")
+            .with_hint("export its record with `cresset export`, and read it with that version of `cresset-audit`")
     })
 }
 

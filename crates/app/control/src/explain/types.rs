@@ -39,7 +39,7 @@ impl ExplainQuery {
     }
 
     /// Whether any addressing option is set.
-    pub fn is_addressed(&self) -> bool {
+    pub fn has_addressing_options(&self) -> bool {
         self.group.is_some() || self.to.is_some() || self.only || self.lane != Lane::Normal
     }
 }

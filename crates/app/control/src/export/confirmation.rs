@@ -35,7 +35,7 @@ impl LogConfirmation {
     }
 
     /// Sentences that explain the confirmation rule, the current state and what to do. Options are in backticks.
-    pub fn explanation(&self) -> Vec<String> {
+    pub fn explain_status(&self) -> Vec<String> {
         let rule = self.describe_rule();
         if self.majority.is_none() && self.of == 0 {
             return vec![rule];
@@ -125,7 +125,7 @@ impl<'l> ConfirmationSnapshot<'l> {
 
         // Leaves beyond those that were examined are assumed to need confirmation.
         let mut first_unconfirmed = self.find_first_audited_leaf(&unconfirmed, until)?;
-        if first_unconfirmed.is_none() && end < size && last_time.is_some_and(|time| is_in_period(time, until)) {
+        if first_unconfirmed.is_none() && end < size && last_time.is_some_and(|time| is_not_after_end(time, until)) {
             first_unconfirmed = Some(end);
         }
 
@@ -146,7 +146,7 @@ impl<'l> ConfirmationSnapshot<'l> {
         until: Option<UnixSeconds>,
     ) -> Result<Option<u64>, StoreError> {
         for (index, leaf) in leaves {
-            if is_in_period(leaf.time, until) && !self.may_be_slot(*index, leaf)? {
+            if is_not_after_end(leaf.time, until) && !self.may_be_slot(*index, leaf)? {
                 return Ok(Some(*index));
             }
         }
@@ -176,7 +176,7 @@ impl<'l> ConfirmationSnapshot<'l> {
 }
 
 /// Whether `time` is not after the period's end, if it has one.
-fn is_in_period(time: UnixSeconds, until: Option<UnixSeconds>) -> bool {
+fn is_not_after_end(time: UnixSeconds, until: Option<UnixSeconds>) -> bool {
     until.is_none_or(|until| time <= until)
 }
 
@@ -202,12 +202,12 @@ mod tests {
             first_unconfirmed: Some(9),
             missing: vec!["EE".into(), "LU".into()],
         };
-        let text = waiting.explanation().join(" ");
+        let text = waiting.explain_status().join(" ");
         for part in ["2 of 3", "up to leaf 7", "Leaf 9 still waits for EE, LU", "`--until 2026-09-21T14:13:20Z`"] {
             assert!(text.contains(part), "{text}");
         }
         let small = LogConfirmation { of: 1, majority: None, first_unconfirmed: None, ..waiting };
-        let text = small.explanation().join(" ");
+        let text = small.explain_status().join(" ");
         assert!(text.contains("`--confirmed-by any`") && !text.contains("waits"), "{text}");
     }
 }

@@ -43,7 +43,7 @@ impl<'s> HubRecordFilter<'s> {
     /// concern any hub.
     ///
     /// Call this in log order: a record is also included if it refers to an earlier one that was.
-    pub(super) fn concerns_hubs(
+    pub(super) fn select_record(
         &mut self,
         index: LeafIndex,
         leaf: &Leaf,

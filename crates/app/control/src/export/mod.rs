@@ -103,12 +103,14 @@ impl AuditExportService {
         let path = require_absolute_path(&request.directory)?;
         resolve_destination(&path, request.archive)?;
         if request.wait_s.is_some_and(|seconds| seconds > WAIT_S_MAX) {
-            let error = ServiceError::usage(format!("an export waits for at most {WAIT_S_MAX} seconds"));
-            return Err(error.hint("hubs that are connected confirm within two minutes"));
+            let error = ServiceError::usage_error(format!("an export waits for at most {WAIT_S_MAX} seconds"));
+            return Err(error.with_hint("hubs that are connected confirm within two minutes"));
         }
         let period = Period { since: request.since.map(UnixSeconds), until: request.until.map(UnixSeconds) };
         if period.since.zip(period.until).is_some_and(|(since, until)| since > until) {
-            return Err(ServiceError::usage("the period ends before it begins").hint("swap --since and --until"));
+            return Err(
+                ServiceError::usage_error("the period ends before it begins").with_hint("swap --since and --until")
+            );
         }
         let hubs = self.resolve_hub_filter(&request.hubs)?;
         let own = request
@@ -122,7 +124,7 @@ impl AuditExportService {
     fn write_bundle(&self, request: ExportRequest, export: ValidatedExport) -> Result<ExportResponse, ServiceError> {
         let log = &self.lifecycle.log;
         let destination = resolve_destination(&export.path, request.archive)?;
-        let mut warnings = self.prepare_export(&request, &export);
+        let mut warnings = self.log_receipts_and_collect_warnings(&request, &export);
 
         let scope = self.build_scope(export.own_log, export.is_unfiltered())?;
         // Read before the bundle's log sizes are fixed, so that the bundle contains every confirmation counted here.
@@ -179,7 +181,7 @@ impl AuditExportService {
     }
 
     /// Logs the receipts that are waiting, so that the bundle has them, and returns the export's first warnings.
-    fn prepare_export(&self, request: &ExportRequest, export: &ValidatedExport) -> Vec<String> {
+    fn log_receipts_and_collect_warnings(&self, request: &ExportRequest, export: &ValidatedExport) -> Vec<String> {
         let mut warnings = Vec::new();
         if !request.archive && has_compressed_extension(&export.path) {
             warnings.push("this is a directory; for an archive, choose a name that ends in .tar".to_owned());
@@ -247,7 +249,7 @@ impl AuditExportService {
         let selection = RecordSelection {
             period: export.period,
             filter: &mut |index, leaf, opening| {
-                let is_included = export.hubs.is_empty() || hub_filter.concerns_hubs(index, leaf, opening)?;
+                let is_included = export.hubs.is_empty() || hub_filter.select_record(index, leaf, opening)?;
                 if is_included
                     && request.titles.is_some()
                     && let Ok(release) = ReleaseShare::decode(&opening.share)
@@ -313,7 +315,7 @@ impl AuditExportService {
             openings: OpeningSelection::Private,
             backups: if has_auditor && is_whole { BackupSelection::Kept } else { BackupSelection::LeftOut },
             rosters: rosters.iter().map(|(version, signed)| (*version, codec::encode(signed))).collect(),
-            suspensions: log.data_dir.past_suspensions().map_err(ServiceError::internal)?,
+            suspensions: log.data_dir.load_past_suspensions().map_err(ServiceError::internal)?,
             created: log.now(),
         })
     }
@@ -322,7 +324,8 @@ impl AuditExportService {
     fn resolve_hub_filter(&self, names: &[String]) -> Result<Vec<HubEntry>, ServiceError> {
         let snapshot = self.lifecycle.membership.snapshot();
         let hubs: Result<Vec<_>, _> = names.iter().map(|name| snapshot.roster.find(name).cloned()).collect();
-        let mut hubs = hubs.map_err(|error| ServiceError::usage(error).hint("`cresset peers` lists the hubs"))?;
+        let mut hubs =
+            hubs.map_err(|error| ServiceError::usage_error(error).with_hint("`cresset peers` lists the hubs"))?;
         hubs.sort_by_key(|hub| hub.id);
         hubs.dedup_by_key(|hub| hub.id);
         Ok(if hubs.iter().any(|hub| hub.id == self.lifecycle.me) { Vec::new() } else { hubs })
@@ -333,15 +336,17 @@ impl AuditExportService {
         let manifests = logs.filter_map(|log| Some((log.id, LogManifest::decode(&log.manifest).ok()?.into_value())));
         let mut own = manifests.filter(|(_, manifest)| manifest.hub == self.lifecycle.me);
         own.find(|(_, manifest)| manifest.origin.generation() == generation).map(|(id, _)| id).ok_or_else(|| {
-            ServiceError::usage(format!("this hub holds no generation {generation} of its log"))
-                .hint(format!("its current log is {}", self.lifecycle.log.origin))
+            ServiceError::usage_error(format!("this hub holds no generation {generation} of its log"))
+                .with_hint(format!("its current log is {}", self.lifecycle.log.origin))
         })
     }
 }
 
 fn resolve_destination(path: &Path, is_archive: bool) -> Result<BundleDestination<'_>, ServiceError> {
     if is_archive && path.symlink_metadata().is_ok() {
-        return Err(ServiceError::usage(format!("`{}` exists already", path.display())).hint("choose another name"));
+        return Err(
+            ServiceError::usage_error(format!("`{}` exists already", path.display())).with_hint("choose another name")
+        );
     }
     Ok(if is_archive { BundleDestination::Archive(path) } else { BundleDestination::Directory(path) })
 }

@@ -35,7 +35,7 @@ impl BundleReadme<'_> {
         let arguments = format!("'{}' --consortium ID{flags}", file_name.replace('\'', r"'\''"));
 
         let content = self.describe_content();
-        let confirmation = self.confirmation.map(LogConfirmation::explanation).unwrap_or_default().join("\n");
+        let confirmation = self.confirmation.map(LogConfirmation::explain_status).unwrap_or_default().join("\n");
 
         format!(
             "Cresset audit bundle

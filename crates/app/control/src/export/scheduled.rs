@@ -105,7 +105,7 @@ impl ScheduledExport {
         let lifecycle = &self.service.lifecycle;
         let directory = &self.config.directory;
         let prefix = format!("{}_", lifecycle.log.origin.domain());
-        self.make_room(&prefix)?;
+        self.prune_and_check_quota(&prefix)?;
 
         // Continue where the last bundle ended.
         let previous = self.load_position().unwrap_or_default();
@@ -128,18 +128,22 @@ impl ScheduledExport {
         let sizes = sizes.iter().map(|(log, size)| (log.to_string(), *size)).collect();
         let position =
             ExportPosition { directory: directory.clone(), bundles: previous.bundles.saturating_add(1), roster, sizes };
-        self.save_position(&position).map_err(|error| write_error(&self.position_file, &error))?;
+        self.save_position(&position).map_err(|error| cannot_write_error(&self.position_file, &error))?;
         Ok(if is_complete { StepProgress::Idle } else { StepProgress::More })
     }
 
     /// Deletes expired bundles, and fails if the others still fill the configured space.
-    fn make_room(&self, prefix: &str) -> Result<(), ServiceError> {
+    fn prune_and_check_quota(&self, prefix: &str) -> Result<(), ServiceError> {
         let directory = &self.config.directory;
-        let used_bytes = self.delete_expired(prefix).map_err(|error| write_error(directory, &error))?;
+        let used_bytes =
+            self.prune_and_measure_bundles(prefix).map_err(|error| cannot_write_error(directory, &error))?;
         let used_mib = used_bytes >> 20;
         if used_mib >= self.config.max_mib.map_or(DEFAULT_MAX_MIB, NonZeroU64::get) {
-            let error = ServiceError::usage(format!("the bundles in `{}` take {used_mib} MiB", directory.display()));
-            return Err(error.hint("delete those that the auditor has, or raise `max_mib`; the export then continues"));
+            let error =
+                ServiceError::usage_error(format!("the bundles in `{}` take {used_mib} MiB", directory.display()));
+            return Err(
+                error.with_hint("delete those that the auditor has, or raise `max_mib`; the export then continues")
+            );
         }
         Ok(())
     }
@@ -150,7 +154,7 @@ impl ScheduledExport {
         let statement =
             ExportStatement { manifest: bundle.digest(), log: scope.own, period: Period::default(), hubs: Vec::new() };
         let signature = audit_bundle::sign_export(lifecycle, &statement, scope.created).map_err(|error| {
-            ServiceError::usage(format!("cannot sign the bundle: {error}")).hint("run `cresset doctor`")
+            ServiceError::usage_error(format!("cannot sign the bundle: {error}")).with_hint("run `cresset doctor`")
         })?;
         bundle.add_unlisted(SIGNATURE_PATH, &signature.to_bytes())?;
         Ok(())
@@ -172,7 +176,7 @@ impl ScheduledExport {
     }
 
     /// Deletes this hub's old bundles and those that a crash left unfinished. Returns the size of the rest, in bytes.
-    fn delete_expired(&self, prefix: &str) -> io::Result<u64> {
+    fn prune_and_measure_bundles(&self, prefix: &str) -> io::Result<u64> {
         // Bundles reveal who received what, so other users must not read them.
         DirBuilder::new().recursive(true).mode(0o750).create(&self.config.directory)?;
         let oldest = self.service.lifecycle.log.now().0.saturating_sub(self.config.keep);
@@ -201,9 +205,9 @@ fn parse_creation_time(name: &str, prefix: &str) -> Option<u64> {
     if is_ours { time.parse().ok() } else { None }
 }
 
-fn write_error(path: &Path, error: &io::Error) -> ServiceError {
-    ServiceError::usage(format!("cannot write `{}`: {error}", path.display()))
-        .hint("check the free space and the permissions, and under systemd `ReadWritePaths`")
+fn cannot_write_error(path: &Path, error: &io::Error) -> ServiceError {
+    ServiceError::usage_error(format!("cannot write `{}`: {error}", path.display()))
+        .with_hint("check the free space and the permissions, and under systemd `ReadWritePaths`")
 }
 
 impl HubFeature for ScheduledExport {
@@ -212,7 +216,9 @@ impl HubFeature for ScheduledExport {
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        Box::pin(async move { connector::run(vec![(self.handle.clone(), Self::clone(&self))], stop).await })
+        Box::pin(async move {
+            connector::run_connectors_until_stopped(vec![(self.handle.clone(), Self::clone(&self))], stop).await
+        })
     }
 }
 

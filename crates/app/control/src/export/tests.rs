@@ -95,7 +95,7 @@ async fn titles_go_only_on_request_and_within_the_scope_and_red_ones_only_on_a_s
     assert_eq!(export(&node, ExportRequest { since, ..asking(TitleSelection::WithRed) }).await.1.unwrap(), ["Recent"]);
 
     let log = &node.services.log;
-    let recent = node.services.catalog.current(&ObjectUuid::parse_hyphenated(&uuid(4)).unwrap()).unwrap();
+    let recent = node.services.catalog.current_version(&ObjectUuid::parse_hyphenated(&uuid(4)).unwrap()).unwrap();
     log.store().objects.erase_object(&recent.live().unwrap().object).unwrap();
     assert_eq!(export(&node, asking(TitleSelection::WithoutRed)).await.1.unwrap(), ["Open"]);
 }

@@ -16,7 +16,7 @@ pub fn render_export(answer: &ExportResponse) -> String {
         (false, false) => "",
     };
     let warnings = cresset_api::output::format_warning_lines(&answer.warnings);
-    let mut notes: Vec<String> = answer.confirmation.iter().flat_map(LogConfirmation::explanation).collect();
+    let mut notes: Vec<String> = answer.confirmation.iter().flat_map(LogConfirmation::explain_status).collect();
     notes.extend(answer.titles.map(|count| {
         format!("Titles in the bundle: {count}. Protect the bundle as their TLP labels require; later erasures do not apply to it.")
     }));

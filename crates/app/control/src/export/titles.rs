@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cresset_api::reading::internal_principal;
 use cresset_hub::access::{AccessService, CarriedMarkings, OutputTarget, Reader};
-use cresset_hub::text::mark_exercise;
+use cresset_hub::text::title_with_exercise_marker;
 use cresset_policy::{Client, ClientKind, ExportSurface};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
@@ -56,12 +56,12 @@ impl TitlesFile {
 /// Formats an object's title as a line of JSON; `None` if the reader sees no title.
 fn format_title_line(reader: &Reader<'_>, object: &ObjectUuid) -> Result<Option<String>, StoreError> {
     let Some(handle) = reader.current_handle(object)? else { return Ok(None) };
-    let Some(grant) = reader.visibility(&handle)?.grant() else { return Ok(None) };
+    let Some(grant) = reader.resolve_visibility(&handle)?.grant() else { return Ok(None) };
     let Some(title) = reader.describe(&handle, &grant)?.title.filter(|title| !title.is_empty()) else {
         return Ok(None);
     };
 
-    let title = mark_exercise(title, grant.shows_exercise());
+    let title = title_with_exercise_marker(title, grant.shows_exercise());
     let line = format!("{}\n", json!({ "object": object.hyphenated(), "title": title }));
     Ok(Some(line))
 }

@@ -24,7 +24,7 @@ pub(super) async fn wait_until_confirmed(
     let size = log.writer.status().signed.map_or(0, |head| head.size.0);
     while Instant::now() < deadline && !log.leaving.is_requested() {
         let extent = block_in_place(|| ConfirmationSnapshot::load(log, &log.id)?.compute_confirmation(size, until))?;
-        if !is_worth_waiting(&extent, &connected_states(lifecycle)) {
+        if !can_obtain_missing_confirmations(&extent, &connected_states(lifecycle)) {
             break;
         }
         sleep(PAUSE).await;
@@ -39,7 +39,7 @@ fn connected_states(lifecycle: &LifecycleService) -> Vec<String> {
 }
 
 /// Whether a confirmation is missing, and the connected Member States can supply it.
-fn is_worth_waiting(extent: &LogConfirmation, connected: &[String]) -> bool {
+fn can_obtain_missing_confirmations(extent: &LogConfirmation, connected: &[String]) -> bool {
     let away = extent.missing.iter().filter(|state| !connected.contains(state)).count();
     extent.first_unconfirmed.is_some() && extent.of.saturating_sub(away) >= extent.required_confirmations()
 }
@@ -60,9 +60,9 @@ mod tests {
             first_unconfirmed: Some(0),
             missing: states(&["EE", "FR", "LU"]),
         };
-        assert!(is_worth_waiting(&extent, &states(&["EE", "LU"])));
-        assert!(!is_worth_waiting(&extent, &states(&["EE", "PT"])));
+        assert!(can_obtain_missing_confirmations(&extent, &states(&["EE", "LU"])));
+        assert!(!can_obtain_missing_confirmations(&extent, &states(&["EE", "PT"])));
         let confirmed = LogConfirmation { first_unconfirmed: None, missing: Vec::new(), ..extent };
-        assert!(!is_worth_waiting(&confirmed, &states(&["EE", "LU"])));
+        assert!(!can_obtain_missing_confirmations(&confirmed, &states(&["EE", "LU"])));
     }
 }

@@ -46,7 +46,7 @@ async fn handle_approve(
     let request: HistoryApprovalRequest = read_json(body, ORDER_BYTES_MAX).await?;
     let user = caller.require_uid()?;
     let reason = validate_operator_reason(request.reason)?;
-    block_in_place(|| control.history.approve(&request.group, user))?;
+    block_in_place(|| control.history.approve_amber_history(&request.group, user))?;
     control.action_log.record_action(user, format!("approve the TLP:AMBER history of group {}", request.group), reason);
     handle_progress(State(control)).await
 }
@@ -55,7 +55,7 @@ async fn handle_retry(State(control): State<HistoryControl>, caller: Caller, bod
     let request: HistoryRetryRequest = read_json(body, ORDER_BYTES_MAX).await?;
     let user = caller.require_uid()?;
     let reason = validate_operator_reason(request.reason)?;
-    block_in_place(|| control.history.retry())?;
+    block_in_place(|| control.history.retry_withheld())?;
     control.action_log.record_action(user, "decide again on withheld history".to_owned(), reason);
     handle_progress(State(control)).await
 }

@@ -34,7 +34,7 @@ async fn handle_impact(
 ) -> ApiResult<ImpactResponse> {
     let LogQueryService { log: local, store } = logs;
     let snapshot = local.membership.snapshot();
-    let hub = snapshot.roster.find(&query.hub).map_err(ServiceError::not_found_text)?.clone();
+    let hub = snapshot.roster.find(&query.hub).map_err(ServiceError::not_found_with_message)?.clone();
     let own_logs = snapshot.roster.hub(&local.me).map(|own| own.logs.clone()).unwrap_or_default();
     let since = UnixSeconds(query.since);
     let hub_id = hub.id;

@@ -53,7 +53,7 @@ pub fn run(client: &ControlClient, arguments: &LeaveArguments, output: Output) -
     };
     let answer = leave_and_wait(client, &request)?;
     if let (Some(closed), Some(out)) = (&answer.closed, &arguments.out) {
-        files::write_hex(out, &closed.departure)?;
+        files::write_decoded_hex(out, &closed.departure)?;
     }
     output.print_success(&answer, |answer| render_departure(answer, arguments))
 }

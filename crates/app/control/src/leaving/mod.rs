@@ -57,7 +57,7 @@ async fn handle_leave(
     body: Body,
 ) -> ApiResult<LeavingResponse> {
     let request: LeavingRequest = read_json(body, ORDER_BYTES_MAX).await?;
-    let uid = caller.uid.ok_or_else(|| ServiceError::usage("cannot determine the caller's user id"))?;
+    let uid = caller.uid.ok_or_else(|| ServiceError::usage_error("cannot determine the caller's user id"))?;
     if control.log.leaving.is_requested() {
         return Ok(Json(control.report_progress().await?));
     }
@@ -65,7 +65,9 @@ async fn handle_leave(
     // Leaving cannot be undone, so the operator must confirm it with the hub's domain.
     let domain = control.log.origin.domain();
     if request.confirm != domain {
-        return Err(ServiceError::usage(format!("--confirm must be `{domain}`, not `{}`", request.confirm)).into());
+        return Err(
+            ServiceError::usage_error(format!("--confirm must be `{domain}`, not `{}`", request.confirm)).into()
+        );
     }
     control.check_can_leave()?;
     let reason = validate_operator_reason(request.reason)?;
@@ -79,7 +81,7 @@ async fn handle_leave(
 impl DepartureService {
     /// Records and stores the decision to leave, and then starts to carry it out.
     fn begin_leaving(&self, order: OperatorDecision, holds: Vec<LegalHold>) -> Result<(), ServiceError> {
-        self.action_log.record(OperatorActionRecord {
+        self.action_log.append_to_access_log(OperatorActionRecord {
             order: "leave the consortium".to_owned(),
             by: to_operator_attribution(&order),
         });
@@ -94,23 +96,25 @@ impl DepartureService {
         let writes = self.log.state.status() == LogStatus::Writer && self.log.writer.status().gate_open;
         if !writes {
             let why = status::current_signing_status(&self.log);
-            return Err(ServiceError::usage(format!("this hub cannot end its log now; it is {why}"))
-                .hint("if this persists, ask the officers to remove the hub"));
+            return Err(ServiceError::usage_error(format!("this hub cannot end its log now; it is {why}"))
+                .with_hint("if this persists, ask the officers to remove the hub"));
         }
         if !self.log.membership.snapshot().may_receive(&self.log.me) {
-            return Err(ServiceError::usage("this hub is suspended: no other hub would accept its final log entries")
-                .hint("ask the officers to reinstate or to remove it"));
+            return Err(ServiceError::usage_error(
+                "this hub is suspended: no other hub would accept its final log entries",
+            )
+            .with_hint("ask the officers to reinstate or to remove it"));
         }
         Ok(())
     }
 
     fn validate_legal_holds(&self, holds: Vec<RetainedObject>) -> Result<Vec<LegalHold>, ServiceError> {
         if holds.len() > LEGAL_HOLDS_MAX {
-            return Err(ServiceError::usage(format!("at most {LEGAL_HOLDS_MAX} objects can be kept")));
+            return Err(ServiceError::usage_error(format!("at most {LEGAL_HOLDS_MAX} objects can be kept")));
         }
         let checked = holds.into_iter().map(|hold| {
             let object = ObjectUuid::parse_hyphenated(&hold.object)
-                .map_err(|_| ServiceError::usage(format!("`{}` is not a UUID", hold.object)))?;
+                .map_err(|_| ServiceError::usage_error(format!("`{}` is not a UUID", hold.object)))?;
             let versions = self.store.objects.object_versions(&object)?;
             if !versions.iter().any(|record| record.origin != self.log.me && record.data_key.is_some()) {
                 return Err(ServiceError::not_found(&format!("an object `{}` of another hub", hold.object)));
@@ -162,7 +166,7 @@ impl DepartureService {
         let departure = Departure { log: self.log.id, opening, proof };
         Ok(ClosedLog {
             index: index.0,
-            confirmed_by: self.logs.load_anchoring(&self.log.id, index)?.confirmed_by,
+            confirmed_by: self.logs.find_witnessing_states(&self.log.id, index)?.confirmed_by,
             departure: HEXLOWER.encode(&codec::encode(&departure)),
         })
     }

@@ -6,7 +6,7 @@ use clap::Args;
 use cresset_api::client::{ControlClient, QueryStringBuilder};
 use cresset_api::{CommandError, CommandResult, ExitCode, Output};
 use cresset_cli::period;
-use cresset_hub::text::{escape_untrusted, format_utc_time, mark_exercise};
+use cresset_hub::text::{escape_untrusted, format_utc_time, title_with_exercise_marker};
 use jiff::Timestamp;
 
 use super::types::{LIMIT, LIMIT_MAX, ListResponse, ListedObject, ObjectChange, parse_tlps};
@@ -117,10 +117,10 @@ fn format_line(object: &ListedObject, output: Output) -> Result<String, CommandE
 impl ListArguments {
     fn to_query(&self) -> QueryStringBuilder {
         let query = QueryStringBuilder::from_parameter("since", self.since).with_parameter("limit", Some(self.limit));
-        self.filters().into_iter().fold(query, |query, (name, value)| query.with_parameter(name, value))
+        self.filter_parameters().into_iter().fold(query, |query, (name, value)| query.with_parameter(name, value))
     }
 
-    fn filters(&self) -> [(&'static str, Option<&String>); 4] {
+    fn filter_parameters(&self) -> [(&'static str, Option<&String>); 4] {
         [("from", &self.from), ("tlp", &self.tlp), ("tag", &self.tag), ("format", &self.format)]
             .map(|(name, value)| (name, value.as_ref()))
     }
@@ -147,7 +147,7 @@ fn render_page(page: &ListResponse, arguments: &ListArguments) -> String {
 
 fn render_empty_page(arguments: &ListArguments) -> String {
     let given = arguments
-        .filters()
+        .filter_parameters()
         .into_iter()
         .filter_map(|(name, value)| Some(format!("--{name} {}", escape_untrusted(value?))));
     let since = arguments.since.map(|since| format!("--since {}", format_utc_time(since)));
@@ -179,8 +179,11 @@ fn render_row(object: &ListedObject) -> String {
         (ObjectChange::Stored, Some(title)) => format!("{title} ({})", object.format),
     };
     let from = if object.own { "self" } else { &object.country };
-    let (from, title) =
-        mark_imported_cells(from, object.imported_from.as_deref(), &mark_exercise(&title, object.exercise));
+    let (from, title) = mark_imported_cells(
+        from,
+        object.imported_from.as_deref(),
+        &title_with_exercise_marker(&title, object.exercise),
+    );
     align_columns([&stored, &from, object.tlp.strip_prefix("TLP:").unwrap_or(&object.tlp), &object.uuid, &title])
 }
 

@@ -93,7 +93,9 @@ impl ObjectListService {
                 let cursor = cursor.as_deref().map(|text| self.parse_cursor(text)).transpose()?;
                 cresset_tasks::block_in_place(|| self.list_older(&filter, cursor))
             }
-            _ => Err(ServiceError::usage("use `cursor` for older objects, or `after` and `wait_s` for newer ones")),
+            _ => {
+                Err(ServiceError::usage_error("use `cursor` for older objects, or `after` and `wait_s` for newer ones"))
+            }
         }
     }
 
@@ -122,7 +124,7 @@ impl ObjectListService {
 
     /// Lists current versions backwards from a cursor, or from the newest.
     fn list_older(&self, filter: &ObjectListFilter, from: Option<Cursor>) -> Result<ListResponse, ServiceError> {
-        let head = self.catalog.head()?;
+        let head = self.catalog.feed_head()?;
         let oldest = self.catalog.cursor_at(UnixSeconds(filter.since))?;
         // With a tag filter, these are the objects that may have the tag and have not been listed yet.
         let mut candidates = self.find_tag_candidates(filter)?;
@@ -131,7 +133,7 @@ impl ObjectListService {
         let mut position = from.unwrap_or(head);
         let mut next = None;
         while !candidates.as_ref().is_some_and(BTreeSet::is_empty) {
-            let page = self.catalog.feed(position, FEED_PAGE).newest_first().next_page()?;
+            let page = self.catalog.changes_after(position, FEED_PAGE).newest_first().next_page()?;
             next = self.fill_page(filter, &page.items, &mut candidates, &mut objects)?;
 
             // Stop when the response is full, or the period has no older changes.
@@ -180,7 +182,7 @@ impl ObjectListService {
         let mut objects = Vec::new();
         let mut more = true;
         while more && objects.len() < filter.limit {
-            let page = self.catalog.feed(*after, FEED_PAGE.min(filter.limit - objects.len())).next_page()?;
+            let page = self.catalog.changes_after(*after, FEED_PAGE.min(filter.limit - objects.len())).next_page()?;
             for change in &page.items {
                 objects.extend(self.describe_change(filter, change)?);
             }
@@ -200,7 +202,7 @@ impl ObjectListService {
     ) -> Result<Option<ListedObject>, ServiceError> {
         let record = &change.record;
         let tlp = codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX).ok().map(|marking| marking.tlp);
-        if !filter.accepts(record, &self.catalog) {
+        if !filter.matches_time_origin_and_format(record, &self.catalog) {
             return Ok(None);
         }
 
@@ -235,7 +237,7 @@ impl ObjectListService {
     /// Returns the kind of a change, if it still describes the object's current state.
     fn classify_if_current(&self, change: &Change) -> Result<Option<ObjectChange>, ServiceError> {
         let object = &change.record.object;
-        let (current, kind) = match (self.catalog.current(&object.uuid)?, change.kind) {
+        let (current, kind) = match (self.catalog.current_version(&object.uuid)?, change.kind) {
             (CurrentVersion::Live(live), ChangeKind::Stored) => (live.object, ObjectChange::Stored),
             (CurrentVersion::Withdrawn(last), ChangeKind::Withdrawn) => (last.object, ObjectChange::Withdrawn),
             (CurrentVersion::Withdrawn(last), ChangeKind::Erased) => (last.object, ObjectChange::Erased),
@@ -312,12 +314,12 @@ impl ObjectListService {
     fn parse_filter(&self, query: &ListQuery) -> Result<ObjectListFilter, ServiceError> {
         let limit = query.limit.unwrap_or(LIMIT);
         if !(1..=LIMIT_MAX).contains(&limit) {
-            return Err(ServiceError::usage(format!("invalid limit {limit}: expected 1 to {LIMIT_MAX}")));
+            return Err(ServiceError::usage_error(format!("invalid limit {limit}: expected 1 to {LIMIT_MAX}")));
         }
         Ok(ObjectListFilter {
             since: query.since.unwrap_or(0),
             origins: query.from.as_deref().map(|name| self.resolve_origins(name)).transpose()?,
-            tlps: query.tlp.as_deref().map(parse_tlps).transpose().map_err(ServiceError::usage)?,
+            tlps: query.tlp.as_deref().map(parse_tlps).transpose().map_err(ServiceError::usage_error)?,
             tag: query.tag.as_ref().map(|tag| tag.trim().to_lowercase()),
             media_type: query.format.as_deref().map(|name| self.resolve_media_type(name)).transpose()?,
             limit,
@@ -337,8 +339,8 @@ impl ObjectListService {
             _ => {
                 let countries: BTreeSet<String> = hubs.iter().map(|hub| hub.country.to_string()).collect();
                 let countries = Vec::from_iter(countries).join(", ");
-                let error = ServiceError::usage(format!("no hub in the roster is called `{name}`"));
-                Err(error.hint(format!("use `self`, `others`, a hub's domain, or one of {countries}")))
+                let error = ServiceError::usage_error(format!("no hub in the roster is called `{name}`"));
+                Err(error.with_hint(format!("use `self`, `others`, a hub's domain, or one of {countries}")))
             }
         }
     }
@@ -352,8 +354,8 @@ impl ObjectListService {
             None if name.contains('/') => Ok(name.to_owned()),
             None => {
                 let known: Vec<&str> = self.catalog.formats.names().collect();
-                let error = ServiceError::usage(format!("unknown format `{name}`"));
-                Err(error.hint(format!("use a media type, or one of {}", known.join(", "))))
+                let error = ServiceError::usage_error(format!("unknown format `{name}`"));
+                Err(error.with_hint(format!("use a media type, or one of {}", known.join(", "))))
             }
         }
     }
@@ -361,15 +363,15 @@ impl ObjectListService {
     fn parse_cursor(&self, text: &str) -> Result<Cursor, ServiceError> {
         self.catalog.decode_cursor(text)?.ok_or_else(|| {
             let error =
-                ServiceError::usage("invalid cursor: it is incomplete, another hub's, or from before a restore");
-            error.hint("list again without a cursor")
+                ServiceError::usage_error("invalid cursor: it is incomplete, another hub's, or from before a restore");
+            error.with_hint("list again without a cursor")
         })
     }
 }
 
 impl ObjectListFilter {
     /// Checks time, origin and format: the fields that a record keeps after erasure.
-    fn accepts(&self, record: &ObjectRecord, catalog: &Catalog) -> bool {
+    fn matches_time_origin_and_format(&self, record: &ObjectRecord, catalog: &Catalog) -> bool {
         let is_from = |origins: &OriginFilter| match origins {
             OriginFilter::Only(hubs) => hubs.contains(&record.origin),
             OriginFilter::Others => record.origin != catalog.me,

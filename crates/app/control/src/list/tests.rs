@@ -40,7 +40,7 @@ async fn a_follower_hears_of_new_versions_and_removals() {
 
     publish(&node, 2, 2, &["tlp:green"]).await;
     let catalog = &node.services.catalog;
-    let newest = catalog.current(&ObjectUuid::parse_hyphenated(&uuid(2)).unwrap()).unwrap().live().unwrap();
+    let newest = catalog.current_version(&ObjectUuid::parse_hyphenated(&uuid(2)).unwrap()).unwrap().live().unwrap();
     node.services.store.objects.erase_object(&newest.object).unwrap();
     let removed = page(&node, json!({ "after": heard.latest, "tlp": "green" })).await.unwrap();
     let changes: Vec<_> = removed.objects.iter().map(|object| (object.change, object.uuid.clone())).collect();

@@ -148,7 +148,7 @@ impl LogQueryService {
     }
 
     /// Finds the other Member States that have witnessed a leaf, by recording a checkpoint that covers it in their own logs.
-    pub(super) fn load_anchoring(&self, log: &LogId, index: LeafIndex) -> Result<Anchoring, ServiceError> {
+    pub(super) fn find_witnessing_states(&self, log: &LogId, index: LeafIndex) -> Result<Anchoring, ServiceError> {
         let log = LogConfirmations::load(&self.store, &self.log.membership.snapshot(), log)?;
 
         let confirmed_by = log.confirming_states(index).map(|country| country.to_string()).collect();
@@ -177,7 +177,7 @@ impl LogQueryService {
         if let Some((_, log)) = snapshot.roster.log_by_origin(text) {
             return Ok(log.id);
         }
-        let hub = snapshot.roster.find(text).map_err(ServiceError::not_found_text)?;
+        let hub = snapshot.roster.find(text).map_err(ServiceError::not_found_with_message)?;
         hub.current_log().map(|log| log.id).ok_or_else(|| ServiceError::not_found("the hub's log"))
     }
 
@@ -190,11 +190,11 @@ impl LogQueryService {
         let head = store.logs.head(&log)?.filter(|head| head.head.size.0 > index.0 && head.head.size <= tree.size());
         let head = head.ok_or_else(|| {
             ServiceError::not_found("a signed checkpoint that covers that leaf")
-                .hint("`cresset log` shows how far the log is signed")
+                .with_hint("`cresset log` shows how far the log is signed")
         })?;
-        let path = prove_inclusion(&tree, index, head.head.size).map_err(ServiceError::integrity)?;
+        let path = prove_inclusion(&tree, index, head.head.size).map_err(ServiceError::integrity_error)?;
         let proof = ProofFile { leaf: store.logs.entry(&log, index)?.leaf, index, path, note: head.note };
-        proof.verify().map_err(ServiceError::integrity)?;
+        proof.verify().map_err(ServiceError::integrity_error)?;
         Ok(ProofResponse { proof: proof.to_text() })
     }
 

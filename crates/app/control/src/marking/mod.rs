@@ -18,7 +18,7 @@ pub struct MarkingArguments {
 }
 
 pub fn run(arguments: &MarkingArguments, output: Output) -> CommandResult {
-    let bytes = files::read(&arguments.file, DOCUMENT_BYTES_MAX)?;
+    let bytes = files::read_file_or_stdin(&arguments.file, DOCUMENT_BYTES_MAX)?;
     let bytes = cresset_api::files::decode(&arguments.file, bytes)?;
     let documents = read_labels(&bytes)?;
     output.print_success(&MarkingResponse::new(&documents), render_markings)

@@ -33,8 +33,8 @@ async fn handle_convert(
 }
 
 fn convert_stored_object(catalog: &Catalog, uuid: &str, format: &str) -> Result<Conversion, ServiceError> {
-    let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(|_| ServiceError::usage("invalid UUID"))?;
-    let record = catalog.current(&uuid)?.live().ok_or_else(|| ServiceError::not_found("the object"))?;
+    let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(|_| ServiceError::usage_error("invalid UUID"))?;
+    let record = catalog.current_version(&uuid)?.live().ok_or_else(|| ServiceError::not_found("the object"))?;
     let view = stored_view::open(catalog, &record.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
     convert_view(&catalog.formats, view, record.stored, format)
 }
@@ -49,10 +49,11 @@ pub fn convert_view(
     let converted = match format {
         "stix" => to_stix_bundle(formats, &view),
         "misp" => to_misp_event(formats, view, stored),
-        _ => return Err(ServiceError::usage("objects convert to `stix` and `misp` only")),
+        _ => return Err(ServiceError::usage_error("objects convert to `stix` and `misp` only")),
     };
     let converted = converted.map_err(ServiceError::internal)?;
-    let (native, losses) = converted.ok_or_else(|| ServiceError::usage("the object has no indicator to convert"))?;
+    let (native, losses) =
+        converted.ok_or_else(|| ServiceError::usage_error("the object has no indicator to convert"))?;
     Ok(Conversion { native, losses: losses.into_iter().map(|loss| loss.what).collect() })
 }
 

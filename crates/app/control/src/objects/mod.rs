@@ -54,7 +54,7 @@ async fn handle_show(
 impl ObjectQueryService {
     /// Returns the newest stored version of an object with its proof, optionally waiting for it to arrive.
     pub async fn load_object(&self, uuid: &str, query: ObjectQuery) -> Result<ObjectResponse, ServiceError> {
-        let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(|_| ServiceError::usage("invalid UUID"))?;
+        let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(|_| ServiceError::usage_error("invalid UUID"))?;
         let version = ObjectVersion(query.version.unwrap_or(0));
         let max_wait = Duration::from_secs(query.wait_s.unwrap_or(0).min(WAIT_S_MAX));
         let record = self.wait_for_record(&uuid, version, max_wait).await?;
@@ -101,7 +101,7 @@ impl ObjectQueryService {
             summary: self.summarise_record(record),
             units,
             native,
-            anchoring: self.logs.load_anchoring(&record.object.log, record.object.index)?,
+            anchoring: self.logs.find_witnessing_states(&record.object.log, record.object.index)?,
             included: self.logs.is_included(&record.object.log, record.object.index)?,
             queued: if record.origin == self.log.me {
                 self.publisher.find_unacknowledged_recipients(&record.object.uuid)?
@@ -114,9 +114,9 @@ impl ObjectQueryService {
     }
 
     fn find_newest_record(&self, uuid: &ObjectUuid, version: ObjectVersion) -> Result<ObjectRecord, ServiceError> {
-        self.catalog.current(uuid)?.live().filter(|record| record.object.version >= version).ok_or_else(|| {
+        self.catalog.current_version(uuid)?.live().filter(|record| record.object.version >= version).ok_or_else(|| {
             ServiceError::not_found("the object")
-                .hint("`cresset list` shows the stored objects; `cresset search VALUE` finds objects by indicator")
+                .with_hint("`cresset list` shows the stored objects; `cresset search VALUE` finds objects by indicator")
         })
     }
 

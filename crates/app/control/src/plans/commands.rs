@@ -44,10 +44,10 @@ pub fn run(client: &ControlClient, command: &PlanCommand, output: Output) -> Com
         }
     };
     // The body is the plan followed by the documents, and `plan_bytes` says where the plan ends.
-    let mut body = files::read(plan, PLAN_FILE_BYTES_MAX)?;
+    let mut body = files::read_file_or_stdin(plan, PLAN_FILE_BYTES_MAX)?;
     let query = QueryStringBuilder::from_parameter("plan_bytes", (!documents.is_empty()).then_some(body.len()));
     if !documents.is_empty() {
-        let mut documents = ValidatedFiles::check(documents, options)?;
+        let mut documents = ValidatedFiles::read_and_validate(documents, options)?;
         let all = documents.require_single_batch()?;
         body = documents.append_batch(body, all)?;
     }

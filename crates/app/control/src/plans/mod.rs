@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, Params, UploadLimiter, read};
+use cresset_api::http::{ApiResult, Params, UploadLimiter, read_body_within_limit};
 use cresset_api::plans::{PlanApprovalService, PlanQuery, PlanResponse};
 use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
@@ -25,8 +25,8 @@ async fn handle_show(
     body: Body,
 ) -> ApiResult<PlanResponse> {
     let _permit = uploads.try_acquire()?;
-    let body = read(body, max_body_bytes(&query)).await?;
-    Ok(Json(cresset_tasks::block_in_place(|| plans.inspect_plan(&query, &body))?))
+    let body = read_body_within_limit(body, max_body_bytes(&query)).await?;
+    Ok(Json(cresset_tasks::block_in_place(|| plans.report_plan_status(&query, &body))?))
 }
 
 async fn handle_approve(
@@ -36,7 +36,7 @@ async fn handle_approve(
     body: Body,
 ) -> ApiResult<PlanResponse> {
     let _permit = uploads.try_acquire()?;
-    let body = read(body, max_body_bytes(&query)).await?;
+    let body = read_body_within_limit(body, max_body_bytes(&query)).await?;
     Ok(Json(cresset_tasks::block_in_place(|| plans.approve_plan(caller, query, &body))?))
 }
 

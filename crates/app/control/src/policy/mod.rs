@@ -122,7 +122,7 @@ impl PolicyAdminService {
         caller: Caller,
         request: AdoptPolicyRequest,
     ) -> Result<PolicyResponse, ServiceError> {
-        let by = self.attribute_to_caller(caller, request.reason)?;
+        let by = self.build_operator_attribution(caller, request.reason)?;
         let control = self.clone();
         let approval = to_approval(&by);
         let proposal =
@@ -134,7 +134,10 @@ impl PolicyAdminService {
                     return self.record_first_approval("adopt another policy", by, until);
                 }
             };
-        self.action_log.record(OperatorActionRecord { order: format!("{ORDER}adopt {}", full_name(&adopted)), by });
+        self.action_log.append_to_access_log(OperatorActionRecord {
+            order: format!("{ORDER}adopt {}", format_bundle_identity(&adopted)),
+            by,
+        });
         self.active_policy()
     }
 
@@ -144,7 +147,7 @@ impl PolicyAdminService {
         caller: Caller,
         request: RollbackRequest,
     ) -> Result<PolicyResponse, ServiceError> {
-        let by = self.attribute_to_caller(caller, request.reason)?;
+        let by = self.build_operator_attribution(caller, request.reason)?;
         let control = self.clone();
         let approval = to_approval(&by);
         let before = match run_blocking(move || Ok(national::roll_back(&control.policy, &approval)?)).await? {
@@ -153,8 +156,8 @@ impl PolicyAdminService {
                 return self.record_first_approval("go back to the policy before", by, until);
             }
         };
-        let before = before.map_or_else(|| "none".to_owned(), |before| full_name(&before));
-        self.action_log.record(OperatorActionRecord { order: format!("{ORDER}go back to {before}"), by });
+        let before = before.map_or_else(|| "none".to_owned(), |before| format_bundle_identity(&before));
+        self.action_log.append_to_access_log(OperatorActionRecord { order: format!("{ORDER}go back to {before}"), by });
         self.active_policy()
     }
 
@@ -176,17 +179,17 @@ impl PolicyAdminService {
         by: OperatorAttribution,
         until: UnixSeconds,
     ) -> Result<PolicyResponse, ServiceError> {
-        self.action_log.record(OperatorActionRecord { order: format!("first of two words: {what}"), by });
+        self.action_log.append_to_access_log(OperatorActionRecord { order: format!("first of two words: {what}"), by });
         Ok(PolicyResponse { second_word_until: Some(until.0), ..self.active_policy()? })
     }
 
-    fn attribute_to_caller(&self, caller: Caller, reason: String) -> Result<OperatorAttribution, ServiceError> {
+    fn build_operator_attribution(&self, caller: Caller, reason: String) -> Result<OperatorAttribution, ServiceError> {
         let uid = caller.require_uid()?;
         Ok(OperatorAttribution { uid, reason: validate_operator_reason(reason)?, at: self.log.now().0 })
     }
 }
 
-fn full_name(bundle: &PolicyBundle) -> String {
+fn format_bundle_identity(bundle: &PolicyBundle) -> String {
     format!("{} version {} ({})", bundle.name, bundle.version, bundle.digest())
 }
 

@@ -156,8 +156,8 @@ fn publish_files(
     configured: Option<UnreadTextAction>,
     output: Output,
 ) -> CommandResult {
-    let mut documents = ValidatedFiles::check(&arguments.file, &arguments.options)?;
-    let plan = arguments.plan.as_ref().map(|plan| files::read(plan, PLAN_FILE_BYTES_MAX)).transpose()?;
+    let mut documents = ValidatedFiles::read_and_validate(&arguments.file, &arguments.options)?;
+    let plan = arguments.plan.as_ref().map(|plan| files::read_file_or_stdin(plan, PLAN_FILE_BYTES_MAX)).transpose()?;
     let policies = arguments.policy.as_deref().map(PolicySourceText::read).transpose()?;
 
     // A plan covers exactly one request, so all files must then fit in one batch.
@@ -166,7 +166,7 @@ fn publish_files(
     let is_all_or_nothing = is_one_plan || documents.files.iter().any(|document| document.is_misp());
 
     let inputs = inputs::parse_derived_from(&arguments.derived_from)?;
-    if unread::must_hold(&documents.files, arguments.unread_text.or(configured), arguments.dry_run) {
+    if unread::decide_hold_for_review(&documents.files, arguments.unread_text.or(configured), arguments.dry_run) {
         documents.hold_lists_with_unread_text();
     }
 
@@ -337,8 +337,8 @@ impl BatchSender<'_> {
 
     /// The source objects that the batch starting with `file` is derived from. A plan file already contains them.
     fn collect_derivation_inputs(&self, file: usize) -> Option<DerivationInputs> {
-        let own = if self.plan.is_none() { self.documents.inputs(file) } else { None };
-        inputs::union(self.inputs.iter().chain(own).cloned())
+        let own = if self.plan.is_none() { self.documents.derivation_inputs(file) } else { None };
+        inputs::merge_input_lists(self.inputs.iter().chain(own).cloned())
     }
 
     /// Like [`Self::send`], but on error tries the files individually to name the first rejected one.
@@ -348,7 +348,10 @@ impl BatchSender<'_> {
             Err(error) => error,
         };
 
-        if batch.len() == 1 && self.documents.inputs(batch.start).is_some() && self.is_fault_of_a_file(&error) {
+        if batch.len() == 1
+            && self.documents.derivation_inputs(batch.start).is_some()
+            && self.is_fault_of_a_file(&error)
+        {
             return Err(self.attribute_error_to_file(batch.start, error));
         }
 

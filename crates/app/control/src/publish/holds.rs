@@ -65,7 +65,7 @@ impl HeldPublishService {
         Ok(answer)
     }
 
-    pub(crate) fn hold_warning(&self) -> Option<String> {
+    pub(crate) fn held_publish_warning(&self) -> Option<String> {
         match hold::list(&self.publisher) {
             Ok(holds) => {
                 let refused = holds.iter().filter(|(_, held)| held.refused.is_some()).count();

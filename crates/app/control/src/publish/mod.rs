@@ -13,7 +13,7 @@ use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, Params, REQUEST_BYTES_MAX, UploadLimiter, read, read_json};
+use cresset_api::http::{ApiResult, Params, REQUEST_BYTES_MAX, UploadLimiter, read_body_within_limit, read_json};
 use cresset_api::orders::OperatorActionLog;
 use cresset_hub::error::ServiceError;
 use cresset_hub::inputs::INPUT_LIST_BYTES_MAX;
@@ -59,7 +59,8 @@ async fn handle_publish(
     let plan_bytes_max = if query.plan_bytes.is_some() { PLAN_FILE_BYTES_MAX } else { 0 };
     let policy_bytes_max = if query.policy_bytes.is_some() { SOURCE_BYTES_MAX } else { 0 };
     let list_bytes_max = if query.derived_from_bytes.is_some() { INPUT_LIST_BYTES_MAX } else { 0 };
-    let body = read(body, DOCUMENT_BYTES_MAX + plan_bytes_max + policy_bytes_max + list_bytes_max).await?;
+    let body =
+        read_body_within_limit(body, DOCUMENT_BYTES_MAX + plan_bytes_max + policy_bytes_max + list_bytes_max).await?;
     Ok(Json(control.publish(caller, body, query).await?))
 }
 
@@ -72,8 +73,9 @@ async fn handle_confirm_withdrawals(
     let ConfirmWithdrawalsRequest { dry_run } = read_json(body, REQUEST_BYTES_MAX).await?;
     let uid = caller.require_uid()?;
     let withdrawals = &control.withdrawals;
-    let objects =
-        block_in_place(|| if dry_run { withdrawals.list_unconfirmed() } else { withdrawals.confirm_too_wide() })?;
+    let objects = block_in_place(|| {
+        if dry_run { withdrawals.list_unconfirmed() } else { withdrawals.confirm_overshare_withdrawals() }
+    })?;
     if !dry_run && !objects.is_empty() {
         let action = format!("confirm the withdrawal of earlier versions of {} objects", objects.len());
         block_in_place(|| control.action_log.record_action(uid, action, String::new()));
@@ -86,7 +88,7 @@ async fn handle_reassess(State(control): RouteState, caller: Caller, body: Body)
     let ReassessRequest { objects, all, dry_run } = read_json(body, REQUEST_BYTES_MAX).await?;
     let uid = caller.require_uid()?;
     if all != objects.is_empty() {
-        return Err(ServiceError::usage("give either `objects` or `all`").into());
+        return Err(ServiceError::usage_error("give either `objects` or `all`").into());
     }
     let uuids = objects.iter().map(|text| parse_uuid(text)).collect::<Result<Vec<_>, _>>()?;
     let result = block_in_place(|| {

@@ -8,7 +8,7 @@ use cresset_hub::text::escape_untrusted;
 use crate::documents::ValidatedFile;
 
 /// Whether to hold lists with unrecognised text for review. A dry run only warns, and never prompts.
-pub(crate) fn must_hold(files: &[ValidatedFile], mode: Option<UnreadTextAction>, dry_run: bool) -> bool {
+pub(crate) fn decide_hold_for_review(files: &[ValidatedFile], mode: Option<UnreadTextAction>, dry_run: bool) -> bool {
     let is_terminal = io::stdin().is_terminal() && io::stderr().is_terminal();
     let agrees = || dry_run || prompt_to_publish(files, &mut io::stdin().lock(), &mut io::stderr()).unwrap_or(false);
     files.iter().any(ValidatedFile::has_unread_text) && decide_whether_to_hold(mode, is_terminal, agrees)
@@ -17,7 +17,7 @@ pub(crate) fn must_hold(files: &[ValidatedFile], mode: Option<UnreadTextAction>,
 fn decide_whether_to_hold(mode: Option<UnreadTextAction>, is_terminal: bool, agrees: impl FnOnce() -> bool) -> bool {
     match mode {
         None | Some(UnreadTextAction::Ask) if is_terminal => !agrees(),
-        mode => mode.is_some_and(UnreadTextAction::holds_unattended),
+        mode => mode.is_some_and(UnreadTextAction::needs_review_when_unattended),
     }
 }
 
@@ -66,7 +66,7 @@ mod tests {
             std::fs::write(&path, format!("{line}\nbad[.]example\n")).unwrap();
             path
         });
-        let mut documents = ValidatedFiles::check(&paths, &FileOptions::default()).unwrap();
+        let mut documents = ValidatedFiles::read_and_validate(&paths, &FileOptions::default()).unwrap();
         for (answer, agrees) in [("Y\n", true), ("\n", false), ("", false), ("maybe\n", false)] {
             let mut shown = Vec::new();
             assert_eq!(prompt_to_publish(&documents.files, &mut answer.as_bytes(), &mut shown).unwrap(), agrees);

@@ -56,7 +56,7 @@ pub fn request_next_generation(
 ) -> CommandResult {
     let request = GenerationRequest { reason: arguments.reason };
     let answer: GenerationResponse = client.post("/v1/generation", &request)?;
-    files::write_hex(&arguments.out, &answer.request)?;
+    files::write_decoded_hex(&arguments.out, &answer.request)?;
     output.print_success(&answer, |answer| render_generation_request(answer, arguments))
 }
 

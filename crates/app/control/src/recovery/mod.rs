@@ -56,13 +56,13 @@ async fn handle_open_gate(State(logs): State<LogQueryService>, caller: Caller, b
 fn check_gate_can_open(log: &LocalLog) -> Result<(), ServiceError> {
     let can_open = matches!(log.state.status(), LogStatus::Writer | LogStatus::Unaccounted { .. });
     if !can_open || log.writer.status().halted {
-        return Err(ServiceError::usage(format!(
+        return Err(ServiceError::usage_error(format!(
             "signing now would fork this log; it is {}",
             status::current_signing_status(log)
         )));
     }
     if log.writer.status().gate_open {
-        return Err(ServiceError::usage("the hub is already signing, so no override is needed"));
+        return Err(ServiceError::usage_error("the hub is already signing, so no override is needed"));
     }
     Ok(())
 }

@@ -49,10 +49,10 @@ pub fn run(client: &ControlClient, arguments: &RenewArguments, output: Output) -
     let answer: KeyRenewalResponse = client.post("/v1/renewal", &renewal)?;
     // Write the recovery data first, so that no request exists for keys that cannot be recovered.
     if let Some((path, supplement)) = arguments.recovery_out.as_ref().zip(answer.supplement.as_ref()) {
-        files::write_hex(path, supplement)?;
+        files::write_decoded_hex(path, supplement)?;
     }
     if let Some(path) = &arguments.out {
-        files::write_hex(path, &answer.request)?;
+        files::write_decoded_hex(path, &answer.request)?;
     } else {
         let request = HEXLOWER.decode(answer.request.as_bytes()).map_err(|_| CommandError::BadAnswer)?;
         client.upload::<IgnoredAny>("/v1/proposals/renewal", QueryStringBuilder::default(), request)?;
@@ -62,7 +62,7 @@ pub fn run(client: &ControlClient, arguments: &RenewArguments, output: Output) -
 
 /// `cresset crl import`.
 pub fn import_revocation_list(client: &ControlClient, file: &Path, output: Output) -> CommandResult {
-    let bytes = files::read(file, REVOCATION_LIST_BYTES_MAX)?;
+    let bytes = files::read_file_or_stdin(file, REVOCATION_LIST_BYTES_MAX)?;
     let answer: RevocationResponse = client.upload("/v1/crl", QueryStringBuilder::default(), bytes)?;
     output.print_success(&answer, |answer| {
         let RevocationResponse { entries, counting, roster, next_update } = answer;

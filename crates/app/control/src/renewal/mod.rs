@@ -9,7 +9,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
-use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read, read_json, run_blocking};
+use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_body_within_limit, read_json, run_blocking};
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::LifecycleService;
 use cresset_hub::lifecycle::enrol::finish::{self, WelcomeReport};
@@ -32,8 +32,9 @@ pub(crate) fn routes(log: Arc<LocalLog>, lifecycle: Arc<LifecycleService>) -> Ro
 }
 
 async fn handle_import_crl(State(log): State<Arc<LocalLog>>, body: Body) -> ApiResult<RevocationResponse> {
-    let list = read(body, REVOCATION_LIST_BYTES_MAX).await?;
-    let work = move || revocation::import_list(&log.membership, &list, log.now()).map_err(ServiceError::integrity);
+    let list = read_body_within_limit(body, REVOCATION_LIST_BYTES_MAX).await?;
+    let work =
+        move || revocation::import_list(&log.membership, &list, log.now()).map_err(ServiceError::integrity_error);
     let imported = run_blocking(work).await?;
     Ok(Json(RevocationResponse {
         entries: imported.list.entries.len(),
@@ -44,7 +45,7 @@ async fn handle_import_crl(State(log): State<Arc<LocalLog>>, body: Body) -> ApiR
 }
 
 async fn handle_welcome(State(lifecycle): State<Arc<LifecycleService>>, body: Body) -> ApiResult<WelcomeReport> {
-    let bundle = read(body, PACKET_BYTES_MAX).await?;
+    let bundle = read_body_within_limit(body, PACKET_BYTES_MAX).await?;
     Ok(Json(run_blocking(move || finish::adopt_welcome(&lifecycle, &bundle)).await?))
 }
 

@@ -70,7 +70,7 @@ impl ReviewService {
         // Save the answers before the release, which reads them.
         remember_answers()?;
         markings.save(&self.publisher)?;
-        let published = match self.publisher.release(release).await {
+        let published = match self.publisher.release_or_hold(release).await {
             Ok(published) => published,
             Err(error) => {
                 // Roll back a rejected answer, so that it does not affect the next publish.
@@ -128,14 +128,14 @@ fn require_answerable_case(
     id: u64,
 ) -> Result<&LocalReviewCase, ServiceError> {
     let ReviewQueueCase::Own(own) = case else {
-        return Err(ServiceError::usage("that is another hub's object; only its owner can correct it")
-            .hint("use `cresset review release` or `cresset review drop`"));
+        return Err(ServiceError::usage_error("that is another hub's object; only its owner can correct it")
+            .with_hint("use `cresset review release` or `cresset review drop`"));
     };
     if options.distribution.is_some() && !own.has_distribution_question() {
-        return Err(ServiceError::usage(
+        return Err(ServiceError::usage_error(
             "--distribution applies only to an operator's own file that is held because of its distribution",
         )
-        .hint(format!("`cresset review show {id}` lists the open questions")));
+        .with_hint(format!("`cresset review show {id}` lists the open questions")));
     }
     Ok(own)
 }
@@ -203,7 +203,9 @@ fn choose_version(
 fn parse_answer(request: &ReviewAnswerRequest, options: IntakeOptions) -> Result<Option<ReviewerAnswer>, ServiceError> {
     match (options.label, &request.role) {
         (None, None) if request.false_alarm => Ok(Some(ReviewerAnswer::FalseAlarm)),
-        _ if request.false_alarm => Err(ServiceError::usage("a false alarm cannot be combined with a label or a role")),
+        _ if request.false_alarm => {
+            Err(ServiceError::usage_error("a false alarm cannot be combined with a label or a role"))
+        }
         (Some(label), None) => Ok(Some(ReviewerAnswer::Label(label))),
         (None, None) if options.distribution.is_some() => Ok(None),
         (None, Some(role)) => {
@@ -211,11 +213,11 @@ fn parse_answer(request: &ReviewAnswerRequest, options: IntakeOptions) -> Result
                 "attacker" => IdentifierRole::Attacker,
                 "victim" => IdentifierRole::Victim,
                 "bystander" => IdentifierRole::Bystander,
-                _ => return Err(ServiceError::usage("invalid role: expected attacker, victim or bystander")),
+                _ => return Err(ServiceError::usage_error("invalid role: expected attacker, victim or bystander")),
             };
             Ok(Some(ReviewerAnswer::Role { units: request.units.iter().copied().collect(), role }))
         }
-        _ => Err(ServiceError::usage("give either a label or a role")),
+        _ => Err(ServiceError::usage_error("give either a label or a role")),
     }
 }
 

@@ -5,7 +5,7 @@ use cresset_api::orders::validate_operator_reason;
 use cresset_hub::access::ObjectHandle;
 use cresset_hub::catalog::stored_view;
 use cresset_hub::error::ServiceError;
-use cresset_hub::ingest::{find_contradiction, find_format_fault, find_refusal_reason};
+use cresset_hub::ingest::{find_conflict_with_stored, find_format_fault, find_refusal_reason};
 use cresset_hub::review::{self, LocalReviewCase, ReceivedCase, ReviewQueueCase, summarise_by_source};
 use cresset_hub::{publish, sightings};
 use cresset_interop::attachment::without_key;
@@ -46,7 +46,7 @@ impl ReviewService {
     pub fn load_case(&self, id: u64) -> Result<ReviewCaseResponse, ServiceError> {
         let (number, case) = self.find_case(id)?;
         let ReviewCaseDetails { native, units, advice } = match &case {
-            ReviewQueueCase::Received(received) => self.received_details(id, received)?,
+            ReviewQueueCase::Received(received) => self.load_received_case_details(id, received)?,
             ReviewQueueCase::Own(own) => {
                 let native = self.load_document(number)?;
                 let format = self.publisher.find_format(own.order.media_type.as_deref());
@@ -90,8 +90,8 @@ impl ReviewService {
 
     /// The error for an attempt to release one of this hub's own objects without answering its questions.
     fn unanswered_case_error(id: u64) -> ServiceError {
-        ServiceError::usage("this hub's own objects are released by answering their open questions")
-            .hint(format!("`cresset review show {id}` lists the open questions"))
+        ServiceError::usage_error("this hub's own objects are released by answering their open questions")
+            .with_hint(format!("`cresset review show {id}` lists the open questions"))
     }
 
     /// Summarises, by source, the content that is held for a missing or unclear label.
@@ -121,10 +121,10 @@ impl ReviewService {
     pub fn find_case(&self, id: u64) -> Result<(QueueNumber, ReviewQueueCase), ServiceError> {
         let number = QueueNumber(id);
         let entry = self.store.queues.entry(Queue::Review, number)?.ok_or_else(|| {
-            ServiceError::not_found_text(format!("there is no review item {id}"))
-                .hint("`cresset review list` shows the waiting items")
+            ServiceError::not_found_with_message(format!("there is no review item {id}"))
+                .with_hint("`cresset review list` shows the waiting items")
         })?;
-        Ok((number, ReviewQueueCase::from_bytes(&entry).map_err(ServiceError::integrity)?))
+        Ok((number, ReviewQueueCase::from_bytes(&entry).map_err(ServiceError::integrity_error)?))
     }
 
     /// Looks up the object that is held for review, so that the caller can open it through a `Reader`, which applies policy.
@@ -145,7 +145,7 @@ impl ReviewService {
         decision: HeldObjectDecision,
     ) -> Result<(), ServiceError> {
         if decision == HeldObjectDecision::Admit {
-            self.check_release(case)?;
+            self.ensure_releasable(case)?;
             self.record_sightings(case)?;
         }
 
@@ -179,31 +179,35 @@ impl ReviewService {
     }
 
     /// Checks that a reviewer may release the object. Conflicts with other objects cannot be overridden.
-    fn check_release(&self, case: &ReceivedCase) -> Result<(), ServiceError> {
+    fn ensure_releasable(&self, case: &ReceivedCase) -> Result<(), ServiceError> {
         if let Some(remedy) = case.reason.remedy() {
-            return Err(ServiceError::usage(format!("`{}` cannot be released: {}", case.reason.code(), case.words))
-                .hint(format!("{remedy}; `cresset review drop` removes it")));
+            return Err(ServiceError::usage_error(format!(
+                "`{}` cannot be released: {}",
+                case.reason.code(),
+                case.words
+            ))
+            .with_hint(format!("{remedy}; `cresset review drop` removes it")));
         }
 
         // Since the object was held, another hub may have published the same UUID, or its owner different content for this version.
         let record = self.store.objects.object(&case.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
         if let Some((reason, cause)) =
-            find_contradiction(&self.ingest, record.origin, &case.object, record.object_root)?
+            find_conflict_with_stored(&self.ingest, record.origin, &case.object, record.object_root)?
         {
-            return Err(ServiceError::usage(format!("it cannot be released any more: {cause}"))
-                .hint(format!("{}; `cresset review drop` removes it", reason.remedy().unwrap_or_default())));
+            return Err(ServiceError::usage_error(format!("it cannot be released any more: {cause}"))
+                .with_hint(format!("{}; `cresset review drop` removes it", reason.remedy().unwrap_or_default())));
         }
 
         // The policy or the sender's status may also have changed, or a date in the marking may have passed.
         let view = self.open_stored_view(case)?;
         let leaf = self.store.logs.entry(&case.object.log, case.object.index)?.leaf;
         if let Some(cause) = find_refusal_reason(&self.ingest, record.origin, &leaf, &view) {
-            return Err(ServiceError::usage(format!("the policy in force refuses it: {cause}"))
-                .hint("`cresset review drop` removes it"));
+            return Err(ServiceError::usage_error(format!("the policy in force refuses it: {cause}"))
+                .with_hint("`cresset review drop` removes it"));
         }
 
         if let Some(fault) = find_format_fault(&self.catalog.formats, &view) {
-            return Err(ServiceError::usage(fault).hint("upgrade Cresset on this hub first"));
+            return Err(ServiceError::usage_error(fault).with_hint("upgrade Cresset on this hub first"));
         }
         Ok(())
     }
@@ -212,7 +216,7 @@ impl ReviewService {
         stored_view::open(&self.catalog, &case.object)?.ok_or_else(|| ServiceError::not_found("the object"))
     }
 
-    fn received_details(&self, id: u64, case: &ReceivedCase) -> Result<ReviewCaseDetails, ServiceError> {
+    fn load_received_case_details(&self, id: u64, case: &ReceivedCase) -> Result<ReviewCaseDetails, ServiceError> {
         let view = self.open_stored_view(case)?;
         let schema = self.catalog.formats.schema(&view.share().media_type);
         let mut advice = match case.reason.remedy() {
@@ -222,7 +226,7 @@ impl ReviewService {
         advice.push(format!("`cresset review drop {id} --reason ...` destroys it and tells its owner"));
         // If this program version cannot rebuild the document, show only its units.
         let native = self.catalog.formats.rebuild(&view).unwrap_or_else(|_| b"null".to_vec());
-        Ok(ReviewCaseDetails { native, units: received_units(schema, view, case.reason.code()), advice })
+        Ok(ReviewCaseDetails { native, units: list_received_units(schema, view, case.reason.code()), advice })
     }
 
     /// Builds the entry of a review case in the list: its object, its source, why it is held, and when it is due.
@@ -278,7 +282,7 @@ impl ReviewService {
         summary.source.clone_from(&own.source);
         summary.reason = rules.join(", ");
         summary.words = descriptions.join("; ");
-        summary.units = own.units().len() as u64;
+        summary.units = own.questioned_units().len() as u64;
     }
 
     pub(crate) fn record_review_action(&self, uid: u32, reason: String, verb: &str, case: &ReviewQueueCase) {
@@ -335,11 +339,11 @@ fn suggest_distribution_answer(format: &dyn Format, id: u64, native: &[u8]) -> S
 /// Suggests the commands that resolve an unclear or missing label.
 fn suggest_label_answers(id: u64, own: &LocalReviewCase, parsed: &ParsedObject) -> Vec<String> {
     let object = &parsed.object;
-    let held_units = own.units();
+    let held_units = own.questioned_units();
     let lacks_clear_label = |unit: &Unit| unit.marking.tlp_is_default || unit.marking.held.is_some();
 
     let mut advice = Vec::new();
-    if !review::unresolved_signs(parsed).is_empty() {
+    if !review::unresolved_restriction_fingerprints(parsed).is_empty() {
         // A sign is text in the document that looks like a restriction.
         let signs = parsed.warnings.iter().filter(|warning| matches!(warning, Warning::Sign { is_held: true, .. }));
         advice.extend(signs.map(ToString::to_string));
@@ -366,7 +370,7 @@ pub fn format_unit_value(schema: &dyn Schema, unit: &Unit) -> String {
 }
 
 /// Lists the units of another hub's object. An attachment's decryption key is removed first, because [`format_unit_value`] would print it.
-fn received_units(schema: &dyn Schema, view: VerifiedView, rule: &str) -> Vec<CaseUnit> {
+fn list_received_units(schema: &dyn Schema, view: VerifiedView, rule: &str) -> Vec<CaseUnit> {
     let view = without_key(view);
     let units = view.units().iter().enumerate();
     units
@@ -406,7 +410,7 @@ mod tests {
         };
         let object = AttachmentFormat.parse(manifest.document(&ContentKey([0xcd; 32])).to_string().as_bytes()).unwrap();
         let view = VerifiedView::of_own(object, Suite::Hybrid2026, AttributeSeed::new([7; 32])).unwrap();
-        let units = received_units(AttachmentFormat.schema(), view, "a rule");
+        let units = list_received_units(AttachmentFormat.schema(), view, "a rule");
         let shown: String = units.into_iter().map(|unit| unit.value).collect();
         assert!(shown.contains("Cable 2") && !shown.contains("cdcd"), "{shown}");
     }

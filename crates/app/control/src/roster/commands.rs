@@ -23,7 +23,7 @@ pub enum RosterCommand {
 }
 
 pub fn import(client: &ControlClient, file: &Path, output: Output) -> CommandResult {
-    let bytes = files::read(file, cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX)?;
+    let bytes = files::read_file_or_stdin(file, cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX)?;
     output.print_success(&client.upload("/v1/roster", QueryStringBuilder::default(), bytes)?, text::render_import)
 }
 
@@ -42,7 +42,7 @@ pub struct RosterConsentArguments {
 /// Submits this user's approval of a rescue roster. Once two users have approved, writes the proof for the
 /// officers.
 pub fn consent_to_roster(client: &ControlClient, arguments: &RosterConsentArguments, output: Output) -> CommandResult {
-    let body = files::read(&arguments.body, ROSTER_BYTES_MAX)?;
+    let body = files::read_file_or_stdin(&arguments.body, ROSTER_BYTES_MAX)?;
     let query = QueryStringBuilder::from_parameter("digest", Some(&arguments.digest));
     let answer: ConsentResponse = client.upload("/v1/roster/consent", query, body)?;
 
@@ -51,7 +51,7 @@ pub fn consent_to_roster(client: &ControlClient, arguments: &RosterConsentArgume
         return Ok(ExitCode::Pending);
     };
 
-    files::write_hex(&arguments.out, &logged.consent)?;
+    files::write_decoded_hex(&arguments.out, &logged.consent)?;
     output.print_success(&answer, |answer| {
         format!(
             "This hub agrees to roster version {} without the old quorum (leaf {}).\nSend {} to the new officers; more than half of the \

@@ -5,7 +5,7 @@ use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, Params, read, run_blocking};
+use cresset_api::http::{ApiResult, Params, read_body_within_limit, run_blocking};
 use cresset_api::orders::{OperatorActionRecord, OperatorAttribution};
 use cresset_crypto::Verifier;
 use cresset_hub::error::ServiceError;
@@ -42,7 +42,7 @@ async fn handle_consent(
     body: Body,
 ) -> ApiResult<ConsentResponse> {
     let log = &logs.log;
-    let body = read(body, ROSTER_BYTES_MAX).await?;
+    let body = read_body_within_limit(body, ROSTER_BYTES_MAX).await?;
     let uid = caller.require_uid()?;
     let (version, successor) = validate_proposed_roster(log, &query.digest, &body)?;
 
@@ -76,8 +76,8 @@ fn prove_consent(
     let consent = Consent { log: log.id, opening, proof };
     let current_roster = log.membership.snapshot().roster.clone();
     consent.agrees_to(&current_roster, successor, &Verifier).map_err(|error| {
-                ServiceError::integrity(error.to_string())
-                    .hint("the consent is logged, but its proof does not verify yet: if the log keys are about to change, repeat this afterwards")
+                ServiceError::integrity_error(error.to_string())
+                    .with_hint("the consent is logged, but its proof does not verify yet: if the log keys are about to change, repeat this afterwards")
             })?;
 
     Ok(LoggedConsent { index: index.0, consent: HEXLOWER.encode(&codec::encode(&consent)) })
@@ -92,15 +92,16 @@ fn validate_proposed_roster(
     if !current_roster.is_active(&log.me) {
         let message =
             format!("this hub is not active in roster version {}, so it cannot consent", current_roster.version());
-        return Err(ServiceError::usage(message));
+        return Err(ServiceError::usage_error(message));
     }
     let proposed = log.membership.check_unsigned(body, log.now());
-    let version = proposed.map_err(ServiceError::integrity)?.version;
+    let version = proposed.map_err(ServiceError::integrity_error)?.version;
     let successor = roster_digest(body);
     if successor.to_string() != digest {
-        return Err(ServiceError::integrity(format!("the version has digest {successor}, not the one given")).hint(
-            "compare the digest with the new officers over a second channel, and read the changes before you agree",
-        ));
+        return Err(ServiceError::integrity_error(format!("the version has digest {successor}, not the one given"))
+            .with_hint(
+                "compare the digest with the new officers over a second channel, and read the changes before you agree",
+            ));
     }
     Ok((version, successor))
 }

@@ -11,7 +11,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
-use cresset_api::http::{ApiResult, UploadLimiter, read};
+use cresset_api::http::{ApiResult, UploadLimiter, read_body_within_limit};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::membership::{HubBlockReason, MembershipSnapshot};
@@ -38,22 +38,23 @@ pub(crate) fn routes(rosters: RosterImportService) -> Router {
 
 async fn handle_import(State(control): State<RosterImportService>, body: Body) -> ApiResult<RosterImportResponse> {
     let _permit = control.uploads.try_acquire()?;
-    let bytes = read(body, ROSTER_CHAIN_BYTES_MAX).await?;
-    Ok(Json(control.adopt_roster(bytes).await?))
+    let bytes = read_body_within_limit(body, ROSTER_CHAIN_BYTES_MAX).await?;
+    Ok(Json(control.import_roster_suspension_or_policy(bytes).await?))
 }
 
 impl RosterImportService {
     /// Accepts the rosters in a packet, and returns its policy bundle if the roster in force names that.
     fn accept_packet(&self, bytes: &[u8]) -> Result<Option<PolicyBundle>, ServiceError> {
-        let refuse =
-            |reason: &str| ServiceError::integrity(reason).hint("ask for the packet of the officer who signs last");
+        let refuse = |reason: &str| {
+            ServiceError::integrity_error(reason).with_hint("ask for the packet of the officer who signs last")
+        };
         let packet = Packet::from_bytes(bytes).map_err(|_| refuse("the packet is damaged or incomplete"))?;
         let rosters = packet.rosters().ok_or_else(|| refuse("the packet has no signed roster"))?;
-        let file = RosterFile::from_bytes(rosters).map_err(ServiceError::integrity)?;
+        let file = RosterFile::from_bytes(rosters).map_err(ServiceError::integrity_error)?;
 
         let membership = &self.log.membership;
         let before = membership.snapshot().roster.digest();
-        membership.accept(&file.rosters, self.log.now()).map_err(ServiceError::integrity)?;
+        membership.verify_and_apply_rosters(&file.rosters, self.log.now()).map_err(ServiceError::integrity_error)?;
         let snapshot = membership.snapshot();
         if snapshot.roster.digest() == before && packet.of_kind(PartKind::PROPOSAL).next().is_some() {
             return Err(refuse("the packet has no new roster, only a proposal that lacks a quorum of signatures"));
@@ -65,7 +66,10 @@ impl RosterImportService {
     }
 
     /// Imports new roster versions, a suspension, or a consortium policy bundle, depending on the file's content.
-    pub async fn adopt_roster(&self, bytes: Vec<u8>) -> Result<RosterImportResponse, ServiceError> {
+    pub async fn import_roster_suspension_or_policy(
+        &self,
+        bytes: Vec<u8>,
+    ) -> Result<RosterImportResponse, ServiceError> {
         let policy = match self.accept_file(&bytes)? {
             Some(bundle) => Some(self.policies.import_policy(bundle).await?),
             None => None,
@@ -87,7 +91,7 @@ impl RosterImportService {
 
         if let Ok(suspension) = SignedSuspension::from_bytes(bytes) {
             let accepted = membership.accept_suspensions(&[suspension], now);
-            accepted.map_err(ServiceError::integrity)?;
+            accepted.map_err(ServiceError::integrity_error)?;
             return Ok(None);
         }
         if let Ok(bundle) = PolicyBundle::from_bytes(bytes) {
@@ -98,8 +102,8 @@ impl RosterImportService {
             return self.accept_packet(bytes);
         }
 
-        let file = RosterFile::from_bytes(bytes).map_err(ServiceError::integrity)?;
-        membership.accept(&file.rosters, now).map_err(ServiceError::integrity)?;
+        let file = RosterFile::from_bytes(bytes).map_err(ServiceError::integrity_error)?;
+        membership.verify_and_apply_rosters(&file.rosters, now).map_err(ServiceError::integrity_error)?;
         Ok(None)
     }
 }

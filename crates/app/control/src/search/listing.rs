@@ -68,7 +68,7 @@ impl BlockListExplainer {
     /// thread.
     pub fn explain(&self, request: BlockListExplainRequest) -> Result<BlockListExplainResponse, ServiceError> {
         if request.min_score > SCORE_MAX {
-            return Err(ServiceError::usage(format!("a score is a number from 0 to {SCORE_MAX}")));
+            return Err(ServiceError::usage_error(format!("a score is a number from 0 to {SCORE_MAX}")));
         }
 
         // Without an account, explain the lists of the hub's own organisation.
@@ -136,9 +136,10 @@ impl BlockListExplainer {
 
         let matching = object.indicators.iter().flat_map(|indicator| split_by_matching_value(indicator, &sought));
         for (value, indicator) in matching.take(REPORTS_PER_OBJECT_MAX) {
-            let ListingVerdict { listed, score, reason } = self.decide_listing(assessor, object, &value, indicator)?;
+            let ListingVerdict { listed, score, reason } =
+                self.decide_block_list_verdict(assessor, object, &value, indicator)?;
             // A listed part of the value, such as one address of a network, does not list all of it.
-            explanation.listed |= listed && exact_value.as_ref().is_some_and(|exact| covers(&value, exact));
+            explanation.listed |= listed && exact_value.as_ref().is_some_and(|exact| entry_covers_value(&value, exact));
 
             let object = uuid.to_owned();
             let country = country.to_owned();
@@ -167,7 +168,7 @@ impl BlockListExplainer {
 
     /// Decides whether `value`, as reported by `indicator`, is in the block lists, and says why. It must be fit for
     /// detection, be served to the account, and not be held back for an operator.
-    fn decide_listing(
+    fn decide_block_list_verdict(
         &self,
         assessor: &IndicatorAssessor<'_>,
         object: &ExaminedObject,
@@ -225,7 +226,7 @@ fn explain_withholding(object: &ExaminedObject, uuid: &ObjectUuid, tlp: Tlp, pap
 }
 
 /// Whether a block list entry for `listed` also blocks `value`, as 192.0.2.0/24 blocks 192.0.2.7.
-fn covers(listed: &Observable, value: &Observable) -> bool {
+fn entry_covers_value(listed: &Observable, value: &Observable) -> bool {
     match (listed, value) {
         (Observable::Network(network), Observable::Address(address)) => network.contains(address),
         (Observable::Network(network), Observable::Network(inner)) => network.contains(inner),

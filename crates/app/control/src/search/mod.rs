@@ -88,10 +88,10 @@ impl ValueSearchService {
     /// Finds the objects whose newest version contains the values.
     pub fn search(&self, request: ValueSearchRequest) -> Result<ValueSearchResults, ServiceError> {
         if request.values.len() > VALUES_MAX {
-            return Err(ServiceError::usage(format!("too many values: a search accepts at most {VALUES_MAX}")));
+            return Err(ServiceError::usage_error(format!("too many values: a search accepts at most {VALUES_MAX}")));
         }
         if request.values.iter().any(|value| value.trim().is_empty()) {
-            return Err(ServiceError::usage("cannot search for an empty value"));
+            return Err(ServiceError::usage_error("cannot search for an empty value"));
         }
         cresset_tasks::block_in_place(|| self.find_values(request))
     }
@@ -104,9 +104,10 @@ impl ValueSearchService {
         let any_of = terms.concat();
 
         // The index only yields candidates, so each is opened and compared.
-        let found = self.catalog.find(&terms, limit, CandidateOrder::NewestFirst, |records, matcher| {
-            self.match_records(records, &any_of, matcher).map(Some)
-        })?;
+        let found =
+            self.catalog.find_matches_per_value(&terms, limit, CandidateOrder::NewestFirst, |records, matcher| {
+                self.match_records(records, &any_of, matcher).map(Some)
+            })?;
 
         let mut values = Vec::with_capacity(found.len());
         let snapshot = self.objects.log.membership.snapshot();
@@ -212,7 +213,7 @@ impl ValueSearchService {
         record: &ObjectRecord,
         content: ContentMatch,
     ) -> Result<FoundObject, ServiceError> {
-        let anchoring = self.objects.logs.load_anchoring(&record.object.log, record.object.index)?;
+        let anchoring = self.objects.logs.find_witnessing_states(&record.object.log, record.object.index)?;
         let summary = self.objects.summarise_record(record);
         let imported_from = self.catalog.import_origin_label(snapshot, record)?;
         let times = ObjectTimes::new(self.catalog.load_stated_dates(record)?, record.stored.0);
@@ -239,7 +240,7 @@ impl ValueSearchService {
         let log = self.objects.log.clone();
         let access =
             AccessService::new(log, self.policy.clone(), self.catalog.clone(), Default::default(), Default::default());
-        Ok(Some(access.sources_of_records(records)?.count_sources()))
+        Ok(Some(access.group_records_by_source(records)?.count_sources()))
     }
 }
 
@@ -262,7 +263,10 @@ fn find_matching_units(
             for number in matcher.match_observables(observables) {
                 let units = found.entry(number).or_default();
                 if units.len() < UNITS_MAX {
-                    units.push(FoundUnit { unit: label_unit(part.position(index), &unit), value: value.clone() });
+                    units.push(FoundUnit {
+                        unit: label_unit(part.position_in_whole_view(index), &unit),
+                        value: value.clone(),
+                    });
                 }
             }
         }

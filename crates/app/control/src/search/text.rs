@@ -7,7 +7,7 @@ use cresset_api::output::publish::normalise_tlp_label;
 use cresset_hub::access::SourceGroups;
 use cresset_hub::text::{
     UNDATED, escape_untrusted, format_day_range, format_hubs_with_imports, format_origin_via_hub, format_utc_day,
-    format_utc_time, mark_exercise,
+    format_utc_time, title_with_exercise_marker,
 };
 
 use super::types::{BlockListExplanation, FoundObject, ValueSearchResult, ValueSearchResults};
@@ -61,7 +61,7 @@ fn render_object(found: &FoundObject) -> String {
     let summary = &found.summary;
     let mut facts = Table::new(2);
     let title = if found.title.is_empty() { "(none)" } else { &found.title };
-    facts.add_row(["title", &mark_exercise(title, found.exercise)]);
+    facts.add_row(["title", &title_with_exercise_marker(title, found.exercise)]);
     facts.add_row(["object", &format!("{} version {}", summary.uuid, summary.version)]);
     let hub = format!("{} ({})", summary.country, summary.origin);
     facts.add_row(["from", &format_origin_via_hub(found.imported_from.as_deref(), hub)]);
@@ -88,7 +88,11 @@ fn render_overview(values: &[ValueSearchResult]) -> String {
         let countries = format_hubs_with_imports(&Vec::from_iter(countries).join(" "), &Vec::from_iter(origins));
         let first =
             value.objects.iter().map(|found| found.summary.stored_at).min().map(format_utc_time).unwrap_or_default();
-        let title = value.objects.first().map(|found| mark_exercise(&found.title, found.exercise)).unwrap_or_default();
+        let title = value
+            .objects
+            .first()
+            .map(|found| title_with_exercise_marker(&found.title, found.exercise))
+            .unwrap_or_default();
         table.add_row([&value.value, &count, &countries, &first, &title]);
     }
     table.render()

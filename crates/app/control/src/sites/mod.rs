@@ -73,7 +73,7 @@ impl DeclaredSites {
                 ("refuse", None)
             }
             SitesAction::Accept => {
-                self.benign.accept_sites(&hub.id, &sites)?;
+                self.benign.remove_site_refusals(&hub.id, &sites)?;
                 ("accept", None)
             }
         };
@@ -88,17 +88,17 @@ impl DeclaredSites {
         let is_own_hub = hub.id == self.log.me;
         match action {
             SitesAction::Declare | SitesAction::Retract if !is_own_hub => {
-                Err(ServiceError::usage("a hub declares and retracts only its own sites"))
+                Err(ServiceError::usage_error("a hub declares and retracts only its own sites"))
             }
             SitesAction::Refuse | SitesAction::Accept if is_own_hub => {
-                Err(ServiceError::usage("only the sites of another hub can be refused or accepted")
-                    .hint("`cresset sites retract` removes a site of this hub"))
+                Err(ServiceError::usage_error("only the sites of another hub can be refused or accepted")
+                    .with_hint("`cresset sites retract` removes a site of this hub"))
             }
             _ => Ok(()),
         }
     }
 
     fn find_hub(&self, hub: &str) -> Result<HubEntry, ServiceError> {
-        self.log.membership.snapshot().roster.find(hub).cloned().map_err(ServiceError::not_found_text)
+        self.log.membership.snapshot().roster.find(hub).cloned().map_err(ServiceError::not_found_with_message)
     }
 }

@@ -25,7 +25,7 @@ pub(super) fn format_warning(finding: &Finding) -> Option<String> {
 /// Judges a deadline.
 pub fn check_deadline(deadline: &Deadline, now: UnixSeconds) -> Finding {
     let name = deadline.kind.name();
-    match deadline.level(now) {
+    match deadline.urgency_level(now) {
         DeadlineLevel::Ok => Finding::ok(name, deadline.describe_expiry(now)),
         DeadlineLevel::Due => Finding::warn(name, deadline.describe_expiry(now), deadline.kind.remedy()),
         DeadlineLevel::Failed => Finding::fail(name, deadline.describe_expiry(now), deadline.kind.remedy()),
@@ -111,11 +111,12 @@ pub fn check_clocks(peers: &[PeerResponse], now: UnixSeconds) -> Finding {
 
 /// Decides by majority whose clock is wrong. `offsets` are in seconds from this hub's clock.
 fn find_wrong_clock(offsets: &[i64], voters: usize, deviations: &str) -> Finding {
-    if has_majority(0, offsets, voters) {
+    if majority_agrees_with_offset(0, offsets, voters) {
         return Finding::warn(CLOCK_CHECK, format!("{deviations}; this hub agrees with the majority"), CALL);
     }
 
-    let Some(common) = offsets.iter().find(|&&candidate| has_majority(candidate, offsets, voters)) else {
+    let Some(common) = offsets.iter().find(|&&candidate| majority_agrees_with_offset(candidate, offsets, voters))
+    else {
         let remedy = "check this machine with `timedatectl`, then call the other hub";
         return Finding::warn(
             CLOCK_CHECK,
@@ -134,7 +135,7 @@ fn find_wrong_clock(offsets: &[i64], voters: usize, deviations: &str) -> Finding
 }
 
 /// Whether more than half of the `voters` have a clock offset close to `candidate`.
-fn has_majority(candidate: i64, offsets: &[i64], voters: usize) -> bool {
+fn majority_agrees_with_offset(candidate: i64, offsets: &[i64], voters: usize) -> bool {
     let agreeing = offsets.iter().filter(|other| other.abs_diff(candidate) <= CLOCK_TOLERANCE_S).count();
     agreeing * 2 > voters
 }

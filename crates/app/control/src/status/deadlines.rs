@@ -17,9 +17,9 @@ pub fn collect_stored_deadlines(home: &DataDir, chain: &RosterChain, me: &HubId,
     let own = roster.hub(me);
     let mut all = vec![Deadline::from_roster(roster.body())];
     all.extend(own.into_iter().flat_map(Deadline::list_for_hub));
-    all.extend(revocation::next_update(home, now).map(|at| Deadline::new(DeadlineKind::RevocationList, "", at)));
+    all.extend(revocation::next_update_time(home, now).map(|at| Deadline::new(DeadlineKind::RevocationList, "", at)));
 
-    let Ok(files) = home.certificates() else { return all };
+    let Ok(files) = home.load_certificates() else { return all };
     // After a replacement of the root, the hub's file has the old certificates until its next renewal.
     let replaced = chain.ca_certificates().filter(|current| current.root != files.root);
     let root = replaced.map_or(&files.root, |current| &current.root);

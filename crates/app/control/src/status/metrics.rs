@@ -152,7 +152,7 @@ impl StatusService {
             deadlines: self
                 .collect_deadlines()
                 .into_iter()
-                .map(|deadline| (deadline.level(self.log.now()), deadline))
+                .map(|deadline| (deadline.urgency_level(self.log.now()), deadline))
                 .collect(),
             last_backup: backup::last_backup_time(&self.store).unwrap_or(0),
             erasure_incomplete: self.lease.as_ref().is_some_and(|lease| lease.scrub_failure().is_some()),

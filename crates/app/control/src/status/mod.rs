@@ -135,7 +135,7 @@ impl StatusService {
         hub: &HubEntry,
         connection: PeerConnectionState,
     ) -> PeerResponse {
-        let MirrorProgress { mirrored, lag, head_time, log_status } = self.measure_mirror(hub);
+        let MirrorProgress { mirrored, lag, head_time, log_status } = self.compute_mirror_progress(hub);
         let dial = self.sync.network.last_dial(&hub.id);
         // A session that is not direct is carried by a third hub.
         let carrier = self.sync.network.carrier(&hub.id).and_then(|carrier| snapshot.roster.hub(&carrier));
@@ -159,7 +159,7 @@ impl StatusService {
     }
 
     /// Compares the local copy of a hub's log with the newest checkpoint of that log.
-    fn measure_mirror(&self, hub: &HubEntry) -> MirrorProgress {
+    fn compute_mirror_progress(&self, hub: &HubEntry) -> MirrorProgress {
         let Some(log) = hub.current_log() else { return MirrorProgress::default() };
         let mirrored = self.store.logs.log_size(&log.id).map_or(0, |size| size.0);
         let (lag, head_time) = match self.store.logs.head(&log.id) {
@@ -217,7 +217,7 @@ impl StatusService {
         Ok(StatusResponse {
             hub: format!("{} {}", own.country, own.domain),
             consortium: snapshot.roster.body().name.clone(),
-            history: self.history.progress()?.retain_recent(now),
+            history: self.history.progress()?.retain_unfinished_or_recent(now),
             consortium_id: self.log.consortium.to_string(),
             roster_version: snapshot.roster.version().0,
             roster_expires: snapshot.roster.body().expires.0,
@@ -276,8 +276,8 @@ impl StatusService {
         operator_warnings.extend(findings.iter().filter_map(checks::format_warning));
         operator_warnings.extend(self.targets.list_statuses().iter().filter_map(targets::failure_warning));
         operator_warnings.extend(describe_missed_updates(missed));
-        operator_warnings.extend(self.holds.hold_warning());
-        operator_warnings.extend(self.withdrawals.warnings());
+        operator_warnings.extend(self.holds.held_publish_warning());
+        operator_warnings.extend(self.withdrawals.collect_backlog_warnings());
         operator_warnings.extend(self.block_lists.warnings());
         operator_warnings.extend(self.reviews.review_warning());
 
@@ -311,7 +311,7 @@ impl StatusService {
         warnings.extend(self.upgrade_warnings());
         warnings.extend(self.patch_warnings());
         warnings.extend(operator_warnings.unwrap_or_default());
-        if let Err(refusal) = self.publisher.first_contact().check(self.log.now()) {
+        if let Err(refusal) = self.publisher.first_contact().require_confirmed_roster(self.log.now()) {
             warnings.push(refusal.message);
         }
 

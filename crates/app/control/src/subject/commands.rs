@@ -82,9 +82,10 @@ struct SubjectChangeReport {
 
 pub fn run(client: &ControlClient, command: &SubjectCommand, output: Output) -> CommandResult {
     match command {
-        SubjectCommand::Find(value) => {
-            output.print_success(&find_value(client, &value.read(), &RemainderAction::Withdraw)?, text::render_findings)
-        }
+        SubjectCommand::Find(value) => output.print_success(
+            &find_value(client, &value.value_or_read_stdin(), &RemainderAction::Withdraw)?,
+            text::render_findings,
+        ),
         SubjectCommand::Erase { change, republish: false } => {
             erase_or_rectify(client, change, &RemainderAction::Withdraw, output)
         }
@@ -95,7 +96,7 @@ pub fn run(client: &ControlClient, command: &SubjectCommand, output: Output) -> 
             erase_or_rectify(client, change, &RemainderAction::Replace(to.clone()), output)
         }
         SubjectCommand::Allow { value, reason } => {
-            let request = SubjectAllowRequest { value: value.read(), reason: reason.clone() };
+            let request = SubjectAllowRequest { value: value.value_or_read_stdin(), reason: reason.clone() };
             let record: OperatorActionRecord = client.post("/v1/subject/allow", &request)?;
             output.print_success(&record, |_| "The value can be published and received again.".to_owned())
         }
@@ -103,7 +104,7 @@ pub fn run(client: &ControlClient, command: &SubjectCommand, output: Output) -> 
 }
 
 impl SubjectValueArgument {
-    fn read(&self) -> String {
+    fn value_or_read_stdin(&self) -> String {
         if self.value == "-" { read_line() } else { self.value.clone() }
     }
 }
@@ -162,7 +163,7 @@ fn erase_or_rectify(
     rest: &RemainderAction,
     output: Output,
 ) -> CommandResult {
-    let value = change.value.read();
+    let value = change.value.value_or_read_stdin();
     let found = find_value(client, &value, rest)?;
 
     // Print the plan first: after the erasure, the recipients of the value can no longer be determined.
@@ -181,7 +182,7 @@ fn erase_or_rectify(
     let report = send_erase_requests(client, &template, items, &objects)?;
 
     // An obstacle to publishing again does not stop an erasure, but it leaves a value uncorrected.
-    let has_failed = matches!(rest, RemainderAction::Replace(_)) && has_obstacle(&found, &report);
+    let has_failed = matches!(rest, RemainderAction::Replace(_)) && has_unpublishable_object(&found, &report);
 
     let summary = if has_work { text::render_erasure(&report) } else { "Nothing was changed.".to_owned() };
     output.print(&SubjectChangeReport { found, done: Some(report) }, |_| summary);
@@ -218,7 +219,7 @@ fn ask_for_confirmation() -> bool {
 }
 
 /// Whether any of the objects cannot be published again.
-fn has_obstacle(found: &SubjectSearchResults, report: &ErasureReport) -> bool {
+fn has_unpublishable_object(found: &SubjectSearchResults, report: &ErasureReport) -> bool {
     found.objects.iter().any(|object| object.obstacle.is_some())
         || report.objects.iter().any(|object| object.obstacle.is_some())
 }

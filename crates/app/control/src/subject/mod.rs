@@ -36,21 +36,21 @@ pub(crate) fn routes(requests: SubjectRequests) -> Router {
     Router::new()
         .route("/v1/subject/find", post(handle_find))
         .route("/v1/subject/erase", post(handle_erase))
-        .route("/v1/subject/allow", post(handle_allow))
+        .route("/v1/subject/allow", post(handle_unsuppress_value))
         .with_state(requests)
 }
 
 async fn handle_find(State(control): State<SubjectRequests>, body: Body) -> ApiResult<SubjectSearchResults> {
     let request: SubjectFindRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(run_blocking(move || control.find(&request)).await?))
+    Ok(Json(run_blocking(move || control.run_search_step(&request)).await?))
 }
 
 async fn handle_erase(State(control): State<SubjectRequests>, caller: Caller, body: Body) -> ApiResult<ErasureReport> {
     let request: SubjectEraseRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(run_blocking(move || control.erase(caller, request)).await?))
+    Ok(Json(run_blocking(move || control.run_erasure_step(caller, request)).await?))
 }
 
-async fn handle_allow(
+async fn handle_unsuppress_value(
     State(control): State<SubjectRequests>,
     caller: Caller,
     body: Body,
@@ -66,8 +66,8 @@ impl SubjectRequests {
     }
 
     /// Runs one step of a search, and replaces account ids with names.
-    pub fn find(&self, request: &SubjectFindRequest) -> Result<SubjectSearchResults, ServiceError> {
-        let mut findings = self.subjects.find(request)?;
+    pub fn run_search_step(&self, request: &SubjectFindRequest) -> Result<SubjectSearchResults, ServiceError> {
+        let mut findings = self.subjects.search_for_value(request)?;
         let accounts = self.accounts.snapshot();
         let named = |recipient: SubjectDataRecipient| {
             let Some(account) = AccountId::parse(&recipient.name).and_then(|id| accounts.get(&id)) else {
@@ -85,7 +85,11 @@ impl SubjectRequests {
     }
 
     /// Executes part of an erasure plan, and records the operator.
-    pub fn erase(&self, caller: Caller, request: SubjectEraseRequest) -> Result<ErasureReport, ServiceError> {
+    pub fn run_erasure_step(
+        &self,
+        caller: Caller,
+        request: SubjectEraseRequest,
+    ) -> Result<ErasureReport, ServiceError> {
         let uid = caller.require_uid()?;
         let reason = validate_operator_reason(request.reason.clone())?;
         let erasure = self.subjects.erase(&request, uid)?;

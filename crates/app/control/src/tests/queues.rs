@@ -80,7 +80,7 @@ async fn a_plan_is_executed_exactly_or_not_at_all() {
     let alone = TestNode::start(|_| ()).await;
     let hub = &alone.control;
     let (plan, digest) = plan_for_lu(hub).await;
-    let shown = hub.plans.inspect_plan(&PlanQuery::default(), &plan).unwrap();
+    let shown = hub.plans.report_plan_status(&PlanQuery::default(), &plan).unwrap();
     assert_eq!((shown.digest, shown.approved_by.len(), shown.fits, shown.outdated), (digest, 0, false, None));
     assert_eq!(reached(&shown.objects[0]), ["LU"]);
 
@@ -90,7 +90,7 @@ async fn a_plan_is_executed_exactly_or_not_at_all() {
     let done = execute(hub, &plan, green(1)).await.unwrap();
     assert_eq!((reached(&done.objects[0]), released(hub)), (vec!["LU"], vec![1]));
     alone.pass(7 * 86_400);
-    assert!(hub.plans.inspect_plan(&PlanQuery::default(), &plan).unwrap_err().message.contains("last 7 days"));
+    assert!(hub.plans.report_plan_status(&PlanQuery::default(), &plan).unwrap_err().message.contains("last 7 days"));
 }
 
 /// Plan files are unsigned, so anybody can change their date.
@@ -119,7 +119,7 @@ async fn who_approved_stands_in_the_record() {
         assert!(approve(hub, BOB, &plan, &green(1)).unwrap().fits);
     }
     assert_eq!(
-        hub.plans.inspect_plan(&PlanQuery::default(), &plan).unwrap().approved_by.len(),
+        hub.plans.report_plan_status(&PlanQuery::default(), &plan).unwrap().approved_by.len(),
         1,
         "one person is one word"
     );
@@ -185,7 +185,7 @@ async fn what_was_approved_ends_with_its_policy_and_its_roster() {
     let [(approved, _), (only_planned, _)] = [plan_for_lu(hub).await, plan_for_lu(hub).await];
     approve(hub, BOB, &approved, &green(1)).unwrap();
     let body = hub.status.log.membership.snapshot().roster.body().clone();
-    hub.rosters.adopt_roster(alone.roster_after(&body)).await.unwrap();
+    hub.rosters.import_roster_suspension_or_policy(alone.roster_after(&body)).await.unwrap();
     let refused = execute(hub, &approved, green(1)).await.unwrap_err();
     assert!(refused.message.contains("the roster changed"), "{refused}");
     assert!(released(hub).is_empty());
@@ -251,7 +251,7 @@ async fn what_changed_during_the_hold_keeps_everything_and_says_so() {
     let held = hub.holds.list_holds().unwrap().holds.remove(0);
     let reason = held.refused.unwrap();
     assert!(reason.contains("EE") && released(hub).is_empty(), "{reason}");
-    assert!(hub.holds.hold_warning().is_some_and(|warning| warning.contains("did not go out")));
+    assert!(hub.holds.held_publish_warning().is_some_and(|warning| warning.contains("did not go out")));
     // The publish stays rejected after the change is reverted, so that it is not unexpectedly sent later.
     hub.action_log
         .apply_emergency_request(BOB, EmergencyStopRequest::Unblock { hub: "EE".into(), reason: "cleared up".into() })

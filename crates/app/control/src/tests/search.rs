@@ -67,7 +67,7 @@ async fn every_value_of_a_large_object_is_found() {
 #[tokio::test(flavor = "multi_thread")]
 async fn objects_that_cannot_be_opened_do_not_stop_a_search() {
     let mut keys = PathBuf::new();
-    let alone = TestNode::start(|config| keys = config.erase_dir()).await;
+    let alone = TestNode::start(|config| keys = config.data_keys_dir()).await;
     publish(&alone.control, EVENT, "1", &["203.0.114.7".into()]).await;
     assert_eq!(counts(&search(&alone.control, &["203.0.114.7"])), [1]);
     let segments = std::fs::read_dir(&keys).unwrap().map(|entry| entry.unwrap().path());

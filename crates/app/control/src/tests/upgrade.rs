@@ -18,12 +18,20 @@ async fn a_hub_says_when_the_roster_demands_a_wire_version_that_it_does_not_spea
         file.predecessors = vec![cresset_protocol::membership::digest::roster_digest(&codec::encode(&body))];
         hub.signed_roster(&file)
     };
-    assert!(hub.control.rosters.adopt_roster(roster(4)).await.unwrap_err().message.contains("upgrade Cresset"));
+    assert!(
+        hub.control
+            .rosters
+            .import_roster_suspension_or_policy(roster(4))
+            .await
+            .unwrap_err()
+            .message
+            .contains("upgrade Cresset")
+    );
     let status = hub.control.status.collect_status().await.unwrap();
     assert!(status.warnings.iter().any(|warning| warning.contains("raises the wire version to 4")));
     assert_eq!((status.wire_version.in_force, status.wire_version.not_ready.len()), (1, 2));
 
-    hub.control.rosters.adopt_roster(roster(3)).await.unwrap();
+    hub.control.rosters.import_roster_suspension_or_policy(roster(3)).await.unwrap();
     let status = hub.control.status.collect_status().await.unwrap();
     assert_eq!(status.wire_version.in_force, 3);
     assert!(!status.warnings.iter().any(|warning| warning.contains("wire version")));

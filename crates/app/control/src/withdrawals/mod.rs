@@ -68,8 +68,8 @@ pub(crate) fn routes(recalls: WithdrawalService, misp: Arc<MispGateway>) -> Rout
         .route("/v1/withdrawals", get(handle_list))
         .with_state((recalls.clone(), misp))
         .route("/v1/withdraw", post(handle_withdraw))
-        .route("/v1/withdrawals/confirm", post(handle_confirm))
-        .route("/v1/withdrawals/allow", post(handle_allow))
+        .route("/v1/withdrawals/confirm", post(handle_confirm_destruction))
+        .route("/v1/withdrawals/allow", post(handle_unsuppress_object))
         .with_state(recalls)
 }
 
@@ -90,21 +90,29 @@ async fn handle_list(
     Ok(Json(answer))
 }
 
-async fn handle_confirm(State(control): RouteState, caller: Caller, body: Body) -> ApiResult<WithdrawalsResponse> {
+async fn handle_confirm_destruction(
+    State(control): RouteState,
+    caller: Caller,
+    body: Body,
+) -> ApiResult<WithdrawalsResponse> {
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(block_in_place(|| control.confirm_destruction(caller, request))?))
 }
 
 /// Removes a withdrawn object from the suppression list, and records the operator.
-async fn handle_allow(State(control): RouteState, caller: Caller, body: Body) -> ApiResult<OperatorActionRecord> {
+async fn handle_unsuppress_object(
+    State(control): RouteState,
+    caller: Caller,
+    body: Body,
+) -> ApiResult<OperatorActionRecord> {
     let request: AllowContentRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let uid = caller.require_uid()?;
     let uuid = parse_uuid(&request.object)?;
     let reason = validate_operator_reason(request.reason)?;
     if !block_in_place(|| control.withdrawals.allow_republishing(&uuid))? {
         let message = format!("this hub has no record of withdrawn content of object {}", uuid.hyphenated());
-        return Err(ServiceError::not_found_text(message)
-            .hint("give the UUID from the error message of the rejected publish")
+        return Err(ServiceError::not_found_with_message(message)
+            .with_hint("give the UUID from the error message of the rejected publish")
             .into());
     }
     let action = format!("allow the content of {} again", uuid.hyphenated());
@@ -112,8 +120,9 @@ async fn handle_allow(State(control): RouteState, caller: Caller, body: Body) ->
 }
 
 pub(super) fn parse_uuid(text: &str) -> Result<ObjectUuid, ServiceError> {
-    ObjectUuid::parse_hyphenated(&text.trim().to_lowercase())
-        .map_err(|_| ServiceError::usage("invalid UUID").hint("`cresset list` shows the UUID of each object"))
+    ObjectUuid::parse_hyphenated(&text.trim().to_lowercase()).map_err(|_| {
+        ServiceError::usage_error("invalid UUID").with_hint("`cresset list` shows the UUID of each object")
+    })
 }
 
 impl WithdrawalService {
@@ -122,20 +131,20 @@ impl WithdrawalService {
     pub fn withdraw(&self, caller: Caller, request: WithdrawRequest) -> Result<WithdrawResponse, ServiceError> {
         let uid = caller.require_uid()?;
         let uuid = parse_uuid(&request.object)?;
-        let class = parse_class(&request.class).map_err(ServiceError::usage)?;
+        let class = parse_class(&request.class).map_err(ServiceError::usage_error)?;
         let reason = validate_operator_reason(request.reason)?;
 
         // List these first: they are withdrawn together with the object.
         let derived = self.withdrawals.derived_objects(&uuid)?;
 
         let outcome = if request.dry_run {
-            self.withdrawals.preview(&uuid)?
+            self.withdrawals.preview_withdrawal(&uuid)?
         } else {
             self.execute_withdrawal(uid, uuid, class, reason, request.now)?
         };
 
         // An earlier withdrawal of the object may have set another class.
-        let effective_class = match self.withdrawals.class_of(&uuid)? {
+        let effective_class = match self.withdrawals.latest_withdrawal_class(&uuid)? {
             Some(recorded) if !request.dry_run => recorded,
             _ => class,
         };
@@ -169,7 +178,7 @@ impl WithdrawalService {
         self.action_log.record_action(uid, format!("withdraw {} ({})", uuid.hyphenated(), class_name(class)), reason);
 
         if destroys_now {
-            self.withdrawals.confirm_destruction(DestructionScope::Object(uuid))?;
+            self.withdrawals.confirm_and_destroy(DestructionScope::Object(uuid))?;
         }
         Ok(outcome)
     }
@@ -197,7 +206,7 @@ impl WithdrawalService {
         &self,
         object: Option<ObjectUuid>,
     ) -> Result<(Vec<WithdrawalRecord>, Vec<WithdrawalCase>), ServiceError> {
-        let Some(uuid) = object else { return Ok((self.withdrawals.list_records()?, self.withdrawals.cases()?)) };
+        let Some(uuid) = object else { return Ok((self.withdrawals.list_records()?, self.withdrawals.list_cases()?)) };
 
         let records = Vec::from_iter(self.withdrawals.find_record(&uuid)?);
         let cases = self.withdrawals.cases_of(&uuid)?;
@@ -232,7 +241,7 @@ impl WithdrawalService {
         };
 
         let (selection, name) = self.parse_destruction_scope(request.object.as_deref(), request.from.as_deref())?;
-        let cases = self.withdrawals.confirm_destruction(selection)?;
+        let cases = self.withdrawals.confirm_and_destroy(selection)?;
         if cases.is_empty()
             && let DestructionScope::Object(uuid) = selection
         {
@@ -256,21 +265,21 @@ impl WithdrawalService {
             }
             (None, Some(hub)) => {
                 let roster = self.log.membership.snapshot().roster.clone();
-                let hub = roster.find(hub).map_err(ServiceError::not_found_text)?;
+                let hub = roster.find(hub).map_err(ServiceError::not_found_with_message)?;
                 (DestructionScope::From(hub.id), format!("all that {} withdrew", hub.domain))
             }
-            _ => return Err(ServiceError::usage("name either one object or one hub")),
+            _ => return Err(ServiceError::usage_error("name either one object or one hub")),
         })
     }
 
     pub(super) fn count_backlog(&self) -> Result<WithdrawalBacklog, ServiceError> {
-        let open = self.merge_cases_by_object(self.withdrawals.open_cases()?.into_iter())?;
+        let open = self.merge_cases_by_object(self.withdrawals.list_open_cases()?.into_iter())?;
         let overdue = self.withdrawals.list_pending_records()?.iter().filter(|recall| self.is_overdue(recall)).count();
         let awaiting = open.iter().filter(|withdrawal| withdrawal.here.awaits_person()).count();
         Ok(WithdrawalBacklog { awaiting_confirmation: awaiting as u64, overdue: overdue as u64 })
     }
 
-    pub(super) fn warnings(&self) -> Vec<String> {
+    pub(super) fn collect_backlog_warnings(&self) -> Vec<String> {
         let WithdrawalBacklog { awaiting_confirmation, overdue } = match self.count_backlog() {
             Ok(attention) => attention,
             Err(error) => return vec![error.to_string()],
@@ -388,6 +397,9 @@ impl WithdrawalService {
 }
 
 fn not_withdrawn_error(uuid: &ObjectUuid) -> ServiceError {
-    ServiceError::not_found_text(format!("this hub has no record of a withdrawal of object {}", uuid.hyphenated()))
-        .hint("`cresset withdrawals` lists them")
+    ServiceError::not_found_with_message(format!(
+        "this hub has no record of a withdrawal of object {}",
+        uuid.hyphenated()
+    ))
+    .with_hint("`cresset withdrawals` lists them")
 }

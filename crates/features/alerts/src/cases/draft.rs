@@ -73,7 +73,7 @@ impl AlertService {
     pub fn draft_case(&self, form: &CaseForm) -> Result<PublishDraft, AlertError> {
         let mut parser = AlertFormParser::new(self.now());
         check_case_title(&mut parser, form.title.trim());
-        check_text(&mut parser.faults, "description", form.description.trim(), TEXT_CHARS_MAX);
+        validate_text_field(&mut parser.faults, "description", form.description.trim(), TEXT_CHARS_MAX);
         let label = parser.parse_label(&form.label);
         let tlp = parser.require_field("label", label).unwrap_or(Tlp::Red);
 
@@ -150,14 +150,15 @@ impl AlertService {
     /// Opens the objects that a note names, and combines their limits.
     fn load_note_basis(&self, reader: &Reader<'_>, note: &ParsedNote<'_>) -> Result<NoteBasis, AlertError> {
         let subject = open_annotatable(reader, "about", &note.about)?;
-        let InheritedLimits { mut marking, mut holders } = self.inherit_limits("about", &subject, note.text)?;
+        let InheritedLimits { mut marking, mut holders } =
+            self.compute_inherited_limits("about", &subject, note.text)?;
         let mut inputs = vec![subject.handle().as_input()];
         let mut part_markings = Vec::from_iter(subject.view().units().markings().cloned());
 
         // An addition to a case also inherits the limits of the added object.
         if let Some(object) = &note.object {
             let added = open_annotatable(reader, "object", object)?;
-            let limits = self.inherit_limits("object", &added, note.text)?;
+            let limits = self.compute_inherited_limits("object", &added, note.text)?;
             marking = marking.merge(&limits.marking);
             holders.retain(|hub| limits.holders.contains(hub));
             inputs.push(added.handle().as_input());
@@ -303,7 +304,12 @@ impl AlertService {
     ///
     /// A text may quote any part of the object, so it is marked like the strictest one, and goes only to the hubs
     /// that have that.
-    fn inherit_limits(&self, field: &str, object: &AuthorisedView, text: &str) -> Result<InheritedLimits, AlertError> {
+    fn compute_inherited_limits(
+        &self,
+        field: &str,
+        object: &AuthorisedView,
+        text: &str,
+    ) -> Result<InheritedLimits, AlertError> {
         let units = object.view().units();
         let container = units.first().ok_or_else(|| no_such_object_error(field))?.marking.clone();
         let visible_tlp = object.grant().strictest_tlp();
@@ -358,7 +364,7 @@ impl AlertService {
 /// Checks that a case's title is one short, non-empty line.
 fn check_case_title(parser: &mut AlertFormParser, title: &str) {
     parser.require_field("title", Some(title).filter(|title| !title.is_empty()));
-    check_text(&mut parser.faults, "title", title, TITLE_CHARS_MAX);
+    validate_text_field(&mut parser.faults, "title", title, TITLE_CHARS_MAX);
     if title.contains(['\n', '\r']) {
         parser.faults.add("title", "must be one line");
     }
@@ -366,7 +372,7 @@ fn check_case_title(parser: &mut AlertFormParser, title: &str) {
 
 /// Checks that a note has a valid text, or adds another object to a case.
 fn check_note_content(faults: &mut FieldErrors, note: &ParsedNote<'_>) {
-    check_text(faults, "text", note.text, TEXT_CHARS_MAX);
+    validate_text_field(faults, "text", note.text, TEXT_CHARS_MAX);
     if note.text.is_empty() && note.object.is_none() && faults.reason("object").is_none() {
         faults.add("text", if is_case(&note.about) { "write a note, or name an object" } else { "is required" });
     }
@@ -392,7 +398,7 @@ fn no_recipient_error(note: &ParsedNote<'_>) -> FieldErrors {
 
 fn open_annotatable(reader: &Reader<'_>, field: &str, id: &ObjectUuid) -> Result<AuthorisedView, AlertError> {
     let object = reader.get(id).map_err(ServiceError::from)?.ok_or_else(|| no_such_object_error(field))?;
-    if object.handle().is_reference() || is_annotation_event(id) {
+    if object.handle().is_auxiliary() || is_annotation_event(id) {
         return Err(FieldErrors::of(field, "is itself a note or a message; name the object that it is about").into());
     }
     // Who reads these depends on the victims in them, which a marking cannot pass on.
@@ -423,7 +429,7 @@ fn raise_tlp(marking: &Marking, tlp: Tlp) -> Marking {
     Marking::stated(floor).map_or_else(|_| Marking::new(Tlp::Red), |floor| marking.merge(&floor))
 }
 
-fn check_text(faults: &mut FieldErrors, field: &str, text: &str, chars_max: usize) {
+fn validate_text_field(faults: &mut FieldErrors, field: &str, text: &str, chars_max: usize) {
     let chars = text.chars().count();
     if chars > chars_max {
         faults.add(field, format!("has {chars} characters; at most {chars_max} are allowed"));

@@ -36,7 +36,7 @@ pub fn list_object_notes(
 
     let mut notes = read_newest_notes(hub, reader, about)?;
     notes.reverse();
-    let more = keep_newest(&mut notes);
+    let more = sort_and_trim_timeline(&mut notes);
     Ok(Some(NoteList { notes, more }))
 }
 
@@ -87,7 +87,7 @@ pub fn find_annotated_object(reader: &Reader<'_>, note: &AuthorisedView) -> Resu
 /// Sorts a time line by time, limits it to [`ENTRIES_MAX`] entries, and returns whether any were removed.
 ///
 /// It removes the oldest entries of the hubs that wrote the most, so that one hub cannot displace the entries of the others.
-pub(super) fn keep_newest(timeline: &mut Vec<TimelineEntry>) -> bool {
+pub(super) fn sort_and_trim_timeline(timeline: &mut Vec<TimelineEntry>) -> bool {
     timeline.sort_by_key(|entry| entry.at);
     if timeline.len() <= ENTRIES_MAX {
         return false;
@@ -117,7 +117,7 @@ pub(super) fn list_annotations(reader: &Reader<'_>, about: &ObjectUuid) -> Resul
 
 pub(super) fn find_visible(reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<VisibleObject>, ServiceError> {
     let Some(handle) = reader.current_handle(id)? else { return Ok(None) };
-    Ok(reader.visibility(&handle)?.grant().map(|grant| VisibleObject { handle, grant }))
+    Ok(reader.resolve_visibility(&handle)?.grant().map(|grant| VisibleObject { handle, grant }))
 }
 
 /// The visible fields of a MISP event.
@@ -207,7 +207,7 @@ fn build_timeline_entry(
         kind: if object.is_some() { TimelineEntryKind::Object } else { TimelineEntryKind::Note },
         from: publisher_name(hub, handle, grant),
         own,
-        replaceable: own && is_single_note(event) && grant.shows_all(),
+        replaceable: own && is_single_note(event) && grant.shows_all_unchanged(),
         tlp: grant.strictest_tlp(),
         exercise: grant.shows_exercise(),
         at,
@@ -231,7 +231,7 @@ fn describe_linked_object(
 
     // Opening TLP:RED is logged and needs an explicit request, so such an object is listed without its title.
     let reader_without_red = reader.for_related_objects();
-    let title = match reader_without_red.visibility(&handle)?.grant() {
+    let title = match reader_without_red.resolve_visibility(&handle)?.grant() {
         Some(title_grant) => reader_without_red.describe(&handle, &title_grant)?.title.unwrap_or_default().to_owned(),
         None => String::new(),
     };
@@ -274,7 +274,7 @@ mod tests {
             object: None,
         };
         let mut timeline = Vec::from_iter((0..1_500).map(entry));
-        assert!(keep_newest(&mut timeline));
+        assert!(sort_and_trim_timeline(&mut timeline));
         assert_eq!((timeline.len(), timeline[0].at, timeline[1].at), (ENTRIES_MAX, 0, 501));
     }
 }

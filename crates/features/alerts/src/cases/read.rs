@@ -13,7 +13,8 @@ use serde_json::Value;
 
 use super::identity::{DESCRIPTION_REPORT, case_id_range, is_case};
 use super::notes::{
-    get_text, iter_live_elements, keep_newest, list_annotations, list_object_notes, publisher_name, rebuild_event,
+    get_text, iter_live_elements, list_annotations, list_object_notes, publisher_name, rebuild_event,
+    sort_and_trim_timeline,
 };
 use super::views::{CaseDetail, CaseEntry, CaseList, LinkedObject, NoteList, TimelineEntry, TimelineEntryKind};
 use crate::service::AlertService;
@@ -100,9 +101,9 @@ impl AlertService {
             }
             let Ok(about) = ObjectUuid::parse_hyphenated(&object.id) else { continue };
             timeline.extend(self.read_object_entries(reader, &about, object)?);
-            more |= keep_newest(&mut timeline);
+            more |= sort_and_trim_timeline(&mut timeline);
         }
-        more |= keep_newest(&mut timeline);
+        more |= sort_and_trim_timeline(&mut timeline);
 
         Ok(Some(NoteList { notes: timeline, more }))
     }

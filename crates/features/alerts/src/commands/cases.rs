@@ -5,7 +5,7 @@ use cresset_api::client::{ControlClient, QueryStringBuilder, percent_encode};
 use cresset_api::output::publish;
 use cresset_api::{CommandResult, Output};
 use cresset_hub::publish::response::PublishResponse;
-use cresset_hub::text::{format_utc_time, mark_exercise};
+use cresset_hub::text::{format_utc_time, title_with_exercise_marker};
 use serde::Serialize;
 
 use super::text::{country_or_placeholder, format_paragraph};
@@ -102,7 +102,7 @@ pub struct NoteArguments {
 }
 
 /// Runs `cresset case`.
-pub fn run_case(client: &ControlClient, command: &CaseCommand, output: Output) -> CommandResult {
+pub fn run_case_command(client: &ControlClient, command: &CaseCommand, output: Output) -> CommandResult {
     match command {
         CaseCommand::List { open, limit } => {
             let query = QueryStringBuilder::from_parameter("open", Some(open)).with_parameter("limit", Some(limit));
@@ -126,7 +126,7 @@ pub fn run_case(client: &ControlClient, command: &CaseCommand, output: Output) -
 }
 
 /// Runs `cresset note`.
-pub fn run_note(client: &ControlClient, command: &NoteCommand, output: Output) -> CommandResult {
+pub fn run_note_command(client: &ControlClient, command: &NoteCommand, output: Output) -> CommandResult {
     match command {
         NoteCommand::List { object } => {
             let list: NoteList = client.get(&format!("{NOTES}/{}", percent_encode(object)))?;
@@ -172,7 +172,7 @@ fn format_case_heading(case: &CaseEntry) -> String {
         country_or_placeholder(&case.from),
         case.tlp
     );
-    line + &format_paragraph(&mark_exercise(&case.title, case.exercise), 2)
+    line + &format_paragraph(&title_with_exercise_marker(&case.title, case.exercise), 2)
 }
 
 fn format_case_detail(detail: &CaseDetail) -> String {
@@ -189,7 +189,7 @@ fn format_timeline(entries: &[TimelineEntry], first_line: Option<&str>, if_empty
 }
 
 fn format_timeline_entry(entry: &TimelineEntry) -> String {
-    let kind = mark_exercise(entry.kind.label(), entry.exercise);
+    let kind = title_with_exercise_marker(entry.kind.label(), entry.exercise);
     let changed = if entry.changed { "  changed" } else { "" };
     let mut out = format!(
         "{}  {}  {}  {kind}  {}{changed}\n",
@@ -199,7 +199,7 @@ fn format_timeline_entry(entry: &TimelineEntry) -> String {
         entry.id
     );
     if let Some(object) = &entry.object {
-        let title = mark_exercise(&object.title, object.exercise);
+        let title = title_with_exercise_marker(&object.title, object.exercise);
         out += &format_paragraph(
             &format!("{} ({}, {}) {title}", object.id, country_or_placeholder(&object.from), object.tlp),
             2,

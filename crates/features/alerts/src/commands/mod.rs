@@ -13,7 +13,7 @@ use self::arguments::{AlertDetailArguments, MessageArguments, SendArguments, Upd
 use crate::forms::{AlertForm, ClearForm, EarlyWarningForm, FORM_BYTES_MAX, MessageForm, SensorForm, UpdateForm};
 
 pub use self::arguments::AlertCommand;
-pub use self::cases::{CaseCommand, NoteCommand, run_case, run_note};
+pub use self::cases::{CaseCommand, NoteCommand, run_case_command, run_note_command};
 
 const ALERTS: &str = "/v1/alerts";
 const MESSAGES: &str = "/v1/messages";
@@ -70,7 +70,7 @@ pub fn run(client: &ControlClient, command: &AlertCommand, output: Output) -> Co
                 description: text_or_empty(description),
                 note: text_or_empty(note),
             };
-            run_early_warning(client, id, &form, *send, output)
+            send_or_preview_early_warning(client, id, &form, *send, output)
         }
 
         AlertCommand::Ask { about, message } => {
@@ -93,7 +93,7 @@ pub fn run(client: &ControlClient, command: &AlertCommand, output: Output) -> Co
 }
 
 /// Sends an early warning, or without `send` only shows its draft.
-fn run_early_warning(
+fn send_or_preview_early_warning(
     client: &ControlClient,
     id: &str,
     form: &EarlyWarningForm,
@@ -129,7 +129,7 @@ fn build_filter_query(open: bool, limit: usize) -> QueryStringBuilder {
 
 fn send_message(client: &ControlClient, kind: MessageKind, form: &MessageForm, output: Output) -> CommandResult {
     let sent = client.post(MESSAGES, form)?;
-    output.print_success(&sent, |sent| text::format_send_result(text::message_name(kind), sent))
+    output.print_success(&sent, |sent| text::format_send_result(text::message_kind_label(kind), sent))
 }
 
 fn alert_path(id: &str, action: &str) -> String {
@@ -180,7 +180,8 @@ fn build_update_form(arguments: &UpdateArguments) -> Result<UpdateForm, CommandE
 fn build_sensor_form(details: &AlertDetailArguments) -> Result<Option<SensorForm>, CommandError> {
     let Some(file) = &details.geometry else { return Ok(None) };
     // Send invalid JSON as `false`, so that the hub's validation error describes the expected geometry.
-    let geometry = serde_json::from_slice(&files::read(file, FORM_BYTES_MAX / 2)?).unwrap_or(Value::Bool(false));
+    let geometry =
+        serde_json::from_slice(&files::read_file_or_stdin(file, FORM_BYTES_MAX / 2)?).unwrap_or(Value::Bool(false));
     let imagery = details.imagery.clone();
     Ok(Some(SensorForm {
         kind: text_or_empty(&details.sensor),

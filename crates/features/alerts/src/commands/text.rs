@@ -131,7 +131,7 @@ pub(super) fn format_message_list(list: &MessageList) -> String {
     list.messages.iter().map(format_message).collect::<Vec<_>>().join("\n")
 }
 
-pub(super) const fn message_name(kind: MessageKind) -> &'static str {
+pub(super) const fn message_kind_label(kind: MessageKind) -> &'static str {
     match kind {
         MessageKind::Request => "Request",
         MessageKind::Answer => "Answer",
@@ -142,7 +142,7 @@ pub(super) const fn message_name(kind: MessageKind) -> &'static str {
 
 fn format_message(entry: &MessageEntry) -> String {
     let exercise = if entry.message.as_ref().is_some_and(|message| message.exercise) { BANNER } else { "" };
-    let name = message_name(entry.kind);
+    let name = message_kind_label(entry.kind);
     let from = country_or_placeholder(&entry.from);
     let mut out =
         format!("{exercise}{name} {} from {from}, {}, {}\n", entry.id, format_utc_time(entry.stored), entry.tlp);

@@ -40,7 +40,10 @@ async fn an_alert_is_received_acknowledged_escalated_and_cleared() {
     assert_eq!(receipts(), [(true, true, false), (true, false, false)]);
     // LU holds its own receipt, and has not learnt of EE's acknowledgement.
     let query = Query { format: Some(MESSAGE_MEDIA_TYPE.to_owned()), ..Query::default() };
-    assert_eq!([&net.at, &net.ee, &net.lu].map(|hub| hub.reader(&operator()).scan(&query).count()), [2, 1, 1]);
+    assert_eq!(
+        [&net.at, &net.ee, &net.lu].map(|hub| hub.reader(&operator()).scan_candidates(&query).count()),
+        [2, 1, 1]
+    );
     assert!(net.at.escalated().is_empty());
 
     net.gateway.hub.pass(3_600);

@@ -72,7 +72,7 @@ impl Net {
         body.hubs.iter_mut().find(|hub| hub.country.to_string() == country).unwrap().roles.insert(role.to_owned());
         let file = RosterFile::from_bytes(&self.gateway.hub.signed_roster(&body)).unwrap();
         for hub in self.services() {
-            assert!(hub.log.membership.accept(&file.rosters, hub.log.now()).unwrap());
+            assert!(hub.log.membership.verify_and_apply_rosters(&file.rosters, hub.log.now()).unwrap());
         }
     }
 
@@ -105,7 +105,7 @@ impl Hub {
 
     /// Does what the background task would.
     fn settle(&self) {
-        while block_in_place(|| self.process_pending_work()).unwrap() {}
+        while block_in_place(|| self.log_steps_and_send_receipt()).unwrap() {}
     }
 
     /// Returns the logged alert steps, each with whether it concerns an early warning.

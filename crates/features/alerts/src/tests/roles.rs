@@ -34,14 +34,17 @@ async fn the_role_reaches_its_own_organisation_and_an_operator_every_one() {
     let account = sensor_id.to_string();
     let role = AccountRole::Alerts;
     assert!(
-        admin.apply_request(1_001, AccountRequest::Grant { account: account.clone(), role }).unwrap().accounts[0]
+        admin
+            .apply_and_log_account_change(1_001, AccountRequest::Grant { account: account.clone(), role })
+            .unwrap()
+            .accounts[0]
             .alerts
     );
     assert_eq!(net.post(&sensor, &by_command, "update").await.status, 200);
     for (key, id) in [(&sensor, &critical), (&officer, &report)] {
         assert_eq!(net.post(key, id, "clear").await.status, 403);
     }
-    admin.apply_request(1_001, AccountRequest::Revoke { account, role }).unwrap();
+    admin.apply_and_log_account_change(1_001, AccountRequest::Revoke { account, role }).unwrap();
     assert_eq!(net.post(&sensor, &by_command, "update").await.status, 403);
 
     let accounts = context.accounts.snapshot();
@@ -50,7 +53,7 @@ async fn the_role_reaches_its_own_organisation_and_an_operator_every_one() {
 
     gateway.account_of("Grid", AccountKind::Constituent, &[]);
     let account = admin.list().accounts.into_iter().find(|it| it.kind == AccountKind::Constituent).unwrap().id;
-    assert!(admin.apply_request(1_001, AccountRequest::Grant { account, role }).is_err());
+    assert!(admin.apply_and_log_account_change(1_001, AccountRequest::Grant { account, role }).is_err());
 }
 
 mod slow {

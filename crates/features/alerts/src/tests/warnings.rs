@@ -98,7 +98,7 @@ async fn a_warning_is_withdrawn_with_its_alert() {
     block_in_place(|| net.at.withdrawals.withdraw(&order)).unwrap();
     net.at.settle();
     assert!(net.at.listed().is_empty());
-    assert_eq!(net.at.withdrawals.class_of(&id(&sent)).unwrap(), Some(Class::PersonalData));
+    assert_eq!(net.at.withdrawals.latest_withdrawal_class(&id(&sent)).unwrap(), Some(Class::PersonalData));
 }
 
 #[tokio::test(flavor = "multi_thread")]

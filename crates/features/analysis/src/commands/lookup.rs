@@ -11,7 +11,7 @@ use cresset_interop::topic::TopicKind;
 use super::related::{format_object_title, format_reporter};
 use crate::control::{LAYER_ROUTE, PROFILE_ROUTE};
 use crate::layer::LayerRequest;
-use crate::lookup::is_text;
+use crate::lookup::is_plain_text_value;
 use crate::profile::{EntityProfile, ProfileRequest, ProfileVerdict, SubjectProfile};
 
 /// The text shows this many topics of a kind.
@@ -55,7 +55,7 @@ pub fn run(client: &ControlClient, arguments: &LookupArguments, output: Output) 
         return output.print_success(&layer, |layer| format!("{layer:#}"));
     }
 
-    let is_name = topic.is_some() || value.as_deref().is_some_and(is_text);
+    let is_name = topic.is_some() || value.as_deref().is_some_and(is_plain_text_value);
     let request = ProfileRequest { value, tag, topic, name, limit };
     let profile: SubjectProfile = client.post(PROFILE_ROUTE, &AccountScopedRequest { account, request })?;
     output.print(&profile, format_profile);

@@ -61,7 +61,7 @@ pub fn run(client: &ControlClient, command: &ReferenceCommand, output: Output) -
         ReferenceCommand::Import { file, force } => {
             let query = QueryStringBuilder::default().with_parameter("force", force.then_some(true));
             return output.print_success(
-                &client.upload(ROUTE, query, files::read(file, FILE_BYTES_MAX)?)?,
+                &client.upload(ROUTE, query, files::read_file_or_stdin(file, FILE_BYTES_MAX)?)?,
                 format_import_result,
             );
         }

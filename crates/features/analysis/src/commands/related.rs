@@ -5,7 +5,7 @@ use cresset_api::client::ControlClient;
 use cresset_api::output::pluralise_count;
 use cresset_api::reading::AccountScopedRequest;
 use cresset_api::{CommandResult, Output, Table};
-use cresset_hub::text::{escape_untrusted, format_origin_via_hub, format_utc_time, mark_exercise};
+use cresset_hub::text::{escape_untrusted, format_origin_via_hub, format_utc_time, title_with_exercise_marker};
 
 use crate::control::{RELATED_ROUTE, RelatedRequest};
 use crate::related::{RelatedObject, RelatedObjects};
@@ -83,7 +83,7 @@ fn add_overlap_rows(facts: &mut Table, hit: &RelatedObject) {
 }
 
 pub(crate) fn format_object_title(object: &ObjectRow) -> String {
-    mark_exercise(if object.title.is_empty() { "(no title)" } else { &object.title }, object.exercise)
+    title_with_exercise_marker(if object.title.is_empty() { "(no title)" } else { &object.title }, object.exercise)
 }
 
 /// Formats a reporter from its country, import origin and organisation. Policy may withhold any of them.

@@ -124,7 +124,7 @@ impl EntityProfile {
 
         self.parent = catalogue.find_parent_technique(entity).map(|parent| format_topic(&parent.topic));
         self.sub_techniques = format_entity_topics(&catalogue.sub_techniques(entity));
-        self.used_by = format_entity_topics(&catalogue.list_users(entity));
+        self.used_by = format_entity_topics(&catalogue.list_entities_using(entity));
 
         self.uses_from = entity.uses_from.clone();
         for used in catalogue.list_used_entities(entity) {

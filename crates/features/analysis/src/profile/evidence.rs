@@ -138,7 +138,8 @@ impl ProfileEvidence {
     ) -> Result<Option<ValueAssessment>, StoreError> {
         let Some((handle, indicator)) = &self.newest else { return Ok(None) };
 
-        let is_reported = !context.sightings.false_positives()?.find_excluding_sightings(reader, indicator).is_empty();
+        let is_reported =
+            !context.sightings.load_false_positives()?.find_excluding_sightings(reader, indicator).is_empty();
         if is_partial || is_reported {
             let detector = IndicatorAssessor::new(reader, &context.sightings)?;
             let decision = detector.assess_indicators(Some(handle), std::slice::from_ref(indicator))?.pop();

@@ -50,7 +50,7 @@ pub(super) fn find_mentions(
 fn build_mention_query(topic: &Topic, phrase: &Phrase, reports: &[VisibleObject]) -> TimelineQuery {
     // The topic term finds nothing beyond the skipped reports, but it makes the reader leave out published catalogues.
     let terms = vec![vec![SearchTerm::Words(phrase.clone()), SearchTerm::Topic(topic.clone())]];
-    let skip = reports.iter().map(|report| report.handle.position()).collect();
+    let skip = reports.iter().map(|report| report.handle.timeline_position()).collect();
     TimelineQuery { query: Query { terms, ..Query::default() }, skip, ..TimelineQuery::default() }
 }
 

@@ -71,12 +71,12 @@ impl<'c> ProfileScan<'c> {
     }
 
     /// Reports how much the scan has covered.
-    fn measure_coverage(&self, context: &GatewayContext) -> ProfileCoverage {
+    fn compute_coverage(&self, context: &GatewayContext) -> ProfileCoverage {
         ProfileCoverage {
             objects: self.rows.len(),
             more: self.more,
             seen_with_objects: self.seen_with.objects,
-            incomplete: context.access.is_incomplete(),
+            incomplete: context.access.has_unreadable_objects(),
         }
     }
 
@@ -111,7 +111,7 @@ pub fn build_profile(
     let (exploited, mut summary) = describe_exploitation(context, &subject)?;
 
     // Decide, and explain who reported it.
-    let coverage = scan.measure_coverage(context);
+    let coverage = scan.compute_coverage(context);
     let reporters = tally_reporters(&scan.rows);
     let sources = reader.group_by_source(&scan.covered)?;
     summary += &describe_reports(coverage, &reporters);
@@ -125,7 +125,8 @@ pub fn build_profile(
     scan.truncate_rows(limit);
 
     let mut seen_with_topics = scan.seen_with.list_top_topics();
-    let (name, entity) = identify_subject(context, reader, &catalogue, &subject, &mut scan, &mut seen_with_topics)?;
+    let (name, entity) =
+        resolve_name_and_entity_profile(context, reader, &catalogue, &subject, &mut scan, &mut seen_with_topics)?;
 
     Ok(SubjectProfile {
         name,
@@ -276,7 +277,7 @@ fn decide_verdict(
 /// Returns the subject's display name and, if it is an actor, malware, campaign or technique, its profile as an entity.
 ///
 /// The entity takes over the spellings of `scan`, and is removed from `seen_with` if it is listed there.
-fn identify_subject(
+fn resolve_name_and_entity_profile(
     context: &GatewayContext,
     reader: &Reader<'_>,
     catalogue: &ReferenceCatalogue,

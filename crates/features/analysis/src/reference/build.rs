@@ -83,7 +83,7 @@ impl CatalogueBuilder {
             return None;
         }
         let name = name_identity_key(record.kind, &record.name)?;
-        self.find_attack_group(&name).filter(|group| !self.is_rejected(*group, &name))
+        self.find_attack_group(&name).filter(|group| !self.is_alias_rejected(*group, &name))
     }
 
     /// Finds the entity of a revoked record: its own, or else that of its nearest known successor.
@@ -170,7 +170,7 @@ impl CatalogueBuilder {
         let mut scored = Vec::new();
         for position in candidates {
             let Some(entity) = entities.get(position) else { continue };
-            if entity.sources.contains(&source.name) || self.is_rejected(position, &preferred) {
+            if entity.sources.contains(&source.name) || self.is_alias_rejected(position, &preferred) {
                 continue;
             }
             let shared_names = names.iter().filter(|name| self.entity_has_name(position, name)).count();
@@ -204,7 +204,7 @@ impl CatalogueBuilder {
         self.catalogue.by_alias.extend(settled);
     }
 
-    fn is_rejected(&self, position: usize, alias: &str) -> bool {
+    fn is_alias_rejected(&self, position: usize, alias: &str) -> bool {
         self.catalogue.decisions.iter().filter(|decision| !decision.added).any(|decision| {
             Topic::parse(&decision.topic).is_some_and(|topic| {
                 name_identity_key(topic.kind, &decision.alias).as_deref() == Some(alias)
@@ -222,7 +222,7 @@ impl CatalogueBuilder {
             self.by_uuid.entry(uuid).or_insert(position);
         }
 
-        add_once(&mut entity.sources, &source.name);
+        push_if_absent(&mut entity.sources, &source.name);
         fill_missing_fields(entity, record);
 
         if let Some(id) = &record.id {
@@ -256,7 +256,7 @@ impl CatalogueBuilder {
         }
         let alias =
             entity.aliases.iter_mut().rfind(|alias| name_identity_key(kind, &alias.name).as_ref() == Some(&key))?;
-        add_once(&mut alias.sources, source);
+        push_if_absent(&mut alias.sources, source);
         Some(())
     }
 
@@ -281,7 +281,7 @@ impl CatalogueBuilder {
             // A galaxy's relations are mostly an older copy of ATT&CK's.
             if !used.is_empty() && (!source.is_galaxy() || entity.uses.is_empty()) {
                 entity.uses.extend(used);
-                add_once(&mut entity.uses_from, &source.name);
+                push_if_absent(&mut entity.uses_from, &source.name);
             }
         }
     }
@@ -360,7 +360,7 @@ fn find_unique_best<T>(mut candidates: Vec<(usize, T)>) -> Option<(usize, T)> {
     ranked.next().filter(|best| ranked.next().is_none_or(|second| second.0 < best.0))
 }
 
-fn add_once(names: &mut Vec<String>, name: &str) {
+fn push_if_absent(names: &mut Vec<String>, name: &str) {
     if !names.iter().any(|known| known == name) {
         names.push(name.to_owned());
     }

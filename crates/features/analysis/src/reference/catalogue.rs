@@ -133,7 +133,7 @@ impl ReferenceCatalogue {
         let entity = self.find_entity(topic);
         let children = entity.map(|entity| self.sub_techniques(entity)).unwrap_or_default();
         let mut topics = BTreeSet::from_iter(self.list_spellings(topic));
-        let assumed = assume_sub_techniques(topic, entity, &topics);
+        let assumed = list_possible_sub_techniques(topic, entity, &topics);
         topics.extend(children.iter().flat_map(|child| self.list_spellings(&child.topic)).chain(assumed));
 
         let mut terms = Vec::from_iter(topics.into_iter().map(SearchTerm::Topic));
@@ -186,7 +186,7 @@ impl ReferenceCatalogue {
     }
 
     /// The actors, software and campaigns that use an entity, according to catalogues.
-    pub fn list_users(&self, entity: &Entity) -> Vec<&Entity> {
+    pub fn list_entities_using(&self, entity: &Entity) -> Vec<&Entity> {
         let position = self.entities.iter().position(|other| std::ptr::eq(other, entity));
         sort_by_topic(self.entities().filter(|user| position.is_some_and(|position| user.uses.contains(&position))))
     }
@@ -247,7 +247,7 @@ fn list_malware_title_names(entity: &Entity) -> Vec<String> {
 }
 
 /// Lists the sub-techniques that a technique with these `spellings` may have, whether or not a catalogue knows them.
-fn assume_sub_techniques(topic: &Topic, entity: Option<&Entity>, spellings: &BTreeSet<Topic>) -> Vec<Topic> {
+fn list_possible_sub_techniques(topic: &Topic, entity: Option<&Entity>, spellings: &BTreeSet<Topic>) -> Vec<Topic> {
     let current_id = entity.and_then(|entity| entity.id.as_deref());
     let mut assumed = Vec::new();
     for id in spellings.iter().filter_map(|spelling| spelling.key().strip_prefix("technique:")) {

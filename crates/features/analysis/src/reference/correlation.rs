@@ -7,7 +7,7 @@ use cresset_interop::words::{NormalisedWords, Phrase, each_word};
 use super::catalogue::{ReferenceCatalogue, to_headline_term};
 use super::entity::Entity;
 use super::generic::is_generic;
-use super::spelling::{TITLE_NAME_CHARS_MIN, is_coined, list_tag_spellings};
+use super::spelling::{TITLE_NAME_CHARS_MIN, is_invented_name, list_tag_spellings};
 
 /// Maximum number of words that are read of a title or tag, and of words in a name.
 const TEXT_WORDS_MAX: usize = 48;
@@ -57,7 +57,7 @@ impl ReferenceCatalogue {
                 }
                 names
             }
-            None => Vec::from_iter(is_coined(&topic.name).then(|| topic.name.clone())),
+            None => Vec::from_iter(is_invented_name(&topic.name).then(|| topic.name.clone())),
         };
         let mut terms = self.build_stated_terms(topic);
         terms.extend(list_tag_spellings(names.iter().map(String::as_str)).into_iter().map(SearchTerm::Tag));
@@ -68,7 +68,7 @@ impl ReferenceCatalogue {
     /// A plain tag that no catalogue knows, if it is a coined word that the title repeats. Such a tag names the subject of the
     /// report, usually a new family of malware.
     pub(crate) fn parse_subject_tag(&self, tag: &str, title: &str) -> Option<Topic> {
-        let is_subject = title.contains(tag) && tag.chars().all(char::is_alphanumeric) && is_coined(tag);
+        let is_subject = title.contains(tag) && tag.chars().all(char::is_alphanumeric) && is_invented_name(tag);
         if is_subject && self.find_entities_by_name(tag).is_empty() {
             Topic::new(TopicKind::Malware, tag)
         } else {

@@ -66,6 +66,6 @@ impl HubFeature for ReferenceGateway {
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         let pullers: Vec<_> = self.connectors.iter().map(|puller| (puller.handle.clone(), puller.clone())).collect();
-        Box::pin(cresset_gateway::connector::run(pullers, stop))
+        Box::pin(cresset_gateway::connector::run_connectors_until_stopped(pullers, stop))
     }
 }

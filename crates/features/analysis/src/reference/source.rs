@@ -82,7 +82,7 @@ impl ReferenceSource {
 }
 
 /// A name without the space around it; `None` if it is empty, too long or has control characters.
-pub(super) fn validate_name(text: &str) -> Option<String> {
+pub(super) fn trim_and_validate_name(text: &str) -> Option<String> {
     let name = text.trim();
     (!name.is_empty() && name.len() <= NAME_BYTES_MAX && !name.contains(char::is_control)).then(|| name.to_owned())
 }

@@ -27,7 +27,7 @@ const ORDINARY_WORDS: &str = "\
     windshield wiper wordpress wraith youtube zipline";
 
 /// Whether a name is made up: it has a digit or a capital among small letters, and is no common term such as `JavaScript` or `RaaS`.
-pub(super) fn is_coined(name: &str) -> bool {
+pub(super) fn is_invented_name(name: &str) -> bool {
     let has_inner_capital = name.contains(char::is_lowercase) && name.chars().skip(1).any(char::is_uppercase);
     let has_digit = name.contains(char::is_alphabetic) && name.contains(|character: char| character.is_ascii_digit());
     name.chars().count() >= TITLE_NAME_CHARS_MIN
@@ -40,7 +40,7 @@ pub(super) fn is_coined(name: &str) -> bool {
 /// Whether a name can hardly mean anything else: it is coined, has several words, or is an unusual word of at least this length.
 pub(super) fn is_distinctive(name: &str, word_chars_min: usize) -> bool {
     let chars = name.chars().count();
-    is_coined(name)
+    is_invented_name(name)
         || (name.contains(' ') && chars >= TITLE_NAME_CHARS_MIN)
         || (chars >= word_chars_min && !is_ordinary_word(name))
 }

@@ -17,7 +17,7 @@ use super::build::build_catalogue;
 use super::catalogue::{NAMED_KINDS, ReferenceCatalogue};
 use super::entity::{AliasDecision, format_topic, name_identity_key, topic_identity_key};
 use super::parse::parse;
-use super::source::{LINKS_MAX, RECORDS_MAX, ReferenceSource, validate_name};
+use super::source::{LINKS_MAX, RECORDS_MAX, ReferenceSource, trim_and_validate_name};
 use super::types::{AliasAction, AliasRequest, ReferenceImportResponse, ReferenceSourceStatus, ReferenceStatus};
 use crate::error::quote_input;
 
@@ -45,7 +45,7 @@ pub struct ReferenceStore {
 impl ReferenceStore {
     /// Creates the store. Catalogues are loaded on first use.
     pub fn new(context: &GatewayContext) -> Self {
-        Self { hub: context.hub.clone(), rows: context.storage.key_values(Dataset::Reference) }
+        Self { hub: context.hub.clone(), rows: context.storage.key_value_store(Dataset::Reference) }
     }
 
     /// Returns the current catalogue. Even a cache hit reads one row, so call this once per request.
@@ -76,9 +76,9 @@ impl ReferenceStore {
         let added = file.records.keys().filter(|key| !old.records.contains_key(*key)).count();
         let removed = old.records.keys().filter(|key| complete && !file.records.contains_key(*key)).count();
         if complete && !force {
-            check_successor(&old, &file, removed).map_err(import_refused_error)?;
+            ensure_plausible_successor(&old, &file, removed).map_err(import_refused_error)?;
         }
-        let mut new = apply_file(&old, file)?;
+        let mut new = replace_or_merge_source(&old, file)?;
 
         // Importing the same file again changes nothing, not even the time of loading.
         if new != old {
@@ -112,8 +112,8 @@ impl ReferenceStore {
     pub fn remove(&self, name: &str) -> Result<ReferenceStatus, ServiceError> {
         let _writing = WRITING.lock();
         if !self.rows.list_names(SOURCES)?.iter().any(|known| known == name) {
-            let unknown = ServiceError::not_found_text(format!("no catalogue is named {}", quote_input(name)));
-            return Err(unknown.hint("`cresset reference list` shows the names"));
+            let unknown = ServiceError::not_found_with_message(format!("no catalogue is named {}", quote_input(name)));
+            return Err(unknown.with_hint("`cresset reference list` shows the names"));
         }
         self.write_row(format!("{SOURCES}{name}"), None::<&()>)?;
         Ok(self.load_catalogue()?.status())
@@ -135,7 +135,7 @@ impl ReferenceStore {
         let topic = catalogue.canonical_topic(&topic);
         let mut decisions = self.load_decisions()?;
         if key == topic_identity_key(&topic) {
-            return Err(ServiceError::usage(format!("{} is its preferred name", quote_input(&alias))));
+            return Err(ServiceError::usage_error(format!("{} is its preferred name", quote_input(&alias))));
         }
 
         // Every action first takes back the earlier decisions that it replaces. A reset does nothing else.
@@ -165,7 +165,7 @@ impl ReferenceStore {
     fn write_row(&self, key: String, value: Option<&impl Serialize>) -> Result<(), ServiceError> {
         let row = value.map(serde_json::to_vec).transpose().map_err(ServiceError::internal)?;
         let revision = uuid::Uuid::new_v4().as_bytes().to_vec();
-        Ok(self.rows.apply([(key, row), (REVISION.to_owned(), Some(revision))])?)
+        Ok(self.rows.commit_changes([(key, row), (REVISION.to_owned(), Some(revision))])?)
     }
 
     fn load_decisions(&self) -> Result<Vec<AliasDecision>, StoreError> {
@@ -183,7 +183,7 @@ impl ReferenceStore {
 }
 
 /// Replaces `old` with a complete file, or merges a partial one into it. Refuses a result that is too large.
-fn apply_file(old: &ReferenceSource, file: ReferenceSource) -> Result<ReferenceSource, ServiceError> {
+fn replace_or_merge_source(old: &ReferenceSource, file: ReferenceSource) -> Result<ReferenceSource, ServiceError> {
     let new = if file.is_complete {
         ReferenceSource { loaded: old.loaded, ..file }
     } else {
@@ -206,14 +206,14 @@ fn apply_file(old: &ReferenceSource, file: ReferenceSource) -> Result<ReferenceS
 fn parse_named_topic(text: &str) -> Result<Topic, ServiceError> {
     Topic::parse(text).filter(|topic| NAMED_KINDS.contains(&topic.kind)).ok_or_else(|| {
         let reason = format!("{} is not an actor, a malware family or a campaign", quote_input(text));
-        ServiceError::usage(reason).hint("write KIND:NAME, such as `actor:APT28`")
+        ServiceError::usage_error(reason).with_hint("write KIND:NAME, such as `actor:APT28`")
     })
 }
 
 /// Validates an alias of `topic`, and returns it with the key by which names are compared.
 fn parse_alias(topic: &Topic, text: &str) -> Result<(String, String), ServiceError> {
-    let invalid_alias = || ServiceError::usage("an alias needs a letter or digit, and at most 200 bytes");
-    let alias = validate_name(text).ok_or_else(invalid_alias)?;
+    let invalid_alias = || ServiceError::usage_error("an alias needs a letter or digit, and at most 200 bytes");
+    let alias = trim_and_validate_name(text).ok_or_else(invalid_alias)?;
     let key = name_identity_key(topic.kind, &alias).ok_or_else(invalid_alias)?;
     Ok((alias, key))
 }
@@ -228,12 +228,14 @@ fn check_first_decision(
     let alias_and_topic = format!("{} for {}", quote_input(alias), quote_input(&topic.name));
     match action {
         AliasAction::Reset => {
-            let unknown = ServiceError::not_found_text(format!("no operator has added or rejected {alias_and_topic}"));
-            Err(unknown.hint("`cresset reference list` shows the decisions"))
+            let unknown =
+                ServiceError::not_found_with_message(format!("no operator has added or rejected {alias_and_topic}"));
+            Err(unknown.with_hint("`cresset reference list` shows the decisions"))
         }
         AliasAction::Reject if !is_in_catalogue => {
-            let unknown = ServiceError::not_found_text(format!("no catalogue gives the alias {alias_and_topic}"));
-            Err(unknown.hint("`cresset lookup --topic KIND:NAME` shows the aliases"))
+            let unknown =
+                ServiceError::not_found_with_message(format!("no catalogue gives the alias {alias_and_topic}"));
+            Err(unknown.with_hint("`cresset lookup --topic KIND:NAME` shows the aliases"))
         }
         AliasAction::Add | AliasAction::Reject => Ok(()),
     }
@@ -242,8 +244,8 @@ fn check_first_decision(
 /// Fails if no further decision can be stored.
 fn check_room_for_decision(decisions: &[AliasDecision]) -> Result<(), ServiceError> {
     if decisions.len() >= DECISIONS_MAX {
-        let full = ServiceError::usage(format!("operators have decided on {DECISIONS_MAX} aliases already"));
-        return Err(full.hint("put your own names into a galaxy, and import that"));
+        let full = ServiceError::usage_error(format!("operators have decided on {DECISIONS_MAX} aliases already"));
+        return Err(full.with_hint("put your own names into a galaxy, and import that"));
     }
     Ok(())
 }
@@ -256,8 +258,8 @@ fn check_unambiguous(catalogue: &ReferenceCatalogue, topic: &Topic) -> Result<()
     }
 
     let names = Vec::from_iter(candidates.iter().map(|entity| quote_input(&format_topic(&entity.topic))));
-    let ambiguous = ServiceError::usage(format!("{} is an alias of several", quote_input(&topic.name)));
-    Err(ambiguous.hint(format!("name one of {}", names.join(", "))))
+    let ambiguous = ServiceError::usage_error(format!("{} is an alias of several", quote_input(&topic.name)));
+    Err(ambiguous.with_hint(format!("name one of {}", names.join(", "))))
 }
 
 /// Whether a new decision on an alias of `topic` replaces an `earlier` one. An unreadable decision is always replaced.
@@ -279,7 +281,7 @@ fn is_superseded(
 }
 
 /// Whether a complete catalogue is a plausible next version of the stored one.
-fn check_successor(old: &ReferenceSource, new: &ReferenceSource, removed: usize) -> Result<(), Problem> {
+fn ensure_plausible_successor(old: &ReferenceSource, new: &ReferenceSource, removed: usize) -> Result<(), Problem> {
     if new.edition.zip(old.edition).is_some_and(|(new, old)| new < old) {
         let [new, old] = [new, old].map(|source| source.version.as_deref().unwrap_or("unknown"));
         return Err(Problem::hinted(format!("its version {new} is older than the loaded version {old}"), FORCE));

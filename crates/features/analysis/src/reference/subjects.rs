@@ -30,16 +30,20 @@ impl<'c> ReportSubjects<'c> {
     /// Collects the names in a report's title, fields and tags.
     pub(crate) fn new(catalogue: &'c ReferenceCatalogue, object: &ObjectNames) -> Self {
         let title = NormalisedWords::of(&object.title);
-        let stated = select_specific(catalogue, object.stated.clone());
+        let stated = select_specific_canonical_topics(catalogue, object.stated.clone());
         let subject_tags = object.tags.iter().filter_map(|tag| catalogue.parse_subject_tag(tag, &object.title));
-        let coined = select_specific(catalogue, subject_tags.collect());
-        let tagged =
-            select_specific(catalogue, object.tags.iter().flat_map(|tag| catalogue.find_topics_in_text(tag)).collect());
+        let coined = select_specific_canonical_topics(catalogue, subject_tags.collect());
+        let tagged = select_specific_canonical_topics(
+            catalogue,
+            object.tags.iter().flat_map(|tag| catalogue.find_topics_in_text(tag)).collect(),
+        );
 
         // A title may repeat a name from the report, or have one that a catalogue knows.
         let repeated = object.stated.iter().filter(|topic| title_contains(&title, topic)).chain(&coined).cloned();
-        let in_title =
-            select_specific(catalogue, repeated.chain(catalogue.find_topics_in_text(&object.title)).collect());
+        let in_title = select_specific_canonical_topics(
+            catalogue,
+            repeated.chain(catalogue.find_topics_in_text(&object.title)).collect(),
+        );
 
         let mut names = Vec::<Topic>::new();
         for name in in_title.iter().chain(&stated).chain(&tagged) {
@@ -56,19 +60,19 @@ impl<'c> ReportSubjects<'c> {
     /// What to look up: first what the report is about, and actors before other names.
     pub(crate) fn to_search_terms(&self) -> Vec<EntityTerms> {
         let mut names = Vec::from_iter(&self.names);
-        names.sort_by_cached_key(|name| (!self.is_about(name), name.kind != TopicKind::Actor));
+        names.sort_by_cached_key(|name| (!self.is_main_subject(name), name.kind != TopicKind::Actor));
         names.into_iter().map(|name| self.catalogue.build_correlation_terms(name)).collect()
     }
 
     /// Compares the report with another, in which the index has found the `shared` names.
-    pub(crate) fn compare(&self, other: &ObjectNames, shared: &[&Topic]) -> NameMatch {
+    pub(crate) fn compare_shared_names(&self, other: &ObjectNames, shared: &[&Topic]) -> NameMatch {
         let other = Self::new(self.catalogue, other);
         let shares_actor = shared.iter().any(|name| name.kind == TopicKind::Actor);
         if !shares_actor
             && self.catalogue.are_different_actors(&select_actors(&self.stated), &select_actors(&other.stated))
         {
             NameMatch::DifferentActors
-        } else if shared.iter().any(|name| self.is_about(name) && other.is_about(name)) {
+        } else if shared.iter().any(|name| self.is_main_subject(name) && other.is_main_subject(name)) {
             NameMatch::SameSubject
         } else {
             NameMatch::Inconclusive
@@ -81,7 +85,7 @@ impl<'c> ReportSubjects<'c> {
     }
 
     /// Whether a name of the report is in its title, or else has few rivals. Malware in the title hides all other.
-    fn is_about(&self, name: &Topic) -> bool {
+    fn is_main_subject(&self, name: &Topic) -> bool {
         if self.in_title.contains(name) || title_contains(&self.title, name) {
             return true;
         }
@@ -100,7 +104,7 @@ impl<'c> ReportSubjects<'c> {
 }
 
 /// Puts topics into their preferred spellings, and drops generic names and public tools, which relate no reports.
-fn select_specific(catalogue: &ReferenceCatalogue, topics: Vec<Topic>) -> Vec<Topic> {
+fn select_specific_canonical_topics(catalogue: &ReferenceCatalogue, topics: Vec<Topic>) -> Vec<Topic> {
     let is_specific = |topic: &Topic| !is_generic(&topic.name) && !is_public_tool(topic);
     let preferred = topics.into_iter().filter(is_specific).map(|topic| catalogue.canonical_topic(&topic));
     preferred.filter(is_specific).collect()

@@ -4,8 +4,8 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use cresset_gateway::limits::padded_search;
-use cresset_gateway::{Caller, GatewayContext, HttpError, read_as};
+use cresset_gateway::limits::search_with_padded_latency;
+use cresset_gateway::{Caller, GatewayContext, HttpError, read_as_caller};
 use cresset_hub::access::{OutputTarget, Reader};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -95,7 +95,10 @@ async fn run_as_caller<T: Send + 'static>(
     work: impl FnOnce(&SavedSearches, &Reader<'_>) -> Result<T, HttpError> + Send + 'static,
 ) -> Result<T, HttpError> {
     let saved = SavedSearches::new(context);
-    padded_search(read_as(&context.access, caller, OutputTarget::INTERACTIVE, move |reader| work(&saved, reader))).await
+    search_with_padded_latency(read_as_caller(&context.access, caller, OutputTarget::INTERACTIVE, move |reader| {
+        work(&saved, reader)
+    }))
+    .await
 }
 
 fn not_found_error() -> HttpError {

@@ -53,7 +53,7 @@ impl SavedSearches {
         // A trial run validates the conditions, and fixes whether the words will match as prefixes.
         let include_red = request.include_red;
         let trial = SearchRequest { limit: Some(1), ..conditions.clone() };
-        let as_prefixes = search(&self.context, &search_reader(reader, include_red), &trial)?.as_prefixes;
+        let as_prefixes = search(&self.context, &reader_with_optional_red(reader, include_red), &trial)?.as_prefixes;
 
         let given_name = request.name.trim();
         let mut stored = StoredSearch {
@@ -136,15 +136,16 @@ impl SavedSearches {
         after: Option<TimePosition>,
         limit: usize,
     ) -> Result<Vec<(TimePosition, ObjectSearchHit)>, AnalysisError> {
-        let scan = ObjectScan::new(&self.context, &search_reader(reader, stored.include_red), &stored.search)?;
+        let scan =
+            ObjectScan::new(&self.context, &reader_with_optional_red(reader, stored.include_red), &stored.search)?;
         let mode = if stored.as_prefixes { MatchMode::Prefixes } else { MatchMode::Words };
         let floor = stored.read_up_to_position();
         let skip = stored.read.iter().map(String::as_str).filter_map(decode_position).collect();
         let mut timeline = TimelineQuery { after, skip, ..scan.build_timeline_query(mode)? };
         timeline.query.stored = floor.stored.0..=u64::MAX;
         let (mut found, _) = scan.collect_hits(mode, timeline, limit)?;
-        found.retain(|(listed, _)| listed.handle.position() > floor);
-        let positions = Vec::from_iter(found.iter().map(|(listed, _)| listed.handle.position()));
+        found.retain(|(listed, _)| listed.handle.timeline_position() > floor);
+        let positions = Vec::from_iter(found.iter().map(|(listed, _)| listed.handle.timeline_position()));
         Ok(positions.into_iter().zip(scan.add_origins(found)?).collect())
     }
 }
@@ -159,7 +160,7 @@ impl GatewayData for SavedSearches {
     }
 }
 
-fn search_reader<'a>(reader: &Reader<'a>, include_red: bool) -> Reader<'a> {
+fn reader_with_optional_red<'a>(reader: &Reader<'a>, include_red: bool) -> Reader<'a> {
     if include_red { reader.with_red() } else { reader.clone() }
 }
 

@@ -65,7 +65,7 @@ impl StoredSearch {
 
 impl SavedSearchStore {
     pub(super) fn new(context: &GatewayContext) -> Self {
-        Self(context.storage.key_values(Dataset::SavedSearches).to_encrypted())
+        Self(context.storage.key_value_store(Dataset::SavedSearches).to_encrypted())
     }
 
     /// An account's searches, the oldest first.
@@ -95,7 +95,7 @@ impl SavedSearchStore {
         for name in self.0.list_names("")? {
             let has_value = self.0.get(&name)?.is_some_and(|row| needle.is_in_document(&row));
             if has_value && visit(SubjectDataItem::new("saved search", &name, None))? {
-                writer.rows.apply([(name, None)])?;
+                writer.rows.commit_changes([(name, None)])?;
             }
         }
         Ok(())
@@ -105,10 +105,10 @@ impl SavedSearchStore {
 impl RowWriter<'_> {
     pub(super) fn put(&self, account: &AccountId, stored: &StoredSearch) -> Result<(), StoreError> {
         let row = serde_json::to_vec(stored).map_err(|_| StoreError::Inconsistent { what: "saved search" })?;
-        self.rows.apply([(format!("{account}/{}", stored.id), Some(row))])
+        self.rows.commit_changes([(format!("{account}/{}", stored.id), Some(row))])
     }
 
     pub(super) fn delete(&self, account: &AccountId, stored: &StoredSearch) -> Result<(), StoreError> {
-        self.rows.apply([(format!("{account}/{}", stored.id), None)])
+        self.rows.commit_changes([(format!("{account}/{}", stored.id), None)])
     }
 }

@@ -71,7 +71,7 @@ fn read_page(
         next: next.map(|start| ObjectSearchCursor { mode, start }.encode()),
         total,
         indexing: scan.context.access.is_indexing(),
-        incomplete: scan.context.access.is_incomplete(),
+        incomplete: scan.context.access.has_unreadable_objects(),
     })
 }
 
@@ -157,5 +157,5 @@ fn read_page_by_title(
 }
 
 fn next_page_start(found: &[ListedHit]) -> Option<PageStart> {
-    found.last().map(|(last, _)| PageStart::After(last.handle.position()))
+    found.last().map(|(last, _)| PageStart::After(last.handle.timeline_position()))
 }

@@ -1,6 +1,6 @@
 //! The response of a search.
 
-use cresset_hub::text::{format_utc_time, mark_exercise};
+use cresset_hub::text::{format_utc_time, title_with_exercise_marker};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -55,7 +55,7 @@ impl SearchPage {
         for ObjectSearchHit { object, snippet } in &self.hits {
             csv += &format_csv_row([
                 &object.uuid,
-                &mark_exercise(&object.title, object.exercise),
+                &title_with_exercise_marker(&object.title, object.exercise),
                 &object.format,
                 object.tlp.label(),
                 object.country.as_deref().unwrap_or_default(),

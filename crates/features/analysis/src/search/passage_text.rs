@@ -62,11 +62,12 @@ impl<'p> PassageText<'p> {
     }
 
     /// Whether the passage is a description that was copied from a catalogue.
-    pub(super) fn is_background(&self) -> bool {
+    pub(super) fn is_catalogue_description(&self) -> bool {
         self.passage.place == PassageKind::Description && is_background(self.unit)
     }
 
     fn topics(&self) -> &[Topic] {
-        self.topics.get_or_init(|| if self.is_background() { Vec::new() } else { Topic::all_in(self.passage) })
+        self.topics
+            .get_or_init(|| if self.is_catalogue_description() { Vec::new() } else { Topic::all_in(self.passage) })
     }
 }

@@ -179,7 +179,8 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
         let (score, snippet) = score_object(schema, units, &self.words);
         let snippet = snippet.or_else(|| Snippet::from_best_match(schema, units, &self.timeline.query.terms));
         let object = ObjectRow::from_view(context, opened);
-        let rank = Rank { in_headlines, score, reported: object.reported_at, position: listed.handle.position() };
+        let rank =
+            Rank { in_headlines, score, reported: object.reported_at, position: listed.handle.timeline_position() };
         (rank, (listed, ObjectSearchHit { object, snippet }))
     }
 }

@@ -118,8 +118,8 @@ impl SearchRequest {
 
         // One period limits when an object arrived here, the other when its source reported it.
         let now = context.hub.now();
-        let stored = read_range(("since", self.since.as_deref()), ("until", self.until.as_deref()), now)?;
-        let reported = read_range(
+        let stored = parse_time_range(("since", self.since.as_deref()), ("until", self.until.as_deref()), now)?;
+        let reported = parse_time_range(
             ("reported_since", self.reported_since.as_deref()),
             ("reported_until", self.reported_until.as_deref()),
             now,
@@ -209,20 +209,20 @@ fn parse_tlp(name: &str) -> Result<Tlp, String> {
 }
 
 /// Reads two fields, each given by its name and value, as the ends of a range. `None` if both are absent.
-fn read_range(
+fn parse_time_range(
     (since_field, since): (&'static str, Option<&str>),
     (until_field, until): (&'static str, Option<&str>),
     now: UnixSeconds,
 ) -> Result<Option<RangeInclusive<u64>>, QueryError> {
-    let start = read_period(since_field, since, now)?.map_or(0, |period| period.start.0);
-    let end = read_period(until_field, until, now)?.map_or(u64::MAX, |period| period.end.0);
+    let start = parse_period_field(since_field, since, now)?.map_or(0, |period| period.start.0);
+    let end = parse_period_field(until_field, until, now)?.map_or(u64::MAX, |period| period.end.0);
     if end < start {
         return Err(QueryError::new(until_field, format!("it is before `{since_field}`; swap them")));
     }
     Ok(since.or(until).map(|_| start..=end))
 }
 
-fn read_period(field: &'static str, text: Option<&str>, now: UnixSeconds) -> Result<Option<Period>, QueryError> {
+fn parse_period_field(field: &'static str, text: Option<&str>, now: UnixSeconds) -> Result<Option<Period>, QueryError> {
     text.map(|text| Period::parse(text, now).ok_or_else(|| QueryError::unexpected_value(field, text, period::FORMS)))
         .transpose()
 }

@@ -152,7 +152,7 @@ impl<'s, 'a> ObjectScan<'s, 'a> {
         }
         self.reader.visit_timeline(&timeline, expected, |listed, opened| {
             if wants_reports && opened.as_ref().is_some_and(|opened| self.reader.is_catalogue(opened)) {
-                self.skipped_catalogues.borrow_mut().insert(listed.handle.position());
+                self.skipped_catalogues.borrow_mut().insert(listed.handle.timeline_position());
                 return Ok(ControlFlow::Continue(()));
             }
             visit(listed, opened)

@@ -69,7 +69,7 @@ fn weigh_match(passage: &Passage<'_>, text: &PassageText<'_>, term: &SearchTerm)
     match passage.place {
         PassageKind::Title if is_part => PART_OF_TITLE,
         PassageKind::Title => TITLE,
-        PassageKind::Description if text.is_background() => BACKGROUND,
+        PassageKind::Description if text.is_catalogue_description() => BACKGROUND,
         PassageKind::Description => DESCRIPTION,
         _ if is_part => PART_OF_NAME,
         _ if text.headline().is_some() => ACTOR_OR_MALWARE,

@@ -120,12 +120,12 @@ pub(super) fn run(client: &ControlClient, arguments: &AddArguments, output: Outp
 
     // Read the plan first, so that a wrong path fails before a long upload.
     let approved_plan = match &arguments.plan {
-        Some(plan_path) => Some(files::read(plan_path, PLAN_FILE_BYTES_MAX)?),
+        Some(plan_path) => Some(files::read_file_or_stdin(plan_path, PLAN_FILE_BYTES_MAX)?),
         None => None,
     };
 
     let upload = start_upload(client, arguments, &request)?;
-    upload_unchanged_file(client, path, &file, &request, &upload, output)?;
+    upload_or_cancel_if_changed(client, path, &file, &request, &upload, output)?;
 
     match &arguments.plan_out {
         Some(plan_path) => save_plan(client, &format!("{UPLOADS}/{}", upload.id), plan_path, output),
@@ -154,7 +154,7 @@ fn cancel_upload(client: &ControlClient, id: &str) -> Result<DropContentResponse
 }
 
 /// Uploads the rest of a file, and cancels the upload if the file has changed meanwhile.
-fn upload_unchanged_file(
+fn upload_or_cancel_if_changed(
     client: &ControlClient,
     path: &Path,
     file: &File,
@@ -314,7 +314,7 @@ fn compute_fingerprint(file: &Metadata) -> String {
 }
 
 fn read_geometry(path: &Path) -> Result<Geometry, CommandError> {
-    serde_json::from_slice(&files::read(path, GEOMETRY_BYTES_MAX)?).map_err(|error| {
+    serde_json::from_slice(&files::read_file_or_stdin(path, GEOMETRY_BYTES_MAX)?).map_err(|error| {
         CommandError::input_error(path, error.to_string(), "it must hold one GeoJSON Point, LineString or Polygon")
     })
 }

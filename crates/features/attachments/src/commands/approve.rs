@@ -25,7 +25,7 @@ pub struct ApproveArguments {
 }
 
 pub(super) fn run(client: &ControlClient, arguments: &ApproveArguments, output: Output) -> CommandResult {
-    let plan = files::read(&arguments.plan, PLAN_FILE_BYTES_MAX)?;
+    let plan = files::read_file_or_stdin(&arguments.plan, PLAN_FILE_BYTES_MAX)?;
     let hashed = File::open(&arguments.file).and_then(|mut file| hash_file(&mut file));
     let (hash, _) = hashed.map_err(|source| CommandError::file_error(&arguments.file, source))?;
     let sha256 = HEXLOWER.encode(hash.finish().as_ref());

@@ -167,8 +167,9 @@ fn save_to_file(
     print_resume_note(output, part.bytes, manifest.size);
     download_with_retries(client, target, &mut part, manifest.size, arguments.wait, output)?;
 
-    let is_intact =
-        part.finish(&manifest.sha256, out, arguments.force).map_err(|source| CommandError::file_error(out, source))?;
+    let is_intact = part
+        .verify_and_rename_or_delete(&manifest.sha256, out, arguments.force)
+        .map_err(|source| CommandError::file_error(out, source))?;
     if is_intact {
         return Ok(());
     }

@@ -47,7 +47,7 @@ impl PartialDownload {
     }
 
     /// Renames the file to `name` if its digest matches. Otherwise deletes it and returns `false`.
-    pub(super) fn finish(self, sha256: &str, name: &Path, overwrites: bool) -> io::Result<bool> {
+    pub(super) fn verify_and_rename_or_delete(self, sha256: &str, name: &Path, overwrites: bool) -> io::Result<bool> {
         if HEXLOWER.encode(self.hash.finish().as_ref()) != sha256 {
             return fs::remove_file(&self.path).map(|()| false);
         }
@@ -95,16 +95,19 @@ mod tests {
             part.append(piece).unwrap();
             part
         };
-        assert!(!with(b"abx").finish(OF_ABC, &name, false).unwrap());
+        assert!(!with(b"abx").verify_and_rename_or_delete(OF_ABC, &name, false).unwrap());
         assert!(!path.exists() && !name.exists());
 
         let first = with(b"a");
         assert!(PartialDownload::open(path.clone()).is_err(), "two commands write one file");
         drop(first);
         fs::write(&name, "precious").unwrap();
-        assert_eq!(with(b"bc").finish(OF_ABC, &name, false).unwrap_err().kind(), io::ErrorKind::AlreadyExists);
+        assert_eq!(
+            with(b"bc").verify_and_rename_or_delete(OF_ABC, &name, false).unwrap_err().kind(),
+            io::ErrorKind::AlreadyExists
+        );
         assert_eq!(fs::read(&name).unwrap(), b"precious");
-        assert!(with(b"").finish(OF_ABC, &name, true).unwrap());
+        assert!(with(b"").verify_and_rename_or_delete(OF_ABC, &name, true).unwrap());
         assert_eq!((fs::read(&name).unwrap(), path.exists()), (b"abc".to_vec(), false));
     }
 }

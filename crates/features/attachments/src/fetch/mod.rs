@@ -77,7 +77,7 @@ impl FetchManager {
     }
 
     /// Begins a fetch, or continues one that has failed. It blocks.
-    pub(crate) fn begin(&self, id: ObjectUuid, size: u64) -> Result<(), ServiceError> {
+    pub(crate) fn start_or_retry_fetch(&self, id: ObjectUuid, size: u64) -> Result<(), ServiceError> {
         let _changing = self.changing.lock();
         let item = match self.context.directory.find(&id)? {
             Some(item) if item.stage != FileStage::Partial => return Ok(()),
@@ -86,7 +86,7 @@ impl FetchManager {
             None if self.fetches.lock().len() >= FETCHES_MAX => {
                 let error =
                     ServiceError::retryable_error(format!("{FETCHES_MAX} attachments are being fetched already"));
-                return Err(error.hint("wait for some to finish, or cancel them with `cresset attachment drop`"));
+                return Err(error.with_hint("wait for some to finish, or cancel them with `cresset attachment drop`"));
             }
             None => self.context.reserve_file(id, FileStage::Partial, size)?,
         };
@@ -110,7 +110,7 @@ impl FetchManager {
     }
 
     /// Cancels an attachment's fetch and deletes its files. Returns whether there were any. Blocks.
-    pub(crate) fn discard(&self, id: &ObjectUuid) -> Result<bool, ServiceError> {
+    pub(crate) fn cancel_and_delete_files(&self, id: &ObjectUuid) -> Result<bool, ServiceError> {
         let _changing = self.changing.lock();
         self.remove(id)
     }
@@ -181,7 +181,7 @@ impl FetchManager {
     async fn fetch(self: Arc<Self>, item: FileEntry) {
         let outcome = self.fetch_with_retries(&item).await;
         let object = item.id.hyphenated();
-        match outcome.and_then(|()| block_in_place(|| self.complete(&item))) {
+        match outcome.and_then(|()| block_in_place(|| self.mark_fetch_complete(&item))) {
             Ok(()) => tracing::info!(object, "an attachment was fetched"),
             Err(problem) => {
                 tracing::warn!(object, error = problem.message, "an attachment cannot be fetched");
@@ -194,7 +194,7 @@ impl FetchManager {
         }
     }
 
-    fn complete(&self, item: &FileEntry) -> Result<(), Problem> {
+    fn mark_fetch_complete(&self, item: &FileEntry) -> Result<(), Problem> {
         let _changing = self.changing.lock();
         self.context.directory.mark_complete(item).map_err(|error| error.problem())?;
         self.fetches.lock().remove(&item.id);
@@ -260,7 +260,7 @@ impl FetchManager {
 
             // A damaged or deleted file cannot be resumed. Other disk errors, such as a full disk, may pass.
             FetchInterruption::Disk(error)
-                if file::is_damage(&error) || error.kind() == std::io::ErrorKind::NotFound =>
+                if file::is_corruption_error(&error) || error.kind() == std::io::ErrorKind::NotFound =>
             {
                 let hint = "`cresset attachment drop` deletes it; then fetch it again";
                 Err(Problem::hinted(format!("the partial file is unusable: {error}"), hint))
@@ -281,7 +281,7 @@ fn classify_mismatch(
         AttachmentPiece::Chunk(number) => format!("chunk {number}"),
     };
     let message = format!("{piece_name} from {origin} does not match the manifest");
-    if mismatches.record(piece) <= RETRIES_MAX {
+    if mismatches.count_consecutive_mismatch(piece) <= RETRIES_MAX {
         return Ok(Problem::new(message));
     }
 
@@ -306,7 +306,7 @@ fn describe_request_error(error: &RequestError) -> String {
 struct MismatchCounter(Option<(AttachmentPiece, u32)>);
 
 impl MismatchCounter {
-    fn record(&mut self, piece: AttachmentPiece) -> u32 {
+    fn count_consecutive_mismatch(&mut self, piece: AttachmentPiece) -> u32 {
         let count = self.0.filter(|(last, _)| *last == piece).map_or(1, |(_, count)| count + 1);
         self.0 = Some((piece, count));
         count
@@ -328,7 +328,7 @@ mod tests {
         let fetches = FetchManager::new(context.clone());
         let ids = [ObjectUuid([1; 16]), ObjectUuid([2; 16])];
         for id in ids {
-            fetches.begin(id, 2 << 20).unwrap();
+            fetches.start_or_retry_fetch(id, 2 << 20).unwrap();
         }
         let kept_after = |seconds| {
             hub.pass(seconds);

@@ -163,7 +163,7 @@ async fn receive_chunks(
         // Let urgent traffic go first, then read one chunk.
         context.log.urgency.wait_for_urgent_work().await;
         let mut chunk = spare_buffers.lock().pop().unwrap_or_default();
-        chunk.resize(missing.layout.sealed_bytes(number), 0);
+        chunk.resize(missing.layout.sealed_chunk_len(number), 0);
         stream.read_piece(&mut chunk).await?;
         context.fetched_bytes.fetch_add(chunk.len() as u64, Ordering::Relaxed);
         if number == missing.first {
@@ -191,7 +191,7 @@ async fn load_or_fetch_digests(
 
     // If the origin has closed the stream, reading the response reports why.
     let _ = stream.ask(request).await;
-    let digests = stream.piece(file.layout.digests_bytes()).await?;
+    let digests = stream.piece(file.layout.digest_table_len()).await?;
     block_in_place(|| {
         if chunks::compute_root(&digests) != *root {
             return Err(FetchInterruption::Mismatch(AttachmentPiece::Digests));

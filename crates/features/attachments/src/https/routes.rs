@@ -8,8 +8,8 @@ use axum::extract::{Path, Query, State};
 use axum::http::header::RETRY_AFTER;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::response::Response;
-use cresset_gateway::limits::{pad_latency, padded_search};
-use cresset_gateway::{Caller, HttpError, read_as};
+use cresset_gateway::limits::{pad_latency, search_with_padded_latency};
+use cresset_gateway::{Caller, HttpError, read_as_caller};
 use cresset_hub::access::{OutputTarget, Reader};
 use cresset_protocol::ids::ObjectUuid;
 use serde::Deserialize;
@@ -68,7 +68,7 @@ async fn list(
             .map(|one| summarise_for_reader(attachments, reader, one))
             .collect())
     });
-    padded_search(listed).await.map(Json)
+    search_with_padded_latency(listed).await.map(Json)
 }
 
 /// One attachment, with the progress of its fetch.
@@ -118,7 +118,11 @@ async fn content(
             }
 
             // Requesting absent content starts its fetch, and tells the client when to retry.
-            _ => require_local_content(&summarise_for_reader(attachments, reader, attachments.fetch(reader, &id)?))?,
+            _ => require_local_content(&summarise_for_reader(
+                attachments,
+                reader,
+                attachments.start_or_resume_fetch(reader, &id)?,
+            ))?,
         }
 
         Ok(AttachmentDownload::open(attachments, reader, &id, &method, &headers)?)
@@ -159,7 +163,7 @@ async fn read_as_caller<T: Send + 'static>(
 ) -> Result<T, HttpError> {
     let started = Instant::now();
     let attachments = routes.attachments.clone();
-    let found = read_as(&routes.access, caller, OutputTarget::INTERACTIVE, move |reader| {
+    let found = read_as_caller(&routes.access, caller, OutputTarget::INTERACTIVE, move |reader| {
         work(&attachments, &reader.with_red())
     })
     .await;

@@ -108,7 +108,7 @@ async fn a_read_only_key_cannot_ask_for_the_offset_of_its_accounts_upload() {
     let account = context.accounts.snapshot().all().find(|account| account.publishes).unwrap().id.to_string();
     let request = AccountRequest::Key { account, days: 1, at_once: false, read_only: true };
     let admin = AccountAdmin::new(context.accounts.clone(), context.hub.clone());
-    let read_only = admin.apply_request(1_001, request).unwrap().key.unwrap();
+    let read_only = admin.apply_and_log_account_change(1_001, request).unwrap().key.unwrap();
     let created = bench.create(&bench.key, 2, &[("label", "amber")]).await;
     let location = created.header("location");
     for method in ["HEAD", "GET"] {

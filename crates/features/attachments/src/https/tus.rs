@@ -116,7 +116,7 @@ async fn tunnel(State(routes): Service, caller: Caller, Path(id): Path<String>, 
 impl AttachmentRoutes {
     async fn create_upload(&self, caller: &Caller, headers: &HeaderMap) -> Reply {
         let owner = authorise_uploader(caller)?;
-        require_version(headers)?;
+        require_tus_version(headers)?;
         let size = parse_byte_count(headers, LENGTH)?;
         if size > ATTACHMENT_BYTES_MAX {
             let message = format!("An attachment has at most {} GiB.", ATTACHMENT_BYTES_MAX >> 30);
@@ -147,13 +147,13 @@ impl AttachmentRoutes {
         }
 
         if method == Method::GET || method == Method::HEAD {
-            return self.report_progress(caller, owner, &id).await;
+            return self.report_progress_publishing_if_complete(caller, owner, &id).await;
         }
 
-        require_version(&head.headers)?;
+        require_tus_version(&head.headers)?;
         if method == Method::PATCH {
             let upload = self.append(owner, &id, &head.headers, body).await?;
-            let (upload, _) = self.finish_if_complete(caller, upload).await?;
+            let (upload, _) = self.publish_if_complete(caller, upload).await?;
             Ok((StatusCode::NO_CONTENT, build_progress_headers(&upload)).into_response())
         } else if method == Method::DELETE {
             self.attachments.uploads().cancel(owner, &id).await.map_err(to_http_error)?;
@@ -164,9 +164,15 @@ impl AttachmentRoutes {
     }
 
     /// Reports how far an upload has come, after publishing it if it is complete.
-    async fn report_progress(self: Arc<Self>, caller: Caller, owner: Uploader, id: &ObjectUuid) -> Reply {
-        let upload = self.attachments.uploads().resume(owner, id).await.map_err(to_http_error)?;
-        let (upload, publication) = Arc::clone(&self).finish_if_complete(caller, upload).await?;
+    async fn report_progress_publishing_if_complete(
+        self: Arc<Self>,
+        caller: Caller,
+        owner: Uploader,
+        id: &ObjectUuid,
+    ) -> Reply {
+        let upload =
+            self.attachments.uploads().interrupt_append_and_read_status(owner, id).await.map_err(to_http_error)?;
+        let (upload, publication) = Arc::clone(&self).publish_if_complete(caller, upload).await?;
 
         let mut headers = build_progress_headers(&upload);
         let metadata = self.attachments.uploads().tus_metadata(owner, id).map_err(to_http_error)?;
@@ -214,7 +220,7 @@ impl AttachmentRoutes {
     }
 
     /// Publishes an upload that has all its bytes. A tus client treats the final offset as success, so this must happen first.
-    async fn finish_if_complete(
+    async fn publish_if_complete(
         self: Arc<Self>,
         caller: Caller,
         upload: UploadStatus,
@@ -230,7 +236,11 @@ impl AttachmentRoutes {
 
         // Spawn a task, so that the access log is written even if the client disconnects.
         let finishing = cresset_tasks::spawn(async move {
-            let response = self.attachments.uploads().finish(owner, &upload.id, FinishUploadOptions::default()).await?;
+            let response = self
+                .attachments
+                .uploads()
+                .publish_or_queue_manifest(owner, &upload.id, FinishUploadOptions::default())
+                .await?;
 
             // Finishing can be repeated, but only the request that published the upload is logged.
             if !upload.is_finished {
@@ -261,7 +271,7 @@ fn authorise_uploader(account: &Account) -> Result<Uploader, HttpError> {
     Ok(Uploader::Account { account: account.id, organisation: account.organisation.uuid })
 }
 
-fn require_version(headers: &HeaderMap) -> Result<(), HttpError> {
+fn require_tus_version(headers: &HeaderMap) -> Result<(), HttpError> {
     if header_text(headers, RESUMABLE) == VERSION {
         return Ok(());
     }

@@ -46,7 +46,7 @@ async fn a_withdrawn_file_returns_only_as_a_correction() {
     let uploads = side.uploads();
     let id = uploads.begin(OPERATOR, new_upload(5)).await.unwrap().id;
     uploads.append(OPERATOR, &id, 0, body(&content(5))).await.unwrap();
-    let refusal = uploads.finish(OPERATOR, &id, FinishUploadOptions::default()).await.err().unwrap();
+    let refusal = uploads.publish_or_queue_manifest(OPERATOR, &id, FinishUploadOptions::default()).await.err().unwrap();
     assert!(refusal.message.contains("withdrawn"), "{}", refusal.message);
 
     let mut corrected = new_upload(5);
@@ -61,7 +61,7 @@ async fn a_withdrawal_ends_a_fetch() {
     let id = Side::of(&pair.at).add(new_upload(5)).await;
     let receiver = pair.receiver(&config());
     receiver.until_known(&id).await;
-    receiver.fetch(&receiver.reader(), &id).unwrap();
+    receiver.start_or_resume_fetch(&receiver.reader(), &id).unwrap();
     assert!(receiver.path(FileStage::Partial, &id).exists());
     withdraw(&pair.at.services, id);
     until("the fetch ends", || {
@@ -84,7 +84,7 @@ async fn a_restore_brings_missing_content_back_and_destroyed_content_does_not_st
 
     std::fs::remove_file(side.path(FileStage::Own, &kept)).unwrap();
     assert_eq!(
-        (side.state(&kept), side.verify().unwrap()),
+        (side.state(&kept), side.find_damaged_own_attachments().unwrap()),
         (Some(ContentAvailability::Missing), vec![(kept, ContentDamage::Missing)])
     );
     assert_eq!((side.missing_file_count(), back_up().files), (1, 2));

@@ -11,7 +11,7 @@ async fn a_fetch_waits_for_its_origin_and_goes_on_after_a_restart() {
     receiver.until_known(&id).await;
     assert_eq!(receiver.state(&id), Some(ContentAvailability::Absent));
     assert_eq!(kind_of(receiver.read(&id, 0..1).await), Some(ErrorKind::Busy));
-    receiver.fetch(&receiver.reader(), &id).unwrap();
+    receiver.start_or_resume_fetch(&receiver.reader(), &id).unwrap();
     let waits = || matches!(receiver.state(&id), Some(ContentAvailability::Fetching { bytes: 0, problem: Some(_) }));
     until("the fetch says why it waits", waits).await;
     receiver.stop().await;
@@ -39,9 +39,9 @@ async fn a_bad_chunk_is_fetched_three_more_times_and_the_chunks_before_it_stay()
     let receiver = pair.receiver(&config());
     let id = origin.add(new_upload(3 * MIB)).await;
     flip(&origin.path(FileStage::Own, &id), 20);
-    assert_eq!(origin.verify().unwrap(), [(id, ContentDamage::Wrong)]);
+    assert_eq!(origin.find_damaged_own_attachments().unwrap(), [(id, ContentDamage::Wrong)]);
     receiver.until_known(&id).await;
-    receiver.fetch(&receiver.reader(), &id).unwrap();
+    receiver.start_or_resume_fetch(&receiver.reader(), &id).unwrap();
     until("the fetch gives up", || matches!(receiver.state(&id), Some(ContentAvailability::Failed { .. }))).await;
     let Some(ContentAvailability::Failed { bytes, problem }) = receiver.state(&id) else { panic!("it goes on") };
     assert!(problem.message.starts_with("chunk 2 from AT at.hub.example"), "{problem}");
@@ -63,7 +63,7 @@ async fn digests_that_do_not_match_the_root_are_refused() {
     // The digest precedes the only chunk, of 33 bytes.
     flip(&origin.path(FileStage::Own, &id), 34);
     receiver.until_known(&id).await;
-    receiver.fetch(&receiver.reader(), &id).unwrap();
+    receiver.start_or_resume_fetch(&receiver.reader(), &id).unwrap();
     until("the fetch gives up", || matches!(receiver.state(&id), Some(ContentAvailability::Failed { bytes: 0, .. })))
         .await;
     assert_eq!((receiver.collect_metrics().fetched_bytes, receiver.drop_copy(&receiver.reader(), &id)), (0, Ok(true)));

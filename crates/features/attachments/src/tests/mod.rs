@@ -170,7 +170,7 @@ impl Side {
         let bytes = content(new.size as usize);
         let id = uploads.begin(OPERATOR, new).await.unwrap().id;
         uploads.append(OPERATOR, &id, 0, body(&bytes)).await.unwrap();
-        uploads.finish(OPERATOR, &id, FinishUploadOptions::default()).await.unwrap();
+        uploads.publish_or_queue_manifest(OPERATOR, &id, FinishUploadOptions::default()).await.unwrap();
         id
     }
 
@@ -185,7 +185,7 @@ impl Side {
 
     async fn get(&self, id: &ObjectUuid) {
         self.until_known(id).await;
-        self.fetch(&self.reader(), id).unwrap();
+        self.start_or_resume_fetch(&self.reader(), id).unwrap();
         until("the content arrives", || self.state(id) == Some(ContentAvailability::Here)).await;
     }
 }
@@ -199,7 +199,7 @@ struct Pair {
 
 impl Pair {
     async fn start() -> Self {
-        let address = SocketAddr::from(([127, 0, 0, 1], cresset_test_support::ports::take().unwrap()));
+        let address = SocketAddr::from(([127, 0, 0, 1], cresset_test_support::ports::reserve_free_port().unwrap()));
         let at = TestHub::start(|config| config.network.listen = vec![address]).await;
         let ee = at.start_peer("EE", Formats::default()).await;
         until("the hubs connect", || !ee.sync.network.peers().is_empty()).await;

@@ -20,7 +20,7 @@ async fn the_least_recently_used_copy_makes_room_unless_it_is_held() {
 
     pair.ee.withdrawals.place_hold(ids[0], "an order").unwrap();
     receiver.until_known(&ids[3]).await;
-    assert_eq!(kind_of(receiver.fetch(&receiver.reader(), &ids[3])), Some(ErrorKind::DiskFull));
+    assert_eq!(kind_of(receiver.start_or_resume_fetch(&receiver.reader(), &ids[3])), Some(ErrorKind::DiskFull));
     assert_eq!(kind_of(receiver.drop_copy(&receiver.reader(), &ids[0])), Some(ErrorKind::Invalid));
     assert_eq!(here(), [true, false, true, false], "a refusal evicts nothing");
     receiver.get(&ids[1]).await;

@@ -27,17 +27,20 @@ async fn pieces_of_any_size_survive_restarts_and_leave_no_plaintext() {
         if step % 2 == 1 {
             side = Side::of(&hub);
         }
-        assert_eq!((upload.offset, side.uploads().resume(OPERATOR, &id).await.unwrap()), (end as u64, upload));
+        assert_eq!(
+            (upload.offset, side.uploads().interrupt_append_and_read_status(OPERATOR, &id).await.unwrap()),
+            (end as u64, upload)
+        );
         for file in cresset_test_support::files_under(side.directory()) {
             assert!(!String::from_utf8_lossy(&std::fs::read(&file).unwrap()).contains(CANARY), "{file:?}");
         }
         offset = end;
     }
     let finish = FinishUploadOptions { sha256: Some(sha256(&bytes)), plan: None };
-    let answer = side.uploads().finish(OPERATOR, &id, finish).await.unwrap();
+    let answer = side.uploads().publish_or_queue_manifest(OPERATOR, &id, finish).await.unwrap();
     assert!(answer.objects[0].warnings.iter().any(|warning| warning.contains("not inspected")));
     let side = Side::of(&hub);
-    let again = side.uploads().finish(OPERATOR, &id, FinishUploadOptions::default()).await.unwrap();
+    let again = side.uploads().publish_or_queue_manifest(OPERATOR, &id, FinishUploadOptions::default()).await.unwrap();
     assert_eq!(again.objects[0].release, answer.objects[0].release);
     assert_eq!(cresset_test_support::files_under(side.directory()), [side.path(FileStage::Own, &id)]);
     for range in [0..bytes.len(), 5..6, MIB - 1..MIB + 1, 2 * MIB..bytes.len(), 7..7] {
@@ -55,7 +58,9 @@ async fn what_a_crash_has_torn_is_sent_again() {
     for range in [0..2 * MIB + 100, 2 * MIB + 100..2 * MIB + 200] {
         side.uploads().append(OPERATOR, &id, range.start as u64, body(&bytes[range])).await.unwrap();
     }
-    let offset = async || Side::of(&hub).uploads().resume(OPERATOR, &id).await.unwrap().offset as usize;
+    let offset = async || {
+        Side::of(&hub).uploads().interrupt_append_and_read_status(OPERATOR, &id).await.unwrap().offset as usize
+    };
     flip(&side.context.directory.tail_path(&id), 1);
     assert_eq!(offset().await, 2 * MIB + 100);
 
@@ -67,10 +72,10 @@ async fn what_a_crash_has_torn_is_sent_again() {
     let side = Side::of(&hub);
     side.uploads().append(OPERATOR, &id, MIB as u64, body(&bytes[MIB..])).await.unwrap();
     side.uploads()
-        .finish(OPERATOR, &id, FinishUploadOptions { sha256: Some(sha256(&bytes)), plan: None })
+        .publish_or_queue_manifest(OPERATOR, &id, FinishUploadOptions { sha256: Some(sha256(&bytes)), plan: None })
         .await
         .unwrap();
-    assert!(side.verify().unwrap().is_empty());
+    assert!(side.find_damaged_own_attachments().unwrap().is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -84,9 +89,15 @@ async fn a_refused_append_changes_nothing_and_an_interrupted_one_keeps_what_came
     assert!(matches!(uploads.append(OPERATOR, &id, 0, broken).await, Err(AppendError::Interrupted(9))));
     assert!(matches!(uploads.append(OPERATOR, &id, 0, body(&bytes[..9])).await, Err(AppendError::Offset(9))));
     assert!(matches!(uploads.append(OPERATOR, &id, 9, body(&bytes[9..])).await, Err(AppendError::TooLong(_))));
-    assert_eq!(Side::of(&hub).uploads().resume(OPERATOR, &id).await.unwrap().offset, 9);
-    assert_eq!(kind_of(uploads.finish(OPERATOR, &id, FinishUploadOptions::default()).await), Some(ErrorKind::Invalid));
-    assert_eq!(kind_of(uploads.resume(Uploader::Operator(Some(7)), &id).await), Some(ErrorKind::NotFound));
+    assert_eq!(Side::of(&hub).uploads().interrupt_append_and_read_status(OPERATOR, &id).await.unwrap().offset, 9);
+    assert_eq!(
+        kind_of(uploads.publish_or_queue_manifest(OPERATOR, &id, FinishUploadOptions::default()).await),
+        Some(ErrorKind::Invalid)
+    );
+    assert_eq!(
+        kind_of(uploads.interrupt_append_and_read_status(Uploader::Operator(Some(7)), &id).await),
+        Some(ErrorKind::NotFound)
+    );
 
     // A reconnecting client takes over the upload from its stalled connection.
     let (sent, is_sent) = tokio::sync::oneshot::channel();
@@ -97,13 +108,13 @@ async fn a_refused_append_changes_nothing_and_an_interrupted_one_keeps_what_came
     let stalled = uploads.append(OPERATOR, &id, 9, body(&bytes[9..20]).chain(stalls));
     let (stalled, resumed) = tokio::join!(stalled, async {
         is_sent.await.unwrap();
-        uploads.resume(OPERATOR, &id).await.unwrap()
+        uploads.interrupt_append_and_read_status(OPERATOR, &id).await.unwrap()
     });
     assert!(matches!(stalled, Err(AppendError::Interrupted(20))) && resumed.offset == 20);
 
     uploads.append(OPERATOR, &id, 20, body(&bytes[20..2 * MIB])).await.unwrap();
     let other = FinishUploadOptions { sha256: Some(sha256(b"another file")), plan: None };
-    assert_eq!(kind_of(uploads.finish(OPERATOR, &id, other).await), Some(ErrorKind::Integrity));
+    assert_eq!(kind_of(uploads.publish_or_queue_manifest(OPERATOR, &id, other).await), Some(ErrorKind::Integrity));
     assert!(side.state(&id).is_none() && cresset_test_support::files_under(side.directory()).is_empty());
 }
 
@@ -171,7 +182,10 @@ async fn an_upload_is_found_by_its_fingerprint_until_it_expires() {
     side.uploads().cancel(OPERATOR, &other).await.unwrap();
     assert!(!side.path(FileStage::Upload, &other).exists());
     hub.pass(86_400);
-    assert_eq!(kind_of(side.uploads().resume(OPERATOR, &id).await), Some(ErrorKind::NotFound));
+    assert_eq!(
+        kind_of(side.uploads().interrupt_append_and_read_status(OPERATOR, &id).await),
+        Some(ErrorKind::NotFound)
+    );
     side.upkeep.run_maintenance_round(true).unwrap();
     assert!(cresset_test_support::files_under(side.directory()).is_empty());
 }
@@ -187,7 +201,7 @@ async fn a_saved_plan_releases_the_upload() {
     let file = side.uploads().plan(OPERATOR, &id).await.unwrap().plan.unwrap().file;
     assert_eq!(side.state(&id), None);
     let plan = Some(data_encoding::BASE64.decode(file.as_bytes()).unwrap());
-    side.uploads().finish(OPERATOR, &id, FinishUploadOptions { sha256: None, plan }).await.unwrap();
+    side.uploads().publish_or_queue_manifest(OPERATOR, &id, FinishUploadOptions { sha256: None, plan }).await.unwrap();
     assert_eq!(side.read(&id, 0..2).await.unwrap(), b"ab");
 }
 
@@ -202,7 +216,7 @@ async fn a_manifest_is_found_and_read_without_its_key_and_cannot_be_forged() {
     let _other = side.add(new_upload(41)).await;
     let reader = side.reader();
     assert_eq!(ContentKey::from_view(reader.get(&id).unwrap().unwrap().view()), None);
-    assert_eq!(ContentKey::from_view(reader.as_author(true).get(&id).unwrap().unwrap().view()), None);
+    assert_eq!(ContentKey::from_view(reader.unredacted_if_author(true).get(&id).unwrap().unwrap().view()), None);
     let assistant =
         side.access.reader(reader.principal().clone(), OutputTarget::ASSISTANT, Arc::downgrade(&side.request));
     assert!(side.open(&assistant, &id).is_err());
@@ -217,7 +231,7 @@ async fn a_manifest_is_found_and_read_without_its_key_and_cannot_be_forged() {
 
     let request =
         SubjectFindRequest { value: "j.doe@mail.example".into(), rest: RemainderAction::Withdraw, from: None };
-    let unseen = hub.services.subjects.find(&request).unwrap().unseen;
+    let unseen = hub.services.subjects.search_for_value(&request).unwrap().unseen;
     assert!(unseen.iter().any(|line| line.contains("not searched") && line.contains(&id.hyphenated())));
 
     let forged = Manifest { id: ObjectUuid([8; 16]), ..side.status(&reader, &id).unwrap().manifest };

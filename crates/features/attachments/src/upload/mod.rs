@@ -65,7 +65,11 @@ impl UploadService {
     }
 
     /// A dry run: who would get the manifest, and why others would not. Nothing is stored.
-    pub async fn explain(&self, uploader: Uploader, request: &NewUpload) -> Result<PublishResponse, ServiceError> {
+    pub async fn preview_release(
+        &self,
+        uploader: Uploader,
+        request: &NewUpload,
+    ) -> Result<PublishResponse, ServiceError> {
         let query = PublishQuery { dry_run: true, plan_out: false, ..request.query.clone() };
         block_in_place(|| self.plan_with_placeholders(uploader, new_id()?, request, &query))
     }
@@ -73,13 +77,17 @@ impl UploadService {
     /// Starts an upload and reserves its disk space. Fails if it could not be released now, or if no hub would get the key.
     pub async fn begin(self: &Arc<Self>, uploader: Uploader, request: NewUpload) -> Result<UploadStatus, ServiceError> {
         let id = block_in_place(|| self.create_or_find_upload(uploader, request))?;
-        self.resume(uploader, &id).await
+        self.interrupt_append_and_read_status(uploader, &id).await
     }
 
     /// Returns the state of an upload. Interrupts a running append, which the client has evidently abandoned.
     ///
-    /// An upload that has all its bytes is not finished automatically: call [`Self::finish`].
-    pub async fn resume(self: &Arc<Self>, uploader: Uploader, id: &ObjectUuid) -> Result<UploadStatus, ServiceError> {
+    /// An upload that has all its bytes is not finished automatically: call [`Self::publish_or_queue_manifest`].
+    pub async fn interrupt_append_and_read_status(
+        self: &Arc<Self>,
+        uploader: Uploader,
+        id: &ObjectUuid,
+    ) -> Result<UploadStatus, ServiceError> {
         let mut guard = self.lock_upload(uploader, id).await?;
         block_in_place(|| self.read_status(&mut guard))
     }
@@ -124,7 +132,11 @@ impl UploadService {
     /// Returns the manifest of any user's complete upload, to check a plan under approval. It contains the key: never serve it.
     ///
     /// `sha256` is the digest of the file that the approver reviewed.
-    pub async fn document_to_approve(self: &Arc<Self>, id: &ObjectUuid, sha256: &str) -> Result<Vec<u8>, ServiceError> {
+    pub async fn build_manifest_for_approval(
+        self: &Arc<Self>,
+        id: &ObjectUuid,
+        sha256: &str,
+    ) -> Result<Vec<u8>, ServiceError> {
         let slot = block_in_place(|| self.register.get(id))?.ok_or_else(upload_not_found_error)?;
         let session = slot.session.clone().lock_owned().await;
         let uploads = self.clone();
@@ -132,9 +144,8 @@ impl UploadService {
         let reading = cresset_tasks::spawn_blocking(move || uploads.build_manifest(&mut guard));
         let (manifest, UploadSecret { key, .. }) = reading.await.map_err(ServiceError::internal)??;
         if !manifest.sha256.eq_ignore_ascii_case(sha256) {
-            return Err(
-                ServiceError::usage("the plan is for another file").hint("approve it with the file that was added")
-            );
+            return Err(ServiceError::usage_error("the plan is for another file")
+                .with_hint("approve it with the file that was added"));
         }
         Ok(encode_manifest(&manifest, key))
     }
@@ -143,7 +154,7 @@ impl UploadService {
     ///
     /// If publishing is rejected, the upload is kept and can be finished later. After a restart during the upload, this rereads the
     /// whole file. The work continues if the caller is dropped.
-    pub async fn finish(
+    pub async fn publish_or_queue_manifest(
         self: &Arc<Self>,
         uploader: Uploader,
         id: &ObjectUuid,
@@ -155,10 +166,8 @@ impl UploadService {
     /// Deletes an unfinished upload with its key.
     pub async fn cancel(self: &Arc<Self>, uploader: Uploader, id: &ObjectUuid) -> Result<(), ServiceError> {
         self.with_locked_upload(uploader, id, |uploads, guard| match guard.slot.entry().answer {
-            Some(_) => {
-                Err(ServiceError::usage("the upload is finished")
-                    .hint("use `cresset withdraw` to withdraw the attachment"))
-            }
+            Some(_) => Err(ServiceError::usage_error("the upload is finished")
+                .with_hint("use `cresset withdraw` to withdraw the attachment")),
             None => uploads.discard(&guard.slot.id),
         })
         .await
@@ -378,12 +387,11 @@ impl UploadService {
     fn build_manifest(&self, guard: &mut UploadGuard) -> Result<(Manifest, UploadSecret), ServiceError> {
         let UploadStatus { id, size, offset, is_finished, .. } = self.read_status(guard)?;
         if is_finished {
-            return Err(ServiceError::usage("the upload is finished"));
+            return Err(ServiceError::usage_error("the upload is finished"));
         }
         if offset < size {
-            return Err(
-                ServiceError::usage(format!("the upload has {offset} of {size} bytes")).hint("send the rest first")
-            );
+            return Err(ServiceError::usage_error(format!("the upload has {offset} of {size} bytes"))
+                .with_hint("send the rest first"));
         }
         let digests = self
             .open_session(guard)?
@@ -422,8 +430,13 @@ impl UploadService {
             Ok(())
         };
         let document = encode_manifest(&manifest, key);
-        let response =
-            publisher.release_manifest(uploader.user(), document, &upload.query, options.plan.as_deref(), prepare)?;
+        let response = publisher.release_or_hold_manifest(
+            uploader.user(),
+            document,
+            &upload.query,
+            options.plan.as_deref(),
+            prepare,
+        )?;
 
         // The key is now in the manifest, so destroy the upload's copies of it.
         self.register.mark_finished(&guard.slot, response.clone())?;
@@ -435,10 +448,10 @@ impl UploadService {
     fn verify_or_discard(&self, manifest: &Manifest, sha256: Option<&str>) -> Result<(), ServiceError> {
         if sha256.is_some_and(|expected| !expected.eq_ignore_ascii_case(&manifest.sha256)) {
             self.discard(&manifest.id)?;
-            let error = ServiceError::integrity(
+            let error = ServiceError::integrity_error(
                 "the SHA-256 of the uploaded content does not match the file, so the upload was deleted",
             );
-            return Err(error.hint("the file may have changed during the upload; add it again"));
+            return Err(error.with_hint("the file may have changed during the upload; add it again"));
         }
         Ok(())
     }
@@ -447,10 +460,10 @@ impl UploadService {
 /// Refuses a dry run, and a fingerprint that is too long.
 fn check_upload_request(request: &NewUpload) -> Result<(), ServiceError> {
     if request.query.dry_run {
-        return Err(ServiceError::usage("a dry run uploads nothing"));
+        return Err(ServiceError::usage_error("a dry run uploads nothing"));
     }
     if request.fingerprint.as_ref().is_some_and(|fingerprint| fingerprint.len() > FINGERPRINT_BYTES_MAX) {
-        return Err(ServiceError::usage(format!("a fingerprint must not exceed {FINGERPRINT_BYTES_MAX} bytes")));
+        return Err(ServiceError::usage_error(format!("a fingerprint must not exceed {FINGERPRINT_BYTES_MAX} bytes")));
     }
     Ok(())
 }
@@ -460,7 +473,7 @@ fn check_upload_limits(own: usize, total: usize) -> Result<(), ServiceError> {
     if own >= PER_UPLOADER_MAX || total >= UPLOADS_MAX {
         let message =
             format!("at most {PER_UPLOADER_MAX} uploads of one user and {UPLOADS_MAX} in all may be unfinished");
-        return Err(ServiceError::retryable_error(message).hint("finish or cancel some; they expire after a day"));
+        return Err(ServiceError::retryable_error(message).with_hint("finish or cancel some; they expire after a day"));
     }
     Ok(())
 }
@@ -472,7 +485,7 @@ fn build_ownership_claim(uploader: Uploader, object: ObjectUuid) -> Option<Owner
 }
 
 fn upload_not_found_error() -> ServiceError {
-    ServiceError::not_found("the upload").hint("unfinished uploads expire after a day; add the file again")
+    ServiceError::not_found("the upload").with_hint("unfinished uploads expire after a day; add the file again")
 }
 
 fn new_id() -> Result<ObjectUuid, ServiceError> {
@@ -486,11 +499,14 @@ fn manifest_from_request(
     (sha256, root): (String, [u8; 32]),
 ) -> Result<Manifest, ServiceError> {
     let tlp = parse_intake_options(new.query.label.as_deref(), None)?.label.ok_or_else(|| {
-        ServiceError::usage("an attachment needs a label, because the hub does not inspect its content")
-            .hint("give one of clear, green, amber, amber+strict and red")
+        ServiceError::usage_error("an attachment needs a label, because the hub does not inspect its content")
+            .with_hint("give one of clear, green, amber, amber+strict and red")
     })?;
     let manifest = Manifest { id, tlp, description: new.description.clone(), size: new.size, sha256, root };
-    manifest.faults().into_result().map_err(|faults| ServiceError::usage(format!("invalid attachment: {faults}")))?;
+    manifest
+        .faults()
+        .into_result()
+        .map_err(|faults| ServiceError::usage_error(format!("invalid attachment: {faults}")))?;
     Ok(manifest)
 }
 

@@ -109,13 +109,13 @@ impl UploadRegistry {
         if entry.expires < slot.entry().expires + EXTENSION_MIN_S {
             return Ok(());
         }
-        self.replace(slot, entry, |entry| Ok(self.queue.update(slot.number, entry)?))
+        self.replace(slot, entry, |entry| Ok(self.queue.replace_entry(slot.number, entry)?))
     }
 
     /// Marks an upload as finished and destroys its copy of the key, which is now in the manifest.
     pub(super) fn mark_finished(&self, slot: &UploadSlot, answer: PublishResponse) -> Result<(), ServiceError> {
         let entry = UploadRecord { answer: Some(answer), ..slot.entry() };
-        self.replace(slot, entry, |entry| Ok(self.queue.close(slot.number, entry)?))
+        self.replace(slot, entry, |entry| Ok(self.queue.update_and_destroy_document(slot.number, entry)?))
     }
 
     /// Destroys an entry with its key.

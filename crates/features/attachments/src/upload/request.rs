@@ -101,9 +101,9 @@ impl From<AppendError> for ServiceError {
     fn from(error: AppendError) -> Self {
         match error {
             AppendError::Service(error) => error,
-            AppendError::TooLong(_) => Self::usage(error).hint("the file may have grown; add it again"),
+            AppendError::TooLong(_) => Self::usage_error(error).with_hint("the file may have grown; add it again"),
             AppendError::Offset(_) | AppendError::Interrupted(_) => {
-                Self::retryable_error(error).hint("resume the upload from that offset")
+                Self::retryable_error(error).with_hint("resume the upload from that offset")
             }
         }
     }

@@ -91,7 +91,7 @@ impl UploadSession {
         // Wait for the writer before returning any error, because its jobs may still write to the file.
         let received = self.receive_chunks(body, interrupt, &mut pipeline).await;
         let flushed = if received.is_ok() { pipeline.flush().await } else { Ok(()) };
-        let written = pipeline.writer.finish().await.map_err(disk_error);
+        let written = pipeline.writer.finish().await.map_err(convert_write_error);
         let (end, partial_chunk) = received?;
         flushed?;
         let chunks = written?;
@@ -115,7 +115,7 @@ impl UploadSession {
         if chunks > self.chunks {
             self.chunks = chunks;
             self.hash = hash;
-            self.tail.restart(self.file.layout.bytes_before(chunks))?;
+            self.tail.reset_to_offset(self.file.layout.bytes_before(chunks))?;
         }
         self.tail.append(&self.cipher, partial_chunk)
     }
@@ -250,7 +250,7 @@ impl UploadPipeline {
 
     async fn take_hashed(&mut self) -> io::Result<Option<Vec<u8>>> {
         let Some(job) = self.hashing.take() else { return Ok(None) };
-        let (hash, chunk) = job.result().await?;
+        let (hash, chunk) = job.await_result().await?;
         self.hash = hash;
         Ok(Some(chunk))
     }
@@ -265,11 +265,11 @@ impl UploadPipeline {
             file.write_digests(number, &chunks::hash_chunk(number, &chunk))?;
             file.write_chunk(number, &chunk).map_err(WriteError::Disk)
         };
-        self.writer.push(write).await.map_err(disk_error)
+        self.writer.push(write).await.map_err(convert_write_error)
     }
 }
 
-fn disk_error(error: WriteError) -> io::Error {
+fn convert_write_error(error: WriteError) -> io::Error {
     match error {
         WriteError::Disk(error) => error,
         WriteError::BadChunk(_) => io::ErrorKind::InvalidData.into(),

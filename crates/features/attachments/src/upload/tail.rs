@@ -68,7 +68,7 @@ impl PartialChunkFile {
     }
 
     /// Empties the file, to collect the chunk at offset `start`. All earlier chunks must be synced.
-    pub(super) fn restart(&mut self, start: u64) -> io::Result<()> {
+    pub(super) fn reset_to_offset(&mut self, start: u64) -> io::Result<()> {
         self.start = start;
         self.bytes = 0;
         self.length = 0;

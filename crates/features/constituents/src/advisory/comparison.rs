@@ -80,7 +80,7 @@ pub(super) fn compare_product<'a>(
 fn contains_version(series: Option<&ProductVersionSet>, versions: &ProductVersionSet, version: &str) -> Option<bool> {
     match (series.map_or(Some(true), |series| series.contains_as_series(version)), versions.contains(version)) {
         // In `SINAMICS V20` below 3.0, the number in the name is not on the scale of the range.
-        (Some(true), Some(false)) if series.is_some() && !versions.has_major_of(version) => None,
+        (Some(true), Some(false)) if series.is_some() && !versions.shares_major_version(version) => None,
         (Some(false), _) | (_, Some(false)) => Some(false),
         (in_series, in_range) => in_series.and(in_range),
     }

@@ -127,12 +127,12 @@ impl Advisory {
     }
 
     /// The look-up keys of its products, for comparing with [`RegisteredProduct::lookup_keys`] and [`RegisteredProduct::possible_order_numbers`].
-    pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn product_lookup_keys(&self) -> impl Iterator<Item = &str> {
         self.tree.keys.iter().map(String::as_str)
     }
 
     /// The vendor and name of each product, without versions.
-    pub(crate) fn labels(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn product_labels(&self) -> impl Iterator<Item = &str> {
         self.tree.listed.iter().map(|listed| listed.label.as_str()).filter(|label| !label.is_empty())
     }
 
@@ -141,7 +141,7 @@ impl Advisory {
         !self.find_name_matches(product).is_empty() || self.match_by_title("", product).is_some()
     }
 
-    fn has_key(&self, product: &RegisteredProduct) -> bool {
+    fn shares_lookup_key_with(&self, product: &RegisteredProduct) -> bool {
         product
             .lookup_keys()
             .into_iter()
@@ -151,7 +151,7 @@ impl Advisory {
 
     fn match_by_title(&self, asset: &str, product: &RegisteredProduct) -> Option<AssetMatchReason> {
         let title = self.title.as_ref()?;
-        if !self.has_key(product) {
+        if !self.shares_lookup_key_with(product) {
             return None;
         }
 
@@ -209,7 +209,7 @@ impl Advisory {
         if let Some(known) = self.match_cache.lock().get(product.identity()) {
             return known.clone();
         }
-        if !self.has_key(product) {
+        if !self.shares_lookup_key_with(product) {
             return NameMatches::default();
         }
 

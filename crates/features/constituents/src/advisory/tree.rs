@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::product::{
     ListedName, NameRole, ProductVersionSet, build_lookup_keys, expand_model_names, is_version, parse_order_number,
-    split_version, strip_case_and_punctuation,
+    split_name_and_version, strip_case_and_punctuation,
 };
 
 /// Maximum depth to which product relationships are resolved, since they may be cyclic.
@@ -92,7 +92,7 @@ impl ListedProduct {
 
         // Some publishers put the model into the version, so that only the full name has it.
         if branch.product.is_some_and(|product| product != full_name) {
-            names.push(ListedName::new(vendor, &split_version(full_name).0, NameRole::Loose));
+            names.push(ListedName::new(vendor, &split_name_and_version(full_name).0, NameRole::Loose));
         }
 
         let models =
@@ -107,7 +107,7 @@ impl ListedProduct {
         let vendors = get_array(tree, "branches").filter(|branch| get_text(branch, "category") == Some("vendor"));
         let begins_title = |vendor: &&str| vendor.split([' ', ',']).next() == title.split(' ').next();
         let vendor = vendors.filter_map(|branch| get_text(branch, "name")).find(begins_title)?;
-        let (name, version) = split_version(title);
+        let (name, version) = split_name_and_version(title);
         let names = vec![ListedName::new(vendor, &name, NameRole::Loose)];
         Some(Self {
             label: title.to_owned(),
@@ -178,7 +178,7 @@ impl AdvisoryProductTree {
         let full_name = get_text(product, "name").unwrap_or_default();
         // Without a `product_name` branch, fall back to the full name. Red Hat lists packages this way.
         let versioned_name = branch.product.unwrap_or(full_name);
-        let (name, version) = split_version(versioned_name);
+        let (name, version) = split_name_and_version(versioned_name);
         let mut listed = ListedProduct::from_names(&name, full_name, branch);
         self.add_lookup_keys(&[branch.vendor, branch.family.unwrap_or_default(), versioned_name, full_name]);
         self.add_order_numbers(product, &mut listed);
@@ -194,7 +194,7 @@ impl AdvisoryProductTree {
 
         // Keep a version that the advisory states apart from one that is only guessed from a name.
         let stated_version = branch.stated_version(full_name, version.as_deref());
-        let version_in_full_name = if branch.version.is_none() { split_version(full_name).1 } else { None };
+        let version_in_full_name = if branch.version.is_none() { split_name_and_version(full_name).1 } else { None };
         let guessed_version = version.as_deref().or(version_in_full_name.as_deref());
         let parts = self.add_listed_product(product, listed, stated_version, guessed_version);
         self.insert_entry(product, parts);

@@ -11,7 +11,9 @@ use cresset_analysis::pages::SEARCH;
 use cresset_gateway::accounts::Account;
 use cresset_hub::access::{CarriedMarkings, OutputTarget};
 use cresset_policy::ExportSurface;
-use cresset_ui::{CSV, FormFields, Page, PageError, PageResult, Pager, Viewer, file_response, parse_object_id, render};
+use cresset_ui::{
+    CSV, FormFields, Page, PageError, PageResult, Pager, Viewer, download_response, parse_object_id, render,
+};
 
 use crate::audience::{ConcernedAccount, ConcernedAccounts};
 use crate::csv::{render_audience_csv, render_concerns_csv};
@@ -141,7 +143,8 @@ async fn load_audience(
 ) -> Result<ConcernedAccounts, PageError> {
     let id = parse_object_id(id)?;
     let hint = "Check the address. Withdrawn objects and TLP:RED are not compared with constituents' assets.";
-    let found = viewer.read_for_output(output, move |reader| Ok(concerns.find_audience(reader, &id)?)).await?;
+    let found =
+        viewer.read_for_output(output, move |reader| Ok(concerns.find_concerned_accounts(reader, &id)?)).await?;
     found.ok_or_else(|| PageError::not_found().with_hint(hint))
 }
 
@@ -164,7 +167,7 @@ async fn load_newest_concerns(
 }
 
 fn build_csv_response(name: &str, id: &str, text: String) -> Response {
-    file_response(&format!("{name}-{id}.csv"), CSV, text)
+    download_response(&format!("{name}-{id}.csv"), CSV, text)
 }
 
 impl ReasonsCell {

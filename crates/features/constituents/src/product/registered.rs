@@ -5,8 +5,10 @@ use std::collections::BTreeSet;
 use cresset_interop::assets::{Product, ProductNotation};
 
 use super::listed::{ListedName, NameRole, parse_order_number};
-use super::version::{is_revision, split_version};
-use super::words::{Word, can_align, find_vendor_ends, join_words, mark_suffixes_optional, split_words};
+use super::version::{is_revision, split_name_and_version};
+use super::words::{
+    Word, contains_required_words_in_order, find_vendor_ends, join_words, mark_suffixes_optional, split_words,
+};
 
 /// What people call products that their vendors spell out.
 const SHORT_NAMES: [(&str, &str); 10] = [
@@ -110,7 +112,7 @@ impl RegisteredProduct {
         let product = Product::read(text)?;
         let is_plain = product.notation == ProductNotation::Name;
         let (name, version) = match &product.version {
-            None if is_plain => split_version(&product.name),
+            None if is_plain => split_name_and_version(&product.name),
             version => (product.name.clone(), version.clone()),
         };
         let version = version.as_deref();
@@ -152,7 +154,7 @@ impl RegisteredProduct {
     }
 
     /// Like [`Self::lookup_keys`], for names that the registered one may continue: its first word, which tends to be the vendor.
-    pub(crate) fn leading_keys(&self) -> BTreeSet<String> {
+    pub(crate) fn first_word_lookup_keys(&self) -> BTreeSet<String> {
         self.spellings()
             .flat_map(|spelling| [spelling.words.get(..1), spelling.words.get(..2)])
             .flatten()
@@ -323,7 +325,9 @@ fn is_all_optional(words: &[Word]) -> bool {
 fn is_member_of_series(registered: &[Word], name: &ListedName, has_vendor: bool) -> bool {
     let listed = name.words.as_slice();
     match name.role {
-        NameRole::General => !is_all_optional(listed) && can_align(listed, registered, |at, _| at == listed.len()),
+        NameRole::General => {
+            !is_all_optional(listed) && contains_required_words_in_order(listed, registered, |at, _| at == listed.len())
+        }
         NameRole::Own | NameRole::Loose => {
             let begins_alike =
                 registered.first().is_some_and(|first| listed.iter().any(|word| word.text == first.text));
@@ -334,7 +338,7 @@ fn is_member_of_series(registered: &[Word], name: &ListedName, has_vendor: bool)
 
 /// Whether two names differ only in optional words and spacing.
 fn is_same_name(registered: &[Word], listed: &[Word]) -> bool {
-    can_align(registered, listed, |_, _| false)
+    contains_required_words_in_order(registered, listed, |_, _| false)
 }
 
 /// Whether the registered name fits once a kind of device at its end, such as `router`, is left out.
@@ -357,7 +361,7 @@ fn has_platform_first(registered: &[Word], listed: &[Word]) -> bool {
 
 /// Whether the words occur in a longer name, in order.
 fn is_subsequence(sought: &[Word], name: &[Word]) -> bool {
-    can_align(sought, name, |at, skipped| match sought.get(at) {
+    contains_required_words_in_order(sought, name, |at, skipped| match sought.get(at) {
         Some(_) if at == 0 => !skipped.is_any_of(&QUALIFIERS),
         // A model number stays in one piece, but `S7-400` is in `S7-300/400`.
         Some(next) if next.is_attached && next.starts_with_digit() => skipped.is_attached,

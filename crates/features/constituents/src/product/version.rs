@@ -104,7 +104,7 @@ impl ProductVersionSet {
     }
 
     /// Whether a bound begins with the same number as `version`.
-    pub(crate) fn has_major_of(&self, version: &str) -> bool {
+    pub(crate) fn shares_major_version(&self, version: &str) -> bool {
         self.constraints.iter().flatten().any(|(_, bound)| count_shared_parts(version, bound) > 0)
     }
 
@@ -263,9 +263,9 @@ pub(crate) fn is_version(word: &str) -> bool {
 }
 
 /// Takes the version out of names such as `Example ABC <4.2`, `LOGO! V8.3 BM`, `Linux (v. 8)` and `telnet-1:0.17-65.el7_6.src`.
-pub(crate) fn split_version(full: &str) -> (String, Option<String>) {
+pub(crate) fn split_name_and_version(full: &str) -> (String, Option<String>) {
     if !full.contains(' ') {
-        return split_package(full);
+        return split_package_name_and_version(full);
     }
 
     let full = full.replace("(v. ", "(v").replace("(v ", "(v");
@@ -320,7 +320,7 @@ fn normalise_word(word: &str) -> String {
     bare.to_lowercase()
 }
 
-fn split_package(full: &str) -> (String, Option<String>) {
+fn split_package_name_and_version(full: &str) -> (String, Option<String>) {
     let mut splits = full.match_indices(['-', ':', '@']).filter_map(|(at, _)| full.get(..at).zip(full.get(at + 1..)));
     let Some((name, version)) = splits.find(|(_, rest)| is_version_start(rest)) else { return (full.to_owned(), None) };
     let built = version.rsplit_once('.').filter(|(_, last)| ARCHITECTURES.contains(last));

@@ -2,7 +2,7 @@
 
 use cresset_interop::words::each_word;
 
-/// Maximum number of words compared per name. [`can_align`] needs one bit for each.
+/// Maximum number of words compared per name. [`contains_required_words_in_order`] needs one bit for each.
 const WORDS_MAX: usize = 48;
 /// Words at the end of a name that do not distinguish products. Elsewhere they do, as in `Software Controller`.
 const SUFFIXES: [&str; 9] = ["software", "firmware", "fw", "family", "version", "versions", "all", "v", "devices"];
@@ -143,7 +143,11 @@ fn is_company_form(words: &[Word]) -> bool {
 /// Whether all required words of `sought` occur in `name`, in order. Two words equal one that joins them, as in `PAN-OS` and `PANOS`.
 ///
 /// `may_skip` gets the position of the next sought word, and a required word of `name` that would be passed over.
-pub(super) fn can_align(sought: &[Word], name: &[Word], may_skip: impl Fn(usize, &Word) -> bool) -> bool {
+pub(super) fn contains_required_words_in_order(
+    sought: &[Word],
+    name: &[Word],
+    may_skip: impl Fn(usize, &Word) -> bool,
+) -> bool {
     // Bit sets of the positions in `name` that can be reached after `at` sought words, and after one more.
     let mut reached = 1_u64;
     let mut reached_next = 0_u64;
@@ -186,13 +190,13 @@ fn match_next_words(reached: u64, sought: &[Word], at: usize, name: &[Word]) -> 
         }
 
         // Match one word with one, one with two, or two with one.
-        if has_same_letters(sought.get(at..at + 1), name.get(position..position + 1)) {
+        if are_equal_when_joined(sought.get(at..at + 1), name.get(position..position + 1)) {
             after_one |= 1 << (position + 1);
         }
-        if has_same_letters(sought.get(at..at + 1), name.get(position..position + 2)) {
+        if are_equal_when_joined(sought.get(at..at + 1), name.get(position..position + 2)) {
             after_one |= 1 << (position + 2);
         }
-        if has_same_letters(sought.get(at..at + 2), name.get(position..position + 1)) {
+        if are_equal_when_joined(sought.get(at..at + 2), name.get(position..position + 1)) {
             after_two |= 1 << (position + 1);
         }
     }
@@ -200,7 +204,7 @@ fn match_next_words(reached: u64, sought: &[Word], at: usize, name: &[Word]) -> 
 }
 
 /// Whether both runs of words exist, and are equal when joined.
-fn has_same_letters(left: Option<&[Word]>, right: Option<&[Word]>) -> bool {
+fn are_equal_when_joined(left: Option<&[Word]>, right: Option<&[Word]>) -> bool {
     let (Some(left), Some(right)) = (left, right) else { return false };
     left.iter().flat_map(|word| word.text.bytes()).eq(right.iter().flat_map(|word| word.text.bytes()))
 }

@@ -68,7 +68,8 @@ async fn reasons(hub: &TestGateway, key: &str) -> Vec<String> {
 }
 
 fn audience(concerns: &ConcernService, id: &str) -> Vec<(String, ReasonVisibility)> {
-    let audience = concerns.find_audience(&concerns.operator_reader(), &ObjectUuid::parse_hyphenated(id).unwrap());
+    let audience =
+        concerns.find_concerned_accounts(&concerns.operator_reader(), &ObjectUuid::parse_hyphenated(id).unwrap());
     audience.unwrap().unwrap().iter_accounts(0..100).map(|one| (one.organisation, one.readable)).collect()
 }
 
@@ -167,7 +168,7 @@ async fn hidden_objects_and_units_change_no_byte() {
     assert_eq!(audience(&concerns, &uuid(2)), [("Grid".to_owned(), ReasonVisibility::Nothing)]);
     assert_eq!(audience(&concerns, &uuid(4)), []);
     let red = ObjectUuid::parse_hyphenated(&uuid(3)).unwrap();
-    assert!(concerns.find_audience(&concerns.operator_reader(), &red).unwrap().is_none());
+    assert!(concerns.find_concerned_accounts(&concerns.operator_reader(), &red).unwrap().is_none());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -244,7 +245,7 @@ async fn feeds_from_extracts_equal_feeds_from_objects_under_each_policy() {
     hub.publish_mixed_markings().await;
     let from_objects = feeds_under_each_policy(&hub, &keys).await;
     assert!(from_objects.iter().all(|feed| feed.contains("198.51.100.101") && !feed.contains("198.51.100.104")));
-    cresset_tasks::block_in_place(|| hub.context.access.update_extracts(&extractors)).unwrap();
+    cresset_tasks::block_in_place(|| hub.context.access.store_missing_extracts(&extractors)).unwrap();
     hub = hub.restart().await;
     let concerns = Arc::new(ConcernService::new(&hub.context));
     hub.mount(concerns);

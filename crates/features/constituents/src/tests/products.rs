@@ -95,7 +95,7 @@ async fn a_report_concerns_the_product_of_the_vulnerability_that_it_names() {
     );
     let id = ObjectUuid::parse_hyphenated(feed["items"][0]["object"]["uuid"].as_str().unwrap()).unwrap();
     let reader = concerns.operator_reader();
-    assert_eq!(concerns.find_audience(&reader, &id).unwrap().unwrap().count(), 1);
+    assert_eq!(concerns.find_concerned_accounts(&reader, &id).unwrap().unwrap().count(), 1);
     assert_eq!(concerns.find_accounts_for_view(reader.get(&id).unwrap().unwrap().view()).unwrap().len(), 1);
 }
 

@@ -70,7 +70,7 @@ pub(super) async fn list_advisories(
         if may_lack_entries(&result, report.faults - faults_before) {
             listing.mark_incomplete(&list);
         }
-        listing.add_result(&list, result, report)?;
+        listing.add_files_or_record_error(&list, result, report)?;
     }
 
     listing.into_sorted_files()
@@ -199,7 +199,7 @@ impl MergedListing {
     }
 
     /// Adds the files of a list, or records why it is unreadable. Fails if the provider throttles requests.
-    fn add_result(
+    fn add_files_or_record_error(
         &mut self,
         list: &AdvisoryList,
         result: Result<Vec<ListedAdvisory>>,

@@ -47,14 +47,14 @@ impl Connector for CsafFetcher {
         let FetchSummary { published, skipped, failed, .. } = report;
         tracing::info!(provider = self.config.name, published, skipped, failed, "fetched advisories");
         self.handle.set_backlog(failed as u64);
-        self.handle.set_problem(report.problem());
+        self.handle.set_item_problem(report.summarise_faults());
         Ok(StepProgress::Idle)
     }
 }
 
 impl CsafFetcher {
     pub(crate) fn new(context: &GatewayContext, config: SourceConfig) -> Self {
-        let state = context.storage.key_values(Dataset::CsafSources).with_prefix(&format!("{}/", config.name));
+        let state = context.storage.key_value_store(Dataset::CsafSources).with_prefix(&format!("{}/", config.name));
         let schedule = ConnectorSchedule::from_interval_s(config.every);
         let handle = ConnectorHandle::new(&context.hub, "csaf", &config.name, ConnectorDirection::Pull, schedule);
         Self { config, hub: context.hub.clone(), publisher: context.publisher.clone(), state, handle }
@@ -63,7 +63,7 @@ impl CsafFetcher {
     /// Runs one fetch. Fails only if the provider is down or throttles requests; advisories fetched until then are kept.
     pub(crate) async fn fetch(&self) -> Result<FetchSummary, FetchError> {
         // Ask the provider what it offers, and leave out what earlier runs have dealt with.
-        let source = RemoteProvider::open(&self.config).await?;
+        let source = RemoteProvider::fetch_metadata_and_keys(&self.config).await?;
         let mut report = FetchSummary::new(&self.config.name);
         let listed_files = listing::list_advisories(&source, self.config.since, &mut report).await?;
         let new_files = self.select_unprocessed(listed_files, &mut report)?;

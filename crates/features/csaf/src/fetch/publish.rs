@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use aws_lc_rs::digest::{SHA256, digest};
-use cresset_gateway::submissions::unattended_release;
-use cresset_hub::catalog::ownership::source_organisation;
+use cresset_gateway::submissions::build_unattended_release_request;
+use cresset_hub::catalog::ownership::derive_source_organisation_id;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::OwnershipClaim;
@@ -116,14 +116,14 @@ impl CsafFetcher {
         // Compare the advisory with the revision that the hub already has.
         match self.claim_revision(&advisory).map_err(|error| FetchError::Paused(error.message))? {
             RevisionStatus::New => batch.add(uuid, PendingAdvisory { file, document, revision }),
-            RevisionStatus::Current => self.check_unchanged(&file, uuid, &revision, report)?,
+            RevisionStatus::Current => self.detect_change_without_revision(&file, uuid, &revision, report)?,
             RevisionStatus::Other => self.skip_file(&file, report)?,
         }
         Ok(())
     }
 
     /// Detects a file that changed without a new revision. It cannot be published: a version must be identical at every hub.
-    fn check_unchanged(
+    fn detect_change_without_revision(
         &self,
         file: &ListedAdvisory,
         uuid: ObjectUuid,
@@ -157,7 +157,7 @@ impl CsafFetcher {
     /// Claims a revision for this provider, unless it is known or has another owner. The document's publisher field is untrusted.
     fn claim_revision(&self, advisory: &Advisory) -> Result<RevisionStatus, ServiceError> {
         let object = advisory.uuid();
-        let organisation = source_organisation(&format!("csaf/{}", self.config.name));
+        let organisation = derive_source_organisation_id(&format!("csaf/{}", self.config.name));
 
         // Release 0.2.0 recorded ownership in the fetcher's state.
         if self.state.get(&format!("object/{}", object.hyphenated()))?.is_some() {
@@ -245,7 +245,7 @@ impl CsafFetcher {
             PublishParameters { media_type: Some(CSAF_MEDIA_TYPE.to_owned()), ..PublishParameters::default() };
         let options = IntakeOptions { label, ..IntakeOptions::default() };
         let (native, parameters) = self.publisher.run_intake(documents, options, None, parameters).await?;
-        self.publisher.release(unattended_release(native, parameters)).await
+        self.publisher.release_or_hold(build_unattended_release_request(native, parameters)).await
     }
 
     fn refuse_file(&self, file: &ListedAdvisory, reason: &str, report: &mut FetchSummary) -> Result<(), StoreError> {

@@ -51,7 +51,7 @@ impl FetchSummary {
         }
     }
 
-    pub(crate) fn problem(&self) -> Option<Problem> {
+    pub(crate) fn summarise_faults(&self) -> Option<Problem> {
         let rest = match self.faults - self.listed_faults.len() {
             0 => String::new(),
             more => format!("; and {more} more"),

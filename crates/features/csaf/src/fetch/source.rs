@@ -58,7 +58,7 @@ pub(super) struct RemoteProvider<'a> {
 impl<'a> RemoteProvider<'a> {
     /// Downloads the provider's metadata and OpenPGP keys. Fails without a usable key, unless `allow_unsigned` is
     /// set.
-    pub(super) async fn open(config: &'a SourceConfig) -> Result<Self> {
+    pub(super) async fn fetch_metadata_and_keys(config: &'a SourceConfig) -> Result<Self> {
         // A URL without a path names a server, which keeps its metadata at the well-known location.
         let is_server = config.url.path() == "/";
         let url = resolve_link(&config.url, if is_server { ".well-known/csaf/provider-metadata.json" } else { "" })?;

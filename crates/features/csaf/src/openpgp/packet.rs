@@ -40,7 +40,7 @@ impl<'a> PacketReader<'a> {
     }
 
     /// A multiprecision integer.
-    pub(super) fn read_integer(&mut self) -> Result<&'a [u8], PgpError> {
+    pub(super) fn read_multiprecision_integer(&mut self) -> Result<&'a [u8], PgpError> {
         let bits = self.read_number(2)?;
         self.take(bits.div_ceil(8))
     }

@@ -15,7 +15,7 @@ struct Gpg(TempDir);
 impl Gpg {
     fn new() -> Option<Self> {
         if Command::new("gpg").arg("--version").output().is_err() {
-            cresset_test_support::skip("gpg", "GnuPG");
+            cresset_test_support::report_skip_or_panic("gpg", "GnuPG");
             return None;
         }
         let gpg = Self(tempfile::tempdir().unwrap());

@@ -119,7 +119,7 @@ fn apply_key_signature<'a>(
 
     // Anybody can append signatures to a certificate, so only those of the primary key count.
     let signed_data = [&packet::encode_key_for_hashing(primary_key), signed_subject].concat();
-    if signature.check(primary_key, &signed_data).is_ok() {
+    if signature.verify_with_key(primary_key, &signed_data).is_ok() {
         component.apply_self_signature(signature);
     }
 }
@@ -199,7 +199,7 @@ impl<'a> Signature<'a> {
     }
 
     /// Verifies the signature over `data`. `key` is the body of a key packet.
-    fn check(&self, key: &[u8], data: &[u8]) -> Result<(), PgpError> {
+    fn verify_with_key(&self, key: &[u8], data: &[u8]) -> Result<(), PgpError> {
         let mut key = PacketReader(key);
         // Version, four bytes of creation time, algorithm.
         let &[4, _, _, _, _, algorithm] = key.take(6)? else { return Err(Unsupported) };
@@ -221,16 +221,16 @@ impl<'a> Signature<'a> {
             _ => return Err(Unsupported),
         };
 
-        let n = key.read_integer()?;
-        let e = key.read_integer()?;
-        let value = pad_with_leading_zeros(PacketReader(self.values).read_integer()?, n.len())?;
+        let n = key.read_multiprecision_integer()?;
+        let e = key.read_multiprecision_integer()?;
+        let value = pad_with_leading_zeros(PacketReader(self.values).read_multiprecision_integer()?, n.len())?;
         RsaPublicKeyComponents { n, e }.verify(parameters, message, &value).map_err(|_| Mismatch)
     }
 
     /// Verifies an Ed25519 or ECDSA signature. `key` is positioned at the curve's OID.
     fn verify_elliptic_curve(&self, algorithm: u8, mut key: PacketReader<'_>, message: &[u8]) -> Result<(), PgpError> {
         let curve = key.read_length_prefixed(1).map_err(|_| Unsupported)?;
-        let point = key.read_integer().map_err(|_| Unsupported)?;
+        let point = key.read_multiprecision_integer().map_err(|_| Unsupported)?;
 
         let result = match (algorithm, curve, self.hash) {
             (EDDSA, ED25519_OID, SHA_256 | SHA_384 | SHA_512) => {
@@ -260,13 +260,13 @@ impl<'a> Signature<'a> {
     /// Concatenates the signature's two integers, each padded to `width` bytes.
     fn to_fixed_width(&self, width: usize) -> Result<Vec<u8>, PgpError> {
         let mut values = PacketReader(self.values);
-        let r = pad_with_leading_zeros(values.read_integer()?, width)?;
-        let s = pad_with_leading_zeros(values.read_integer()?, width)?;
+        let r = pad_with_leading_zeros(values.read_multiprecision_integer()?, width)?;
+        let s = pad_with_leading_zeros(values.read_multiprecision_integer()?, width)?;
         Ok([r, s].concat())
     }
 
     /// Checks that this signature, made at `created`, is unexpired and covers `document`.
-    fn check_document(
+    fn verify_document(
         &self,
         document: &[u8],
         certificates: &[Certificate],
@@ -290,7 +290,7 @@ impl<'a> Signature<'a> {
         let mut error = Mismatch;
         let keys = certificates.iter().flat_map(|certificate| &certificate.signing_keys);
         for (key, _) in keys.filter(|(_, expiry)| created < *expiry) {
-            match self.check(key, data) {
+            match self.verify_with_key(key, data) {
                 Ok(()) => return Ok(()),
                 Err(Unsupported) => error = Unsupported,
                 Err(_) => {}
@@ -319,7 +319,7 @@ pub(crate) fn verify(document: &[u8], file: &[u8], certificates: &[Certificate],
         if signature.hash == SHA_1 {
             return Err(Unsupported);
         }
-        match signature.check_document(document, certificates, created, now) {
+        match signature.verify_document(document, certificates, created, now) {
             Ok(()) => return Ok(()),
             Err(Unsupported) => error = Unsupported,
             Err(_) => {}

@@ -67,7 +67,7 @@ pub(super) struct AdvisoryCatalogue<'a> {
 impl AdvisoryCatalogue<'_> {
     /// All advisories, the latest change first.
     pub(super) fn list_all(&self) -> Result<Vec<AdvisoryEntry>, StoreError> {
-        let mut entries = self.assign_paths(self.reader.scan(&Query::default()))?;
+        let mut entries = self.assign_paths(self.reader.scan_candidates(&Query::default()))?;
         entries.sort_by_key(|entry| Reverse(entry.signed.advisory.updated));
         Ok(entries)
     }
@@ -109,7 +109,7 @@ impl AdvisoryCatalogue<'_> {
         // If the ID is withheld, the object's UUID is used instead.
         let terms =
             [file_uuid(name)].into_iter().chain(ObjectUuid::parse_hyphenated(name)).map(SearchTerm::Element).collect();
-        self.assign_paths(self.reader.scan(&Query { terms: vec![terms], ..Query::default() }))
+        self.assign_paths(self.reader.scan_candidates(&Query { terms: vec![terms], ..Query::default() }))
     }
 
     /// Assigns file names. IDs are only unique per publisher, so on a collision this hub's advisory wins and others get a UUID
@@ -134,12 +134,12 @@ impl AdvisoryCatalogue<'_> {
     }
 
     fn get_or_sign(&self, handle: &ObjectHandle) -> Result<Option<Arc<SignedAdvisory>>, StoreError> {
-        let signed = self.reader.derive_cached(handle, |view| self.sign(&view))?;
+        let signed = self.reader.derive_cached(handle, |view| self.hash_and_sign_advisory(&view))?;
         Ok(signed.filter(|signed| signed.tlp <= self.ceiling))
     }
 
     /// Hashes and signs the visible part of an advisory. Returns `None` if that part is not valid CSAF.
-    fn sign(&self, authorised: &AuthorisedView) -> Option<SignedAdvisory> {
+    fn hash_and_sign_advisory(&self, authorised: &AuthorisedView) -> Option<SignedAdvisory> {
         let document = CsafFormat.rebuild(authorised.view()).ok()?;
         let parsed = json::parse(&document).ok()?;
         let advisory = Advisory::read(&parsed).ok()?;

@@ -36,7 +36,7 @@ impl CsafProvider {
             "public_openpgp_keys": [{ "fingerprint": fingerprint, "url": format!("{base}/{KEY}") }],
             "publisher": {
                 "category": "coordinator",
-                "contact_details": self.contact(),
+                "contact_details": self.contact_or_default(),
                 "name": self.name(),
                 "namespace": format!("https://{}", self.domain()),
             },
@@ -46,7 +46,7 @@ impl CsafProvider {
 
     pub(super) fn render_security_txt(&self, base: &str) -> String {
         let expires = to_timestamp((self.hub.now().0 / SECONDS_PER_DAY + SECURITY_TXT_DAYS) * SECONDS_PER_DAY);
-        format!("Contact: {}\nExpires: {expires}\nCSAF: {base}/{METADATA}\n", self.contact())
+        format!("Contact: {}\nExpires: {expires}\nCSAF: {base}/{METADATA}\n", self.contact_or_default())
     }
 }
 

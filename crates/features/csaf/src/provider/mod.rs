@@ -34,7 +34,7 @@ impl CsafProvider {
             hub: context.hub.clone(),
             started: context.hub.now(),
             access: context.access.clone(),
-            secrets: context.storage.key_values(Dataset::CsafKey).to_encrypted(),
+            secrets: context.storage.key_value_store(Dataset::CsafKey).to_encrypted(),
             key: Mutex::default(),
         }
     }
@@ -47,7 +47,7 @@ impl CsafProvider {
         self.hub.domain().unwrap_or_else(|| "hub.invalid".to_owned())
     }
 
-    fn contact(&self) -> String {
+    fn contact_or_default(&self) -> String {
         self.config.contact.as_ref().map_or_else(|| format!("mailto:security@{}", self.domain()), ToString::to_string)
     }
 }

@@ -11,8 +11,8 @@ use axum::extract::{FromRequestParts, Path, Query, State};
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use cresset_gateway::limits::{pad_latency, padded_search};
-use cresset_gateway::{BaseUrl, Caller, HttpError, read_as};
+use cresset_gateway::limits::{pad_latency, search_with_padded_latency};
+use cresset_gateway::{BaseUrl, Caller, HttpError, read_as_caller};
 use cresset_hub::access::{CarriedMarkings, OutputTarget, Reader, SearchTerm};
 use cresset_interop::csaf::CSAF_MEDIA_TYPE;
 use cresset_interop::observable::{CveId, SearchValue};
@@ -34,13 +34,17 @@ type ProviderState = State<Arc<CsafProvider>>;
 type ProviderResult = Result<Response, HttpError>;
 
 pub(crate) fn build_authenticated_routes(is_public: bool) -> OpenApiRouter<Arc<CsafProvider>> {
-    let routes = OpenApiRouter::new().routes(routes!(search)).routes(routes!(protected));
-    if is_public { routes } else { routes.routes(routes!(well_known)).routes(routes!(security_txt)) }
+    let routes = OpenApiRouter::new().routes(routes!(handle_advisory_search)).routes(routes!(serve_protected_file));
+    if is_public { routes } else { routes.routes(routes!(serve_well_known_file)).routes(routes!(security_txt)) }
 }
 
 pub(crate) fn build_public_routes(is_public: bool) -> OpenApiRouter<Arc<CsafProvider>> {
     let routes = OpenApiRouter::new();
-    if is_public { routes.routes(routes!(public)).routes(routes!(public_security_txt)) } else { routes }
+    if is_public {
+        routes.routes(routes!(serve_public_file)).routes(routes!(serve_public_security_txt))
+    } else {
+        routes
+    }
 }
 
 /// Scheme and authority for the links in a response.
@@ -71,7 +75,7 @@ struct AdvisorySearchParams {
 /// Advisories by CVE and product, as a ROLIE feed.
 #[utoipa::path(get, path = "/csaf/advisories", tag = "CSAF", params(AdvisorySearchParams),
     responses((status = 200, description = "The advisories that meet all conditions, the latest change first.")))]
-async fn search(
+async fn handle_advisory_search(
     State(provider): ProviderState,
     caller: Caller,
     LinkOrigin(origin): LinkOrigin,
@@ -90,7 +94,7 @@ async fn search(
         Ok(Json(listings::build_feed(&format!("{origin}{PROTECTED}"), "advisories", "Advisories", &entries))
             .into_response())
     });
-    padded_search(response).await
+    search_with_padded_latency(response).await
 }
 
 /// A file of the CSAF provider, as this account may see it.
@@ -100,7 +104,7 @@ async fn search(
 /// is in the directory of the strictest part that is shown.
 #[utoipa::path(get, path = "/csaf/{*file}", tag = "CSAF", params(("file" = String, Path, description = "The path of the file.")),
     responses((status = 200, description = "The file."), (status = 404, description = "No such file.")))]
-async fn protected(
+async fn serve_protected_file(
     provider: ProviderState,
     caller: Caller,
     LinkOrigin(origin): LinkOrigin,
@@ -115,7 +119,7 @@ async fn protected(
 #[utoipa::path(get, path = "/.well-known/csaf/{*file}", tag = "CSAF",
     params(("file" = String, Path, description = "The path of the file.")),
     responses((status = 200, description = "The file."), (status = 404, description = "No such file.")))]
-async fn well_known(
+async fn serve_well_known_file(
     provider: ProviderState,
     caller: Caller,
     LinkOrigin(origin): LinkOrigin,
@@ -128,7 +132,11 @@ async fn well_known(
 #[utoipa::path(get, path = "/.well-known/csaf/{*file}", tag = "CSAF", security(()),
     params(("file" = String, Path, description = "The path of the file.")),
     responses((status = 200, description = "The file."), (status = 404, description = "No such file.")))]
-async fn public(provider: ProviderState, LinkOrigin(origin): LinkOrigin, Path(file): Path<String>) -> ProviderResult {
+async fn serve_public_file(
+    provider: ProviderState,
+    LinkOrigin(origin): LinkOrigin,
+    Path(file): Path<String>,
+) -> ProviderResult {
     serve_file(provider, None, format!("{origin}{WELL_KNOWN}"), file).await
 }
 
@@ -143,7 +151,7 @@ async fn security_txt(State(provider): ProviderState, LinkOrigin(origin): LinkOr
 /// The security contact, and where the CSAF provider is.
 #[utoipa::path(get, path = "/.well-known/security.txt", tag = "CSAF", security(()),
     responses((status = 200, description = "RFC 9116.")))]
-async fn public_security_txt(provider: ProviderState, origin: LinkOrigin) -> String {
+async fn serve_public_security_txt(provider: ProviderState, origin: LinkOrigin) -> String {
     security_txt(provider, origin).await
 }
 
@@ -181,9 +189,13 @@ async fn run_with_catalogue(
         )
     };
 
-    let mut response =
-        read_as(&access, caller, OutputTarget::for_machine(ExportSurface::Csaf, CarriedMarkings::Exercise), work)
-            .await?;
+    let mut response = read_as_caller(
+        &access,
+        caller,
+        OutputTarget::for_machine(ExportSurface::Csaf, CarriedMarkings::Exercise),
+        work,
+    )
+    .await?;
     // Proxies must not keep serving a withdrawn advisory.
     response.headers_mut().insert(header::CACHE_CONTROL, header::HeaderValue::from_static("no-store"));
     Ok(response)
@@ -206,13 +218,13 @@ fn render_file(
 
     // Each directory lists its advisories in three formats. Any other name refers to a single advisory.
     let response = if file == "index.txt" {
-        let entries = list_directory(catalogue, tlp)?;
+        let entries = list_advisories_with_tlp(catalogue, tlp)?;
         listings::render_index(&entries).into_response()
     } else if file == "changes.csv" {
-        let entries = list_directory(catalogue, tlp)?;
+        let entries = list_advisories_with_tlp(catalogue, tlp)?;
         build_response("text/csv", listings::render_changes_csv(&entries).into())
     } else if file == listings::feed_name(directory) {
-        let entries = list_directory(catalogue, tlp)?;
+        let entries = list_advisories_with_tlp(catalogue, tlp)?;
         Json(listings::build_feed(base, path, &format!("{tlp} advisories"), &entries)).into_response()
     } else {
         return render_advisory_file(catalogue, directory, file);
@@ -258,7 +270,7 @@ fn render_advisory_file(
     })
 }
 
-fn list_directory(catalogue: &AdvisoryCatalogue<'_>, tlp: Tlp) -> Result<Vec<AdvisoryEntry>, HttpError> {
+fn list_advisories_with_tlp(catalogue: &AdvisoryCatalogue<'_>, tlp: Tlp) -> Result<Vec<AdvisoryEntry>, HttpError> {
     Ok(catalogue.list_all()?.into_iter().filter(|entry| entry.signed.tlp == tlp).collect())
 }
 

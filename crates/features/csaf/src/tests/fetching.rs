@@ -99,7 +99,7 @@ async fn one_hub_fetches_the_feeds_of_another_with_a_key() {
     let hub = provider(false).await;
     let gateway: Arc<dyn HubFeature> =
         Arc::new(CsafGateway::new(&origin.context, ProviderConfig::default(), Vec::new()));
-    let server = TestServer::start(cresset_gateway::router(&origin.context, None, &[gateway]));
+    let server = TestServer::start(cresset_gateway::build_api_router(&origin.context, None, &[gateway]));
     for (id, label) in [("w", "WHITE"), ("g", "GREEN"), ("a", "AMBER")] {
         origin.publish(CSAF_MEDIA_TYPE, advisory(id, label).to_string()).await;
     }

@@ -43,7 +43,7 @@ fn held_by(peer: &GatewayContext) -> String {
     };
     let request = Arc::new(());
     let reader = peer.access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&request)).with_red();
-    let shown = reader.scan(&Query::default()).filter_map(|handle| reader.open(&handle.unwrap()).unwrap());
+    let shown = reader.scan_candidates(&Query::default()).filter_map(|handle| reader.open(&handle.unwrap()).unwrap());
     shown.map(|shown| String::from_utf8(CsafFormat.rebuild(shown.view()).unwrap()).unwrap()).collect()
 }
 

@@ -92,7 +92,7 @@ impl BlockListCache {
 
     /// The numbers of cached views and lists.
     #[cfg(test)]
-    pub(super) fn sizes(&self) -> (usize, usize) {
+    pub(super) fn count_views_and_lists(&self) -> (usize, usize) {
         (self.views.iter().count(), self.lists.iter().count())
     }
 

@@ -74,7 +74,7 @@ impl GrowthDecisionStore {
         let mut cached = self.cached.lock();
         if cached.0 != stored {
             let parsed = serde_json::from_slice(&stored).map_err(|error| {
-                ServiceError::integrity(format!("cannot read the decisions on block lists: {error}"))
+                ServiceError::integrity_error(format!("cannot read the decisions on block lists: {error}"))
             })?;
             *cached = (stored, Arc::new(parsed));
         }
@@ -87,6 +87,6 @@ impl GrowthDecisionStore {
         change(&mut decisions);
         decisions.revision += 1;
         let stored = serde_json::to_vec(&decisions).map_err(ServiceError::internal)?;
-        Ok(self.values.apply([(KEY.to_owned(), Some(stored))])?)
+        Ok(self.values.commit_changes([(KEY.to_owned(), Some(stored))])?)
     }
 }

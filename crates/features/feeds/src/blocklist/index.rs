@@ -21,7 +21,7 @@ impl ValueIndex {
         for (part, object) in parts.filter(|part| !part.table.rows.is_empty()).zip(0_u32..) {
             index.objects.push(part.table.object.uuid);
             for (row, at) in part.table.rows.iter().zip(0_u32..) {
-                let hash = index.hash(part.table.text(row));
+                let hash = index.hash_without_scheme(part.table.text(row));
                 index.rows.push((hash, object, at));
             }
         }
@@ -31,14 +31,14 @@ impl ValueIndex {
     }
 
     /// The object and index of each row that may have this text, under any URL scheme.
-    pub(super) fn find(&self, text: &str) -> Vec<(ObjectUuid, usize)> {
-        let hash = self.hash(text);
+    pub(super) fn find_candidate_rows(&self, text: &str) -> Vec<(ObjectUuid, usize)> {
+        let hash = self.hash_without_scheme(text);
         let from = self.rows.get(self.rows.partition_point(|row| row.0 < hash)..).unwrap_or_default();
         let same = from.iter().take_while(|row| row.0 == hash);
         same.filter_map(|&(_, object, at)| Some((*self.objects.get(object as usize)?, at as usize))).collect()
     }
 
-    fn hash(&self, text: &str) -> u32 {
+    fn hash_without_scheme(&self, text: &str) -> u32 {
         self.hasher.hash_one(without_scheme(text)) as u32
     }
 }

@@ -97,8 +97,8 @@ impl MergedBlockList {
             candidates.extend(reports.iter().filter_map(|report| report.position.to_candidate(&parts)));
 
             // The verdict leaves in `candidates` only the reports that become entries.
-            let verdict = Verdict::decide(&mut candidates, filter, guard, grouper, now);
-            builder.add_value(&verdict, &candidates);
+            let verdict = Verdict::decide_and_retain_entries(&mut candidates, filter, guard, grouper, now);
+            builder.add_verdict_and_entries(&verdict, &candidates);
         }
 
         builder.finish(now)
@@ -201,7 +201,7 @@ impl BlockListBuilder {
     }
 
     /// Counts the verdict on one value, and adds its entries.
-    fn add_value(&mut self, verdict: &Verdict, entries: &[Candidate<'_, TableRowRef>]) {
+    fn add_verdict_and_entries(&mut self, verdict: &Verdict, entries: &[Candidate<'_, TableRowRef>]) {
         self.list.counts.add(verdict.outcome);
         self.list.valid.end = self.list.valid.end.min(verdict.until);
 

@@ -51,13 +51,16 @@ impl ViewRefreshInputs<'_> {
 
     /// Applies sightings to an object's rows. Returns the object as every organisation sees it, and the rows that
     /// single organisations dispute.
-    pub(super) fn load_object(
+    pub(super) fn load_object_with_disputes(
         &self,
         handle: &ObjectHandle,
         table: Arc<BlockValueTable>,
     ) -> Result<(BlockListObject, DisputedRows), StoreError> {
-        let SightingEffects { sighted, disputed } =
-            if table.rows.is_empty() { SightingEffects::default() } else { self.apply_sightings(handle, &table)? };
+        let SightingEffects { sighted, disputed } = if table.rows.is_empty() {
+            SightingEffects::default()
+        } else {
+            self.compute_sighting_effects(handle, &table)?
+        };
 
         let object = BlockListObject {
             benign: table.benign_rows(&self.guard),
@@ -73,7 +76,11 @@ impl ViewRefreshInputs<'_> {
 
     /// Works out how sightings change the report of each row in `table`. A sighting is an organisation's feedback
     /// that it has seen a value, or that the value is a false positive.
-    fn apply_sightings(&self, handle: &ObjectHandle, table: &BlockValueTable) -> Result<SightingEffects, StoreError> {
+    fn compute_sighting_effects(
+        &self,
+        handle: &ObjectHandle,
+        table: &BlockValueTable,
+    ) -> Result<SightingEffects, StoreError> {
         let mut effects = SightingEffects::default();
         let summaries = self.context.sightings.summarise_for_all_organisations(self.reader, handle)?;
         if summaries.is_empty() && self.false_positives.is_empty() {
@@ -132,7 +139,7 @@ impl ViewRefreshInputs<'_> {
 
         // Search the object's history for the last version that the decisions accept.
         let versions = self.list_unwithdrawn_versions(&uuid)?;
-        let arrival = self.find_arrival(part, &versions, source)?;
+        let arrival = self.find_first_unaccepted_arrival(part, &versions, source)?;
         let accepted = find_last_accepted(versions, &uuid, source);
         let version = accepted.as_ref().map(|handle| handle.object);
 
@@ -148,7 +155,7 @@ impl ViewRefreshInputs<'_> {
     }
 
     /// Returns the storage time and log index of the first visible version that is not yet accepted.
-    fn find_arrival(
+    fn find_first_unaccepted_arrival(
         &self,
         part: &BlockListObject,
         versions: &[ObjectHandle],
@@ -180,7 +187,7 @@ impl ViewRefreshInputs<'_> {
     /// The versions that nobody has withdrawn or destroyed. The values of one that was only superseded do not count as growth again.
     fn list_unwithdrawn_versions(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectHandle>, StoreError> {
         let mut versions = Vec::new();
-        for version in self.reader.versions(uuid)? {
+        for version in self.reader.list_version_handles(uuid)? {
             if !version.is_withdrawn || self.reader.is_superseded(&version)? {
                 versions.push(version);
             }
@@ -194,7 +201,7 @@ impl ViewRefreshInputs<'_> {
         if !accepted.grant.is_edition() {
             return 0;
         }
-        let dropped = accepted.rows.iter().filter(|value| current.find(&value.text).is_none());
+        let dropped = accepted.rows.iter().filter(|value| current.find_row_index(&value.text).is_none());
         let counted = dropped.filter(|value| !value.form().is_benign(&value.text, &self.guard));
         counted.map(|value| value.text.as_str()).collect::<HashSet<_>>().len()
     }

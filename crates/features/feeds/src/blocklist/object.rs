@@ -58,7 +58,7 @@ impl BlockListObject {
     }
 
     pub(super) fn row_status(&self, at: usize) -> ListingStatus {
-        if self.is_in_base(at) { ListingStatus::Listed } else { self.listing_status }
+        if self.is_in_accepted_version(at) { ListingStatus::Listed } else { self.listing_status }
     }
 
     /// The number of rows that are not benign.
@@ -69,7 +69,7 @@ impl BlockListObject {
     /// The rows that are not benign, each with whether the last accepted version has its value too.
     pub(super) fn listable_rows(&self) -> impl Iterator<Item = (&BlockValueRow, bool)> {
         let rows = self.table.rows.iter().enumerate().filter(|(at, _)| !self.benign.contains(*at));
-        rows.map(|(at, row)| (row, self.is_in_base(at)))
+        rows.map(|(at, row)| (row, self.is_in_accepted_version(at)))
     }
 
     /// The values that the last accepted version lacks, sorted.
@@ -85,7 +85,7 @@ impl BlockListObject {
         (self.table.id, &self.sighted, self.listing_status, base).hash(state);
     }
 
-    fn is_in_base(&self, at: usize) -> bool {
+    fn is_in_accepted_version(&self, at: usize) -> bool {
         self.base.as_ref().and_then(|base| base.has_row.get(at)) == Some(&true)
     }
 }

@@ -38,7 +38,7 @@ impl BlockLists {
     pub fn status(&self) -> Result<BlockListStatus, ServiceError> {
         let request = Arc::new(());
         let sources = self
-            .with_own_view(Arc::downgrade(&request), |view| self.summarise_sources(view, true))?
+            .with_own_view(Arc::downgrade(&request), |view| self.summarise_sources_and_update_waiting(view, true))?
             .unwrap_or_default();
         let withheld_by_pap = sources.iter().all(|source| source.values == 0) && self.pap_withholds_newest()?;
         Ok(BlockListStatus { in_use_since: self.decisions.read()?.in_use_since, withheld_by_pap, sources })
@@ -54,7 +54,7 @@ impl BlockLists {
         let request = Arc::new(());
         let find = |view: &BlockListView| {
             let part = view.parts.get(object)?;
-            Some(part.row_status(part.table.find(value)?))
+            Some(part.row_status(part.table.find_row_index(value)?))
         };
         Ok(self.with_own_view(Arc::downgrade(&request), find)?.flatten().unwrap_or(ListingStatus::Listed))
     }
@@ -68,7 +68,7 @@ impl BlockLists {
 
         let mut is_withheld = false;
         for listed in reader.without_pap().list_newest(PAP_SAMPLE)? {
-            if probe.has_values(&reader, &listed.handle)? {
+            if probe.has_matching_values(&reader, &listed.handle)? {
                 return Ok(false);
             }
             is_withheld = is_withheld || probe.is_withheld(&reader, &listed.handle)?;
@@ -81,26 +81,26 @@ impl BlockLists {
         let membership = self.context.hub.membership();
         let now = self.now();
         let request = Arc::new(());
-        let hub = membership.roster.find(source).map_err(ServiceError::usage)?;
+        let hub = membership.roster.find(source).map_err(ServiceError::usage_error)?;
 
         // Look at what is waiting before the decision changes it.
         let summary = self.with_own_view(Arc::downgrade(&request), |view| summarise_hub(view, &hub.id))?;
         let (before, waiting) = summary.unwrap_or_default();
         if action == GrowthAction::Reject && waiting.is_empty() {
-            let error = ServiceError::usage(format!("no values of {} are waiting", hub.domain));
-            return Err(error.hint("to keep a listed value out, run `cresset benign add`"));
+            let error = ServiceError::usage_error(format!("no values of {} are waiting", hub.domain));
+            return Err(error.with_hint("to keep a listed value out, run `cresset benign add`"));
         }
 
         self.decisions.update(|decisions| record_action(decisions, &hub.id, action, &waiting, now))?;
 
         // Update the list of waiting sources now, without waiting for the next background check.
-        self.with_own_view(Arc::downgrade(&request), |view| self.summarise_sources(view, false))?;
+        self.with_own_view(Arc::downgrade(&request), |view| self.summarise_sources_and_update_waiting(view, false))?;
 
         Ok((hub.domain.clone(), count_decided_values(action, &before)))
     }
 
     /// Runs the background tasks. The lists are correct without them.
-    pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
+    pub(crate) async fn run_background_tasks(self: Arc<Self>, stop: CancellationToken) {
         let follower = self.context.access.follower("blocklists");
         let forget = |removals: &[RemovedVersion]| -> Result<(), ServiceError> {
             let objects: BTreeSet<ObjectUuid> = removals.iter().map(|removal| removal.uuid).collect();
@@ -141,7 +141,9 @@ impl BlockLists {
         // The check goes on only while `request` is alive.
         let request = Arc::new(());
         let weak_request = Arc::downgrade(&request);
-        let mut task = cresset_tasks::spawn_blocking(move || ReadLane::Bulk.run(|| self.check_growth(weak_request)));
+        let mut task = cresset_tasks::spawn_blocking(move || {
+            ReadLane::Bulk.run_at_lane_priority(|| self.preload_and_accept_aged_versions(weak_request))
+        });
 
         let Some(outcome) = stop.run_until_cancelled(&mut task).await else {
             // Cancel the check and wait for it, because it keeps the database open.
@@ -158,14 +160,14 @@ impl BlockLists {
 
     /// Preloads new objects. Also records versions older than the growth window as accepted, so that they are not held back later
     /// when the source's older objects are removed.
-    pub(super) fn check_growth(&self, request: Weak<()>) -> Result<(), ServiceError> {
+    pub(super) fn preload_and_accept_aged_versions(&self, request: Weak<()>) -> Result<(), ServiceError> {
         let now = self.now();
         let decisions = self.decisions.read()?;
         self.cache.free_evicted();
         let cutoff = now.saturating_sub(GROWTH_WINDOW_S) / ACCEPT_STEP_S * ACCEPT_STEP_S;
 
         let due = self.with_own_view(request, |view| {
-            self.summarise_sources(view, false);
+            self.summarise_sources_and_update_waiting(view, false);
             find_sources_to_accept(view, &decisions, cutoff)
         })?;
         let due = due.unwrap_or_default();
@@ -198,7 +200,7 @@ impl BlockLists {
 
     /// Summarises each source and updates [`Self::waiting_sources`]. Computing a limit scans all values, so without `all_limits` it is left
     /// at 0 for sources with nothing waiting.
-    fn summarise_sources(&self, view: &BlockListView, all_limits: bool) -> Vec<SourceStatus> {
+    fn summarise_sources_and_update_waiting(&self, view: &BlockListView, all_limits: bool) -> Vec<SourceStatus> {
         let membership = self.context.hub.membership();
         let mut sources = Vec::new();
         for (hub, parts) in group_by_source(view) {

@@ -78,14 +78,14 @@ impl PapExclusionCheck<'_> {
     /// Whether the object has matching values that the reader may read, but PAP excludes all of them.
     pub(super) fn is_withheld(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<bool, StoreError> {
         let lenient = reader.without_pap();
-        let Some(readable) = lenient.visibility(handle)?.grant() else { return Ok(false) };
-        if reader.visibility(handle)?.grant().is_some_and(|grant| grant.digest() == readable.digest()) {
+        let Some(readable) = lenient.resolve_visibility(handle)?.grant() else { return Ok(false) };
+        if reader.resolve_visibility(handle)?.grant().is_some_and(|grant| grant.digest() == readable.digest()) {
             return Ok(false);
         }
-        Ok(self.has_values(&lenient, handle)? && !self.has_values(reader, handle)?)
+        Ok(self.has_matching_values(&lenient, handle)? && !self.has_matching_values(reader, handle)?)
     }
 
-    pub(super) fn has_values(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<bool, StoreError> {
+    pub(super) fn has_matching_values(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<bool, StoreError> {
         let matches = |value: &ExtractedValue| {
             let form = value.form();
             self.filter.is_none_or(|filter| filter.is_relevant(form) && filter.can_list(form, value.tlp))

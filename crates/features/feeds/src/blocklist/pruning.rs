@@ -30,7 +30,7 @@ impl BlockLists {
 
     /// Prunes the feeds whose current edition is not in `done`, and returns all current editions.
     pub(crate) fn prune_changed_feeds(&self, done: &HashSet<ObjectRef>) -> Result<HashSet<ObjectRef>, ServiceError> {
-        let feeds = self.context.withdrawals.feeds()?;
+        let feeds = self.context.withdrawals.list_current_feed_editions()?;
         for (edition, origin) in feeds.iter().filter(|(edition, _)| !done.contains(edition)) {
             if let Err(error) = self.prune_feed(&edition.uuid, origin) {
                 tracing::warn!(feed = %edition.uuid.hyphenated(), %error, "old editions stay until the next one arrives");

@@ -27,7 +27,7 @@ pub(super) struct ValueTableRegistry {
 impl ValueTableRegistry {
     /// Checks policy, and returns the table of what the reader sees.
     pub(super) fn get(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<VisibleTable, StoreError> {
-        let Some(grant) = reader.visibility(handle)?.grant() else { return Ok(None) };
+        let Some(grant) = reader.resolve_visibility(handle)?.grant() else { return Ok(None) };
         let digest = grant.digest();
         let find_loaded = || find_table_for_grant(self.tables.lock().get(&handle.object)?, digest);
 
@@ -37,12 +37,12 @@ impl ValueTableRegistry {
         // Another request may have loaded the table while this one waited for the lock.
         match find_loaded() {
             Some(table) => Ok(Some(table)),
-            None => self.register(reader, handle, reader.read_extract::<BlockListExtract>(handle)?),
+            None => self.build_and_intern_table(reader, handle, reader.read_extract::<BlockListExtract>(handle)?),
         }
     }
 
     /// Like [`Self::get`] for each handle, but reads the extracts of new, small objects in one batch.
-    pub(super) fn get_all(
+    pub(super) fn for_each_table(
         &self,
         reader: &Reader<'_>,
         handles: Vec<ObjectHandle>,
@@ -54,7 +54,7 @@ impl ValueTableRegistry {
         let (batch, others): (Vec<_>, Vec<_>) = handles.into_iter().partition(is_batched);
 
         for (handle, extracted) in batch.iter().zip(reader.read_extracts::<BlockListExtract>(&batch)?) {
-            visit(handle, self.register(reader, handle, extracted?)?)?;
+            visit(handle, self.build_and_intern_table(reader, handle, extracted?)?)?;
         }
         for handle in others.iter().take_while(|_| !reader.is_cancelled()) {
             visit(handle, self.get(reader, handle)?)?;
@@ -64,7 +64,7 @@ impl ValueTableRegistry {
 
     /// Builds a table from `extracted` and registers it. If an equal table is already in use, returns that one
     /// instead.
-    fn register(
+    fn build_and_intern_table(
         &self,
         reader: &Reader<'_>,
         handle: &ObjectHandle,

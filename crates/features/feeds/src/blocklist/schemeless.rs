@@ -15,7 +15,7 @@ pub(super) fn without_scheme(url: &str) -> &str {
 }
 
 /// Whether a firewall could read the entry as a pattern or a comment, or block a benign URL or host with it.
-pub(super) fn is_unsafe(entry: &str, guard: &Guard) -> bool {
+pub(super) fn is_unsafe_firewall_entry(entry: &str, guard: &Guard) -> bool {
     // Without a slash, `a.example` can also match `a.example.org`.
     let Some((host, path)) = entry.split_once('/') else { return true };
     let starts_plainly = entry.starts_with(|first: char| first.is_ascii_alphanumeric() || matches!(first, '_' | '['));

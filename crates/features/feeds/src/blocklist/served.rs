@@ -68,8 +68,9 @@ impl ServedBlockList {
         let mut replacements = BTreeMap::<(Rank, ValueKey<'_>), Vec<String>>::new();
         for (key, mut reports) in collect_disputed_values(view, organisation, filter) {
             // Use the time at which the list was built, to find the value under the rank that it had then.
-            let before = Verdict::decide(&mut reports.shared, filter, guard, grouper, shared.valid.start);
-            let after = Verdict::decide(&mut reports.own, filter, guard, grouper, now);
+            let before =
+                Verdict::decide_and_retain_entries(&mut reports.shared, filter, guard, grouper, shared.valid.start);
+            let after = Verdict::decide_and_retain_entries(&mut reports.own, filter, guard, grouper, now);
             counts.remove(before.outcome);
             counts.add(after.outcome);
 
@@ -174,7 +175,7 @@ fn collect_reports<'a>(
     filter: &BlockListFilter,
 ) -> Reports<'a> {
     let mut reports = Reports::default();
-    for (object, row_index) in view.index().find(value.part.table.text(value.row)) {
+    for (object, row_index) in view.index().find_candidate_rows(value.part.table.text(value.row)) {
         let Some(shared) = find_candidate(view, &object, row_index) else { continue };
         // The index compares only hashes, so it can return rows with other values.
         if relevant_key(&shared, filter) != relevant_key(value, filter) {

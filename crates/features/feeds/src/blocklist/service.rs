@@ -41,7 +41,7 @@ impl BlockLists {
         Self {
             context: context.clone(),
             cache: BlockListCache::default(),
-            decisions: GrowthDecisionStore::new(context.storage.key_values(Dataset::BlockListDecisions)),
+            decisions: GrowthDecisionStore::new(context.storage.key_value_store(Dataset::BlockListDecisions)),
             own_view: Mutex::default(),
             waiting: Mutex::default(),
             tables: ValueTableRegistry::default(),
@@ -107,7 +107,7 @@ impl BlockLists {
         let list = ServedBlockList::new(shared_list, view, &reader.principal().organisation, &guard, &mut grouper, now);
 
         if list.len > 0 {
-            self.mark_in_use(now)?;
+            self.record_first_use(now)?;
         }
         Ok(list)
     }
@@ -137,7 +137,7 @@ impl BlockLists {
     ) -> Result<ViewRefreshInputs<'a>, ServiceError> {
         let guard = self.context.publisher.benign().current_guard();
         let decisions = self.decisions.read()?;
-        let false_positives = self.context.sightings.false_positives()?;
+        let false_positives = self.context.sightings.load_false_positives()?;
         Ok(ViewRefreshInputs {
             context: &self.context,
             reader,
@@ -154,7 +154,7 @@ impl BlockLists {
     }
 
     /// Records when a block list was first served. A read-only gateway process defers to the writer; a full disk is ignored.
-    fn mark_in_use(&self, now: u64) -> Result<(), ServiceError> {
+    fn record_first_use(&self, now: u64) -> Result<(), ServiceError> {
         if self.decisions.read()?.in_use_since.is_none()
             && let Err(error) =
                 self.decisions.update(|decisions| decisions.in_use_since = decisions.in_use_since.or(Some(now)))

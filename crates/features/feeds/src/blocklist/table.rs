@@ -108,7 +108,7 @@ impl BlockValueTable {
         self.texts.get(start..start + usize::from(row.pattern_len)).unwrap_or_default()
     }
 
-    pub(super) fn find(&self, text: &str) -> Option<usize> {
+    pub(super) fn find_row_index(&self, text: &str) -> Option<usize> {
         self.rows.binary_search_by(|row| self.text(row).cmp(text)).ok()
     }
 }

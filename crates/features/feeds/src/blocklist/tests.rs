@@ -59,7 +59,10 @@ fn event(number: u8, version: u64, domain: &str, tags: &[&str]) -> String {
 
 fn mark_benign(hub: &TestGateway, value: &str) {
     let options = BenignEntryOptions { by: "an operator".into(), reason: "ours".into(), lifetime_s: None };
-    cresset_tasks::block_in_place(|| hub.context.publisher.benign().add(&[value.to_owned()], false, &options)).unwrap();
+    cresset_tasks::block_in_place(|| {
+        hub.context.publisher.benign().mark_benign_or_allowed(&[value.to_owned()], false, &options)
+    })
+    .unwrap();
 }
 
 fn withdraw(hub: &TestGateway, number: u8) {
@@ -311,6 +314,8 @@ async fn a_false_positive_outlives_its_attribute_for_those_who_could_see_that() 
     withdraw(&hub, 1);
     assert_eq!(both().await, ["", "wrong.example\n"]);
 
-    assert!(hub.context.sightings.remove_own(&reporter, &sighting.uuid, |uuid| *uuid == sighting.uuid).unwrap());
+    assert!(
+        hub.context.sightings.remove_first_permitted(&reporter, &sighting.uuid, |uuid| *uuid == sighting.uuid).unwrap()
+    );
     assert_eq!(both().await, ["wrong.example\n"; 2]);
 }

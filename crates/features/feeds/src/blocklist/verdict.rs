@@ -97,7 +97,7 @@ pub(super) struct Verdict {
 
 impl Verdict {
     /// Decides on one value, and leaves in `candidates` those that become entries.
-    pub(super) fn decide<S>(
+    pub(super) fn decide_and_retain_entries<S>(
         candidates: &mut Vec<Candidate<'_, S>>,
         filter: &BlockListFilter,
         guard: &Guard,
@@ -181,7 +181,8 @@ fn find_static_exclusion<S>(
     let Some(first) = candidates.first() else { return Some(Outcome::Benign) };
 
     // A URL may match too much once its scheme is removed.
-    if filter.strips_scheme(first.row) && schemeless::is_unsafe(filter.entry_text(&first.part.table, first.row), guard)
+    if filter.strips_scheme(first.row)
+        && schemeless::is_unsafe_firewall_entry(filter.entry_text(&first.part.table, first.row), guard)
     {
         return Some(Outcome::UnsafeWithoutScheme);
     }

@@ -72,7 +72,7 @@ impl BlockListView {
         self.stale.clear();
 
         if self.needs_recompute {
-            self.recompute_statuses(inputs)?;
+            self.recompute_statuses_and_digest(inputs)?;
             self.needs_recompute = false;
         }
         Ok(())
@@ -126,7 +126,8 @@ impl BlockListView {
     ) -> Result<Option<ObjectUuid>, ServiceError> {
         let end = ObjectUuid([u8::MAX; 16]);
         let query = Query { uuids: first..=end, ..Query::default() };
-        let mut handles = inputs.reader.scan(&query).take(inputs.pass_step + 1).collect::<Result<Vec<_>, _>>()?;
+        let mut handles =
+            inputs.reader.scan_candidates(&query).take(inputs.pass_step + 1).collect::<Result<Vec<_>, _>>()?;
         let next = handles.get(inputs.pass_step).map(|handle| handle.object.uuid);
         handles.truncate(inputs.pass_step);
 
@@ -164,9 +165,9 @@ impl BlockListView {
 
             // Load the objects that are recent enough for this view, and strike them off the outdated set.
             batch.retain(|handle| handle.stored.0 >= self.complete_since);
-            inputs.tables.get_all(inputs.reader, batch, |handle, table| {
+            inputs.tables.for_each_table(inputs.reader, batch, |handle, table| {
                 outdated.remove(&handle.object.uuid);
-                is_changed |= self.update(inputs, handle, table)?;
+                is_changed |= self.replace_object(inputs, handle, table)?;
                 Ok(())
             })?;
         }
@@ -179,7 +180,7 @@ impl BlockListView {
     }
 
     /// Replaces one object. Returns whether it was or now is in the view.
-    fn update(
+    fn replace_object(
         &mut self,
         inputs: &ViewRefreshInputs<'_>,
         handle: &ObjectHandle,
@@ -189,14 +190,14 @@ impl BlockListView {
         let old = self.remove(uuid);
         let Some(table) = table else { return Ok(old.is_some()) };
 
-        let (mut new, disputed) = inputs.load_object(handle, table)?;
+        let (mut new, disputed) = inputs.load_object_with_disputes(handle, table)?;
         self.overlays.set_disputes(uuid, disputed);
         new.base = old.filter(|old| old.table.id == new.table.id).and_then(|old| old.base);
         self.weight += memory_weight(&new);
         self.parts.insert(*uuid, new);
 
         if self.weight > VALUES_MAX {
-            self.trim(VALUES_MAX / 10 * 9);
+            self.evict_oldest_to_weight(VALUES_MAX / 10 * 9);
         }
         Ok(true)
     }
@@ -209,7 +210,7 @@ impl BlockListView {
     }
 
     /// Drops the oldest objects until the view's size (values plus per-object overhead) is at most `weight`.
-    fn trim(&mut self, weight: usize) {
+    fn evict_oldest_to_weight(&mut self, weight: usize) {
         let by_age: BTreeSet<(u64, ObjectUuid)> = self.parts.iter().map(|(uuid, part)| (part.stored, *uuid)).collect();
         for (stored, uuid) in by_age {
             if self.weight <= weight {
@@ -221,7 +222,7 @@ impl BlockListView {
     }
 
     /// Reapplies the guard and the growth limits and recomputes the view's digest.
-    fn recompute_statuses(&mut self, inputs: &ViewRefreshInputs<'_>) -> Result<(), StoreError> {
+    fn recompute_statuses_and_digest(&mut self, inputs: &ViewRefreshInputs<'_>) -> Result<(), StoreError> {
         inputs.apply_guard_and_limits(&mut self.parts)?;
         self.guard_generation = inputs.guard.generation();
 

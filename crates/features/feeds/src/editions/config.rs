@@ -77,7 +77,7 @@ impl ListSourceConfig {
 
     fn check(&self) -> Result<(), String> {
         self.parse_url()?;
-        self.key_header()?;
+        self.parse_key_header()?;
         FeedOptions::parse(&self.name, self.pap.as_deref()).map_err(|error| error.cause)?;
         ListOptions::parse(self.columns.iter().map(String::as_str), self.encoding.as_deref())
             .map_err(|error| error.cause)?;
@@ -99,7 +99,7 @@ impl ListSourceConfig {
         url.ok_or("invalid `url`: expected https://HOST/PATH, without a user name")
     }
 
-    pub(super) fn key_header(&self) -> Result<HeaderName, &'static str> {
+    pub(super) fn parse_key_header(&self) -> Result<HeaderName, &'static str> {
         let Some(name) = &self.key_header else { return Ok(AUTHORIZATION) };
         name.parse().map_err(|_| "invalid `key_header`: expected the name of an HTTP header")
     }

@@ -45,7 +45,7 @@ impl Connector for ListConnector {
         if now >= self.conditions_expire {
             self.conditions.clear();
         }
-        let Some(download) = self.download().await? else { return Ok(StepProgress::Idle) };
+        let Some(download) = self.download_if_changed().await? else { return Ok(StepProgress::Idle) };
 
         // Forget the old validators first, so that the list is downloaded again if publishing fails.
         self.conditions.clear();
@@ -56,10 +56,10 @@ impl Connector for ListConnector {
         if let Some(unreleased) = unreleased {
             let hint = "set `label`, `groups` or `to` in its [[list]] section, or see `cresset review list`";
             let problem = Problem::hinted(format!("no other hub gets the list: {}", unreleased.reason), hint);
-            self.handle.set_problem(Some(problem));
+            self.handle.set_item_problem(Some(problem));
             return Ok(StepProgress::Idle);
         }
-        self.handle.set_problem(None);
+        self.handle.set_item_problem(None);
 
         // Make the next downloads conditional.
         self.remember_validators(&download.headers);
@@ -82,7 +82,7 @@ impl ListConnector {
     }
 
     /// Returns `None` if the list has not changed. The key and the certificates are read each time, to pick up renewed ones.
-    async fn download(&self) -> Result<Option<OutboundResponse>, ConnectorFailure> {
+    async fn download_if_changed(&self) -> Result<Option<OutboundResponse>, ConnectorFailure> {
         let url = self.config.parse_url().map_err(Problem::new)?;
         let remote = OutboundClient::new(&url.origin().ascii_serialization(), &self.config.egress())?;
         let mut headers = self.conditions.clone();
@@ -91,7 +91,7 @@ impl ListConnector {
             let secret = read_secret(file).map_err(Problem::new)?;
             let mut key = HeaderValue::from_str(&secret).map_err(Problem::new)?;
             key.set_sensitive(true);
-            headers.insert(self.config.key_header().map_err(Problem::new)?, key);
+            headers.insert(self.config.parse_key_header().map_err(Problem::new)?, key);
         }
 
         let request = remote.request_with_query(Method::GET, url.path().trim_start_matches('/'), url.query());

@@ -167,7 +167,7 @@ async fn another_hub_blocks_exactly_the_last_edition_and_stores_few() {
     let feeds = Arc::new(FeedsGateway::new(&context));
     let lists = feeds.block_lists.clone();
     let features: [Arc<dyn HubFeature>; 1] = [feeds];
-    let router = cresset_gateway::router(&context, None, &features);
+    let router = cresset_gateway::build_api_router(&context, None, &features);
     lists.apply_decision("AT", GrowthAction::Limit(Some(3))).unwrap();
 
     // Each step is an edition and what is then blocked. The churn is far beyond the limit, but only the last edition grows.

@@ -120,12 +120,12 @@ pub(crate) async fn post(
     }
 
     // In a task of its own, so that a client that disconnects cannot keep a publish out of the access log.
-    let published = cresset_tasks::spawn(publish(context, caller, list, query)).await;
+    let published = cresset_tasks::spawn(publish_uploaded_list(context, caller, list, query)).await;
     published.map_err(|error| HttpError::internal(&error))?.map(Json)
 }
 
 /// Publishes an uploaded list for the caller's organisation, and reports what became of it.
-async fn publish(
+async fn publish_uploaded_list(
     context: GatewayContext,
     caller: Caller,
     list: Vec<u8>,

@@ -87,7 +87,7 @@ impl LakeExporter<'_> {
     /// Brings the lake (a set of Parquet files, listed in a manifest) up to date with the hub's change feed as far
     /// as `head`, which must have been read before this call. `cache` carries the lake's state from one update to
     /// the next.
-    pub(crate) fn update(&self, cache: &mut ExportCache, head: Cursor) -> Result<LakeSummary, LakeError> {
+    pub(crate) fn export_changes(&self, cache: &mut ExportCache, head: Cursor) -> Result<LakeSummary, LakeError> {
         // The cache is put back only on success, so the update after a failure starts from the manifest.
         let cached = cache.0.take();
         let OpenedLake { manifest, manifest_bytes, account } = self.open_lake()?;
@@ -110,7 +110,7 @@ impl LakeExporter<'_> {
         // Rewrite the files that are out of date.
         let scanner = FeedScanner { context: self.context, reader: &reader };
         let update = LakeUpdateRun { exporter: self, account: &account, scanner, checkpoint: &checkpoint };
-        update.run(&mut state, changed, head)?;
+        update.rescan_and_rewrite_parts(&mut state, changed, head)?;
 
         let summary = state.summary();
         cache.0 = Some((state, checkpoint));
@@ -165,16 +165,18 @@ impl LakeExporter<'_> {
     fn resolve_lake_account(&self, owner: Option<String>) -> Result<Result<Arc<Account>, AccountPinError>, LakeError> {
         let accounts = self.context.accounts.snapshot();
         let mut pin = AccountPin { setting: String::new(), id: owner };
-        let ExportTrigger::Configuration(lake) = self.trigger else { return Ok(pin.resolve(&accounts, self.account)) };
+        let ExportTrigger::Configuration(lake) = self.trigger else {
+            return Ok(pin.resolve_and_pin(&accounts, self.account));
+        };
 
-        let pins = self.context.storage.key_values(Dataset::LakeAccounts);
+        let pins = self.context.storage.key_value_store(Dataset::LakeAccounts);
         let stored = pins.get(lake)?.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();
         if let Some((id, setting)) = stored.split_once(' ').filter(|(_, setting)| *setting == self.account) {
             pin = AccountPin { setting: setting.to_owned(), id: Some(id.to_owned()) };
-            return Ok(pin.resolve(&accounts, self.account));
+            return Ok(pin.resolve_and_pin(&accounts, self.account));
         }
 
-        let account = pin.resolve(&accounts, self.account);
+        let account = pin.resolve_and_pin(&accounts, self.account);
         if let Ok(account) = &account {
             pins.set(lake, format!("{} {}", account.id, self.account).as_bytes())?;
         }
@@ -190,7 +192,7 @@ impl LakeExporter<'_> {
         }
         state.manifest_bytes = stored;
         state.save_manifest(self.target, &self.context.access)?;
-        state.create_tables(self.target)
+        state.write_missing_empty_files(self.target)
     }
 
     /// Policy treats the lake like a CSV export, so TLP:RED is excluded for every account.
@@ -204,7 +206,12 @@ impl LakeExporter<'_> {
 impl LakeUpdateRun<'_> {
     /// Rescans the changed parts, adds parts up to `head`, and rewrites the files that are out of date. `changed`
     /// is `None` if any object may have changed.
-    fn run(&self, state: &mut LakeState, changed: Option<BTreeSet<ObjectUuid>>, head: Cursor) -> Result<(), LakeError> {
+    fn rescan_and_rewrite_parts(
+        &self,
+        state: &mut LakeState,
+        changed: Option<BTreeSet<ObjectUuid>>,
+        head: Cursor,
+    ) -> Result<(), LakeError> {
         let target = self.exporter.target;
         // Delete the files that belong to no part.
         state.retain_files(target, |_| true)?;
@@ -276,7 +283,7 @@ impl LakeUpdateRun<'_> {
             pending.push((position, scope, part.after, part.until));
         }
         state.save_manifest(target, &context.access)?;
-        state.create_tables(target)?;
+        state.write_missing_empty_files(target)?;
 
         let mut last_saved = Instant::now();
         for (position, scope, after, until) in pending {
@@ -311,7 +318,7 @@ impl LakeUpdateRun<'_> {
         let account = context.accounts.snapshot().get(&self.account.id).filter(|account| account.is_enabled()).cloned();
         let Some(account) = account else { return Err(LakeError::Outdated) };
         let current = self.exporter.create_reader(&account, &Arc::new(())).take_checkpoint()?;
-        if !current.has_same_basis(self.checkpoint) {
+        if !current.has_same_access_inputs(self.checkpoint) {
             return Err(LakeError::Outdated);
         }
         Ok(permit)

@@ -55,12 +55,12 @@ impl FeedScanner<'_> {
         let mut seen = BTreeSet::new();
 
         while scanned.until < until {
-            let page = self.context.access.feed(scanned.until, FEED_PAGE).next_page()?;
+            let page = self.context.access.changes_after(scanned.until, FEED_PAGE).next_page()?;
             let page_end = if page.more { page.next.min(until) } else { until };
             let mut rows: Vec<_> = page.into_stored_versions().take_while(|(cursor, _)| *cursor <= until).collect();
             let is_truncated = truncate_to_capacity(&mut rows, weight_max.saturating_sub(scanned.weight));
 
-            if self.add_rows(&rows, weight_max, &mut seen, &mut scanned)?.is_break() {
+            if self.add_feed_page_objects(&rows, weight_max, &mut seen, &mut scanned)?.is_break() {
                 break;
             }
 
@@ -75,7 +75,7 @@ impl FeedScanner<'_> {
     }
 
     /// Adds the objects of one page of the change feed to `scanned`. Breaks once their size reaches `weight_max`.
-    fn add_rows(
+    fn add_feed_page_objects(
         &self,
         rows: &[(Cursor, ObjectHandle)],
         weight_max: u64,
@@ -121,10 +121,10 @@ impl FeedScanner<'_> {
 
     /// Returns the versions before `handle`, or `None` if `handle` is withdrawn, superseded or only a reference.
     fn load_earlier_versions(&self, handle: &ObjectHandle) -> Result<Option<Vec<ObjectHandle>>, StoreError> {
-        if handle.is_withdrawn || handle.is_reference() {
+        if handle.is_withdrawn || handle.is_auxiliary() {
             return Ok(None);
         }
-        let mut versions = self.reader.versions(&handle.object.uuid)?;
+        let mut versions = self.reader.list_version_handles(&handle.object.uuid)?;
         if !versions.pop().is_some_and(|newest| newest.object == handle.object && !newest.is_withdrawn) {
             return Ok(None);
         }

@@ -119,7 +119,7 @@ impl LakeState {
         others.copied().collect::<Vec<_>>().into_iter().try_for_each(|file| self.delete_file(target, file))
     }
 
-    pub(super) fn create_tables(&mut self, target: &dyn LakeTarget) -> Result<(), LakeError> {
+    pub(super) fn write_missing_empty_files(&mut self, target: &dyn LakeTarget) -> Result<(), LakeError> {
         for table in Table::ALL {
             if !self.files.contains(&(table, EMPTY)) {
                 self.write_file(target, (table, EMPTY), encode_empty_file(table)?)?;

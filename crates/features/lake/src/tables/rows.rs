@@ -88,7 +88,7 @@ impl<'a> ObjectRowBuilder<'a> {
     pub(crate) fn add_content(&mut self, batch: &mut RowBatch<'_>) -> Result<()> {
         self.add_summary(batch)?;
         self.add_provenance(batch)?;
-        self.add_observables(batch)?;
+        self.add_observable_rows(batch)?;
         self.add_topics(batch)?;
         match self.view.share().media_type.as_str() {
             INTELMQ_MEDIA_TYPE => self.add_events(batch),
@@ -165,7 +165,7 @@ impl<'a> ObjectRowBuilder<'a> {
     }
 
     /// Adds one row per observable in each value, or a single row with a null observable if the value has none.
-    fn add_observables(&mut self, batch: &mut RowBatch<'_>) -> Result<()> {
+    fn add_observable_rows(&mut self, batch: &mut RowBatch<'_>) -> Result<()> {
         let schema = self.formats.schema(&self.view.share().media_type);
         let mut earlier_times = Vec::new();
         for version in self.earlier {

@@ -20,7 +20,7 @@ impl LakeTarget for Directory {
         let path = self.0.join(path);
         let mut content = Vec::new();
         let read = File::open(&path).and_then(|file| file.take(READ_BYTES_MAX as u64).read_to_end(&mut content));
-        Ok(ignore_not_found(read).map_err(LakeError::file_error(&path))?.map(|_| content))
+        Ok(ignore_not_found(read).map_err(LakeError::file_error_mapper(&path))?.map(|_| content))
     }
 
     fn put(&self, path: &str, content: Vec<u8>) -> Result<(), LakeError> {
@@ -28,7 +28,7 @@ impl LakeTarget for Directory {
         let unfinished = self.0.join(UNFINISHED);
         let folder = path.parent().unwrap_or(&self.0);
         let write = || {
-            create_folder(folder)?;
+            create_folder_recursively(folder)?;
             ignore_not_found(fs::remove_file(&unfinished))?;
             let mut file = File::options().write(true).create_new(true).mode(FILE_MODE).open(&unfinished)?;
             // The service's umask would lock the group out. Some network file systems have no modes.
@@ -38,14 +38,14 @@ impl LakeTarget for Directory {
             fs::rename(&unfinished, &path)?;
             sync_folder(folder)
         };
-        write().inspect_err(|_| drop(fs::remove_file(&unfinished))).map_err(LakeError::file_error(&path))
+        write().inspect_err(|_| drop(fs::remove_file(&unfinished))).map_err(LakeError::file_error_mapper(&path))
     }
 
     fn delete(&self, path: &str) -> Result<(), LakeError> {
         let path = self.0.join(path);
         let folder = path.parent().unwrap_or(&self.0);
         ignore_not_found(fs::remove_file(&path).and_then(|()| sync_folder(folder)))
-            .map_err(LakeError::file_error(&path))?;
+            .map_err(LakeError::file_error_mapper(&path))?;
         // As in a bucket, remove the directory with its last file.
         let _ = fs::remove_dir(folder);
         Ok(())
@@ -60,11 +60,12 @@ impl LakeTarget for Directory {
         let mut folders = vec![folder.to_owned()];
         while let Some(folder) = folders.pop() {
             let path = self.0.join(&folder);
-            let Some(entries) = ignore_not_found(fs::read_dir(&path)).map_err(LakeError::file_error(&path))? else {
+            let Some(entries) = ignore_not_found(fs::read_dir(&path)).map_err(LakeError::file_error_mapper(&path))?
+            else {
                 continue;
             };
             for entry in entries {
-                let entry = entry.map_err(LakeError::file_error(&path))?;
+                let entry = entry.map_err(LakeError::file_error_mapper(&path))?;
                 let list = if entry.file_type().is_ok_and(|kind| kind.is_dir()) { &mut folders } else { &mut files };
                 list.push(format!("{folder}/{}", entry.file_name().to_string_lossy()));
             }
@@ -73,13 +74,13 @@ impl LakeTarget for Directory {
     }
 }
 
-fn create_folder(folder: &Path) -> io::Result<()> {
+fn create_folder_recursively(folder: &Path) -> io::Result<()> {
     let Some(parent) = folder.parent() else { return Ok(()) };
     if folder.is_dir() {
         return Ok(());
     }
 
-    create_folder(parent)?;
+    create_folder_recursively(parent)?;
     match DirBuilder::new().mode(FOLDER_MODE).create(folder) {
         // The export of another lake may have just created the same parent directory.
         Err(_) if folder.is_dir() => return Ok(()),

@@ -128,7 +128,7 @@ fn try_update(job: &LakeJob) -> Result<(), LakeError> {
 
 /// Runs an update whose result is recorded in the lake's health status.
 async fn update_now(job: &LakeJob) -> Result<(), ConnectorFailure> {
-    job.handle.run_now(async { try_update(job).map_err(|error| error.to_connector_failure()) }).await
+    job.handle.run_operator_command(async { try_update(job).map_err(|error| error.to_connector_failure()) }).await
 }
 
 fn files(folder: &Path) -> Vec<PathBuf> {

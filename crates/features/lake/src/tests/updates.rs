@@ -62,7 +62,7 @@ async fn expiry_policy_and_a_disabled_account_reach_the_files() {
 
     // The same applies after the first account is removed: the new account must be configured by id.
     let pin = format!("removed {ACCOUNT}");
-    context.storage.key_values(Dataset::LakeAccounts).set("test", pin.as_bytes()).unwrap();
+    context.storage.key_value_store(Dataset::LakeAccounts).set("test", pin.as_bytes()).unwrap();
     assert!(
         matches!(try_update(&job), Err(LakeError::Account(AccountPinError::Removed(_)))) && fixture.values().is_empty()
     );

@@ -98,7 +98,7 @@ pub struct AskArguments {
 /// Runs `cresset match`.
 pub fn run(client: &ControlClient, command: &MatchCommand, output: Output) -> CommandResult {
     let tells_verdict = matches!(command, MatchCommand::Ask(_) | MatchCommand::Show { .. });
-    execute(client, command, output).map_err(|error| match error.exit_code() {
+    send_request_and_print(client, command, output).map_err(|error| match error.exit_code() {
         // Use another exit code, or a script would mistake a missing file or query for "no match".
         ExitCode::NotFound if tells_verdict => CommandError::NoResult(Box::new(error)),
         _ => error,
@@ -106,7 +106,7 @@ pub fn run(client: &ControlClient, command: &MatchCommand, output: Output) -> Co
 }
 
 /// Sends the request of one subcommand to the running hub, and prints the response.
-fn execute(client: &ControlClient, command: &MatchCommand, output: Output) -> CommandResult {
+fn send_request_and_print(client: &ControlClient, command: &MatchCommand, output: Output) -> CommandResult {
     let path = |id: &str, action: &str| format!("{ROUTE}/{}{action}", percent_encode(id));
 
     match command {
@@ -151,7 +151,7 @@ fn read_values(file: &Path) -> Result<Vec<String>, CommandError> {
     let unreadable =
         |error: IntakeError| CommandError::input_error(file, error.to_string(), "save the list as text or CSV");
     // This rejects workbooks, because only their first sheet would be queried.
-    let text = decode(files::read(file, LIST_BYTES_MAX)?, LIST_BYTES_MAX).map_err(unreadable)?;
+    let text = decode(files::read_file_or_stdin(file, LIST_BYTES_MAX)?, LIST_BYTES_MAX).map_err(unreadable)?;
     let mut lines = Vec::new();
     for row in read_rows(text, LIST_BYTES_MAX, |_| false).map_err(unreadable)?.rows {
         lines.resize(row.line - 1, String::new());

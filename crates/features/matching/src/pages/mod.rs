@@ -57,7 +57,7 @@ trait StatusBadge {
 
 pub(crate) fn routes(matching: Arc<MatchingService>) -> Router {
     Router::new()
-        .route("/matching", get(handle_overview).post(handle_ask))
+        .route("/matching", get(handle_overview).post(handle_submit_query))
         .route("/matching/{id}", get(handle_show_query).post(handle_reveal))
         .route("/matching/{id}/decision", post(handle_decision))
         .with_state(matching)
@@ -67,7 +67,7 @@ async fn handle_overview(State(matching): Service, viewer: Viewer) -> PageResult
     render_overview_page(matching, &viewer, FormFields::default()).await
 }
 
-async fn handle_ask(State(matching): Service, viewer: Viewer, Form { mut fields, .. }: Form) -> PageResult {
+async fn handle_submit_query(State(matching): Service, viewer: Viewer, Form { mut fields, .. }: Form) -> PageResult {
     viewer.require_operator()?;
     let values = fields.raw("values").lines().map(str::to_owned).collect();
     let form = MatchQueryForm { values, reason: fields.text("reason").to_owned(), to: fields.get_all("to") };
@@ -134,7 +134,7 @@ async fn handle_decision(
 
 async fn render_overview_page(matching: Arc<MatchingService>, viewer: &Viewer, form: FormFields) -> PageResult {
     let mut overview = viewer.read(move |reader| Ok(matching.build_overview(reader, ROWS_MAX)?)).await?;
-    if !viewer.may_act() {
+    if !viewer.may_make_changes() {
         overview.queries.clear();
     }
     let hubs = overview.hubs.iter().map(|peer| (peer.hub.domain.clone(), peer.hub.country_name())).collect();

@@ -85,7 +85,7 @@ impl Net {
         }
         let file = RosterFile::from_bytes(&self.gateway.hub.signed_roster(&body)).unwrap();
         for hub in self.services() {
-            assert!(hub.log.membership.accept(&file.rosters, hub.log.now()).unwrap());
+            assert!(hub.log.membership.verify_and_apply_rosters(&file.rosters, hub.log.now()).unwrap());
         }
     }
 
@@ -104,7 +104,7 @@ impl Net {
     /// Makes values matchable at AT, and offers them.
     async fn hold(&self, values: &[&str]) -> ObjectUuid {
         let id = self.publish(values.iter().map(|value| attribute("other", value, &[])).collect(), true).await;
-        self.at.refresh_offer().await.unwrap();
+        self.at.replace_key_and_offer().await.unwrap();
         id
     }
 

@@ -10,7 +10,7 @@ use crate::oprf::OprfKey;
 /// Advances the clock, runs offer maintenance and returns the offer's UUID.
 fn tended(net: &Net, seconds_later: u64) -> String {
     net.gateway.hub.pass(seconds_later);
-    block_in_place(|| net.at.maintain_offer(false)).unwrap().unwrap().id
+    block_in_place(|| net.at.rebuild_offer_if_needed(false)).unwrap().unwrap().id
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -39,7 +39,7 @@ async fn an_offer_holds_only_what_may_be_offered() {
     let query = PublishQuery { to: Some("AT".into()), matchable: true, ..PublishQuery::default() };
     net.lu.publisher.publish(None, foreign.into_bytes(), query).await.unwrap();
     net.sync();
-    assert_eq!(net.at.refresh_offer().await.unwrap().values, 1);
+    assert_eq!(net.at.replace_key_and_offer().await.unwrap().values, 1);
     let asked = Vec::from_iter(names.iter().map(String::as_str).chain(["shared.example", "foreign.example"]));
     assert_eq!(matched(&net.ask(&asked).await), ["host8.example"]);
 }
@@ -83,7 +83,7 @@ async fn the_key_is_destroyed_when_no_offer_can_be_made() {
     let mut net = Net::holding(&["held.example"]).await;
     let config = MatchingConfig { account: Some("nobody".into()), ..MatchingConfig::default() };
     net.at = Hub::new(&net.gateway.context, Some(config));
-    assert!(net.at.refresh_offer().await.unwrap_err().message.contains("`nobody`"));
+    assert!(net.at.replace_key_and_offer().await.unwrap_err().message.contains("`nobody`"));
     assert_eq!(net.at.secrets.count(), 0);
 }
 
@@ -112,7 +112,7 @@ async fn the_marking_of_an_event_holds_for_its_values() {
         }});
         let query = PublishQuery { matchable: true, ..PublishQuery::default() };
         net.gateway.publish_with(event.to_string(), query).await.unwrap();
-        assert_eq!(net.at.refresh_offer().await.unwrap().values, 1, "{tag}");
+        assert_eq!(net.at.replace_key_and_offer().await.unwrap().values, 1, "{tag}");
     }
 }
 

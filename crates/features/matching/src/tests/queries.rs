@@ -14,7 +14,7 @@ async fn values_match_in_any_spelling_and_by_their_parts() {
     let net = Net::start(MatchingConfig::default()).await;
     let held = [("url", "https://Evil.example/a"), ("filename", "C:\\Temp\\Loader.exe"), ("ip-dst", "203.0.113.7")];
     net.publish(held.iter().map(|(kind, value)| attribute(kind, value, &[])).collect(), true).await;
-    net.at.refresh_offer().await.unwrap();
+    net.at.replace_key_and_offer().await.unwrap();
     let asked = ["hxxps://evil[.]example:443/a", "EVIL.example", "loader.EXE", "203.0.113[.]7", "203.0.113.8"];
     let view = net.ask(&asked).await;
     assert_eq!(matched(&view), ["https://evil.example/a", "evil.example", "loader.exe", "203.0.113.7"]);
@@ -62,29 +62,33 @@ async fn a_holder_gets_neither_value_nor_reason_and_no_reader_sees_a_message() {
     let net = Net::holding(&["held.example"]).await;
     assert_eq!(net.ask(&["canary-of-the-asker.example"]).await.verdict, Verdict::NoMatch);
     let messages = net.at.message_reader();
-    let handles = Vec::from_iter(messages.scan(&Query::default()).map(Result::unwrap));
+    let handles = Vec::from_iter(messages.scan_candidates(&Query::default()).map(Result::unwrap));
     assert_eq!(handles.len(), 3);
     let everything = net.at.reader(AlertAuthor::operator().principal());
     for handle in &handles {
         let text = String::from_utf8(net.at.open_message(handle).unwrap().unwrap().to_json()).unwrap();
         assert!(["canary", "case", "anna", "held"].iter().all(|word| !text.contains(word)));
-        assert!(everything.as_author(true).open(handle).unwrap().is_none());
+        assert!(everything.unredacted_if_author(true).open(handle).unwrap().is_none());
     }
     assert_eq!(everything.list(&Query::default()).count(), 1);
     assert!(
         net.gateway.files_containing("canary-of").is_empty() && net.gateway.files_containing("case 4711").is_empty()
     );
-    assert_eq!(net.lu.message_reader().scan(&Query::default()).count(), 0, "a hub without the role gets nothing");
+    assert_eq!(
+        net.lu.message_reader().scan_candidates(&Query::default()).count(),
+        0,
+        "a hub without the role gets nothing"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_change_of_key_before_or_after_the_answer_changes_no_result() {
     let net = Net::holding(&["held.example"]).await;
     let id = net.send(&["held.example"]).await;
-    net.at.refresh_offer().await.unwrap();
+    net.at.replace_key_and_offer().await.unwrap();
     net.sync();
     net.at.work();
-    net.at.refresh_offer().await.unwrap();
+    net.at.replace_key_and_offer().await.unwrap();
     assert_eq!(net.result(id).await.verdict, Verdict::Match);
     assert_eq!(net.at.secrets.count(), 1, "only the newest key is kept");
 }

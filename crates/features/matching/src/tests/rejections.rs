@@ -111,7 +111,7 @@ mod slow {
         }
         assert_eq!(summary(&net.ask(&["held.example"]).await), REFUSED_FOR_QUOTA);
         net.gateway.hub.pass(SECONDS_PER_DAY);
-        net.at.refresh_offer().await.unwrap();
+        net.at.replace_key_and_offer().await.unwrap();
         assert_eq!(net.ask(&["held.example"]).await.verdict, Verdict::Match);
     }
 }

@@ -4,7 +4,7 @@ use data_encoding::HEXLOWER;
 use serde_json::Value;
 
 use crate::oprf::{Blind, Input, OprfKey, is_valid};
-use crate::values::{self, ValueError, check_values, read_values};
+use crate::values::{self, ValueError, check_values, parse_distinct_values};
 
 fn bytes(hex: &Value) -> Vec<u8> {
     HEXLOWER.decode(hex.as_str().unwrap().as_bytes()).unwrap()
@@ -48,7 +48,7 @@ fn every_spelling_of_a_value_has_its_key_and_tag() {
     let (all, secret, blind) = vectors();
     for case in all["values"].as_array().unwrap() {
         let spellings: Vec<String> = serde_json::from_value(case["spellings"].clone()).unwrap();
-        let keys = Vec::from_iter(read_values(&spellings).unwrap().into_iter().map(|value| value.key));
+        let keys = Vec::from_iter(parse_distinct_values(&spellings).unwrap().into_iter().map(|value| value.key));
         let key = case["key"].as_str().unwrap();
         let tag = u64::from_be_bytes(array(&case["tag"]));
         assert_eq!(keys, [key]);

@@ -13,7 +13,7 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 
 use super::editing::{PendingVersion, random_uuid};
 use super::error::{ApiError, Result, forbidden_error};
-use super::saving::{NOT_SAVED, respond_with_saved_event, run_to_completion, save_version};
+use super::saving::{NOT_SAVED, respond_with_saved_event, run_to_completion, save_submit_or_publish};
 use super::upload::Upload;
 use super::{Api, ApiState, schemas};
 use crate::contributions::{ContributionEntry, ContributionStatus};
@@ -43,7 +43,7 @@ pub(super) async fn event(State(api): Api, upload: Upload) -> Result<Response> {
         }
 
         let pending = prepare_new_event(&api, &writer, body).await?;
-        let saved = save_version(&api, &writer, pending).await?;
+        let saved = save_submit_or_publish(&api, &writer, pending).await?;
         respond_with_saved_event(&api, &writer, saved, is_brief).await
     };
     run_to_completion(work).await
@@ -59,7 +59,7 @@ async fn prepare_new_event(api: &Arc<ApiState>, writer: &Caller, body: Vec<u8>) 
         let event = parse_new_event(reader, body, spare_uuid, now)?;
         claim_new_event(&state, reader, event)
     };
-    api.read(writer, work).await
+    api.read_as_caller(writer, work).await
 }
 
 /// Parses a posted event, and refuses the kinds that only the hub may create.

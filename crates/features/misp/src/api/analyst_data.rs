@@ -95,7 +95,7 @@ pub(super) async fn index(State(api): Api, caller: Caller, params: MispParams) -
         if bytes > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(lines) }
     };
 
-    api.read(&caller, work).await.map(Json)
+    api.read_as_caller(&caller, work).await.map(Json)
 }
 
 /// One note, opinion or relationship.
@@ -131,7 +131,7 @@ pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<Analy
         Ok(offered)
     };
 
-    api.read(&upload.writer, work).await.map(Json)
+    api.read_as_caller(&upload.writer, work).await.map(Json)
 }
 
 /// Removes a known item from an offer, unless the offer is newer and from the organisation that submitted the item.
@@ -228,7 +228,7 @@ pub(super) async fn add(
 pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
     let work = async move {
         let name = EventName::parse(&upload.subject).ok_or_else(not_found_error)?;
-        let known = api.read(&upload.writer, move |reader| find_annotation(reader, name)).await?;
+        let known = api.read_as_caller(&upload.writer, move |reader| find_annotation(reader, name)).await?;
         let mut given = upload.parse_fields(known.own.kind)?;
         given.insert("uuid".into(), known.own.uuid.hyphenated().into());
         let subject_type = parse_subject_kind(known.fields.get("object_type").and_then(Value::as_str))?;
@@ -253,7 +253,7 @@ pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, uploa
             let known = find_annotation(reader, name)?;
             let mut annotating = begin_own_annotation_edit(reader, &known)?;
             annotating.revision.remove(known.own.kind, known.own.uuid);
-            Ok((annotating.finish(false)?, known.own.kind))
+            Ok((annotating.build_pending_version(false)?, known.own.kind))
         };
         let kind = prepare_and_save(&api, &upload.writer, remove).await?;
         Ok(success_response(uri.path(), &format!("{} deleted.", kind.key())))
@@ -332,7 +332,7 @@ fn prepare_item_version(reader: &EventReader<'_>, item: &AnalystItem, is_push: b
     let parse_item = || NewAnnotation::analyst_data(kind, &item.fields, subject, annotator, random_uuid());
 
     let Some(existing) = find_existing_item(reader, item)? else {
-        return add_item(reader, subject, parse_item()?)?.finish(is_push);
+        return begin_adding_annotation(reader, subject, parse_item()?)?.build_pending_version(is_push);
     };
 
     // A server sends the whole item, which may be out of date. A client sends only its changes.
@@ -346,7 +346,7 @@ fn prepare_item_version(reader: &EventReader<'_>, item: &AnalystItem, is_push: b
         existing.edited(&item.fields, now)
     };
 
-    update_item(reader, item, &existing, fields)?.finish(is_push)
+    begin_updating_annotation(reader, item, &existing, fields)?.build_pending_version(is_push)
 }
 
 /// Finds the stored annotation that has the kind and UUID of `item`.
@@ -357,7 +357,7 @@ fn find_existing_item(reader: &EventReader<'_>, item: &AnalystItem) -> Result<Op
 }
 
 /// Begins an edit that attaches a new annotation to the element `subject`.
-fn add_item<'r, 'a>(
+fn begin_adding_annotation<'r, 'a>(
     reader: &'r EventReader<'a>,
     subject: (ElementKind, ObjectUuid),
     new: NewAnnotation,
@@ -369,7 +369,7 @@ fn add_item<'r, 'a>(
 }
 
 /// Begins an edit that sets `fields` on an existing annotation of the caller's organisation.
-fn update_item<'r, 'a>(
+fn begin_updating_annotation<'r, 'a>(
     reader: &'r EventReader<'a>,
     item: &AnalystItem,
     existing: &Annotation,
@@ -422,7 +422,7 @@ fn find_annotation(reader: &EventReader<'_>, name: EventName) -> Result<Annotati
 }
 
 async fn respond_with_annotation(api: Arc<ApiState>, caller: Caller, name: EventName) -> JsonResult {
-    let found = api.read_padded(&caller, move |reader| find_annotation(reader, name)).await?;
+    let found = api.read_with_padded_latency(&caller, move |reader| find_annotation(reader, name)).await?;
     Ok(Json(json!({ found.own.kind.key(): found.fields })))
 }
 

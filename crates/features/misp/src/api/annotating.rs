@@ -57,19 +57,19 @@ impl<'r, 'a> AnnotationEdit<'r, 'a> {
 
     /// Builds the next version; `None` if nothing changes. A client's change to its own event creates a draft. Server pushes and
     /// annotations on other organisations' events are shared immediately.
-    pub(super) fn finish(self, is_push: bool) -> Result<Option<PendingVersion>> {
+    pub(super) fn build_pending_version(self, is_push: bool) -> Result<Option<PendingVersion>> {
         if self.revision.is_empty() {
             return Ok(None);
         }
 
-        let reader = self.reader.for_event(&self.holder);
+        let reader = self.reader.for_kind_of_event(&self.holder);
         if !self.owns_event() {
             return self.finish_in_annotation_event(&reader, is_push);
         }
 
         let edit = begin_edit(&reader, EventName::Uuid(self.holder))?;
         if is_push {
-            return edit.amend(reader.events, self.revision);
+            return edit.add_separately_sent_elements(reader.events, self.revision);
         }
         edit.merge(reader.events, b"{}", self.revision).map(Some)
     }
@@ -88,7 +88,7 @@ impl<'r, 'a> AnnotationEdit<'r, 'a> {
             return self.start_annotation_event(reader, stored, replaces, is_push);
         }
 
-        let pending = begin_edit(reader, name)?.amend(reader.events, self.revision)?;
+        let pending = begin_edit(reader, name)?.add_separately_sent_elements(reader.events, self.revision)?;
         Ok(pending.map(|pending| PendingVersion { is_published: true, ..pending }))
     }
 
@@ -114,7 +114,7 @@ impl<'r, 'a> AnnotationEdit<'r, 'a> {
         if reader.find_own_contribution(EventName::Uuid(self.holder))? != stored {
             // Another account of the organisation has just created the annotation event, so retry.
             drop(lock);
-            return self.finish(is_push);
+            return self.build_pending_version(is_push);
         }
 
         let (title, empty_document) =

@@ -70,7 +70,7 @@ fn can_patch(reader: &EventReader<'_>, entry: &ContributionEntry) -> Result<bool
     if reader.contributions().queue.find(event, organisation)?.as_ref() != Some(entry) {
         return Ok(false);
     }
-    Ok(*state != ContributionStatus::OnHold && !reader.is_overtaken(entry)?)
+    Ok(*state != ContributionStatus::OnHold && !reader.is_draft_displaced(entry)?)
 }
 
 /// Chooses a version: a timestamp, which must be later than the last released one.

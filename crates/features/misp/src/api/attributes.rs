@@ -31,7 +31,7 @@ const INDICATORS_MAX: usize = 50_000;
     responses((status = 200, description = "The attribute.", body = Value))
 )]
 pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
-    elements::view(api, caller, ATTRIBUTE, &params.subject).await
+    elements::respond_with_element(api, caller, ATTRIBUTE, &params.subject).await
 }
 
 /// Adds an attribute, or a list of them, to an event.
@@ -44,7 +44,7 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) ->
     responses((status = 200, description = "The new attributes.", body = Value))
 )]
 pub(super) async fn add(State(api): Api, upload: Upload) -> JsonResult {
-    let work = async move { elements::add_members(&api, upload, ATTRIBUTE, None, |_| Ok(())).await };
+    let work = async move { elements::add_attributes_or_objects(&api, upload, ATTRIBUTE, None, |_| Ok(())).await };
     Ok(elements::addition_response(ATTRIBUTE, run_to_completion(work).await?))
 }
 
@@ -61,7 +61,7 @@ pub(super) async fn edit(State(api): Api, mut upload: Upload) -> JsonResult {
     let name = upload.parse_subject()?;
     let body = std::mem::take(&mut upload.body);
     let make = move |attribute: &Element<'_>| Ok(ElementChange::Merge(attribute.change(ElementEdit::Fields(&body))?));
-    let work = async move { elements::edit(&api, &upload.writer, &[ATTRIBUTE], name, make).await };
+    let work = async move { elements::edit_own_element(&api, &upload.writer, &[ATTRIBUTE], name, make).await };
     Ok(run_to_completion(work).await?.to_response())
 }
 
@@ -74,7 +74,7 @@ pub(super) async fn edit(State(api): Api, mut upload: Upload) -> JsonResult {
     responses((status = 200, description = "The attribute was deleted in the draft.", body = Value))
 )]
 pub(super) async fn delete(State(api): Api, upload: Upload) -> JsonResult {
-    run_to_completion(async move { elements::delete(&api, &upload, &[ATTRIBUTE]).await }).await?;
+    run_to_completion(async move { elements::delete_own_element(&api, &upload, &[ATTRIBUTE]).await }).await?;
     Ok(Json(json!({ "message": "Attribute deleted." })))
 }
 
@@ -88,7 +88,9 @@ pub(super) async fn delete(State(api): Api, upload: Upload) -> JsonResult {
 )]
 pub(super) async fn restore(State(api): Api, upload: Upload) -> JsonResult {
     let make = |attribute: &Element<'_>| ElementChange::from_fields(attribute, &json!({ "deleted": false }));
-    let work = async move { elements::edit(&api, &upload.writer, &[ATTRIBUTE], upload.parse_subject()?, make).await };
+    let work = async move {
+        elements::edit_own_element(&api, &upload.writer, &[ATTRIBUTE], upload.parse_subject()?, make).await
+    };
     Ok(run_to_completion(work).await?.to_response())
 }
 
@@ -111,7 +113,7 @@ pub(super) async fn import_text(State(api): Api, upload: Upload) -> Result<Json<
             reader.open_draft_or_published(name)?.ok_or_else(ApiError::event_not_found)?;
             Ok(extract_indicators(&params)?.iter().map(indicator_to_json).collect())
         };
-        return api.read_padded(&upload.writer, list).await.map(Json);
+        return api.read_with_padded_latency(&upload.writer, list).await.map(Json);
     }
 
     let publisher = api.publisher.clone();
@@ -123,7 +125,9 @@ pub(super) async fn import_text(State(api): Api, upload: Upload) -> Result<Json<
         Ok(Some(json!(attributes).to_string().into_bytes()))
     };
 
-    run_to_completion(async move { elements::add(&api, &upload, ATTRIBUTE, new_attributes).await }).await.map(Json)
+    run_to_completion(async move { elements::add_elements_to_event(&api, &upload, ATTRIBUTE, new_attributes).await })
+        .await
+        .map(Json)
 }
 
 /// Builds an attribute for each indicator in the posted text that the event does not have yet.

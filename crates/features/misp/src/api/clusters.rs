@@ -81,7 +81,7 @@ async fn update_related_events(api: &Arc<ApiState>, writer: &Caller, cluster: &C
     }
 
     for tag in tags {
-        if let Err(error) = update_events(api, writer, tag).await {
+        if let Err(error) = attach_cluster_to_tagged_events(api, writer, tag).await {
             // Otherwise the server's next push of this cluster would be ignored.
             api.events.clusters.remove(writer, &cluster.tag);
             return Err(error);
@@ -91,11 +91,15 @@ async fn update_related_events(api: &Arc<ApiState>, writer: &Caller, cluster: &C
 }
 
 /// Puts a cluster into the organisation's events that have its tag already.
-async fn update_events(api: &Arc<ApiState>, writer: &Caller, tag: String) -> Result<()> {
-    let tagged = api.read(writer, move |reader| find_tagged_events(reader, &tag)).await?;
+async fn attach_cluster_to_tagged_events(api: &Arc<ApiState>, writer: &Caller, tag: String) -> Result<()> {
+    let tagged = api.read_as_caller(writer, move |reader| find_tagged_events(reader, &tag)).await?;
     for event in tagged {
         let amend = move |reader: &EventReader<'_>| {
-            Ok((begin_edit(reader, EventName::Uuid(event))?.amend(reader.events, Revision::default())?, ()))
+            Ok((
+                begin_edit(reader, EventName::Uuid(event))?
+                    .add_separately_sent_elements(reader.events, Revision::default())?,
+                (),
+            ))
         };
         prepare_and_save(api, writer, amend).await?;
     }
@@ -131,7 +135,7 @@ pub(super) async fn search(State(api): Api, caller: Caller, headers: HeaderMap, 
     let page = super::read::parse_page(&params)?;
     let filter = ClusterFilter::from_params(&params);
     let detail = ClusterDetail::from_request(&params, &caller, &headers);
-    let is_server = is_server(&caller, &headers);
+    let is_server = is_server_or_organisation(&caller, &headers);
 
     let work = move |reader: &EventReader<'_>| {
         let reader = &if is_server { reader.for_redistribution() } else { reader.clone() };
@@ -238,12 +242,12 @@ impl ClusterFilter {
     responses((status = 200, description = "The cluster.", body = Value))
 )]
 pub(super) async fn view(State(api): Api, caller: Caller, headers: HeaderMap, params: MispParams) -> JsonResult {
-    let is_server = is_server(&caller, &headers);
+    let is_server = is_server_or_organisation(&caller, &headers);
     let work = move |reader: &EventReader<'_>| {
         let reader = &if is_server { reader.for_redistribution() } else { reader.clone() };
         Ok(find_cluster(reader, &params.subject)?.to_fields())
     };
-    let mut fields = api.read_padded(&caller, work).await?;
+    let mut fields = api.read_with_padded_latency(&caller, work).await?;
     if is_server {
         // When MISP updates a cluster it stores this id unchanged, which would detach the cluster from its galaxy.
         fields.remove("galaxy_id");
@@ -251,7 +255,7 @@ pub(super) async fn view(State(api): Api, caller: Caller, headers: HeaderMap, pa
     Ok(Json(json!({ "GalaxyCluster": fields })))
 }
 
-fn is_server(caller: &Caller, headers: &HeaderMap) -> bool {
+fn is_server_or_organisation(caller: &Caller, headers: &HeaderMap) -> bool {
     is_misp_server(headers) || caller.kind == ClientKind::Organisation
 }
 

@@ -13,7 +13,9 @@ use serde_json::{Value, json};
 
 use super::editing::{PendingVersion, begin_edit_in_portions, lock_own_event};
 use super::error::{ApiError, Result};
-use super::saving::{SavedEvent, respond_with_saved_event, run_blocking_with_state, run_to_completion, save_version};
+use super::saving::{
+    SavedEvent, respond_with_saved_event, run_blocking_with_state, run_to_completion, save_submit_or_publish,
+};
 use super::upload::Upload;
 use super::{Api, ApiState, JsonResult, schemas};
 use crate::contributions::{Contribution, ContributionEntry, ContributionStatus};
@@ -42,8 +44,8 @@ pub(super) async fn event(State(api): Api, mut upload: Upload) -> Result<Respons
         let merge = move |reader: &EventReader<'_>| {
             begin_edit_in_portions(reader, name)?.merge(reader.events, change, is_push, Revision::default())
         };
-        let pending = api.read(&upload.writer, merge).await?;
-        let saved = save_version(&api, &upload.writer, pending).await?;
+        let pending = api.read_as_caller(&upload.writer, merge).await?;
+        let saved = save_submit_or_publish(&api, &upload.writer, pending).await?;
         respond_with_saved_event(&api, &upload.writer, saved, upload.is_brief).await
     };
     run_to_completion(work).await
@@ -73,7 +75,8 @@ pub(super) async fn event_in_place(api: Api, upload: Upload) -> Result<Response>
 pub(super) async fn publish(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
         let name = upload.parse_subject()?;
-        let (event, pending) = api.read(&upload.writer, move |reader| prepare_publication(reader, name)).await?;
+        let (event, pending) =
+            api.read_as_caller(&upload.writer, move |reader| prepare_publication(reader, name)).await?;
         let Some(pending) = pending else {
             return Ok(success_response(
                 uri.path(),
@@ -82,7 +85,7 @@ pub(super) async fn publish(State(api): Api, OriginalUri(uri): OriginalUri, uplo
             ));
         };
 
-        let saved = save_version(&api, &upload.writer, pending).await?;
+        let saved = save_submit_or_publish(&api, &upload.writer, pending).await?;
         Ok(build_publish_response(&api, uri.path(), saved))
     };
 
@@ -144,14 +147,14 @@ pub(super) async fn unpublish(State(api): Api, OriginalUri(uri): OriginalUri, up
             let is_live = reader.contributions().is_live(&edit.entry)?;
             Ok((edit.merge(reader.events, b"{}".to_vec(), false, Revision::default())?, is_live))
         };
-        let (pending, is_live) = api.read(&upload.writer, draft).await?;
+        let (pending, is_live) = api.read_as_caller(&upload.writer, draft).await?;
 
         // Save the draft first, because it cannot be based on a withdrawn version.
-        let event = save_version(&api, &upload.writer, pending).await?.event;
+        let event = save_submit_or_publish(&api, &upload.writer, pending).await?.event;
 
         let mut text = "Event unpublished: it is a draft now.".to_owned();
         if is_live {
-            withdraw(&api, &upload.writer, event, "unpublished by its organisation").await?;
+            withdraw_event(&api, &upload.writer, event, "unpublished by its organisation").await?;
             text = format!("{text} {WITHDRAWN}");
         }
         Ok(success_response(uri.path(), api.events.ids.get_or_assign_id(&event), &text))
@@ -168,13 +171,13 @@ pub(super) async fn unpublish(State(api): Api, OriginalUri(uri): OriginalUri, up
 pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
         let name = upload.parse_subject()?;
-        let (event, deletion) = api.read(&upload.writer, move |reader| delete_draft(reader, name)).await?;
+        let (event, deletion) = api.read_as_caller(&upload.writer, move |reader| delete_draft(reader, name)).await?;
 
         let message = match deletion {
             DraftDeletion::WholeEvent => "Event deleted.".to_owned(),
             DraftDeletion::NextVersion => DRAFT_DELETED.to_owned(),
             DraftDeletion::NoDraft => {
-                withdraw(&api, &upload.writer, event, "deleted by its organisation").await?;
+                withdraw_event(&api, &upload.writer, event, "deleted by its organisation").await?;
                 format!("Event deleted. {WITHDRAWN}")
             }
         };
@@ -215,7 +218,7 @@ fn revert_draft(reader: &EventReader<'_>, entry: ContributionEntry) -> Result<Dr
     let contributions = reader.contributions();
     let Some(version) = contributions.published_version(&entry)? else {
         if contributions.withdrawn_version(&entry)?.is_some() {
-            contributions.discard(&entry)?;
+            contributions.discard_draft_and_hold(&entry)?;
         } else {
             contributions.queue.remove(&entry)?;
         }
@@ -225,11 +228,16 @@ fn revert_draft(reader: &EventReader<'_>, entry: ContributionEntry) -> Result<Dr
     // Go back to the published version, and to its authors if the draft has recorded them.
     let draft = entry.contribution;
     let authors = if draft.published == Some(version) { draft.published_authors.clone() } else { None };
-    contributions.queue.mark_published(Contribution { version, authors, source_version: None, ..draft })?;
+    contributions.queue.mark_published_and_destroy_document(Contribution {
+        version,
+        authors,
+        source_version: None,
+        ..draft
+    })?;
     Ok(DraftDeletion::NextVersion)
 }
 
-async fn withdraw(api: &Arc<ApiState>, caller: &Caller, uuid: ObjectUuid, reason: &str) -> Result<()> {
+async fn withdraw_event(api: &Arc<ApiState>, caller: &Caller, uuid: ObjectUuid, reason: &str) -> Result<()> {
     let request = caller.build_withdrawal_request(uuid, Class::Error, reason);
     run_blocking_with_state(api, move |api| Ok(api.events.withdrawals.withdraw(&request).map(drop)?)).await
 }

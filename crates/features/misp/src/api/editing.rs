@@ -64,7 +64,7 @@ pub(super) fn begin_edit(reader: &EventReader<'_>, name: EventName) -> Result<Ev
 pub(super) fn begin_edit_in_portions(reader: &EventReader<'_>, name: EventName) -> Result<EventEdit<EventView>> {
     let contributions = reader.contributions();
     let (entry, shown, lock) = lock_own_event(reader, name)?;
-    if reader.is_overtaken(&entry)? {
+    if reader.is_draft_displaced(&entry)? {
         return Err(forbidden_error(OVERTAKEN));
     }
 
@@ -171,7 +171,7 @@ impl EventEdit<EventView> {
 
         // The server's own version is recorded only while it is behind the hub's.
         let source_version = pushed_version.filter(|version| *version < merged.version);
-        edit.finish(events, merged, &revision, source_version)
+        edit.build_revised_version(events, merged, &revision, source_version)
     }
 }
 
@@ -199,7 +199,7 @@ impl EventEdit {
 
 impl<S> EventEdit<S> {
     /// Whether any version of the event has been published or is on hold.
-    pub(super) fn is_released(&self) -> bool {
+    pub(super) fn is_published_or_held(&self) -> bool {
         self.last_released.is_some()
     }
 
@@ -215,7 +215,11 @@ impl<S> EventEdit<S> {
 
     /// Adds elements that arrive separately from their event, such as clusters. A draft stays a draft; otherwise the result is
     /// shared as the next version. Returns `None` if nothing changes.
-    pub(super) fn amend(self, events: &MispEventService, mut revision: Revision) -> Result<Option<PendingVersion>> {
+    pub(super) fn add_separately_sent_elements(
+        self,
+        events: &MispEventService,
+        mut revision: Revision,
+    ) -> Result<Option<PendingVersion>> {
         let document = self.document.document().into_owned();
         self.attach_clusters(events, &document, &mut revision)?;
         if revision.is_empty() {
@@ -229,7 +233,7 @@ impl<S> EventEdit<S> {
 
         let is_published = !matches!(state, ContributionStatus::Draft | ContributionStatus::Refused(_));
         let unchanged = MergedEvent { version, title: title.clone(), is_published, document };
-        self.finish(events, unchanged, &revision, Some(source_version)).map(Some)
+        self.build_revised_version(events, unchanged, &revision, Some(source_version)).map(Some)
     }
 
     pub(super) fn into_published(self) -> PendingVersion {
@@ -256,7 +260,7 @@ impl<S> EventEdit<S> {
     }
 
     /// Applies `revision` to the merged event, and returns the result as the version to save.
-    fn finish(
+    fn build_revised_version(
         self,
         events: &MispEventService,
         merged: MergedEvent,

@@ -16,7 +16,7 @@ use super::appending::append_as_patch;
 use super::editing::{NOT_THEIRS, PendingVersion, begin_edit, random_uuid};
 use super::error::{ApiError, Result, forbidden_error};
 use super::params::list_items;
-use super::saving::{load_saved_event, save_version};
+use super::saving::{load_saved_event, save_submit_or_publish};
 use super::upload::Upload;
 use super::{ApiState, JsonResult};
 use crate::reader::{EventReader, ListingScope};
@@ -53,7 +53,12 @@ impl EditedElement {
 }
 
 /// Returns one visible element, with its kind as the key.
-pub(super) async fn view(api: Arc<ApiState>, caller: Caller, kind: ElementKind, name: &str) -> JsonResult {
+pub(super) async fn respond_with_element(
+    api: Arc<ApiState>,
+    caller: Caller,
+    kind: ElementKind,
+    name: &str,
+) -> JsonResult {
     let name = EventName::parse(name).ok_or_else(|| not_found_error(kind))?;
     let work = move |reader: &EventReader<'_>| {
         let found = reader
@@ -68,12 +73,12 @@ pub(super) async fn view(api: Arc<ApiState>, caller: Caller, kind: ElementKind, 
             false => json!({ kind.key(): fields }),
         })
     };
-    api.read_padded(&caller, work).await.map(Json)
+    api.read_with_padded_latency(&caller, work).await.map(Json)
 }
 
-/// Like [`add`] for the attributes or objects of the request, but saves them as a patch if possible. `check` gets the whole event, and runs
+/// Like [`add_elements_to_event`] for the attributes or objects of the request, but saves them as a patch if possible. `check` gets the whole event, and runs
 /// at least if that has a term from each group of `duplicate`.
-pub(super) async fn add_members(
+pub(super) async fn add_attributes_or_objects(
     api: &Arc<ApiState>,
     mut upload: Upload,
     kind: ElementKind,
@@ -87,13 +92,13 @@ pub(super) async fn add_members(
     if body.len() <= PATCH_BYTES_MAX {
         let body = body.clone();
         let work = move |reader: &EventReader<'_>| try_add_as_patch(reader, name, kind, &body, duplicate.as_deref());
-        if let Some(added) = api.read(&upload.writer, work).await? {
+        if let Some(added) = api.read_as_caller(&upload.writer, work).await? {
             return Ok(added);
         }
     }
 
     // The full merge also reports why an addition is invalid.
-    add(api, &upload, kind, move |_, event| check(event).map(|()| Some(body))).await
+    add_elements_to_event(api, &upload, kind, move |_, event| check(event).map(|()| Some(body))).await
 }
 
 /// Saves the posted elements as a patch, and returns them. Returns `None` if they need a full merge.
@@ -110,7 +115,7 @@ fn try_add_as_patch(
 }
 
 /// Adds the elements that `build_elements` returns as JSON to an event; returns them as the caller then sees them.
-pub(super) async fn add(
+pub(super) async fn add_elements_to_event(
     api: &Arc<ApiState>,
     upload: &Upload,
     kind: ElementKind,
@@ -124,10 +129,11 @@ pub(super) async fn add(
         Ok(Some((edit.merge(reader.events, &change, Revision::default())?, uuids)))
     };
 
-    let Some((pending, uuids)) = api.read(&upload.writer, work).await? else {
+    let Some((pending, uuids)) = api.read_as_caller(&upload.writer, work).await? else {
         return Ok(Vec::new());
     };
-    let event = load_saved_event(api, &upload.writer, &save_version(api, &upload.writer, pending).await?).await?;
+    let event =
+        load_saved_event(api, &upload.writer, &save_submit_or_publish(api, &upload.writer, pending).await?).await?;
     Ok(elements_to_json(event.as_ref(), kind, &uuids))
 }
 
@@ -147,7 +153,7 @@ pub(super) fn addition_response(kind: ElementKind, mut elements: Vec<Value>) -> 
 }
 
 /// Edits an element of one of `kinds` in any event that the caller's organisation owns.
-pub(super) async fn edit(
+pub(super) async fn edit_own_element(
     api: &Arc<ApiState>,
     writer: &Caller,
     kinds: &'static [ElementKind],
@@ -163,8 +169,8 @@ pub(super) async fn edit(
         Ok((prepare_element_edit(reader, event, kind, uuid, Box::new(build_change))?, kind, uuid))
     };
 
-    let (pending, kind, uuid) = api.read(writer, work).await?;
-    let saved = save_version(api, writer, pending).await?;
+    let (pending, kind, uuid) = api.read_as_caller(writer, work).await?;
+    let saved = save_submit_or_publish(api, writer, pending).await?;
     Ok(EditedElement { event: load_saved_event(api, writer, &saved).await?, kind, uuid })
 }
 
@@ -187,14 +193,14 @@ fn prepare_element_edit(
         ElementChange::Merge(change) => change,
         ElementChange::Local(change) => {
             // A draft keeps its timestamp, which is its version.
-            if !event_edit.is_released() {
+            if !event_edit.is_published_or_held() {
                 event_edit.now = UnixSeconds(event_edit.entry.contribution.version.0);
             }
             change
         }
 
         // Once an event is released, others must learn of a deletion, so it can only be a soft one.
-        ElementChange::Delete { is_hard: true } if !event_edit.is_released() => {
+        ElementChange::Delete { is_hard: true } if !event_edit.is_published_or_held() => {
             revision.remove(kind, uuid);
             b"{}".to_vec()
         }
@@ -229,13 +235,16 @@ fn build_soft_deletion(element: &Element<'_>, kind: ElementKind) -> Result<Vec<u
     Ok(element.change(ElementEdit::Fields(fields.to_string().as_bytes()))?)
 }
 
-pub(super) async fn delete(
+pub(super) async fn delete_own_element(
     api: &Arc<ApiState>,
     upload: &Upload,
     kinds: &'static [ElementKind],
 ) -> Result<EditedElement> {
     let is_hard = upload.asks_for_hard_delete();
-    edit(api, &upload.writer, kinds, upload.parse_subject()?, move |_| Ok(ElementChange::Delete { is_hard })).await
+    edit_own_element(api, &upload.writer, kinds, upload.parse_subject()?, move |_| {
+        Ok(ElementChange::Delete { is_hard })
+    })
+    .await
 }
 
 /// Builds deletions for the object's attributes whose UUID satisfies `is_gone`.

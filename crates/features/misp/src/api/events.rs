@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use super::error::{ApiError, Result};
 use super::index::{EventIndexPage, IndexRequest, conditional_response, etag_matcher};
 use super::params::MispParams;
-use super::read::pad_not_found;
+use super::read::delay_if_not_found;
 use super::streaming::stream_response;
 use super::{Api, ApiState, schemas};
 use crate::reader::{EventReader, EventView, ListWithEtag, ListingScope, VisibleDrafts};
@@ -47,7 +47,8 @@ pub(super) async fn index(State(api): Api, caller: Caller, headers: HeaderMap, p
     let is_pull = is_minimal && is_true(params.fields.get("published"));
     let request = IndexRequest { criteria, is_minimal, is_pull };
 
-    let page_with_etag = api.read_bulk(&caller, move |reader| read_index(reader, &request, params.fields, headers));
+    let page_with_etag =
+        api.read_bulk(&caller, move |reader| build_index_page_if_changed(reader, &request, params.fields, headers));
 
     Ok(conditional_response(page_with_etag.await?, |EventIndexPage { body, count }| {
         ([(CONTENT_TYPE, "application/json; charset=UTF-8".to_owned()), (RESULT_COUNT, count.to_string())], body)
@@ -55,7 +56,7 @@ pub(super) async fn index(State(api): Api, caller: Caller, headers: HeaderMap, p
 }
 
 /// Builds a page of the event index with its ETag, unless `headers` show that the client has it.
-fn read_index(
+fn build_index_page_if_changed(
     reader: &EventReader<'_>,
     request: &IndexRequest,
     params: Fields,
@@ -97,10 +98,10 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) ->
 
     let find = move |reader: &EventReader<'_>| {
         let Some((event, mut sightings)) = options.load_event(reader, name)? else { return Ok(None) };
-        let change = move |portion: &mut ServedEvent| options.apply(portion, &mut sightings);
+        let change = move |portion: &mut ServedEvent| options.add_sightings_and_filter(portion, &mut sightings);
         Ok(Some((event, change)))
     };
-    pad_not_found(started, stream_event(api, caller, Fields::new(), find).await).await
+    delay_if_not_found(started, stream_event(api, caller, Fields::new(), find).await).await
 }
 
 /// What a request for one event asks to include.
@@ -160,7 +161,7 @@ impl ViewOptions {
     }
 
     /// Adds the sightings to a portion of the event, and removes what was not requested.
-    fn apply(self, portion: &mut ServedEvent, sightings: &mut SightingsByAttribute) {
+    fn add_sightings_and_filter(self, portion: &mut ServedEvent, sightings: &mut SightingsByAttribute) {
         if self.is_pull {
             portion.leave_out_own_notes();
         }
@@ -209,16 +210,16 @@ pub(super) fn write_event_json(
     extra_fields: &Fields,
     out: &mut dyn Write,
 ) -> Result<()> {
-    let mut document = DocumentWriter::new(out).map_err(write_error)?;
+    let mut document = DocumentWriter::new(out).map_err(response_write_error)?;
     for portion in event.portions() {
         let mut portion = portion.map_err(|_| ApiError::event_not_found())?.into_owned();
         change(&mut portion);
-        document.add(portion).map_err(write_error)?;
+        document.add(portion).map_err(response_write_error)?;
     }
-    document.finish(extra_fields).map_err(write_error)
+    document.finish(extra_fields).map_err(response_write_error)
 }
 
 /// The error for a failed response write. The client has disconnected, so it never sees this error.
-pub(super) fn write_error(_: io::Error) -> ApiError {
+pub(super) fn response_write_error(_: io::Error) -> ApiError {
     ApiError::interrupted()
 }

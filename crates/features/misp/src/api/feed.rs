@@ -33,7 +33,7 @@ use crate::reader::EventReader;
     )
 )]
 pub(super) async fn manifest(State(api): Api, caller: Caller, headers: HeaderMap) -> Result<Response> {
-    let tagged = api.events.read(
+    let tagged = api.events.read_as_caller(
         caller,
         OutputTarget::for_third_party(ExportSurface::Feed, CarriedMarkings::Exercise),
         |reader| {
@@ -60,7 +60,7 @@ fn build_manifest(reader: &EventReader<'_>) -> Result<String> {
     reader.scan_index_entries::<ApiError>(&Query::default(), |handle, entry| {
         match entry {
             Some(entry) => append_entry(&handle.object.uuid, entry.fields())?,
-            None if reader.was_visible(handle)? => retired.extend([handle.object.uuid]),
+            None if reader.can_see_earlier_version(handle)? => retired.extend([handle.object.uuid]),
             None => {}
         }
         Ok(ControlFlow::Continue(()))

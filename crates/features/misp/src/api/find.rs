@@ -96,7 +96,7 @@ struct MatchingAttribute {
 pub(super) async fn find(State(api): Api, caller: Caller, params: MispParams) -> Result<Json<FindValuesResponse>> {
     let values = parse_values(&params.fields)?;
     let started = Instant::now();
-    let response = api.read(&caller, move |reader| search_values(reader, values)).await;
+    let response = api.read_as_caller(&caller, move |reader| search_values(reader, values)).await;
 
     // Always padded: the latency would reveal hidden matches.
     pad_latency(started).await;

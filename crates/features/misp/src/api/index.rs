@@ -106,7 +106,7 @@ impl EventIndexBuilder<'_> {
         // A server that pulls also needs the hidden events.
         handles.retain(|handle| is_pull || self.is_candidate(handle));
 
-        if !is_pull && self.needs_lines(handles.len()) {
+        if !is_pull && self.needs_all_index_entries(handles.len()) {
             let _ = reader.visit_index_batch(&handles, |handle, line| {
                 self.add_published(handle, line).map(ControlFlow::Continue)
             })?;
@@ -123,9 +123,9 @@ impl EventIndexBuilder<'_> {
         // Only a visible event has an index entry.
         let mut is_visible = line.is_some();
         if !is_visible {
-            match self.reader.visibility(handle)? {
+            match self.reader.decide_visibility(handle)? {
                 Visibility::Visible(_) => is_visible = true,
-                Visibility::Hidden if self.request.is_pull && self.reader.was_visible(handle)? => {
+                Visibility::Hidden if self.request.is_pull && self.reader.can_see_earlier_version(handle)? => {
                     self.retired.insert(handle.object.uuid);
                 }
                 _ => {}
@@ -133,7 +133,7 @@ impl EventIndexBuilder<'_> {
         }
 
         self.last_line = line.map(|line| (handle.object.uuid, line));
-        if is_visible && self.is_requested(handle)? {
+        if is_visible && self.matches_request(handle)? {
             self.add_row(IndexRow::Published(handle))?;
         }
         Ok(())
@@ -164,7 +164,7 @@ impl EventIndexBuilder<'_> {
     }
 
     /// Whether the entries of all the next `count` candidates will be read, so that they can be read together.
-    fn needs_lines(&self, count: usize) -> bool {
+    fn needs_all_index_entries(&self, count: usize) -> bool {
         let criteria = &self.request.criteria;
         let is_plain = !self.request.is_minimal && criteria.order.is_none() && !criteria.asks_for_content();
         let is_on_page = criteria.page.holds(self.index.count) && criteria.page.holds(self.index.count + count);
@@ -172,20 +172,22 @@ impl EventIndexBuilder<'_> {
     }
 
     /// Whether a visible event matches the request. Its index entry and content are read only if a filter needs them.
-    fn is_requested(&mut self, handle: &ObjectHandle) -> Result<bool> {
+    fn matches_request(&mut self, handle: &ObjectHandle) -> Result<bool> {
         let criteria = &self.request.criteria;
         if !self.is_candidate(handle) {
             return Ok(false);
         }
         if criteria.asks_for_event_fields() {
-            let Some(line) = self.take_line(handle)?.filter(|line| criteria.may_hold(line)) else { return Ok(false) };
+            let Some(line) = self.take_or_load_index_entry(handle)?.filter(|line| criteria.may_hold(line)) else {
+                return Ok(false);
+            };
             self.last_line = Some((handle.object.uuid, line));
         }
         let is_found = |event: &EventView| event.readable_portions().any(|portion| criteria.accept_event(&portion));
         Ok(!criteria.asks_for_content() || self.reader.load_content(handle)?.is_some_and(|event| is_found(&event)))
     }
 
-    fn take_line(&mut self, handle: &ObjectHandle) -> Result<Option<IndexEntry>> {
+    fn take_or_load_index_entry(&mut self, handle: &ObjectHandle) -> Result<Option<IndexEntry>> {
         match self.last_line.take().filter(|(uuid, _)| *uuid == handle.object.uuid) {
             Some((_, line)) => Ok(Some(line)),
             None => Ok(self.reader.load_index_entry(handle)?),
@@ -205,7 +207,7 @@ impl EventIndexBuilder<'_> {
                 // Read the index entry only if the handle does not yield the sort key.
                 let key = match order.key_of_published(&handle.object.uuid, handle.object.version, handle.stored) {
                     Some(key) => Some(key),
-                    None => self.take_line(handle)?.as_ref().map(key_of_line),
+                    None => self.take_or_load_index_entry(handle)?.as_ref().map(key_of_line),
                 };
                 (key, BufferedIndexRow::Published(handle.object.uuid))
             }
@@ -258,7 +260,7 @@ impl EventIndexBuilder<'_> {
             IndexRow::Line(line) => self.render_line(line, None)?,
             IndexRow::Published(handle) => {
                 let Some(line) = self.load_published_line(handle)? else { return Ok(false) };
-                self.render_line(&line, self.reader.last_sighting(handle)?)?
+                self.render_line(&line, self.reader.last_sighting_time(handle)?)?
             }
         };
 
@@ -271,8 +273,11 @@ impl EventIndexBuilder<'_> {
 
     /// Loads the index entry of a published event, with the status of any draft that it has overtaken.
     fn load_published_line(&mut self, handle: &ObjectHandle) -> Result<Option<IndexEntry>> {
-        let line =
-            if self.request.is_minimal { self.reader.minimal_index_entry(handle)? } else { self.take_line(handle)? };
+        let line = if self.request.is_minimal {
+            self.reader.minimal_index_entry(handle)?
+        } else {
+            self.take_or_load_index_entry(handle)?
+        };
         let Some(status) = self.drafts.overtaken.get(&handle.object.uuid) else { return Ok(line) };
         Ok(line.map(|line| line.in_place_of_own(status.clone())))
     }

@@ -30,7 +30,7 @@ const REFERENCE: ElementKind = ElementKind::Reference;
     responses((status = 200, description = "The object.", body = Value))
 )]
 pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
-    elements::view(api, caller, OBJECT, &params.subject).await.map(remove_deleted_members)
+    elements::respond_with_element(api, caller, OBJECT, &params.subject).await.map(remove_deleted_members)
 }
 
 /// Adds an object with its attributes to an event. With `breakOnDuplicate`, fails if the event has an object with the same values.
@@ -58,7 +58,7 @@ pub(super) async fn add(State(api): Api, upload: Upload) -> JsonResult {
         }
     };
 
-    let work = async move { elements::add_members(&api, upload, OBJECT, duplicate, check).await };
+    let work = async move { elements::add_attributes_or_objects(&api, upload, OBJECT, duplicate, check).await };
     Ok(elements::addition_response(OBJECT, run_to_completion(work).await?))
 }
 
@@ -85,9 +85,10 @@ pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
         ElementChange::from_fields(object, &fields.into())
     };
 
-    let changed =
-        run_to_completion(async move { elements::edit(&api, &upload.writer, &[OBJECT], name, build_change).await })
-            .await?;
+    let changed = run_to_completion(async move {
+        elements::edit_own_element(&api, &upload.writer, &[OBJECT], name, build_change).await
+    })
+    .await?;
     Ok(remove_deleted_members(changed.to_response()))
 }
 
@@ -100,7 +101,7 @@ pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
     responses((status = 200, description = "The object was deleted in the draft.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
-    run_to_completion(async move { elements::delete(&api, &upload, &[OBJECT]).await }).await?;
+    run_to_completion(async move { elements::delete_own_element(&api, &upload, &[OBJECT]).await }).await?;
     Ok(success_response(uri.path(), "Object deleted"))
 }
 
@@ -124,8 +125,9 @@ pub(super) async fn add_reference(State(api): Api, upload: Upload) -> JsonResult
 
     let build_change =
         move |object: &Element<'_>| ElementChange::from_fields(object, &json!({ REFERENCE.key(): [fields] }));
-    let work =
-        async move { elements::edit(&api, &upload.writer, &[OBJECT], EventName::Uuid(object), build_change).await };
+    let work = async move {
+        elements::edit_own_element(&api, &upload.writer, &[OBJECT], EventName::Uuid(object), build_change).await
+    };
     let changed = run_to_completion(work).await?;
     Ok(Json(json!({ REFERENCE.key(): elements::element_to_json(changed.event.as_ref(), REFERENCE, &uuid) })))
 }
@@ -139,7 +141,7 @@ pub(super) async fn add_reference(State(api): Api, upload: Upload) -> JsonResult
     responses((status = 200, description = "The reference was deleted in the draft.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn delete_reference(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
-    run_to_completion(async move { elements::delete(&api, &upload, &[REFERENCE]).await }).await?;
+    run_to_completion(async move { elements::delete_own_element(&api, &upload, &[REFERENCE]).await }).await?;
     Ok(success_response(uri.path(), "ObjectReference deleted"))
 }
 

@@ -38,7 +38,7 @@ impl<S: Send + Sync> FromRequest<S> for MispParams {
         let path = parts.extract::<RawPathParams>().await.map_err(|_| unreadable_error("path"))?;
         for (name, value) in &path {
             match name {
-                "named" => params.add_tail(extract_raw_tail(&parts)?, value),
+                "named" => params.add_path_parameters(extract_raw_tail(&parts)?, value),
                 _ => params.subject = value.strip_suffix(".json").unwrap_or(value).to_owned(),
             }
         }
@@ -55,7 +55,7 @@ impl<S: Send + Sync> FromRequest<S> for MispParams {
 
 impl MispParams {
     /// CakePHP's `value/name:value`. Segments are split before they are decoded, so that a tag may contain `%2F`.
-    fn add_tail(&mut self, raw: &str, decoded: &str) {
+    fn add_path_parameters(&mut self, raw: &str, decoded: &str) {
         // Clients that are generated from the OpenAPI description encode the tail as a whole.
         let is_encoded_whole = !raw.contains([':', '/']) && decoded.contains(':');
         let decode = |text: &str| match is_encoded_whole {

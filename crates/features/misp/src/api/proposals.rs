@@ -43,12 +43,12 @@ pub(super) async fn index(
     let work = move |reader: &EventReader<'_>| {
         let reader = &if list.is_pull() { reader.for_redistribution() } else { reader.clone() };
         match event {
-            Some(name) => list.add_event(reader, name)?,
+            Some(name) => list.add_event_proposals(reader, name)?,
             None => list.add_all_events(reader)?,
         }
         if list.bytes > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(list.items) }
     };
-    api.read_padded(&caller, work).await.map(Json)
+    api.read_with_padded_latency(&caller, work).await.map(Json)
 }
 
 /// Reads an event's UUID or number from the first path segment that is not a `name:value` parameter.
@@ -91,7 +91,7 @@ impl ProposalList {
     }
 
     /// Adds a proposal if it matches and falls on the page. Breaks once the list is too long for a response.
-    fn add(&mut self, proposal: Annotation) -> ControlFlow<()> {
+    fn add_if_on_page(&mut self, proposal: Annotation) -> ControlFlow<()> {
         let is_recent = self.since.is_none_or(|since| parse_number_or_zero(proposal.fields.get("timestamp")) >= since);
         let has_state = self.deleted_states.as_ref().is_none_or(|states| states.contains(&proposal.is_deleted()));
 
@@ -109,10 +109,10 @@ impl ProposalList {
     }
 
     /// Adds the proposals on one event.
-    fn add_event(&mut self, reader: &EventReader<'_>, name: EventName) -> Result<()> {
+    fn add_event_proposals(&mut self, reader: &EventReader<'_>, name: EventName) -> Result<()> {
         let event = reader.open_draft_or_published(name)?.ok_or_else(ApiError::event_not_found)?;
         for annotation in reader.load_annotations(ListingScope::AsAuthor, &event)? {
-            if annotation.own.kind == PROPOSAL && self.add(annotation).is_break() {
+            if annotation.own.kind == PROPOSAL && self.add_if_on_page(annotation).is_break() {
                 break;
             }
         }
@@ -123,7 +123,7 @@ impl ProposalList {
     fn add_all_events(&mut self, reader: &EventReader<'_>) -> Result<()> {
         let is_pull = self.is_pull();
         let is_proposal = |kind, _: &ObjectUuid| kind == PROPOSAL;
-        let mut add = |proposal| self.add(proposal);
+        let mut add = |proposal| self.add_if_on_page(proposal);
         if is_pull {
             reader.for_each_annotation(ListingScope::Published, &is_proposal, &mut add)?;
         } else {
@@ -153,7 +153,8 @@ pub(super) async fn index_of_clients(
     responses((status = 200, description = "Wrapped in `ShadowAttribute`.", body = Value))
 )]
 pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
-    let found = api.read_padded(&caller, move |reader| find_open_proposal(reader, &params.subject)).await?;
+    let found =
+        api.read_with_padded_latency(&caller, move |reader| find_open_proposal(reader, &params.subject)).await?;
     Ok(Json(json!({ PROPOSAL.key(): found.fields })))
 }
 
@@ -232,7 +233,7 @@ fn merge_pushed_proposals(
     }
 
     let is_push = true;
-    Ok((edit.finish(is_push)?, (stored, failed)))
+    Ok((edit.build_pending_version(is_push)?, (stored, failed)))
 }
 
 /// Parses a pushed proposal, and finds the event or attribute that it is about.
@@ -353,7 +354,7 @@ async fn save_proposal(
     // If the saved proposal is not visible to the caller, echo what was submitted.
     let reload =
         move |reader: &EventReader<'_>| Ok(reader.find_annotation(&|kind| kind == PROPOSAL, EventName::Uuid(uuid))?);
-    match api.read(&upload.writer, reload).await? {
+    match api.read_as_caller(&upload.writer, reload).await? {
         Some(saved) => Ok(saved.fields),
         None => Ok(submitted),
     }
@@ -381,7 +382,7 @@ fn prepare_proposal(
     // Repeating a discarded proposal reopens it.
     edit.revision.update(PROPOSAL, uuid, pick_state_fields(&fields));
     edit.add(&target, proposal);
-    Ok((edit.finish(annotator.is_server)?, (uuid, fields)))
+    Ok((edit.build_pending_version(annotator.is_server)?, (uuid, fields)))
 }
 
 fn pick_state_fields(proposal: &Fields) -> Fields {
@@ -398,7 +399,7 @@ fn pick_state_fields(proposal: &Fields) -> Fields {
     responses((status = 200, description = "The proposal was applied to the draft.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn accept(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
-    run_to_completion(close_proposal(api, upload, Resolution::Accept)).await?;
+    run_to_completion(accept_or_discard_proposal(api, upload, Resolution::Accept)).await?;
     Ok(success_response(uri.path(), "Proposed change accepted."))
 }
 
@@ -411,7 +412,7 @@ pub(super) async fn accept(State(api): Api, OriginalUri(uri): OriginalUri, uploa
     responses((status = 200, description = "The proposal was closed.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn discard(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
-    run_to_completion(close_proposal(api, upload, Resolution::Discard)).await?;
+    run_to_completion(accept_or_discard_proposal(api, upload, Resolution::Discard)).await?;
     Ok(success_response(uri.path(), "Proposal discarded."))
 }
 
@@ -422,7 +423,7 @@ enum Resolution {
 }
 
 /// Closes the proposal that the path names. An accepted proposal is also applied to a draft of its event.
-async fn close_proposal(api: Arc<ApiState>, upload: Upload, resolution: Resolution) -> Result<()> {
+async fn accept_or_discard_proposal(api: Arc<ApiState>, upload: Upload, resolution: Resolution) -> Result<()> {
     let name = upload.subject.clone();
     let work = move |reader: &EventReader<'_>| {
         let proposal = find_open_proposal(reader, &name)?;
@@ -430,7 +431,7 @@ async fn close_proposal(api: Arc<ApiState>, upload: Upload, resolution: Resoluti
         let mut annotations = AnnotationEdit::begin(reader, EventName::Uuid(proposal.own.event))?;
         mark_closed(&mut annotations, &proposal, resolution, now)?;
         if resolution == Resolution::Discard {
-            return Ok((annotations.finish(false)?, ()));
+            return Ok((annotations.build_pending_version(false)?, ()));
         }
 
         let edit = begin_edit(reader, EventName::Uuid(proposal.own.event))?;

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::ApiState;
 use super::error::{ApiError, Result};
-use super::read::pad_not_found;
+use super::read::delay_if_not_found;
 use super::streaming::stream_response;
 use crate::reader::EventReader;
 
@@ -27,7 +27,7 @@ pub(super) async fn stream_pulled_event(
     let output = OutputTarget::for_third_party(surface, CarriedMarkings::Exercise);
     let response =
         stream_response(api, caller, output, move |reader, out| write_pulled_event(reader, surface, name, out));
-    pad_not_found(started, response.await).await
+    delay_if_not_found(started, response.await).await
 }
 
 /// Writes an event for another MISP server, with its sightings and with tombstones for removed elements.
@@ -37,7 +37,7 @@ fn write_pulled_event(
     name: EventName,
     out: &mut dyn io::Write,
 ) -> Result<()> {
-    let pulled = reader.for_pull().serve_pull(name)?.ok_or_else(ApiError::event_not_found)?;
+    let pulled = reader.for_pull().prepare_and_record_pull(name)?.ok_or_else(ApiError::event_not_found)?;
 
     // A pull, unlike a feed, skips an event that has no live content. A closing notice gives it some.
     let mut needs_notice = surface == ExportSurface::Misp && pulled.is_fully_deleted();
@@ -47,7 +47,7 @@ fn write_pulled_event(
             portion.add_last_word();
             needs_notice = false;
         }
-        lower_for_surface(&mut portion, surface);
+        lower_distribution_levels(&mut portion, surface);
         Ok(portion)
     });
 
@@ -59,7 +59,7 @@ fn write_pulled_event(
 }
 
 /// Lowers the distribution levels that the receiving MISP server does not lower itself.
-fn lower_for_surface(portion: &mut ServedEvent, surface: ExportSurface) {
+fn lower_distribution_levels(portion: &mut ServedEvent, surface: ExportSurface) {
     match surface {
         ExportSurface::Feed => lower_distribution(portion.fields_mut()),
         _ => portion.lower_analyst_data(),

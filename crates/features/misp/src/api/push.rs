@@ -53,7 +53,7 @@ pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<Vec<S
             .map_err(|_| ApiError::bad_request("The body is not a list of events with `uuid` and `timestamp`."))?;
 
         let started = Instant::now();
-        let wanted = api.read(&writer, move |reader| select_wanted_events(reader, offers)).await?;
+        let wanted = api.read_as_caller(&writer, move |reader| select_wanted_events(reader, offers)).await?;
         pad_latency(started).await;
         Ok(Json(wanted.into_iter().map(|event| event.uuid).collect()))
     };
@@ -67,14 +67,14 @@ fn select_wanted_events(reader: &EventReader<'_>, offers: Vec<PushOffer>) -> Res
         offers.iter().filter_map(|offer| ObjectUuid::parse_hyphenated(&offer.event.uuid).ok()).collect();
     let visible = select_visible_events(reader, &offered)?;
 
-    let mut own_versions = reader.own_versions(&offered)?;
+    let mut own_versions = reader.source_versions_of_own_events(&offered)?;
     for (event, version) in &mut own_versions {
         // If this hub served the event with a raised timestamp, a copy with that timestamp is not a newer version.
         *version = reader.served_timestamp(event)?.unwrap_or_default().max(*version);
     }
 
     let events = offers.into_iter().map(|offer| offer.event);
-    Ok(events.filter(|event| is_wanted(event, &own_versions, &visible)).collect())
+    Ok(events.filter(|event| should_request_push(event, &own_versions, &visible)).collect())
 }
 
 /// Keeps the offered events that the caller can already see at this hub.
@@ -108,7 +108,7 @@ pub(super) async fn takes_reports(_: Caller) -> Json<Value> {
 }
 
 /// Whether a server should push an event: a newer version of its organisation's own, or one that it cannot see at this hub.
-fn is_wanted(event: &OfferedEvent, own: &HashMap<ObjectUuid, u64>, visible: &BTreeSet<ObjectUuid>) -> bool {
+fn should_request_push(event: &OfferedEvent, own: &HashMap<ObjectUuid, u64>, visible: &BTreeSet<ObjectUuid>) -> bool {
     let Ok(uuid) = ObjectUuid::parse_hyphenated(&event.uuid) else { return false };
     own.get(&uuid).map_or_else(|| !visible.contains(&uuid), |known| event.timestamp > *known)
 }
@@ -125,7 +125,7 @@ mod tests {
         let check = |uuid: String, time: &str, expected: bool| {
             let event = format!(r#"{{"uuid":"{uuid}","timestamp":{time}}}"#);
             let event: OfferedEvent = serde_json::from_str(&event).unwrap();
-            assert_eq!(is_wanted(&event, &versions, &visible), expected, "{event:?}");
+            assert_eq!(should_request_push(&event, &versions, &visible), expected, "{event:?}");
         };
         check(own.hyphenated(), r#""11""#, true);
         check(own.hyphenated(), "11", true);

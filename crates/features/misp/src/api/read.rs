@@ -16,12 +16,15 @@ pub(super) const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 impl ApiState {
     /// Reads on a blocking thread, as this caller.
-    pub(super) async fn read<T: Send + 'static>(
+    pub(super) async fn read_as_caller<T: Send + 'static>(
         &self,
         caller: &Caller,
         work: impl FnOnce(&EventReader<'_>) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        self.events.read(caller.clone(), OutputTarget::INTERACTIVE, work).await.ok_or_else(ApiError::interrupted)?
+        self.events
+            .read_as_caller(caller.clone(), OutputTarget::INTERACTIVE, work)
+            .await
+            .ok_or_else(ApiError::interrupted)?
     }
 
     /// Like `read`, for work that grows with the number of events.
@@ -31,22 +34,22 @@ impl ApiState {
         work: impl FnOnce(&EventReader<'_>) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let output = OutputTarget::INTERACTIVE.in_lane(ReadLane::Bulk);
-        self.events.read(caller.clone(), output, work).await.ok_or_else(ApiError::interrupted)?
+        self.events.read_as_caller(caller.clone(), output, work).await.ok_or_else(ApiError::interrupted)?
     }
 
     /// Like `read`, but pads the latency of a not-found result, so that hidden and absent events look alike.
-    pub(super) async fn read_padded<T: Send + 'static>(
+    pub(super) async fn read_with_padded_latency<T: Send + 'static>(
         &self,
         caller: &Caller,
         work: impl FnOnce(&EventReader<'_>) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let started = Instant::now();
-        pad_not_found(started, self.read(caller, work).await).await
+        delay_if_not_found(started, self.read_as_caller(caller, work).await).await
     }
 }
 
 /// Delays a not-found result by [`pad_latency`].
-pub(super) async fn pad_not_found<T>(started: Instant, result: Result<T>) -> Result<T> {
+pub(super) async fn delay_if_not_found<T>(started: Instant, result: Result<T>) -> Result<T> {
     if result.as_ref().is_err_and(ApiError::is_not_found) {
         pad_latency(started).await;
     }

@@ -27,7 +27,7 @@ pub(super) async fn index(State(api): Api, caller: Caller, params: MispParams) -
         None => None,
     };
 
-    api.read_padded(&caller, move |reader| list_reports(reader, event)).await.map(Json)
+    api.read_with_padded_latency(&caller, move |reader| list_reports(reader, event)).await.map(Json)
 }
 
 /// Collects the reports of one event or of all. Fails if they are too long for a response.
@@ -76,7 +76,7 @@ fn append_reports(event: &EventView, reports: &mut Vec<Value>) -> usize {
     responses((status = 200, description = "The report.", body = Value))
 )]
 pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
-    elements::view(api, caller, REPORT, &params.subject).await
+    elements::respond_with_element(api, caller, REPORT, &params.subject).await
 }
 
 /// Adds a report to an event.
@@ -90,7 +90,7 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) ->
 )]
 pub(super) async fn add(State(api): Api, mut upload: Upload) -> JsonResult {
     let body = std::mem::take(&mut upload.body);
-    let work = async move { elements::add(&api, &upload, REPORT, move |_, _| Ok(Some(body))).await };
+    let work = async move { elements::add_elements_to_event(&api, &upload, REPORT, move |_, _| Ok(Some(body))).await };
     Ok(elements::addition_response(REPORT, run_to_completion(work).await?))
 }
 
@@ -109,7 +109,7 @@ pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
     // Ignore the timestamp, since clients echo the old one.
     given.remove("timestamp");
     let make = move |report: &Element<'_>| ElementChange::from_fields(report, &given.into());
-    let work = async move { elements::edit(&api, &upload.writer, &[REPORT], name, make).await };
+    let work = async move { elements::edit_own_element(&api, &upload.writer, &[REPORT], name, make).await };
     Ok(run_to_completion(work).await?.to_response())
 }
 
@@ -122,7 +122,8 @@ pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
     responses((status = 200, description = "The report was deleted in the draft.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
-    let changed = run_to_completion(async move { elements::delete(&api, &upload, &[REPORT]).await }).await?;
+    let changed =
+        run_to_completion(async move { elements::delete_own_element(&api, &upload, &[REPORT]).await }).await?;
     let remains = changed.event.is_some_and(|event| event.find(REPORT, EventName::Uuid(changed.uuid)).is_some());
     let how = if remains { "soft" } else { "hard" };
     Ok(success_response(uri.path(), &format!("Event Report {} {how} deleted", changed.uuid.hyphenated())))

@@ -17,7 +17,7 @@ use super::ApiState;
 use super::editing::PendingVersion;
 use super::error::{ApiError, Result, forbidden_error};
 use super::events::stream_event;
-use super::read::pad_not_found;
+use super::read::delay_if_not_found;
 use super::release::build_release_section;
 use crate::contributions::{Contribution, ContributionEntry, ContributionStatus};
 use crate::reader::{EventReader, EventView};
@@ -38,7 +38,7 @@ pub(super) async fn run_to_completion<T: Send + 'static>(
     work: impl Future<Output = Result<T>> + Send + 'static,
 ) -> Result<T> {
     let started = Instant::now();
-    pad_not_found(started, cresset_tasks::spawn(work).await.map_err(|_| ApiError::interrupted())?).await
+    delay_if_not_found(started, cresset_tasks::spawn(work).await.map_err(|_| ApiError::interrupted())?).await
 }
 
 pub(super) async fn run_blocking_with_state<T: Send + 'static>(
@@ -55,9 +55,9 @@ pub(super) async fn prepare_and_save<T: Send + 'static>(
     caller: &Caller,
     make: impl FnOnce(&EventReader<'_>) -> Result<(Option<PendingVersion>, T)> + Send + 'static,
 ) -> Result<T> {
-    let (pending, outcome) = api.read(caller, make).await?;
+    let (pending, outcome) = api.read_as_caller(caller, make).await?;
     if let Some(pending) = pending {
-        save_version(api, caller, pending).await?;
+        save_submit_or_publish(api, caller, pending).await?;
     }
     Ok(outcome)
 }
@@ -66,11 +66,15 @@ pub(super) async fn prepare_and_save<T: Send + 'static>(
 ///
 /// An event whose UUID somebody else has published also goes to review. That event may be hidden from the caller, who learns only that an
 /// operator decides.
-pub(super) async fn save_version(api: &Arc<ApiState>, caller: &Caller, pending: PendingVersion) -> Result<SavedEvent> {
+pub(super) async fn save_submit_or_publish(
+    api: &Arc<ApiState>,
+    caller: &Caller,
+    pending: PendingVersion,
+) -> Result<SavedEvent> {
     let event = pending.event;
     let organisation = caller.organisation.uuid;
     let is_of_others = move |api: &ApiState| Ok(api.contributions.is_owned_by_others(&event, &organisation)?);
-    let was_addressed = move |api: &ApiState| Ok(api.publisher.was_addressed(&event)?);
+    let was_addressed = move |api: &ApiState| Ok(api.publisher.has_named_recipients(&event)?);
     let may_publish = pending.is_published && caller.publishes && !run_blocking_with_state(api, is_of_others).await?;
     if !may_publish {
         return save_unpublished(api, caller.clone(), pending).await;
@@ -111,7 +115,7 @@ async fn publish_now(api: &Arc<ApiState>, caller: &Caller, mut pending: PendingV
     let claimed = build_contribution(api, caller, &pending, ContributionStatus::Published);
     let claim = move |api: &ApiState| {
         cancel_hold(api, &pending)?;
-        let previous = api.contributions.claim(&claimed)?;
+        let previous = api.contributions.claim_ownership(&claimed)?;
         Ok((pending, claimed, previous))
     };
     let (pending, claimed, previous) = run_blocking_with_state(api, claim).await?;
@@ -149,7 +153,7 @@ async fn record_publication(
         tracing::error!(event = %event.hyphenated(), %error, "cannot record the release; the published event will not be editable");
     }
 
-    let logged = api.read(caller, move |reader| Ok(reader.log_access(AccessAction::Published, &event)?));
+    let logged = api.read_as_caller(caller, move |reader| Ok(reader.log_access(AccessAction::Published, &event)?));
     if logged.await.is_err() {
         tracing::error!("cannot write to the access log");
     }
@@ -215,8 +219,10 @@ pub(super) async fn load_saved_event(
     saved: &SavedEvent,
 ) -> Result<Option<ServedEvent>> {
     let name = EventName::Uuid(saved.event);
-    api.read(caller, move |reader| Ok(reader.open_draft_or_published(name)?.and_then(|event| event.join_portions())))
-        .await
+    api.read_as_caller(caller, move |reader| {
+        Ok(reader.open_draft_or_published(name)?.and_then(|event| event.join_portions()))
+    })
+    .await
 }
 
 /// The response to saving a whole event: the event as the caller now sees it, and who gets it.

@@ -16,7 +16,7 @@ use std::ops::ControlFlow;
 use axum::extract::State;
 use axum::response::Response;
 use cresset_gateway::Caller;
-use cresset_gateway::limits::pad_search;
+use cresset_gateway::limits::pad_search_latency;
 use cresset_hub::access::{ObjectHandle, Query, ReadLane};
 use cresset_hub::publish::Publisher;
 use cresset_interop::misp::server::{
@@ -34,7 +34,7 @@ use self::detection::DetectionResultFilter;
 use self::output_options::{ReturnFormat, SearchOutputOptions};
 use self::results::{PagePosition, RestSearchPage};
 use super::error::{ApiError, Result};
-use super::events::{write_error, write_event_json};
+use super::events::{response_write_error, write_event_json};
 use super::params::MispParams;
 use super::streaming::{ResponseWriter, stream_response};
 use super::{Api, schemas};
@@ -79,11 +79,16 @@ pub(super) async fn objects(api: Api, caller: Caller, params: MispParams) -> Res
 }
 
 async fn rest_search(api: Api, caller: Caller, params: MispParams, scope: RestSearchScope) -> Result<Response> {
-    search(api, caller, url::collect_parameters(params, url::positional_names(scope))?, scope).await
+    stream_search_results(api, caller, url::collect_parameters(params, url::positional_names(scope))?, scope).await
 }
 
 /// Runs a search as `caller`, and streams the results in the requested format.
-async fn search(State(api): Api, caller: Caller, params: Fields, scope: RestSearchScope) -> Result<Response> {
+async fn stream_search_results(
+    State(api): Api,
+    caller: Caller,
+    params: Fields,
+    scope: RestSearchScope,
+) -> Result<Response> {
     let (criteria, options) = parse_search(&params, scope, api.hub.now().0)?;
     let publisher = api.publisher.clone();
     let started = Instant::now();
@@ -97,7 +102,7 @@ async fn search(State(api): Api, caller: Caller, params: Fields, scope: RestSear
 
     // Pad the latency: the index also finds hidden events, and the time to filter them out could reveal them.
     if is_lookup {
-        pad_search(started).await;
+        pad_search_latency(started).await;
     }
     response
 }
@@ -126,7 +131,7 @@ fn write_search_results(
 ) -> Result<()> {
     // Objects of other formats are searched too, as if they were MISP events.
     let reader = reader.with_other_formats();
-    let reader = &if options.has_single_elements() { reader.for_attribute_search(criteria)? } else { reader };
+    let reader = &if options.returns_isolated_elements() { reader.for_attribute_search(criteria)? } else { reader };
 
     // Collect the whole page first, because the headers count its results.
     let query = reader.build_search_query(criteria)?;
@@ -140,13 +145,13 @@ fn write_search_results(
         warning_lists: guard.warning_lists(),
         detection_filter: detection.as_ref(),
     };
-    let page = search.run()?;
+    let page = search.collect_result_page()?;
 
     // Say so if a block list is empty only because PAP labels forbid acting on the matches.
     let is_emptied_by_pap = options.format.is_for_detection() && page.is_empty() && search.is_limited_by_pap()?;
     out.headers = options.response_headers(page.count, page.skipped, is_emptied_by_pap);
     search.write_response(page, out)?;
-    out.write_all(options.body_suffix(is_emptied_by_pap).as_bytes()).map_err(write_error)
+    out.write_all(options.body_suffix(is_emptied_by_pap).as_bytes()).map_err(response_write_error)
 }
 
 /// Whether a search asks for particular values, elements or words, as opposed to a bulk export.
@@ -169,7 +174,7 @@ struct RestSearch<'r, 'a> {
 
 impl RestSearch<'_, '_> {
     /// Collects the requested page of results.
-    fn run(&self) -> Result<RestSearchPage> {
+    fn collect_result_page(&self) -> Result<RestSearchPage> {
         let Self { criteria, options, .. } = *self;
         if options.format == ReturnFormat::Text && criteria.is_plain() && !options.without_listed {
             return self.list_values();
@@ -283,7 +288,7 @@ impl RestSearch<'_, '_> {
     /// Runs a plain search for a list of values, which renders only the events that need it.
     fn list_values(&self) -> Result<RestSearchPage> {
         let mut page = RestSearchPage::new(self.criteria, self.options.format);
-        for handle in self.reader.scan(self.query) {
+        for handle in self.reader.scan_current_versions(self.query) {
             let handle = &handle?;
             if self.published_may_match(handle)? && !self.add_values(handle, &mut page)? {
                 break;
@@ -311,7 +316,7 @@ impl RestSearch<'_, '_> {
             if let Some(filter) = self.detection_filter {
                 filter.retain(handle, &mut indicators)?;
             }
-            return Ok(page.add(matches::render_block_list(indicators)));
+            return Ok(page.add_results(matches::render_block_list(indicators)));
         }
 
         let Some(event) = self.reader.load_content(handle)? else { return Ok(true) };
@@ -331,7 +336,7 @@ impl RestSearch<'_, '_> {
         criteria.page = Page { limit: Some(1), before: 0 };
         criteria.order = None;
         let probe = RestSearch { reader: &self.reader.without_pap(), criteria: &criteria, ..*self };
-        Ok(!probe.run()?.is_empty())
+        Ok(!probe.collect_result_page()?.is_empty())
     }
 
     /// Adds an event's matches to the results; returns whether the page has room for more.
@@ -360,7 +365,7 @@ impl RestSearch<'_, '_> {
             }
 
             let has_room =
-                page.add(matches::find_and_render(&portion, self.criteria, self.options, self.warning_lists));
+                page.add_results(matches::find_and_render(&portion, self.criteria, self.options, self.warning_lists));
             if !has_room || page.is_too_long() {
                 return Ok(false);
             }
@@ -380,7 +385,7 @@ impl RestSearch<'_, '_> {
 
     /// Adds a whole event; a large one is rendered only when it is written.
     fn add_event(&self, event: &EventView, page: &mut RestSearchPage) -> Result<bool, ContributionError> {
-        match (page.next_position(), event) {
+        match (page.count_next_result(), event) {
             (PagePosition::Before, _) => Ok(true),
             (PagePosition::After, _) => Ok(false),
             (PagePosition::On, EventView::Large(_)) => {
@@ -410,12 +415,12 @@ impl RestSearch<'_, '_> {
         let change = |portion: &mut ServedEvent| {
             // This callback cannot fail. So that nothing unfiltered is written, empty the portion and fail afterwards.
             if let Some(filter) = self.detection_filter
-                && let Err(error) = filter.apply(portion)
+                && let Err(error) = filter.filter_and_score(portion)
             {
                 portion.retain(|_| false);
                 store_error = Some(error);
             }
-            self.shape_portion(portion, &mut sightings, &mut related);
+            self.enrich_and_trim_portion(portion, &mut sightings, &mut related);
         };
 
         let written = match self.options.format {
@@ -429,7 +434,7 @@ impl RestSearch<'_, '_> {
     }
 
     /// Adds the requested context to a portion of an event, and removes what was not asked for.
-    fn shape_portion(
+    fn enrich_and_trim_portion(
         &self,
         portion: &mut ServedEvent,
         sightings: &mut SightingsByAttribute,
@@ -454,13 +459,13 @@ impl RestSearch<'_, '_> {
         }
         let mut bundle = BundleWriter::new(out);
         self.write_results(&mut page, &mut bundle)?;
-        bundle.finish(page.shared, &host_organisation(&self.reader.events.hub)).map_err(write_error)
+        bundle.finish(page.shared, &host_organisation(&self.reader.events.hub)).map_err(response_write_error)
     }
 
     fn write_results(&self, page: &mut RestSearchPage, out: &mut dyn Write) -> Result<()> {
-        out.write_all(self.options.body_prefix().as_bytes()).map_err(write_error)?;
+        out.write_all(self.options.body_prefix().as_bytes()).map_err(response_write_error)?;
         for (before, uuid) in &page.large_events {
-            out.write_all(before).map_err(write_error)?;
+            out.write_all(before).map_err(response_write_error)?;
             // For a slow client this runs much later, so reread the event under the current policy. If it is gone, the response
             // fails.
             let event = self
@@ -470,7 +475,7 @@ impl RestSearch<'_, '_> {
                 .ok_or_else(ApiError::interrupted)?;
             self.write_event(&event, self.load_sightings(&event)?, &mut page.shared, out)??;
         }
-        out.write_all(&page.text).map_err(write_error)
+        out.write_all(&page.text).map_err(response_write_error)
     }
 
     fn load_sightings(&self, event: &EventView) -> Result<SightingsByAttribute, ContributionError> {
@@ -503,8 +508,9 @@ fn write_stix(
     out: &mut dyn Write,
 ) -> Result<()> {
     let mut separator = "";
-    let mut write =
-        |object: &Value| write!(out, "{}{object}", std::mem::replace(&mut separator, ",")).map_err(write_error);
+    let mut write = |object: &Value| {
+        write!(out, "{}{object}", std::mem::replace(&mut separator, ",")).map_err(response_write_error)
+    };
 
     let mut converter = EventConverter::default();
     let mut metadata = None;

@@ -44,13 +44,13 @@ const OFFERED_BYTES_MAX: usize = 1 << 20;
 pub(super) async fn add(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
     let report = SightingReport::read(&params.fields, &params.subject, api.hub.now().0)?;
     let started = Instant::now();
-    let added = api.read(&caller, move |reader| {
+    let added = api.read_as_caller(&caller, move |reader| {
         let reader = reader.with_other_formats();
         let attributes = match &report.subject {
             SightingReportSubject::Attribute(name) => reader.find_attribute(*name)?.into_iter().collect(),
             SightingReportSubject::Values(values) => reader.find_attributes_by_value(values)?,
         };
-        Ok(reader.report_sightings(&attributes, &report)?)
+        Ok(reader.record_sightings(&attributes, &report)?)
     });
 
     match added.await?.last() {
@@ -86,7 +86,7 @@ pub(super) async fn add_to(api: Api, caller: Caller, params: MispParams) -> Json
 pub(super) async fn delete(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
     let none = || ApiError::not_found("Invalid sighting.");
     let name = EventName::parse(&params.subject).ok_or_else(none)?;
-    api.read(&caller, move |reader| reader.remove_sighting(name)?.then_some(()).ok_or_else(none)).await?;
+    api.read_as_caller(&caller, move |reader| reader.remove_sighting(name)?.then_some(()).ok_or_else(none)).await?;
     Ok(success_response(&format!("/sightings/delete/{}", params.subject), "Sighting successfully deleted."))
 }
 
@@ -225,7 +225,7 @@ async fn find_sightings(
     is_pull: bool,
 ) -> Result<Vec<SightingWithContext>> {
     let started = Instant::now();
-    let found = api.read(&caller, move |reader| {
+    let found = api.read_as_caller(&caller, move |reader| {
         // What the caller may see depends on the use: a server passes the sightings on to others.
         let reader = &match criteria.subjects {
             _ if is_pull => reader.for_redistribution(),
@@ -264,17 +264,17 @@ impl SightingCollector<'_, '_> {
         match (scope, &self.criteria.subjects) {
             (SightingScope::Event, Some(events)) => {
                 for name in events {
-                    self.add_event(reader, *name, None)?;
+                    self.add_event_sightings(reader, *name, None)?;
                 }
             }
             (SightingScope::Attribute, Some(attributes)) => {
                 for name in attributes {
-                    self.add_attribute(*name)?;
+                    self.add_attribute_sightings(*name)?;
                 }
             }
             _ => {
                 for event in reader.sighted_events()? {
-                    self.add_event(reader, EventName::Uuid(event), None)?;
+                    self.add_event_sightings(reader, EventName::Uuid(event), None)?;
                 }
             }
         }
@@ -283,15 +283,15 @@ impl SightingCollector<'_, '_> {
     }
 
     /// Adds the sightings of one attribute. Loads only the part of its event that has it.
-    fn add_attribute(&mut self, name: EventName) -> Result<()> {
+    fn add_attribute_sightings(&mut self, name: EventName) -> Result<()> {
         let reader = self.reader;
         let Some(location) = reader.find_attribute(name)? else { return Ok(()) };
         let narrowed = reader.with_element_filter(vec![SearchTerm::Element(location.attribute)]);
-        self.add_event(&narrowed, EventName::Uuid(location.event), Some(location.attribute))
+        self.add_event_sightings(&narrowed, EventName::Uuid(location.event), Some(location.attribute))
     }
 
     /// Opens an event with `event_reader` and adds its matching sightings: all, or those of one `attribute`.
-    fn add_event(
+    fn add_event_sightings(
         &mut self,
         event_reader: &EventReader<'_>,
         name: EventName,
@@ -477,7 +477,7 @@ async fn read_visible_event<T: Send + 'static>(
     work: impl FnOnce(&EventReader<'_>, &EventView) -> Result<T> + Send + 'static,
 ) -> Result<T> {
     let name = EventName::parse(event).ok_or_else(ApiError::event_not_found)?;
-    api.read_padded(&caller, move |reader| {
+    api.read_with_padded_latency(&caller, move |reader| {
         work(reader, &reader.open_published(name)?.ok_or_else(ApiError::event_not_found)?)
     })
     .await

@@ -59,8 +59,9 @@ pub(super) async fn stream_response(
     };
 
     cresset_tasks::spawn_blocking(move || {
-        let outcome =
-            output.lane().run(|| work(&api.events.reader(&caller, output, writer.request.clone()), &mut writer));
+        let outcome = output
+            .lane()
+            .run_at_lane_priority(|| work(&api.events.reader(&caller, output, writer.request.clone()), &mut writer));
         // This fails only if the client has disconnected, or if an error comes after the first byte.
         let _ = match outcome {
             Ok(()) => writer.finish(),

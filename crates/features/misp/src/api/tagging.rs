@@ -10,7 +10,7 @@ use cresset_interop::misp::server::{Element, ElementEdit, ElementKind, EventName
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::Value;
 
-use super::elements::{EditedElement, ElementChange, edit, element_to_json};
+use super::elements::{EditedElement, ElementChange, edit_own_element, element_to_json};
 use super::error::{ApiError, Result};
 use super::saving::{run_to_completion, success_response};
 use super::{Api, ApiState, JsonResult, params, schemas};
@@ -44,7 +44,7 @@ pub(super) async fn attach_tag(State(api): Api, OriginalUri(uri): OriginalUri, r
             let change = element.change(ElementEdit::Tag { name: &name, is_local })?;
             Ok(if is_local { ElementChange::Local(change) } else { ElementChange::Merge(change) })
         };
-        let changed = edit(&api, require_write_access(&caller)?, &TAGGABLE, element, attach).await?;
+        let changed = edit_own_element(&api, require_write_access(&caller)?, &TAGGABLE, element, attach).await?;
         let scope = if is_local { "Local" } else { "Global" };
         Ok(success_response(
             uri.path(),
@@ -93,7 +93,7 @@ async fn untag_own_element(
 ) -> Result<EditedElement> {
     let name = tag.to_owned();
     let remove = move |element: &Element<'_>| Ok(ElementChange::Merge(element.change(ElementEdit::Untag(&name))?));
-    let changed = edit(api, require_write_access(caller)?, &TAGGABLE, element, remove).await?;
+    let changed = edit_own_element(api, require_write_access(caller)?, &TAGGABLE, element, remove).await?;
 
     // A label that is derived from the marking is still served after the edit.
     let served = changed.event.as_ref().and_then(|event| event.find(changed.kind, EventName::Uuid(changed.uuid)));
@@ -121,7 +121,7 @@ async fn change_local_tags<T: Send + 'static>(
         let Some(event) = reader.open_published(name)? else { return Ok(None) };
         Ok(Some(write(&shared, organisation, *event.uuid())?))
     };
-    api.read(caller, work).await
+    api.read_as_caller(caller, work).await
 }
 
 /// Only accounts that may write can change an event's own tags.

@@ -20,7 +20,7 @@ use super::{Api, ApiState, JsonResult};
     responses((status = 200, description = "The taxonomies, each with the number of its tags in visible use.", body = [Value]))
 )]
 pub(super) async fn index(State(api): Api, caller: Caller) -> Result<Json<Vec<Value>>> {
-    let used = used_tag_names(&api, caller).await?;
+    let used = collect_visible_tag_names(&api, caller).await?;
     Ok(Json(api.taxonomies.iter().map(|taxonomy| taxonomy.line(|tag| used.contains(tag))).collect()))
 }
 
@@ -36,12 +36,12 @@ pub(super) async fn view(State(api): Api, caller: Caller, Path(name): Path<Strin
     let name = name.strip_suffix(".json").unwrap_or(&name);
     let found = api.taxonomies.iter().find(|one| one.namespace() == name || one.number().to_string() == name);
     let taxonomy = found.ok_or_else(|| ApiError::not_found("Taxonomy not found."))?;
-    let used = used_tag_names(&api, caller).await?;
+    let used = collect_visible_tag_names(&api, caller).await?;
     Ok(Json(taxonomy.view(|tag| used.contains(tag))))
 }
 
 /// Names of all tags that the caller sees somewhere.
-async fn used_tag_names(api: &Arc<ApiState>, caller: Caller) -> Result<BTreeSet<String>> {
+async fn collect_visible_tag_names(api: &Arc<ApiState>, caller: Caller) -> Result<BTreeSet<String>> {
     if api.taxonomies.is_empty() {
         return Ok(BTreeSet::new());
     }

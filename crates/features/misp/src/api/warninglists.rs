@@ -57,7 +57,7 @@ fn warning_list_to_json(list: &WarningList) -> Value {
 pub(super) async fn check(State(api): Api, caller: Caller, body: Body) -> JsonResult {
     let values = parse_values(&read_body(body, BODY_BYTES_MAX).await?)?;
     let publisher = api.publisher.clone();
-    let found = api.read(&caller, move |_| {
+    let found = api.read_as_caller(&caller, move |_| {
         let guard = publisher.benign().current_guard();
         let lists = guard.warning_lists();
 

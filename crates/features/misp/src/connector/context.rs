@@ -16,7 +16,7 @@ use crate::reader::{EventContext, EventFingerprint};
 const MARKED_MAX: usize = 1_000;
 
 /// Whether the server may lack some of an event's custom clusters, analyst data or proposals.
-pub(super) fn is_due(entry: &SyncEntry, fingerprint: &EventFingerprint) -> bool {
+pub(super) fn needs_context_push(entry: &SyncEntry, fingerprint: &EventFingerprint) -> bool {
     entry.outcome.is_on_both_sides() && entry.progress().context != context_digest(entry, fingerprint)
 }
 
@@ -30,7 +30,7 @@ fn context_digest(entry: &SyncEntry, fingerprint: &EventFingerprint) -> u64 {
 
 /// Sends a MISP server the context of the events that both sides have: custom clusters, analysts' notes and
 /// proposed changes, which MISP transfers apart from the event. Stops after repeated failures.
-pub(super) async fn push(
+pub(super) async fn push_clusters_and_annotations(
     connector: &MispConnector,
     server: &MispServerClient,
     capabilities: &MispServerCapabilities,
@@ -42,12 +42,13 @@ pub(super) async fn push(
 
     for (&event, fingerprint) in visible {
         // Skip the events whose context is not due for a push.
-        let Some(entry) = state.get(&event).filter(|entry| is_due(entry, fingerprint)) else { continue };
+        let Some(entry) = state.get(&event).filter(|entry| needs_context_push(entry, fingerprint)) else { continue };
         let progress = SyncProgress { context: context_digest(entry, fingerprint), ..entry.progress() };
 
         // An event that came from the server needs only what others have added to it.
         let with_own = !entry.outcome.is_from_server();
-        let context = connector.read(move |reader| Ok(reader.load_event_context(&event, with_own))).await??;
+        let context =
+            connector.read_as_server_account(move |reader| Ok(reader.load_event_context(&event, with_own))).await??;
         let is_empty = context.clusters.is_empty() && context.annotations.is_empty();
 
         match push_event_context(server, capabilities, &event, context).await {
@@ -55,7 +56,7 @@ pub(super) async fn push(
                 unsaved_progress.push((event, progress));
                 failures.record_success();
             }
-            Err(error) => failures.record_failure(error)?,
+            Err(error) => failures.record_failure_or_abort(error)?,
         }
 
         // Save progress after each real push. Events without context are saved in batches.
@@ -121,7 +122,7 @@ async fn push_item(
     in_path: Option<&ObjectUuid>,
     body: Value,
 ) -> Result<()> {
-    if let Some(reason) = server.check_for_refusal(server.push(route, in_path, &body).await).await? {
+    if let Some(reason) = server.check_for_refusal(server.push_related_data(route, in_path, &body).await).await? {
         tracing::warn!(event = %event.hyphenated(), reason, "a MISP server rejected a cluster, note or proposal");
     }
     Ok(())

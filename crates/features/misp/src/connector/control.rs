@@ -47,7 +47,7 @@ impl MispConnectorSet {
             followers.spawn_boxed(connector.clone().follow_removals());
             rounds.push((connector.handle.clone(), ScheduledSync(connector.clone())));
         }
-        runner::run(rounds, stop).await;
+        runner::run_connectors_until_stopped(rounds, stop).await;
         followers.shutdown().await;
     }
 
@@ -62,8 +62,8 @@ impl MispConnectorSet {
 
     /// A connector by name.
     pub fn find(&self, name: &str) -> Result<&Arc<MispConnector>, ServiceError> {
-        let unknown = || ServiceError::not_found_text(format!("unknown MISP server or feed `{name}`"));
-        self.0.get(name).ok_or_else(|| unknown().hint("`cresset misp list` shows the configured names"))
+        let unknown = || ServiceError::not_found_with_message(format!("unknown MISP server or feed `{name}`"));
+        self.0.get(name).ok_or_else(|| unknown().with_hint("`cresset misp list` shows the configured names"))
     }
 }
 
@@ -100,11 +100,13 @@ impl MispConnector {
     pub(super) async fn run_sync(&self, direction: SyncDirection, retries: bool) -> SyncReport {
         // The lock allows one run at a time. A failed run still reports the events that it has processed.
         let mut guard = self.state.lock().await;
-        let (mut processed, sightings, error) = match self.open_state(&mut guard) {
+        let (mut processed, sightings, error) = match self.get_or_load_state(&mut guard) {
             Ok(state) => {
                 let outcome = match direction {
-                    SyncDirection::Pull => pull::run(self, state).await,
-                    SyncDirection::Push | SyncDirection::Update => push::run(self, state, direction, retries).await,
+                    SyncDirection::Pull => pull::pull_from_source(self, state).await,
+                    SyncDirection::Push | SyncDirection::Update => {
+                        push::push_to_server(self, state, direction, retries).await
+                    }
                 };
                 self.report_backlog(state);
                 (state.take_changed(), std::mem::take(&mut state.sightings), outcome.err())
@@ -153,7 +155,7 @@ impl MispConnector {
 
     /// Contacts the server or feed. Returns a description of it, and warnings about its setup.
     async fn probe_source(&self) -> Result<(String, Vec<String>)> {
-        let server = match PullSource::connect(&self.config)? {
+        let server = match PullSource::with_config(&self.config)? {
             PullSource::Server(server) => server,
             PullSource::Feed(feed) => {
                 let events = feed.fetch_index(None).await?.map_or(0, |index| index.events.len());
@@ -167,7 +169,7 @@ impl MispConnector {
             warnings.extend(check_push_permissions(&server, &capabilities).await);
         }
         warnings.extend(self.check_local_organisations(&server).await);
-        warnings.extend(sync_links::check_links(&server).await);
+        warnings.extend(sync_links::collect_link_warnings(&server).await);
         Ok((format!("MISP {}", capabilities.version), warnings))
     }
 
@@ -183,7 +185,7 @@ impl MispConnector {
     }
 
     /// Reads as the server's account, on a blocking thread.
-    pub(super) async fn read<T: Send + 'static>(
+    pub(super) async fn read_as_server_account<T: Send + 'static>(
         &self,
         work: impl FnOnce(&EventReader<'_>) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T> {
@@ -191,7 +193,7 @@ impl MispConnector {
         let work = move |reader: &EventReader<'_>| work(&reader.for_server(formats));
         let caller = Caller::new(self.account.clone(), None);
         let output = OutputTarget::for_third_party(ExportSurface::Misp, access::CarriedMarkings::Exercise);
-        Ok(self.events.read(caller, output, work).await.ok_or(ConnectorError::Stopped)??)
+        Ok(self.events.read_as_caller(caller, output, work).await.ok_or(ConnectorError::Stopped)??)
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -203,7 +205,10 @@ impl MispConnector {
         ConnectorInfo { name, url, pull, push, every_s: every }
     }
 
-    pub(super) fn open_state<'b>(&self, guard: &'b mut Option<SyncState>) -> Result<&'b mut SyncState, StoreError> {
+    pub(super) fn get_or_load_state<'b>(
+        &self,
+        guard: &'b mut Option<SyncState>,
+    ) -> Result<&'b mut SyncState, StoreError> {
         match guard {
             Some(state) => Ok(state),
             None => Ok(guard.insert(SyncState::open(self.state_store.clone(), &self.config.id)?)),
@@ -228,7 +233,7 @@ async fn check_push_permissions(server: &MispServerClient, capabilities: &MispSe
         warnings.push(format!("{}: {}", problem.message, problem.hint.unwrap_or_default()));
     }
 
-    match server.missing_permissions().await {
+    match server.fetch_missing_push_permissions().await {
         Ok(missing) if missing.is_empty() => {}
         Ok(missing) => warnings.push(format!(
             "the role of this key lacks {}: the server drops labels or events; use the role `Sync user`",

@@ -43,13 +43,13 @@ impl MispConnector {
     }
 
     /// Returns this connector's server as a recipient, if the event was pushed to it.
-    pub(crate) fn as_recipient(&self, event: &ObjectUuid) -> Result<Option<SubjectDataRecipient>, ServiceError> {
+    pub(crate) fn recipient_if_pushed(&self, event: &ObjectUuid) -> Result<Option<SubjectDataRecipient>, ServiceError> {
         let recipient = || SubjectDataRecipient { name: self.config.name.clone(), how: "pushed".to_owned() };
-        Ok(self.pushed_entry(event)?.filter(|entry| entry.progress().was_pushed).map(|_| recipient()))
+        Ok(self.load_pushed_entry(event)?.filter(|entry| entry.progress().was_pushed).map(|_| recipient()))
     }
 
     /// The sync entry, without details, of an event that the server may have received from this hub.
-    pub(crate) fn pushed_entry(&self, event: &ObjectUuid) -> Result<Option<SyncEntry>, StoreError> {
+    pub(crate) fn load_pushed_entry(&self, event: &ObjectUuid) -> Result<Option<SyncEntry>, StoreError> {
         Ok(SyncState::load_entry(&self.state_store, event)?.filter(SyncEntry::may_be_stored))
     }
 
@@ -60,9 +60,9 @@ impl MispConnector {
 
         let mut guard = self.state.try_lock().map_err(|_| {
             ServiceError::retryable_error(format!("`{}` is synchronising", self.config.name))
-                .hint("try again in a moment")
+                .with_hint("try again in a moment")
         })?;
-        self.open_state(&mut guard)?.clear_details(events)?;
+        self.get_or_load_state(&mut guard)?.clear_details(events)?;
 
         let uuids: Vec<String> = events.iter().map(ObjectUuid::hyphenated).collect();
         for event in self.last_report.lock().iter_mut().flat_map(|run| &mut run.events) {
@@ -72,6 +72,6 @@ impl MispConnector {
         }
 
         drop(guard);
-        Ok(self.storage.purge()?)
+        Ok(self.storage.expunge_deleted_and_replaced()?)
     }
 }

@@ -16,7 +16,7 @@ impl FailureCounter {
     }
 
     /// Returns the error when the threshold is reached, or when the server asks for a pause.
-    pub(super) fn record_failure(&mut self, error: ConnectorError) -> Result<()> {
+    pub(super) fn record_failure_or_abort(&mut self, error: ConnectorError) -> Result<()> {
         self.consecutive += 1;
         if self.consecutive >= FAILURES_MAX || error.retry_after().is_some() { Err(error) } else { Ok(()) }
     }
@@ -30,7 +30,7 @@ pub(super) struct StageErrors {
 
 impl StageErrors {
     /// Returns the error immediately if the server asks for a pause; otherwise defers it to `finish`.
-    pub(super) fn record(&mut self, outcome: Result<()>) -> Result<()> {
+    pub(super) fn defer_error_unless_throttled(&mut self, outcome: Result<()>) -> Result<()> {
         match outcome {
             Err(error) if error.retry_after().is_some() => return Err(error),
             Err(error) if self.error.is_none() => self.error = Some(error),

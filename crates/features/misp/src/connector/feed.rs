@@ -7,10 +7,10 @@ use cresset_protocol::ids::ObjectUuid;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::json_members::read_members;
+use super::json_members::filter_map_members;
 use super::server::{
-    EVENT_BYTES_MAX, INDEX_BYTES_MAX, RemoteEventIndex, RemoteIndexEntry, body_if_found, parse_number, read_index,
-    read_key, with_if_none_match,
+    EVENT_BYTES_MAX, INDEX_BYTES_MAX, RemoteEventIndex, RemoteIndexEntry, body_if_found, parse_index_if_modified,
+    parse_number, read_key, with_if_none_match,
 };
 use super::{ConnectorConfig, ConnectorError, Result};
 
@@ -21,7 +21,7 @@ pub(super) struct MispFeedClient {
 
 impl MispFeedClient {
     /// Reads the key, if there is one. Nothing is sent yet.
-    pub(super) fn connect(config: &ConnectorConfig) -> Result<Self> {
+    pub(super) fn with_config(config: &ConnectorConfig) -> Result<Self> {
         let key = config.key_file.as_deref().map(read_key).transpose()?;
         Ok(Self { remote: OutboundClient::new(&config.url, &config.egress)?, key })
     }
@@ -29,8 +29,8 @@ impl MispFeedClient {
     /// Lists the feed's events; `None` if the manifest still has the `known` entity tag.
     pub(super) async fn fetch_index(&self, known: Option<&str>) -> Result<Option<RemoteEventIndex>> {
         const WHAT: &str = "manifest.json";
-        read_index(WHAT, self.fetch(WHAT, known, INDEX_BYTES_MAX).await?, |body| {
-            let lines = read_members(WHAT, body, |uuid, line: &RawValue| Some(parse_manifest_entry(uuid, line)))?;
+        parse_index_if_modified(WHAT, self.fetch(WHAT, known, INDEX_BYTES_MAX).await?, |body| {
+            let lines = filter_map_members(WHAT, body, |uuid, line: &RawValue| Some(parse_manifest_entry(uuid, line)))?;
             let events: Vec<RemoteIndexEntry> = lines.iter().flatten().copied().collect();
             // Invalid entries are skipped, but a document with no valid entry is not a manifest (it may be an error message).
             if events.is_empty() && !lines.is_empty() { Err(ConnectorError::Unreadable(WHAT)) } else { Ok(events) }

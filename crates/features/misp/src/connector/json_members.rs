@@ -12,7 +12,7 @@ use super::{ConnectorError, Result};
 const MEMBERS_MAX: usize = 600_000;
 
 /// Maps the members of a JSON array or object with `keep`. Array members have an empty name.
-pub(super) fn read_members<'b, T: Deserialize<'b>, K>(
+pub(super) fn filter_map_members<'b, T: Deserialize<'b>, K>(
     what: &'static str,
     body: &'b [u8],
     keep: impl FnMut(&str, T) -> Option<K>,
@@ -62,7 +62,8 @@ mod tests {
 
     #[test]
     fn a_list_ends_at_its_limit() {
-        let count = |text: &str| read_members("x", text.as_bytes(), |_, _: IgnoredAny| Some(())).map(|kept| kept.len());
+        let count =
+            |text: &str| filter_map_members("x", text.as_bytes(), |_, _: IgnoredAny| Some(())).map(|kept| kept.len());
         assert_eq!(count(&format!("[{}{{}}]", "{},".repeat(MEMBERS_MAX - 1))).unwrap(), MEMBERS_MAX);
         assert!(count(&format!("[{}{{}}]", "{},".repeat(MEMBERS_MAX))).is_err());
         assert_eq!((count("[]").unwrap(), count(r#"{"a":1,"b":[2]}"#).unwrap()), (0, 2));

@@ -31,18 +31,18 @@ pub(super) fn record_unlisted(state: &mut SyncState, listed: &[RemoteIndexEntry]
         .filter(|(event, entry)| entry.is_theirs && entry.outcome.is_published_and_listed() && !listed.contains(event));
     let missing =
         missing.map(|(event, entry)| (*event, SyncEntry { outcome: SyncOutcome::Unlisted, ..entry.clone() })).collect();
-    state.record(missing)?;
+    state.record_outcomes(missing)?;
     Ok(())
 }
 
 /// Queries the server about each missing event, and withdraws those that were deleted or unpublished.
-pub(super) async fn check_unlisted(
+pub(super) async fn check_and_withdraw_unlisted(
     connector: &MispConnector,
     source: &PullSource,
     state: &mut SyncState,
 ) -> Result<()> {
     let PullSource::Server(server) = source else { return Ok(()) };
-    let waiting = record_withdrawn(connector, state)?;
+    let waiting = record_withdrawn_and_count_pending(connector, state)?;
     let gone = find_removed_events(server, state).await?;
 
     // A mass loss is more likely a fault than an intent, so it is left to an operator.
@@ -58,11 +58,11 @@ pub(super) async fn check_unlisted(
     // Withdraw each event if that is enabled and safe. Otherwise, record advice for the operator.
     for (event, entry) in gone {
         let entry = if connector.config.withdraw && !is_mass_loss {
-            withdraw(connector, event, entry).await?
+            withdraw_event_as_error(connector, event, entry).await?
         } else {
             SyncEntry { detail: format_withdrawal_advice(&connector.config.name, &event, is_mass_loss), ..entry }
         };
-        state.record(vec![(event, entry)])?;
+        state.record_outcomes(vec![(event, entry)])?;
     }
     Ok(())
 }
@@ -84,11 +84,11 @@ async fn find_removed_events(server: &MispServerClient, state: &mut SyncState) -
         match classify_unlisted_event(server, &event, &entry).await {
             Ok(SyncOutcome::Unlisted) if entry.is_edited => {}
             Ok(SyncOutcome::Unlisted) => {
-                state.record(vec![(event, SyncEntry { is_edited: true, ..entry })])?;
+                state.record_outcomes(vec![(event, SyncEntry { is_edited: true, ..entry })])?;
             }
             Ok(outcome) => removed.push((event, SyncEntry { outcome, ..entry })),
             Err(error) => {
-                failures.record_failure(error)?;
+                failures.record_failure_or_abort(error)?;
                 continue;
             }
         }
@@ -105,7 +105,9 @@ async fn classify_unlisted_event(
 ) -> Result<SyncOutcome> {
     Ok(match server.has_event(event).await? {
         false => SyncOutcome::Deleted,
-        true if !entry.is_edited && server.is_unpublished(event, entry.version).await? => SyncOutcome::Unpublished,
+        true if !entry.is_edited && server.is_unpublished_without_edit(event, entry.version).await? => {
+            SyncOutcome::Unpublished
+        }
         true => SyncOutcome::Unlisted,
     })
 }
@@ -119,7 +121,7 @@ fn is_mass_loss(gone: usize, listed: usize, waiting: usize) -> bool {
 }
 
 /// Records the events that an operator has withdrawn, and returns how many still await an operator.
-fn record_withdrawn(connector: &MispConnector, state: &mut SyncState) -> Result<usize> {
+fn record_withdrawn_and_count_pending(connector: &MispConnector, state: &mut SyncState) -> Result<usize> {
     let mut withdrawn = Vec::new();
     let mut waiting = 0;
     for (event, entry) in state.entries_with_outcome(&[SyncOutcome::Deleted, SyncOutcome::Unpublished]) {
@@ -128,12 +130,12 @@ fn record_withdrawn(connector: &MispConnector, state: &mut SyncState) -> Result<
             _ => waiting += 1,
         }
     }
-    state.record(withdrawn)?;
+    state.record_outcomes(withdrawn)?;
     Ok(waiting)
 }
 
 /// Withdraws an event with class `error`, so that recipients keep a hidden copy and nothing is lost.
-async fn withdraw(connector: &MispConnector, event: ObjectUuid, entry: SyncEntry) -> Result<SyncEntry> {
+async fn withdraw_event_as_error(connector: &MispConnector, event: ObjectUuid, entry: SyncEntry) -> Result<SyncEntry> {
     let detail = format!("{} on the server", entry.outcome.name());
     let request = connector.withdrawal_request(event, &detail);
     let publisher = connector.publisher.clone();
@@ -143,7 +145,7 @@ async fn withdraw(connector: &MispConnector, event: ObjectUuid, entry: SyncEntry
         for (number, _) in
             publisher.list_held()?.iter().filter(|(_, held)| held.objects.iter().all(|object| object.0 == event))
         {
-            publisher.cancel_hold(*number)?;
+            publisher.cancel_held_publish(*number)?;
         }
 
         // Leave an operator's withdrawal as it is: it must not be undone when the server publishes the event again.
@@ -182,12 +184,12 @@ impl MispConnector {
     /// Publishes an empty last version of an event that was deleted on the server or may no longer be shared, so that every holder deletes
     /// its content, and withdraws the versions before it.
     pub async fn withdraw(&self, event: &str) -> Result<PublishResponse, ServiceError> {
-        let invalid = |_| ServiceError::usage(format!("invalid event UUID `{event}`"));
+        let invalid = |_| ServiceError::usage_error(format!("invalid event UUID `{event}`"));
         let uuid = ObjectUuid::parse_hyphenated(event).map_err(invalid)?;
 
         // The sync state stays locked, so that no run interferes.
         let mut guard = self.state.lock().await;
-        let state = self.open_state(&mut guard)?;
+        let state = self.get_or_load_state(&mut guard)?;
         let entry =
             find_withdrawable_entry(state, &uuid).ok_or_else(|| not_withdrawable_error(event, &self.config.name))?;
 
@@ -195,7 +197,7 @@ impl MispConnector {
         let contributions = &self.events.contributions;
         let now = self.hub.now();
         let _lock =
-            contributions.try_lock(uuid).ok_or_else(|| ServiceError::usage("somebody is changing this event"))?;
+            contributions.try_lock(uuid).ok_or_else(|| ServiceError::usage_error("somebody is changing this event"))?;
         let (version, last_version) = self.build_emptied_event(uuid, now)?;
 
         // Skip the hold window (the publishing delay), because the withdrawal below would cancel a delayed publish.
@@ -206,7 +208,7 @@ impl MispConnector {
         if report.objects.iter().all(|object| object.refused.is_none()) {
             let request = self.withdrawal_request(uuid, "deleted or restricted on the server");
             cresset_tasks::block_in_place(|| self.events.withdrawals.withdraw_up_to(&request, version))?;
-            state.record(vec![(uuid, SyncEntry { may_return: true, ..entry.into_withdrawn() })])?;
+            state.record_outcomes(vec![(uuid, SyncEntry { may_return: true, ..entry.into_withdrawn() })])?;
             // Keep it out of the next run's report.
             state.take_changed();
         }
@@ -219,13 +221,13 @@ impl MispConnector {
         uuid: ObjectUuid,
         now: UnixSeconds,
     ) -> Result<(ObjectVersion, Contribution), ServiceError> {
-        let incomplete = || ServiceError::not_found_text("this hub does not have the complete event");
+        let incomplete = || ServiceError::not_found_with_message("this hub does not have the complete event");
         let published = self.events.contributions.load_published(&uuid)?.ok_or_else(incomplete)?;
         let document = published.native.ok_or_else(incomplete)?;
 
-        let emptied = forget_all(&document, now).map_err(ServiceError::integrity)?;
+        let emptied = forget_all(&document, now).map_err(ServiceError::integrity_error)?;
         let successor = Contribution::read(emptied, Creator::IfUnnamed(&host_organisation(&self.hub)), uuid, now)
-            .map_err(ServiceError::integrity)?;
+            .map_err(ServiceError::integrity_error)?;
         Ok((published.version, successor))
     }
 }
@@ -238,7 +240,7 @@ fn find_withdrawable_entry(state: &SyncState, event: &ObjectUuid) -> Option<Sync
 
 fn not_withdrawable_error(event: &str, name: &str) -> ServiceError {
     let message = format!("event {event} was not published for `{name}`, or is still shared by that server");
-    ServiceError::not_found_text(message).hint(
+    ServiceError::not_found_with_message(message).with_hint(
         "`cresset misp status` lists the events that can be withdrawn; change any other event where it was published",
     )
 }

@@ -21,7 +21,11 @@ const PAGES_MAX: usize = 20;
 
 /// Imports the new proposals (suggested changes to events) of a MISP server's local organisations. Those of other
 /// organisations arrive through their own hubs.
-pub(super) async fn pull(connector: &MispConnector, source: &PullSource, state: &mut SyncState) -> Result<()> {
+pub(super) async fn pull_and_share_proposals(
+    connector: &MispConnector,
+    source: &PullSource,
+    state: &mut SyncState,
+) -> Result<()> {
     let PullSource::Server(server) = source else { return Ok(()) };
 
     // List the proposals since the time at which the last run stopped.

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use cresset_gateway::outbound::OutboundError;
-use cresset_hub::catalog::ownership::{Owner, source_organisation};
+use cresset_hub::catalog::ownership::{Owner, derive_source_organisation_id};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::publish::PublishError;
 use cresset_hub::publish::request::PublishQuery;
@@ -41,19 +41,19 @@ const UNSHARED: [SyncOutcome; 5] =
 /// Maximum retries of a missing or invalid feed file. A web server may serve the manifest before the file is complete.
 const FEED_ATTEMPTS_MAX: u32 = 24;
 
-pub(super) async fn run(connector: &MispConnector, state: &mut SyncState) -> Result<()> {
+pub(super) async fn pull_from_source(connector: &MispConnector, state: &mut SyncState) -> Result<()> {
     state.is_listed = false;
     // An event fetched while this hub cannot publish would be recorded as permanently rejected.
     connector.publisher.check_ready().map_err(ConnectorError::Paused)?;
-    let source = PullSource::connect(&connector.config)?;
-    record_index_changes(connector, &source, state).await?;
+    let source = PullSource::with_config(&connector.config)?;
+    queue_new_and_changed_events(connector, &source, state).await?;
     state.is_listed = true;
 
     let mut stages = StageErrors::default();
-    stages.record(process_waiting(connector, &source, state).await)?;
-    stages.record(missing::check_unlisted(connector, &source, state).await)?;
-    stages.record(sightings::pull(connector, &source, state).await)?;
-    stages.record(proposals::pull(connector, &source, state).await)?;
+    stages.defer_error_unless_throttled(process_waiting(connector, &source, state).await)?;
+    stages.defer_error_unless_throttled(missing::check_and_withdraw_unlisted(connector, &source, state).await)?;
+    stages.defer_error_unless_throttled(sightings::pull(connector, &source, state).await)?;
+    stages.defer_error_unless_throttled(proposals::pull_and_share_proposals(connector, &source, state).await)?;
     stages.finish()
 }
 
@@ -61,16 +61,17 @@ pub(super) async fn run(connector: &MispConnector, state: &mut SyncState) -> Res
 async fn process_waiting(connector: &MispConnector, source: &PullSource, state: &mut SyncState) -> Result<()> {
     let mut failures = FailureCounter::default();
     for (event, waiting) in list_due_events(connector, state) {
-        match pull_event(connector, source, state, &event, &waiting).await {
+        match download_and_publish_event(connector, source, state, &event, &waiting).await {
             Ok(outcome) => {
-                state.record(vec![(event, build_pulled_entry(connector, &event, &waiting, outcome)?)])?;
+                state.record_outcomes(vec![(event, build_pulled_entry(connector, &event, &waiting, outcome)?)])?;
                 failures.record_success();
             }
             Err(error) => {
                 // Reread the entry: the attempt may have recorded the server as the event's owner.
                 let current = state.get(&event).cloned().unwrap_or(waiting);
-                state.record(vec![(event, current.into_failed(SyncOutcome::Waiting, error_message(&error)))])?;
-                failures.record_failure(error)?;
+                state
+                    .record_outcomes(vec![(event, current.into_failed(SyncOutcome::Waiting, error_message(&error)))])?;
+                failures.record_failure_or_abort(error)?;
             }
         }
     }
@@ -108,14 +109,18 @@ fn build_pulled_entry(
 }
 
 /// Reads the event index of a MISP server or feed, and queues the events that are new or changed for fetching.
-async fn record_index_changes(connector: &MispConnector, source: &PullSource, state: &mut SyncState) -> Result<()> {
+async fn queue_new_and_changed_events(
+    connector: &MispConnector,
+    source: &PullSource,
+    state: &mut SyncState,
+) -> Result<()> {
     // If the sharing rules have changed since the last run, events that were not shared get another chance.
     let basis = rules_digest(connector);
     let is_same_basis = state.cursor().basis == basis;
     if !is_same_basis {
-        retry_unshared_events(state)?;
+        requeue_unshared_events(state)?;
     }
-    retry_expired_holds(connector, state)?;
+    requeue_expired_holds(connector, state)?;
     record_ended_holds(connector, state)?;
 
     // Under changed rules the index must be read again, even if it is the same.
@@ -125,11 +130,11 @@ async fn record_index_changes(connector: &MispConnector, source: &PullSource, st
 
     // Queue the new events. The queue is bounded, so some may be left out.
     let local_creators = source.fetch_local_creators(&connector.config).await?;
-    state.left_out = state.record(select_new_events(&index.events, local_creators.as_ref(), state))?;
+    state.left_out = state.record_outcomes(select_new_events(&index.events, local_creators.as_ref(), state))?;
 
     if connector.config.kind == MispSourceKind::Server {
         missing::record_unlisted(state, &index.events)?;
-        sightings::record_listed(state, &index.events)?;
+        sightings::record_last_sighting_times(state, &index.events)?;
     }
 
     // Drop the entity tag if some events did not fit into the state, so that the next run lists them again.
@@ -139,9 +144,11 @@ async fn record_index_changes(connector: &MispConnector, source: &PullSource, st
 }
 
 /// Queues the events that were not shared: under other rules, or with another version of this program, they may be.
-fn retry_unshared_events(state: &mut SyncState) -> Result<()> {
+fn requeue_unshared_events(state: &mut SyncState) -> Result<()> {
     let unshared = state.entries_with_outcome(&UNSHARED).into_iter();
-    state.record(unshared.map(|(event, entry)| (event, waiting_entry(entry.version, Some(&entry)))).collect())?;
+    state.record_outcomes(
+        unshared.map(|(event, entry)| (event, waiting_entry(entry.version, Some(&entry)))).collect(),
+    )?;
     Ok(())
 }
 
@@ -154,7 +161,7 @@ fn select_new_events(
     let mut entries = Vec::new();
     for event in listed {
         let is_local = creators.is_none_or(|local| event.creator.is_some_and(|creator| local.contains(&creator)));
-        if is_local && is_new(event, state) {
+        if is_local && is_unprocessed_version(event, state) {
             entries.push((event.uuid, waiting_entry(event.timestamp, state.get(&event.uuid))));
         }
     }
@@ -176,7 +183,7 @@ fn restore_pushed_uuids(listed: &mut [RemoteIndexEntry], state: &SyncState) {
 
 /// Requeues events whose hold expired during a long outage and is no longer released automatically. Holds that an operator
 /// cancelled are not retried.
-fn retry_expired_holds(connector: &MispConnector, state: &mut SyncState) -> Result<()> {
+fn requeue_expired_holds(connector: &MispConnector, state: &mut SyncState) -> Result<()> {
     let on_hold: BTreeMap<ObjectUuid, SyncEntry> =
         state.entries_with_outcome(&[SyncOutcome::OnHold]).into_iter().collect();
     if on_hold.is_empty() {
@@ -188,8 +195,8 @@ fn retry_expired_holds(connector: &MispConnector, state: &mut SyncState) -> Resu
         let &[(event, version)] = held.objects.as_slice() else { continue };
         let Some(entry) = on_hold.get(&event) else { continue };
         // If it cannot be cancelled now, the next run tries again.
-        if entry.version == version.0 && connector.publisher.cancel_hold(number).is_ok() {
-            state.record(vec![(event, waiting_entry(entry.version, Some(entry)))])?;
+        if entry.version == version.0 && connector.publisher.cancel_held_publish(number).is_ok() {
+            state.record_outcomes(vec![(event, waiting_entry(entry.version, Some(entry)))])?;
         }
     }
     Ok(())
@@ -198,7 +205,7 @@ fn retry_expired_holds(connector: &MispConnector, state: &mut SyncState) -> Resu
 fn record_ended_holds(connector: &MispConnector, state: &mut SyncState) -> Result<()> {
     for (event, entry) in state.entries_with_outcome(&[SyncOutcome::OnHold]) {
         if matches!(decide_without_fetching(connector, &event, &entry)?, Some((SyncOutcome::Unchanged, _))) {
-            state.record(vec![(event, SyncEntry { outcome: SyncOutcome::Published, ..entry })])?;
+            state.record_outcomes(vec![(event, SyncEntry { outcome: SyncOutcome::Published, ..entry })])?;
         }
     }
     Ok(())
@@ -211,7 +218,7 @@ fn waiting_entry(version: u64, before: Option<&SyncEntry>) -> SyncEntry {
 }
 
 /// Whether a version has not been processed yet. An event that was offered to the server is never published for it.
-fn is_new(event: &RemoteIndexEntry, state: &SyncState) -> bool {
+fn is_unprocessed_version(event: &RemoteIndexEntry, state: &SyncState) -> bool {
     state.get(&event.uuid).is_none_or(|entry| {
         !entry.outcome.was_offered() && (entry.version != event.timestamp || entry.outcome.is_missing())
     })
@@ -228,7 +235,7 @@ fn rules_digest(connector: &MispConnector) -> String {
 
 /// Downloads, checks and publishes one event. After an error at the server or this hub, the event is retried in the
 /// next run.
-async fn pull_event(
+async fn download_and_publish_event(
     connector: &MispConnector,
     source: &PullSource,
     state: &mut SyncState,
@@ -277,7 +284,7 @@ async fn claim_and_publish(
     }
 
     // Record ownership before publishing. Otherwise, after a crash, the next version would seem to change another owner's event.
-    state.record(vec![(*event, SyncEntry { is_theirs: true, ..waiting.clone() })])?;
+    state.record_outcomes(vec![(*event, SyncEntry { is_theirs: true, ..waiting.clone() })])?;
     let claim = ownership_claim(*event, owner_organisation(connector), Some(contribution.version));
     connector.publisher.claim_object(&claim).map_err(|error| ConnectorError::Paused(error.message))?;
 
@@ -416,7 +423,7 @@ fn decide_without_fetching(
 
 /// The owner of the events that a connector publishes.
 fn owner_organisation(connector: &MispConnector) -> ObjectUuid {
-    source_organisation(&format!("misp/{}", connector.config.id))
+    derive_source_organisation_id(&format!("misp/{}", connector.config.id))
 }
 
 /// The lowest version for republishing an event that the connector withdrew. MISP reuses the old timestamp, and the next number
@@ -426,7 +433,7 @@ fn min_republish_version(
     event: &ObjectUuid,
     waiting: &SyncEntry,
 ) -> Result<Option<ObjectVersion>> {
-    if !waiting.may_return || connector.events.withdrawals.class_of(event)? != Some(Class::Error) {
+    if !waiting.may_return || connector.events.withdrawals.latest_withdrawal_class(event)? != Some(Class::Error) {
         return Ok(None);
     }
     let newest = connector.publisher.known_versions(event)?.pop();

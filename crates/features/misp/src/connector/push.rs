@@ -30,7 +30,7 @@ const OFFERED_MAX: usize = 1_000;
 ///
 /// With [`SyncDirection::Update`], only events that were pushed before are updated or retracted. `retries` also
 /// resends events that the server stored incompletely.
-pub(super) async fn run(
+pub(super) async fn push_to_server(
     connector: &MispConnector,
     state: &mut SyncState,
     direction: SyncDirection,
@@ -92,7 +92,7 @@ async fn plan_push(
 
 /// Connects to the server, and checks that the API key has the sync permission.
 async fn connect_for_sync(connector: &MispConnector) -> Result<(MispServerClient, MispServerCapabilities)> {
-    let server = MispServerClient::connect(&connector.config)?;
+    let server = MispServerClient::with_config(&connector.config)?;
     let capabilities = server.fetch_capabilities().await?;
     if !capabilities.can_sync {
         // Without the sync permission, the server would record the sync user's organisation as each event's creator.
@@ -108,26 +108,30 @@ async fn execute_push(connector: &MispConnector, state: &mut SyncState, plan: Pu
 
     // A stage that fails does not keep the later ones from running.
     let mut stages = StageErrors::default();
-    stages.record(retraction::run(connector, &server, state, retractions).await)?;
-    stages.record(push_all(connector, &server, state, updates, &mut FailureCounter::default()).await)?;
-    stages.record(offer_events(connector, &server, state, &offers).await)?;
+    stages.defer_error_unless_throttled(retraction::retract_events(connector, &server, state, retractions).await)?;
+    stages.defer_error_unless_throttled(
+        push_all(connector, &server, state, updates, &mut FailureCounter::default()).await,
+    )?;
+    stages.defer_error_unless_throttled(offer_and_push_events(connector, &server, state, &offers).await)?;
     if is_full_push && capabilities.can_push_sightings {
-        stages.record(sightings::push(connector, &server, state, &visible).await)?;
+        stages.defer_error_unless_throttled(sightings::push(connector, &server, state, &visible).await)?;
     }
     if is_full_push {
-        stages.record(context::push(connector, &server, &capabilities, state, &visible).await)?;
+        stages.defer_error_unless_throttled(
+            context::push_clusters_and_annotations(connector, &server, &capabilities, state, &visible).await,
+        )?;
     }
     stages.finish()
 }
 
 fn has_sightings_or_context_to_push(state: &SyncState, visible: &BTreeMap<ObjectUuid, EventFingerprint>) -> bool {
     let lacks_context =
-        |(event, fingerprint)| state.get(event).is_some_and(|entry| context::is_due(entry, fingerprint));
+        |(event, fingerprint)| state.get(event).is_some_and(|entry| context::needs_context_push(entry, fingerprint));
     sightings::events_with_new_sightings(state, visible).next().is_some() || visible.iter().any(lacks_context)
 }
 
 /// Offers events to the server in batches, and pushes those that it asks for.
-async fn offer_events(
+async fn offer_and_push_events(
     connector: &MispConnector,
     server: &MispServerClient,
     state: &mut SyncState,
@@ -143,7 +147,7 @@ async fn offer_events(
         let known = known
             .into_iter()
             .map(|(event, fingerprint)| (event, SyncEntry::new(fingerprint.version, SyncOutcome::Known, "")));
-        state.record(known.collect())?;
+        state.record_outcomes(known.collect())?;
         push_all(connector, server, state, wanted, &mut failures).await?;
     }
     Ok(())
@@ -172,7 +176,7 @@ fn is_up_to_date(entry: &SyncEntry, fingerprint: &EventFingerprint) -> bool {
     let is_due = is_outdated(entry, fingerprint, true) || (marks.was_pushed && marks.view != fingerprint.view);
     (entry.outcome.is_from_server() || !is_due)
         && [0, marks.pushed_sightings_digest].contains(&fingerprint.sightings)
-        && !context::is_due(entry, fingerprint)
+        && !context::needs_context_push(entry, fingerprint)
 }
 
 /// Selects the events to push to a MISP server: `updates` were pushed before and have changed, and `offers` may be
@@ -221,7 +225,7 @@ async fn push_all(
         let previous = state.get(&event).cloned();
         let push = EventPush { connector, server, event, version: fingerprint.version, previous: previous.as_ref() };
         if push.previous_progress().was_pushed || push.record_first_attempt(state)? {
-            push.run_and_record(state, fingerprint.view, failures).await?;
+            push.push_and_record_outcome(state, fingerprint.view, failures).await?;
         }
     }
 
@@ -289,11 +293,16 @@ impl EventPush<'_> {
     }
 
     /// Pushes the event to the MISP server and records the outcome. `view` is a digest of what the server may see.
-    async fn run_and_record(&self, state: &mut SyncState, view: u64, failures: &mut FailureCounter) -> Result<()> {
+    async fn push_and_record_outcome(
+        &self,
+        state: &mut SyncState,
+        view: u64,
+        failures: &mut FailureCounter,
+    ) -> Result<()> {
         let before = self.previous_progress();
         let mut progress = SyncProgress { was_pushed: true, ..before };
 
-        match self.run(state, &mut progress).await {
+        match self.push_and_retract_elements(state, &mut progress).await {
             // The server has answered. If it declined a first push, there is nothing to retract later.
             Ok(Some(entry)) => {
                 let was_pushed = before.was_pushed || entry.outcome != SyncOutcome::Declined;
@@ -309,7 +318,7 @@ impl EventPush<'_> {
             Err(error) => {
                 let failed = failed_push_entry(self.previous.cloned(), self.version, &error);
                 self.record_entry(state, failed, progress.with_failed_update())?;
-                failures.record_failure(error)?;
+                failures.record_failure_or_abort(error)?;
             }
         }
         Ok(())
@@ -317,7 +326,7 @@ impl EventPush<'_> {
 
     /// Stores the event's entry with `progress`. Returns the number of entries that did not fit.
     fn record_entry(&self, state: &mut SyncState, entry: SyncEntry, progress: SyncProgress) -> Result<usize> {
-        Ok(state.record(vec![(self.event, SyncEntry { marks: Some(progress), ..entry })])?)
+        Ok(state.record_outcomes(vec![(self.event, SyncEntry { marks: Some(progress), ..entry })])?)
     }
 
     /// Returns whether an earlier push left this very version on the server.
@@ -329,7 +338,11 @@ impl EventPush<'_> {
 
     /// Pushes the event, and deletes elements that the server is no longer allowed to have. Returns `None` if there
     /// is nothing to push. After an error, the next run retries.
-    async fn run(&self, state: &mut SyncState, progress: &mut SyncProgress) -> Result<Option<SyncEntry>> {
+    async fn push_and_retract_elements(
+        &self,
+        state: &mut SyncState,
+        progress: &mut SyncProgress,
+    ) -> Result<Option<SyncEntry>> {
         let mut undeleted = 0;
 
         // Some MISP versions ignore a deletion that also empties the element, so fall back to a bare one.
@@ -363,9 +376,9 @@ impl EventPush<'_> {
         }
 
         // Serialise the event, and note what the server should have afterwards.
-        let serialised = connector.read(move |reader| {
+        let serialised = connector.read_as_server_account(move |reader| {
             let Some(body) = serialise_event(reader, event)? else { return Ok(None) };
-            Ok(Some((RemoteCopy::read("events/add", &body), body)))
+            Ok(Some((RemoteCopy::parse_view_response("events/add", &body), body)))
         });
         let Some((expected, body)) = serialised.await? else { return Ok(None) };
         let expected = expected?;
@@ -390,10 +403,10 @@ impl EventPush<'_> {
         let Self { connector, server, event, .. } = *self;
 
         // Load the event as policy lets the server see it, and the elements that this hub knows of.
-        let Some(mut body) = connector.read(move |reader| load_document(reader, event)).await? else {
+        let Some(mut body) = connector.read_as_server_account(move |reader| load_document(reader, event)).await? else {
             return Ok(UpdateAttempt::Hidden);
         };
-        let known = connector.read(move |reader| reader.known_elements(&event)).await?;
+        let known = connector.read_as_server_account(move |reader| reader.collect_known_elements(&event)).await?;
         let Some(fields) = body.get_mut("Event").and_then(Value::as_object_mut) else {
             return Ok(UpdateAttempt::Hidden);
         };
@@ -402,22 +415,24 @@ impl EventPush<'_> {
         let missing = MissingOnServer::from_comparison(&RemoteCopy::from_outgoing_event(fields)?, &remote);
         let update = add_retractions(fields, &remote, &known, deletion);
         let is_current = missing.describe().is_none() && !update.differs;
-        if let Some(outcome) = self.skip_needless_update(&remote, is_current, &update.removed) {
+        if let Some(outcome) = self.outcome_if_unchanged(&remote, is_current, &update.removed) {
             return Ok(outcome);
         }
 
         // Proposals would keep a removed value. Deleting them changes the server's copy, and ours must be newer.
         let is_removed = |element: &ObjectUuid| update.removed.contains(element);
-        if let Some(changed) = retraction::remove_proposals(server, &event, &remote, &is_removed).await? {
+        if let Some(changed) =
+            retraction::delete_attributes_with_proposals(server, &event, &remote, &is_removed).await?
+        {
             raise_timestamp_above(fields, changed.saved);
         }
         let expected = RemoteCopy::from_outgoing_event(fields)?;
         drop(remote);
-        self.send_update(body, &expected, &update.removed).await
+        self.send_and_verify_update(body, &expected, &update.removed).await
     }
 
     /// Returns the outcome if an update would change nothing. Each push alerts the server's users, so none is sent.
-    fn skip_needless_update(
+    fn outcome_if_unchanged(
         &self,
         remote: &RemoteCopy,
         is_current: bool,
@@ -436,7 +451,7 @@ impl EventPush<'_> {
     }
 
     /// Sends an updated event to the MISP server, and checks that it has stored it and deleted the `removed` elements.
-    async fn send_update(
+    async fn send_and_verify_update(
         &self,
         body: Value,
         expected: &RemoteCopy,
@@ -474,14 +489,14 @@ fn verify_push(version: u64, pushed: &RemoteCopy, remote: Option<&RemoteCopy>) -
 
 /// The parts of an event that the server is allowed to have, for comparison with its copy.
 fn load_document(reader: &EventReader<'_>, event: ObjectUuid) -> Result<Option<Value>, StoreError> {
-    let whole = reader.open_for_push(&event)?.and_then(|event| event.join_portions());
+    let whole = reader.open_and_record_for_push(&event)?.and_then(|event| event.join_portions());
     Ok(whole.map(|event| into_server_form(event).into_document()))
 }
 
 /// Serialises the parts of an event that the server is allowed to have, portion by portion.
 fn serialise_event(reader: &EventReader<'_>, event: ObjectUuid) -> Result<Option<Vec<u8>>, StoreError> {
     // The text stays compressed until the decoded event is dropped.
-    let text = reader.open_for_push(&event)?.and_then(|event| {
+    let text = reader.open_and_record_for_push(&event)?.and_then(|event| {
         let mut text = EventText::default();
         let mut document = DocumentWriter::new(&mut text).ok()?;
         for portion in event.portions() {
@@ -528,6 +543,6 @@ mod tests {
         let mut text = EventText::default();
         text.write_all(b"{").unwrap();
         let error = text.write_all(&vec![0; OBJECT_BYTES_MAX as usize]).unwrap_err();
-        assert_eq!((error.kind(), text.0.to_bytes()), (io::ErrorKind::FileTooLarge, b"{".to_vec()));
+        assert_eq!((error.kind(), text.0.decompress()), (io::ErrorKind::FileTooLarge, b"{".to_vec()));
     }
 }

@@ -77,7 +77,7 @@ pub(super) struct EventWrapper<T> {
 
 impl RemoteCopy {
     /// Parses the response to `events/view`.
-    pub(super) fn read(what: &'static str, body: &[u8]) -> Result<Self> {
+    pub(super) fn parse_view_response(what: &'static str, body: &[u8]) -> Result<Self> {
         if count_array_members(body) > MEMBERS_MAX {
             return Err(ConnectorError::Unreadable(what));
         }
@@ -329,7 +329,7 @@ mod tests {
     const UUID: &str = "0b1c2d3e-0000-4000-8000-000000000001";
 
     fn read(event: &Value) -> RemoteCopy {
-        RemoteCopy::read("x", json!({ "Event": event }).to_string().as_bytes()).unwrap()
+        RemoteCopy::parse_view_response("x", json!({ "Event": event }).to_string().as_bytes()).unwrap()
     }
 
     #[test]
@@ -354,19 +354,23 @@ mod tests {
     #[test]
     fn a_small_response_cannot_exhaust_memory() {
         let with = |members: String| format!(r#"{{"Event":{{"uuid":"{UUID}","Attribute":[{members}{{}}]}}}}"#);
-        assert!(RemoteCopy::read("x", with("{}, ".repeat(MEMBERS_MAX)).as_bytes()).is_err());
+        assert!(RemoteCopy::parse_view_response("x", with("{}, ".repeat(MEMBERS_MAX)).as_bytes()).is_err());
         assert!(
-            RemoteCopy::read("x", with(format!(r#"{{"value":"\"{}"}},"#, "[".repeat(2 * MEMBERS_MAX))).as_bytes())
-                .is_ok()
+            RemoteCopy::parse_view_response(
+                "x",
+                with(format!(r#"{{"value":"\"{}"}},"#, "[".repeat(2 * MEMBERS_MAX))).as_bytes()
+            )
+            .is_ok()
         );
-        let twins = RemoteCopy::read("x", with(format!(r#"{{"uuid":"{UUID}"}},"#).repeat(9)).as_bytes()).unwrap();
+        let twins = RemoteCopy::parse_view_response("x", with(format!(r#"{{"uuid":"{UUID}"}},"#).repeat(9)).as_bytes())
+            .unwrap();
         assert_eq!(twins.elements_in_list("Attribute").len(), 1);
     }
 
     #[test]
     fn anything_but_an_event_is_rejected() {
         for body in ["", "[]", "{}", r#"{"Event":[]}"#, r#"{"Event":{"uuid":{}}}"#, r#"{"Event":{"Attribute":{}}}"#] {
-            assert!(RemoteCopy::read("x", body.as_bytes()).is_err(), "{body}");
+            assert!(RemoteCopy::parse_view_response("x", body.as_bytes()).is_err(), "{body}");
         }
     }
 }

@@ -31,7 +31,7 @@ pub(super) async fn select_and_record(
         return Ok(Vec::new());
     }
 
-    let lookup = connector.read(move |reader| {
+    let lookup = connector.read_as_server_account(move |reader| {
         let mut retractions = Vec::new();
         for event in hidden {
             if let Some(unavailability) = reader.unavailability_reason(&event)? {
@@ -58,13 +58,13 @@ fn record_pending(state: &mut SyncState, retractions: &[(ObjectUuid, Unavailabil
             entries.push((*event, pending));
         }
     }
-    state.record(entries)?;
+    state.record_outcomes(entries)?;
     Ok(())
 }
 
 /// Takes back from a MISP server the pushed `events` that it may no longer see, and records each outcome. Stops
 /// after repeated failures.
-pub(super) async fn run(
+pub(super) async fn retract_events(
     connector: &MispConnector,
     server: &MispServerClient,
     state: &mut SyncState,
@@ -78,19 +78,21 @@ pub(super) async fn run(
         let Some(previous) = state.get(&event).cloned() else { continue };
         let known = match unavailability {
             // Elements that were added on the server stay.
-            Unavailability::Temporarily => Some(connector.read(move |reader| reader.known_elements(&event)).await?),
+            Unavailability::Temporarily => {
+                Some(connector.read_as_server_account(move |reader| reader.collect_known_elements(&event)).await?)
+            }
             Unavailability::Permanently => None,
         };
 
-        match retract(server, &event, known.as_ref(), &previous).await {
+        match empty_or_delete_event(server, &event, known.as_ref(), &previous).await {
             Ok(entry) => {
-                state.record(vec![(event, entry)])?;
+                state.record_outcomes(vec![(event, entry)])?;
                 failures.record_success();
             }
             Err(error) => {
                 let marks = Some(previous.progress().with_failed_update());
-                state.record(vec![(event, SyncEntry { detail: error_message(&error), marks, ..previous })])?;
-                failures.record_failure(error)?;
+                state.record_outcomes(vec![(event, SyncEntry { detail: error_message(&error), marks, ..previous })])?;
+                failures.record_failure_or_abort(error)?;
             }
         }
     }
@@ -99,7 +101,7 @@ pub(super) async fn run(
 }
 
 /// Removes an event from the server: empties the `known` elements or, if that is `None`, deletes the whole event.
-async fn retract(
+async fn empty_or_delete_event(
     server: &MispServerClient,
     event: &ObjectUuid,
     known: Option<&KnownElements>,
@@ -121,7 +123,7 @@ async fn retract(
     }
 
     if is_backing_off(previous) {
-        return Ok(report_remains(&remote, known, previous));
+        return Ok(build_final_retraction_entry(&remote, known, previous));
     }
     empty_remote_event(server, event, remote, known, previous).await
 }
@@ -140,7 +142,7 @@ async fn empty_remote_event(
     for proposal in &remote.proposals {
         server.check_for_refusal(server.discard_proposal(*proposal).await).await?;
     }
-    remote = remove_proposals(server, event, &remote, must_remove).await?.unwrap_or(remote);
+    remote = delete_attributes_with_proposals(server, event, &remote, must_remove).await?.unwrap_or(remote);
 
     // Some MISP versions ignore a deletion that also empties the element, so fall back to a bare one.
     for deletion in [DeletionMode::Emptied, DeletionMode::Bare] {
@@ -157,11 +159,11 @@ async fn empty_remote_event(
         remote = updated;
     }
 
-    Ok(report_remains(&remote, known, previous))
+    Ok(build_final_retraction_entry(&remote, known, previous))
 }
 
 /// Builds the final entry. Anything left that may have come from this hub is reported to the operator.
-fn report_remains(remote: &RemoteCopy, known: Option<&KnownElements>, previous: &SyncEntry) -> SyncEntry {
+fn build_final_retraction_entry(remote: &RemoteCopy, known: Option<&KnownElements>, previous: &SyncEntry) -> SyncEntry {
     let may_be_ours = &|element: &ObjectUuid| known.is_none_or(|known| known.may_contain(element));
     if is_empty(remote, may_be_ours) {
         return build_retracted_entry(previous);
@@ -176,7 +178,7 @@ fn build_retracted_entry(previous: &SyncEntry) -> SyncEntry {
 
 /// Hard-deletes retracted attributes that have proposals, because proposals repeat the value and survive a soft delete. If any were
 /// deleted, returns the server's updated copy, which stays unpublished until the retraction is sent.
-pub(super) async fn remove_proposals(
+pub(super) async fn delete_attributes_with_proposals(
     server: &MispServerClient,
     event: &ObjectUuid,
     remote: &RemoteCopy,
@@ -185,7 +187,7 @@ pub(super) async fn remove_proposals(
     let quoted = remote.all_attributes().filter(|attribute| !attribute.proposals.is_empty());
     let quoted: Vec<ObjectUuid> = quoted.filter_map(|attribute| attribute.uuid).filter(must_remove).collect();
     for attribute in &quoted {
-        server.check_for_refusal(server.delete_attribute(attribute).await).await?;
+        server.check_for_refusal(server.hard_delete_attribute(attribute).await).await?;
     }
     if quoted.is_empty() { Ok(None) } else { server.fetch_remote_copy(event).await }
 }

@@ -34,7 +34,7 @@ impl runner::Connector for ScheduledSync {
         }
         // Woken by a withdrawal. The run may never contact the server, so success says nothing about its health.
         let last = self.0.last_report.lock().clone();
-        let run = self.0.scheduled_sync(SyncDirection::Update).await;
+        let run = self.0.sync_without_retries(SyncDirection::Update).await;
         if run.events.is_empty() && run.error.is_none() {
             *self.0.last_report.lock() = last;
         }
@@ -44,7 +44,7 @@ impl runner::Connector for ScheduledSync {
 
 impl MispConnector {
     /// Runs now, and retries events that the server stored incompletely.
-    pub async fn sync(&self, direction: SyncDirection) -> SyncReport {
+    pub async fn sync_with_retries(&self, direction: SyncDirection) -> SyncReport {
         let is_pull = direction == SyncDirection::Pull;
         if !is_pull && self.config.kind == MispSourceKind::Feed {
             // Pushing to a feed is a usage error, and must not affect the feed's health.
@@ -64,18 +64,19 @@ impl MispConnector {
         };
 
         // The report has the error.
-        let _ = self.handle.run_now(command).await;
+        let _ = self.handle.run_operator_command(command).await;
         report
     }
 
     /// A scheduled run, which does not retry incompletely stored events.
-    pub async fn scheduled_sync(&self, direction: SyncDirection) -> SyncReport {
+    pub async fn sync_without_retries(&self, direction: SyncDirection) -> SyncReport {
         self.run_sync(direction, false).await
     }
 
     /// Runs one scheduled round: a pull and then a push, as far as each is configured.
     async fn run_round(&self) -> Result<(), ConnectorFailure> {
-        let pull_report = if self.config.pull { Some(self.scheduled_sync(SyncDirection::Pull).await) } else { None };
+        let pull_report =
+            if self.config.pull { Some(self.sync_without_retries(SyncDirection::Pull).await) } else { None };
         let pull_result = pull_report.as_ref().map_or(Ok(()), SyncReport::to_result);
         let must_pause = pull_report.as_ref().is_some_and(|report| report.retry_after.is_some());
         if self.config.kind == MispSourceKind::Feed || must_pause {
@@ -93,7 +94,8 @@ impl MispConnector {
         // The server's own events must be known before anything is pushed. Retractions are sent in any case.
         let is_listed = pull_result.is_ok() || self.state.lock().await.as_ref().is_some_and(|state| state.is_listed);
         let pushes = self.config.push && is_listed;
-        let push_report = self.scheduled_sync(if pushes { SyncDirection::Push } else { SyncDirection::Update }).await;
+        let push_report =
+            self.sync_without_retries(if pushes { SyncDirection::Push } else { SyncDirection::Update }).await;
 
         let was_idle_update = !pushes && push_report.events.is_empty() && push_report.error.is_none();
         if pull_result.is_err() || was_idle_update {
@@ -112,7 +114,7 @@ impl MispConnector {
 
     /// Checks that the server answers.
     async fn ping_server(&self) -> Result<(), ConnectorFailure> {
-        let ping = async { MispServerClient::connect(&self.config)?.fetch_capabilities().await };
+        let ping = async { MispServerClient::with_config(&self.config)?.fetch_capabilities().await };
         ping.await.map(drop).map_err(|error| ConnectorFailure::new(&error).with_retry_after(error.retry_after()))
     }
 
@@ -128,7 +130,7 @@ impl MispConnector {
         }
 
         self.handle.set_backlog(waiting + state.left_out as u64);
-        self.handle.set_problem(self.describe_backlog(state.left_out, failed));
+        self.handle.set_item_problem(self.describe_backlog(state.left_out, failed));
     }
 
     /// Explains to the operator that events were left out or, failing that, could not be transferred.

@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use super::json_members::read_members;
+use super::json_members::filter_map_members;
 use super::remote_copy::{EventWrapper, RemoteCopy};
 use super::{ConnectorConfig, ConnectorError, Result, error_message};
 
@@ -82,7 +82,7 @@ pub(super) struct RemoteEventIndex {
 
 impl MispServerClient {
     /// Reads the key. Nothing is sent yet.
-    pub(super) fn connect(config: &ConnectorConfig) -> Result<Self> {
+    pub(super) fn with_config(config: &ConnectorConfig) -> Result<Self> {
         let key = config.key_file.as_deref().map(read_key).transpose()?.ok_or(ConnectorError::NoServer)?;
         Ok(Self { remote: OutboundClient::new(&config.url, &config.egress)?, key })
     }
@@ -100,7 +100,9 @@ impl MispServerClient {
         let request = self.build_request(Method::POST, WHAT).json(&json!({ "minimal": 1, "published": 1 }));
         let response = self.remote.send(with_if_none_match(request, known), INDEX_BYTES_MAX).await?;
         // An invalid line is skipped.
-        read_index(WHAT, response, |body| read_members(WHAT, body, |_, line: RawIndexEntry<'_>| line.to_index_entry()))
+        parse_index_if_modified(WHAT, response, |body| {
+            filter_map_members(WHAT, body, |_, line: RawIndexEntry<'_>| line.to_index_entry())
+        })
     }
 
     /// One event as the server has it; `None` if it has none for this key.
@@ -125,7 +127,7 @@ impl MispServerClient {
 
         const WHAT: &str = "organisations/index";
         let response = self.get(WHAT, "organisations/index/scope:local", RESPONSE_BYTES_MAX).await?;
-        let local = read_members(WHAT, &response, |_, Found { organisation }| {
+        let local = filter_map_members(WHAT, &response, |_, Found { organisation }| {
             if !organisation.local {
                 return None;
             }
@@ -152,7 +154,7 @@ impl MispServerClient {
 
     /// Whether an event is unpublished and still has this timestamp. MISP also unpublishes an event whenever somebody edits it, but then
     /// advances its timestamp.
-    pub(super) async fn is_unpublished(&self, uuid: &ObjectUuid, saved: u64) -> Result<bool> {
+    pub(super) async fn is_unpublished_without_edit(&self, uuid: &ObjectUuid, saved: u64) -> Result<bool> {
         #[derive(Deserialize)]
         struct RemotePublishState<'a> {
             #[serde(borrow, default)]
@@ -171,7 +173,7 @@ impl MispServerClient {
     /// An event as the server has it, to be compared with what it should have.
     pub(super) async fn fetch_remote_copy(&self, uuid: &ObjectUuid) -> Result<Option<RemoteCopy>> {
         let Some(body) = self.fetch_event(uuid).await? else { return Ok(None) };
-        let read = cresset_tasks::spawn_blocking(move || RemoteCopy::read("events/view", &body)).await;
+        let read = cresset_tasks::spawn_blocking(move || RemoteCopy::parse_view_response("events/view", &body)).await;
         read.map_err(|_| ConnectorError::Stopped)?.map(Some)
     }
 
@@ -198,7 +200,7 @@ impl MispServerClient {
     }
 
     /// Hard-deletes an attribute, with its file and proposals.
-    pub(super) async fn delete_attribute(&self, uuid: &ObjectUuid) -> Result<()> {
+    pub(super) async fn hard_delete_attribute(&self, uuid: &ObjectUuid) -> Result<()> {
         self.post("attributes/delete", &format!("attributes/delete/{}/1", uuid.hyphenated()), None).await.map(drop)
     }
 
@@ -213,7 +215,12 @@ impl MispServerClient {
     }
 
     /// Pushes clusters, analyst data, or the proposals or sightings of an event.
-    pub(super) async fn push(&self, what: &'static str, event: Option<&ObjectUuid>, body: &Value) -> Result<()> {
+    pub(super) async fn push_related_data(
+        &self,
+        what: &'static str,
+        event: Option<&ObjectUuid>,
+        body: &Value,
+    ) -> Result<()> {
         let path = event.map_or_else(|| what.to_owned(), |event| format!("{what}/{}", format_remote_uuid(event)));
         self.post(what, &path, Some(body)).await.map(drop)
     }
@@ -242,7 +249,7 @@ impl MispServerClient {
             Err(ConnectorError::Refused { status: 403..=405, .. }) => return Ok(Vec::new()),
             body => body?,
         };
-        read_members(WHAT, &body, |_, found: Found<'_>| {
+        filter_map_members(WHAT, &body, |_, found: Found<'_>| {
             serde_json::from_str(Some(found.proposal.get()).filter(|text| text.len() <= PROPOSAL_BYTES_MAX)?).ok()
         })
     }
@@ -252,7 +259,7 @@ impl MispServerClient {
         const WHAT: &str = "analyst_data/filterAnalystDataForPush";
         let response = self.post(WHAT, WHAT, Some(offered)).await?;
         // PHP writes an empty object as a list.
-        let by_type = read_members(WHAT, &response, |_, times: &RawValue| {
+        let by_type = filter_map_members(WHAT, &response, |_, times: &RawValue| {
             serde_json::from_str::<BTreeMap<&str, &RawValue>>(times.get()).ok()
         })?;
         Ok(by_type.iter().flat_map(BTreeMap::keys).filter_map(|uuid| ObjectUuid::parse_hyphenated(uuid).ok()).collect())
@@ -301,12 +308,12 @@ impl MispServerClient {
 
     async fn post_for_uuids(&self, what: &'static str, path: &str, body: &Value) -> Result<BTreeSet<ObjectUuid>> {
         let response = self.post(what, path, Some(body)).await?;
-        read_members(what, &response, |_, uuid: String| ObjectUuid::parse_hyphenated(&uuid).ok())
+        filter_map_members(what, &response, |_, uuid: String| ObjectUuid::parse_hyphenated(&uuid).ok())
             .map(BTreeSet::from_iter)
     }
 
     /// Permissions that pushing needs and that the role of the hub's user lacks.
-    pub(super) async fn missing_permissions(&self) -> Result<Vec<&'static str>> {
+    pub(super) async fn fetch_missing_push_permissions(&self) -> Result<Vec<&'static str>> {
         let user = self.fetch_user().await?;
         let role = user.get("Role").ok_or(ConnectorError::Unreadable(USER))?;
         Ok(PERMISSIONS.into_iter().filter(|permission| !is_true(role.get(permission))).collect())
@@ -417,7 +424,7 @@ pub(super) fn with_if_none_match(request: reqwest::RequestBuilder, known: Option
 }
 
 /// Parses a list of events, and keeps its entity tag; `None` for status 304.
-pub(super) fn read_index(
+pub(super) fn parse_index_if_modified(
     what: &'static str,
     response: OutboundResponse,
     parse: impl FnOnce(&[u8]) -> Result<Vec<RemoteIndexEntry>>,

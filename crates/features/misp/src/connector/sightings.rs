@@ -46,10 +46,11 @@ pub(super) async fn push(
     let mut failures = FailureCounter::default();
 
     for (event, progress) in due {
-        let sightings = connector.read(move |reader| match reader.open_published(EventName::Uuid(event))? {
-            Some(event) => reader.anonymised_sightings(event.uuid()),
-            None => Ok(Vec::new()),
-        });
+        let sightings =
+            connector.read_as_server_account(move |reader| match reader.open_published(EventName::Uuid(event))? {
+                Some(event) => reader.load_anonymised_sightings(event.uuid()),
+                None => Ok(Vec::new()),
+            });
 
         // Progress is recorded only on success, so the next run retries a failed event.
         match push_event_sightings(server, &event, sightings.await?).await {
@@ -58,7 +59,7 @@ pub(super) async fn push(
                 state.record_progress(vec![(event, progress)])?;
                 failures.record_success();
             }
-            Err(error) => failures.record_failure(error)?,
+            Err(error) => failures.record_failure_or_abort(error)?,
         }
     }
     Ok(())
@@ -78,7 +79,7 @@ async fn push_event_sightings(
         }
 
         let count = missing.len();
-        let response = server.push("sightings/bulkSaveSightings", Some(event), &missing.into()).await;
+        let response = server.push_related_data("sightings/bulkSaveSightings", Some(event), &missing.into()).await;
         if let Some(reason) = server.check_for_refusal(response).await? {
             tracing::warn!(event = %event.hyphenated(), reason, "a MISP server rejected sightings");
             return Ok(pushed);
@@ -107,7 +108,7 @@ async fn select_missing_sightings(
 }
 
 /// Records the time of each event's last sighting, as the server's index has it.
-pub(super) fn record_listed(state: &mut SyncState, listed: &[RemoteIndexEntry]) -> Result<()> {
+pub(super) fn record_last_sighting_times(state: &mut SyncState, listed: &[RemoteIndexEntry]) -> Result<()> {
     let marks = listed.iter().filter_map(|event| {
         let marks = state.get(&event.uuid)?.progress();
         (marks.listed != event.last_sighting)
@@ -137,7 +138,7 @@ pub(super) async fn pull(connector: &MispConnector, source: &PullSource, state: 
                 )])?;
                 failures.record_success();
             }
-            Err(error) => failures.record_failure(error)?,
+            Err(error) => failures.record_failure_or_abort(error)?,
         }
     }
     Ok(())
@@ -187,10 +188,11 @@ async fn import_sightings(
         return Ok(0);
     }
 
-    let added = connector.read(move |reader| match reader.open_published(EventName::Uuid(event))? {
-        Some(event) => reader.import_sightings(&event, sightings, SightingReporterScope::Local),
-        None => Ok(0),
-    });
+    let added =
+        connector.read_as_server_account(move |reader| match reader.open_published(EventName::Uuid(event))? {
+            Some(event) => reader.import_sightings(&event, sightings, SightingReporterScope::Local),
+            None => Ok(0),
+        });
     added.await
 }
 

@@ -14,10 +14,10 @@ pub(super) enum PullSource {
 }
 
 impl PullSource {
-    pub(super) fn connect(config: &ConnectorConfig) -> Result<Self> {
+    pub(super) fn with_config(config: &ConnectorConfig) -> Result<Self> {
         match config.kind {
-            MispSourceKind::Server => MispServerClient::connect(config).map(Self::Server),
-            MispSourceKind::Feed => MispFeedClient::connect(config).map(Self::Feed),
+            MispSourceKind::Server => MispServerClient::with_config(config).map(Self::Server),
+            MispSourceKind::Feed => MispFeedClient::with_config(config).map(Self::Feed),
         }
     }
 

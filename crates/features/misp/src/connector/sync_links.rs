@@ -7,9 +7,9 @@ use super::server::{MispServerClient, field_to_string, sanitise_remote_text};
 
 /// Warnings for the operator. TLP:CLEAR may go anywhere. TLP:GREEN is stored for the server's own community, and leaves it only over
 /// internal links. Anything stricter stays with the key's organisation.
-pub(super) async fn check_links(server: &MispServerClient) -> Vec<String> {
+pub(super) async fn collect_link_warnings(server: &MispServerClient) -> Vec<String> {
     match server.fetch_sync_links().await {
-        Ok(links) => links.iter().filter_map(check_link).collect(),
+        Ok(links) => links.iter().filter_map(warning_for_link).collect(),
         Err(ConnectorError::Refused { .. }) => vec![
             "its links to other servers are not shown to this key: ask its administrator whether one of them is marked `internal` and \
              pushes"
@@ -19,7 +19,7 @@ pub(super) async fn check_links(server: &MispServerClient) -> Vec<String> {
     }
 }
 
-fn check_link(link: &Value) -> Option<String> {
+fn warning_for_link(link: &Value) -> Option<String> {
     let link = link.get("Server").unwrap_or(link).as_object()?;
     let name = |key: &str| sanitise_remote_text(&field_to_string(link, key));
     let is_set = |key: &str| ["1", "true"].contains(&field_to_string(link, key).as_str());
@@ -41,12 +41,12 @@ mod tests {
     #[test]
     fn only_internal_push_links_are_reported() {
         let link = |push: Value, internal: Value| json!({ "Server": { "name": "branch", "url": "https://b.example", "push": push, "internal": internal } });
-        assert!(check_link(&link(json!(true), json!(true))).unwrap().contains("`branch` (https://b.example)"));
-        assert!(check_link(&link(json!("1"), json!(1))).is_some());
+        assert!(warning_for_link(&link(json!(true), json!(true))).unwrap().contains("`branch` (https://b.example)"));
+        assert!(warning_for_link(&link(json!("1"), json!(1))).is_some());
         assert!(
             [(json!(true), json!(false)), (json!(false), json!(true)), (json!(0), json!(1))]
                 .into_iter()
-                .all(|(push, internal)| check_link(&link(push, internal)).is_none())
+                .all(|(push, internal)| warning_for_link(&link(push, internal)).is_none())
         );
     }
 }

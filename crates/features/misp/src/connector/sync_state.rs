@@ -171,7 +171,7 @@ pub struct SyncState {
 impl SyncState {
     /// Where the state of the connector with this id is stored.
     pub fn store_for_connector(storage: &GatewayStorage, id: &str) -> KeyValueStore {
-        storage.key_values(Dataset::MispConnectors).with_prefix(id)
+        storage.key_value_store(Dataset::MispConnectors).with_prefix(id)
     }
 
     /// Loads the record of what has been synchronised with a MISP server. Its entries are spread over a fixed
@@ -222,7 +222,7 @@ impl SyncState {
     }
 
     /// Records outcomes, and returns the number of events that did not fit.
-    pub fn record(&mut self, events: Vec<(ObjectUuid, SyncEntry)>) -> Result<usize, StoreError> {
+    pub fn record_outcomes(&mut self, events: Vec<(ObjectUuid, SyncEntry)>) -> Result<usize, StoreError> {
         let mut touched = BTreeSet::new();
         let mut left_out = 0;
         for (event, mut entry) in events {
@@ -404,7 +404,9 @@ mod tests {
         let one = ObjectUuid([1; 16]);
         let two = ObjectUuid([2; 16]);
         let long = "ü".repeat(DETAIL_BYTES_MAX);
-        state.record(vec![(one, entry(SyncOutcome::Refused, &long)), (two, entry(SyncOutcome::Waiting, ""))]).unwrap();
+        state
+            .record_outcomes(vec![(one, entry(SyncOutcome::Refused, &long)), (two, entry(SyncOutcome::Waiting, ""))])
+            .unwrap();
         state.set_cursor(PullCursor { etag: Some("x".into()), basis: "y".into(), proposals_since: Some(5) }).unwrap();
         assert_eq!((state.take_changed().len(), state.take_changed().len()), (2, 0));
 
@@ -429,8 +431,8 @@ mod tests {
             ObjectUuid(uuid)
         };
         let events = (0..SHARD_EVENTS_MAX + 3).map(|n| (uuid(n), entry(SyncOutcome::Waiting, ""))).collect();
-        assert_eq!(state.record(events).unwrap(), 3);
-        assert_eq!(state.record(vec![(uuid(0), entry(SyncOutcome::Published, ""))]).unwrap(), 0);
+        assert_eq!(state.record_outcomes(events).unwrap(), 3);
+        assert_eq!(state.record_outcomes(vec![(uuid(0), entry(SyncOutcome::Published, ""))]).unwrap(), 0);
     }
 
     #[test]
@@ -441,7 +443,7 @@ mod tests {
         let [one, two] = [1, 2].map(|n| ObjectUuid([n; 16]));
         let waiting = entry(SyncOutcome::Waiting, "");
         let failed = waiting.clone().into_failed(SyncOutcome::Waiting, "no answer".to_owned());
-        state.record(vec![(one, failed.clone()), (two, waiting.clone())]).unwrap();
+        state.record_outcomes(vec![(one, failed.clone()), (two, waiting.clone())]).unwrap();
         assert_eq!(state.entries_with_outcome(&[SyncOutcome::Waiting]), [(two, waiting), (one, failed)]);
     }
 }

@@ -107,8 +107,8 @@ struct UpdateBuilder<'a> {
 impl UpdateBuilder<'_> {
     /// Adds retractions to an element and its children; returns whether the server's copy differs.
     fn reconcile_element(&mut self, element: &mut Fields, remote: &RemoteCopy, inherited: EffectiveLabels) -> bool {
-        let labels = inherited.apply_tags(tag_names(element));
-        let mut differs = drop_tags(element, remote, labels, self.known);
+        let labels = inherited.with_element_tags(tag_names(element));
+        let mut differs = drop_removed_and_weaker_tags(element, remote, labels, self.known);
 
         // Notes can only be deleted by hand. Listing them here gets them reported as still there.
         let notes = remote.notes.iter().filter(|note| !note.is_deleted).filter_map(|note| note.uuid);
@@ -315,7 +315,12 @@ fn tag_names(element: &Fields) -> impl Iterator<Item = &str> {
 
 /// Removes tags that the author has removed, and labels that are weaker than the element's current ones: a reader who saw both could choose
 /// the weaker.
-fn drop_tags(element: &mut Fields, remote: &RemoteCopy, strictness: EffectiveLabels, known: &KnownElements) -> bool {
+fn drop_removed_and_weaker_tags(
+    element: &mut Fields,
+    remote: &RemoteCopy,
+    strictness: EffectiveLabels,
+    known: &KnownElements,
+) -> bool {
     let was_pushed = |tag: &str| remote.uuid.is_some_and(|uuid| known.tags.contains(&(uuid, tag.to_lowercase())));
     let is_current = |tag: &str| tag_names(element).any(|own| own.trim().to_lowercase() == tag.trim().to_lowercase());
     let must_remove = |tag: &&String| (strictness.is_stricter_than(tag) || was_pushed(tag)) && !is_current(tag);
@@ -347,7 +352,7 @@ const UNLABELLED: EffectiveLabels = EffectiveLabels { tlp: 0, pap: 2 };
 
 impl EffectiveLabels {
     /// The labels within an element that has these tags. Its own PAP replaces the inherited one; TLP can only get stricter.
-    fn apply_tags<'t>(self, tags: impl Iterator<Item = &'t str>) -> Self {
+    fn with_element_tags<'t>(self, tags: impl Iterator<Item = &'t str>) -> Self {
         let mut tlp = self.tlp;
         let mut pap = None;
         for tag in tags {
@@ -388,7 +393,7 @@ mod tests {
     }
 
     fn update(ours: Value, theirs: &Value, known: &[u8]) -> (Value, UpdateSummary) {
-        let remote = RemoteCopy::read("x", json!({ "Event": theirs }).to_string().as_bytes()).unwrap();
+        let remote = RemoteCopy::parse_view_response("x", json!({ "Event": theirs }).to_string().as_bytes()).unwrap();
         let Value::Object(mut event) = ours else { panic!() };
         let known =
             KnownElements { elements: known.iter().map(|number| uuid(*number)).collect(), ..KnownElements::default() };
@@ -499,7 +504,7 @@ mod tests {
             json!([attribute(1, 5, "secret.example", "x"), attribute(9, 5, "added there", "x")]),
             json!([object(2, 5, json!([attribute(3, 5, "secret.example", "x")]))]),
         );
-        let remote = RemoteCopy::read("x", json!({ "Event": theirs }).to_string().as_bytes()).unwrap();
+        let remote = RemoteCopy::parse_view_response("x", json!({ "Event": theirs }).to_string().as_bytes()).unwrap();
         let gone = build_emptied_event(&uuid(0), &remote, &|element| *element != uuid(9), DeletionMode::Emptied);
         assert_eq!(gone["Event"]["Attribute"].as_array().unwrap().len(), 1);
         assert!(!gone.to_string().contains("secret"), "{gone}");

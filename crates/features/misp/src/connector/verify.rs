@@ -22,9 +22,9 @@ impl MissingOnServer {
     pub(super) fn from_comparison(pushed: &RemoteCopy, remote: &RemoteCopy) -> Self {
         let mut missing = Self::default();
         if remote.saved < pushed.saved {
-            missing.add_element(pushed);
+            missing.count_missing_element(pushed);
         }
-        missing.compare(pushed, remote, true);
+        missing.record_missing_content(pushed, remote, true);
         missing
     }
 
@@ -45,10 +45,10 @@ impl MissingOnServer {
     }
 
     /// Records the tags and descendants of `pushed` that its copy on the server lacks.
-    fn compare(&mut self, pushed: &RemoteCopy, remote: &RemoteCopy, has_tags: bool) {
+    fn record_missing_content(&mut self, pushed: &RemoteCopy, remote: &RemoteCopy, has_tags: bool) {
         // Only one missing tag is reported. A TLP or PAP label matters most, so it replaces any other.
         for tag in pushed.tags.iter().filter(|tag| has_tags && !remote.has_tag(tag)) {
-            if self.tag.as_ref().is_none_or(|known| !is_label(known) && is_label(tag)) {
+            if self.tag.as_ref().is_none_or(|known| !is_tlp_or_pap_tag(known) && is_tlp_or_pap_tag(tag)) {
                 self.tag = Some(tag.clone());
             }
         }
@@ -57,12 +57,12 @@ impl MissingOnServer {
         self.add_absent_elements(&pushed.notes, &remote.notes);
 
         for list in DELETABLE {
-            self.compare_list(list, pushed, remote);
+            self.record_missing_in_list(list, pushed, remote);
         }
     }
 
     /// Compares one list of child elements, such as `Attribute`.
-    fn compare_list(&mut self, list: &str, pushed: &RemoteCopy, remote: &RemoteCopy) {
+    fn record_missing_in_list(&mut self, list: &str, pushed: &RemoteCopy, remote: &RemoteCopy) {
         let stored: HashMap<_, _> =
             remote.elements_in_list(list).iter().map(|element| (element.uuid, element)).collect();
         for element in pushed.elements_in_list(list).iter().filter(|element| !element.is_deleted) {
@@ -70,8 +70,10 @@ impl MissingOnServer {
                 // A user of the server has deleted the element.
                 Some(stored) if stored.is_deleted && !stored.is_emptied => {}
                 // MISP has tags on events and attributes only.
-                Some(stored) if stored.saved >= element.saved => self.compare(element, stored, list == "Attribute"),
-                _ => self.add_element(element),
+                Some(stored) if stored.saved >= element.saved => {
+                    self.record_missing_content(element, stored, list == "Attribute")
+                }
+                _ => self.count_missing_element(element),
             }
         }
     }
@@ -81,18 +83,18 @@ impl MissingOnServer {
         let stored: HashSet<_> = remote.iter().map(|element| element.uuid).collect();
         for element in pushed {
             if !element.is_deleted && element.uuid.is_some() && !stored.contains(&element.uuid) {
-                self.add_element(element);
+                self.count_missing_element(element);
             }
         }
     }
 
-    fn add_element(&mut self, element: &RemoteCopy) {
+    fn count_missing_element(&mut self, element: &RemoteCopy) {
         self.elements += 1;
         self.first_element = self.first_element.or(element.uuid);
     }
 }
 
-fn is_label(tag: &str) -> bool {
+fn is_tlp_or_pap_tag(tag: &str) -> bool {
     tag.split_once(':').is_some_and(|(scheme, _)| ["tlp", "pap"].iter().any(|own| scheme.eq_ignore_ascii_case(own)))
 }
 

@@ -138,9 +138,9 @@ impl From<ContributionError> for ServiceError {
     fn from(error: ContributionError) -> Self {
         match error {
             ContributionError::Full(_) | ContributionError::BeingReleased | ContributionError::HeldWithOthers => {
-                Self::usage(error.to_string())
+                Self::usage_error(error.to_string())
             }
-            ContributionError::Hold(_) => Self::integrity(error.to_string()),
+            ContributionError::Hold(_) => Self::integrity_error(error.to_string()),
             ContributionError::Store(error) => error.into(),
         }
     }

@@ -34,7 +34,7 @@ impl Contributions {
     ) -> Result<ContributionEntry> {
         let contribution = Contribution { bytes: document.len() as u64, layout: None, ..contribution };
         let divided = marked.and_then(|marked| {
-            let profile = self.publisher.draft_profile(&marked.units)?;
+            let profile = self.publisher.build_draft_profile(&marked.units)?;
             Some(DraftHead::from_event(SplitEvent::of(&document)?, marked.units, &profile))
         });
         let Some((head, chunks)) = divided else {
@@ -140,7 +140,8 @@ impl Contributions {
             return Ok(None);
         }
 
-        Ok(assemble_document(&head, base, &elements, &[]).and_then(|document| self.mark_part(&head, &document)))
+        Ok(assemble_document(&head, base, &elements, &[])
+            .and_then(|document| self.compute_part_markings(&head, &document)))
     }
 
     /// Loads a draft's elements at `positions`. Returns `None` if a chunk is unreadable.
@@ -165,10 +166,10 @@ impl Contributions {
     }
 
     /// Marks the document of a part. `None` if the result could differ from marking the whole draft.
-    pub(super) fn mark_part(&self, head: &DraftHead, document: &[u8]) -> Option<DraftPart> {
+    pub(super) fn compute_part_markings(&self, head: &DraftHead, document: &[u8]) -> Option<DraftPart> {
         let whole: DraftProfile = minicbor::decode(&head.profile).ok()?;
-        let view = self.publisher.draft_view(document).ok()?;
-        let profile = whole.merge_part(self.publisher.draft_profile(view.units())?)?;
+        let view = self.publisher.parse_draft_view(document).ok()?;
+        let profile = whole.merge_part(self.publisher.build_draft_profile(view.units())?)?;
         Some(DraftPart { view, profile })
     }
 

@@ -76,7 +76,7 @@ impl DraftHead {
 
         let mut seen = HashSet::new();
         context.extend(event.members.iter().filter_map(|member| member.uuid).filter(|uuid| !seen.insert(*uuid)));
-        let chunks = head.push(&event.members, &context);
+        let chunks = head.append_members_and_chunk(&event.members, &context);
         (head, chunks)
     }
 
@@ -95,7 +95,7 @@ impl DraftHead {
     pub(super) fn append(&mut self, members: &[EventMember<'_>], units: &Units) -> Option<Vec<NewChunk>> {
         let restricted = self.index_units(members, units, None);
         let is_plain = restricted.is_empty() && !members.iter().any(|member| member.names_target);
-        is_plain.then(|| self.push(members, &restricted))
+        is_plain.then(|| self.append_members_and_chunk(members, &restricted))
     }
 
     /// Adds new `members` of a draft event (such as attributes) to its search index. Returns those whose marking
@@ -142,7 +142,11 @@ impl DraftHead {
     }
 
     /// Adds members, and returns the chunks that they fill.
-    fn push(&mut self, members: &[EventMember<'_>], context: &HashSet<ObjectUuid>) -> Vec<NewChunk> {
+    fn append_members_and_chunk(
+        &mut self,
+        members: &[EventMember<'_>],
+        context: &HashSet<ObjectUuid>,
+    ) -> Vec<NewChunk> {
         let mut chunks = Vec::new();
         let mut bytes: usize = self.recent.iter().map(|element| element.text.len()).sum();
         for member in members {

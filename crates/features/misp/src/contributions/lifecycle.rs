@@ -48,7 +48,7 @@ impl Contributions {
     }
 
     /// Updates an entry whose delayed publish has since been sent or cancelled. Returns `None` if the entry no longer exists.
-    pub fn refresh(&self, entry: ContributionEntry) -> Result<Option<ContributionEntry>> {
+    pub fn refresh_hold_status(&self, entry: ContributionEntry) -> Result<Option<ContributionEntry>> {
         let Contribution { event, version, published, ref state, .. } = entry.contribution;
         let awaited = match state {
             ContributionStatus::Published => None,
@@ -75,8 +75,11 @@ impl Contributions {
 
     /// Like `refresh`, but also handles a document lost in a restore (document keys are not backed up). The entry falls back to the
     /// published version, or is removed if there is none.
-    pub(crate) fn refresh_with_document(&self, entry: ContributionEntry) -> Result<Option<ContributionEntry>> {
-        let Some(entry) = self.refresh(entry)? else { return Ok(None) };
+    pub(crate) fn reconcile_hold_and_lost_document(
+        &self,
+        entry: ContributionEntry,
+    ) -> Result<Option<ContributionEntry>> {
+        let Some(entry) = self.refresh_hold_status(entry)? else { return Ok(None) };
         if entry.contribution.state == ContributionStatus::Published || self.queue.load_document(&entry)?.is_some() {
             return Ok(Some(entry));
         }
@@ -101,7 +104,7 @@ impl Contributions {
             if held.objects.len() > 1 {
                 return Err(ContributionError::HeldWithOthers);
             }
-            match self.publisher.cancel_hold(number) {
+            match self.publisher.cancel_held_publish(number) {
                 // If it was released or cancelled just before, the next version supersedes it.
                 Ok(_) | Err(HoldError::Gone(_)) => {}
                 Err(HoldError::GoingOut) => return Err(ContributionError::BeingReleased),
@@ -119,7 +122,7 @@ impl Contributions {
         document: &PublishDocument,
     ) -> Result<ContributionEntry> {
         if !is_on_hold {
-            return self.queue.mark_published(contribution);
+            return self.queue.mark_published_and_destroy_document(contribution);
         }
         let held = Contribution { state: ContributionStatus::OnHold, ..contribution };
         let document = Arc::unwrap_or_clone(document.bytes());
@@ -171,7 +174,7 @@ impl Contributions {
         let Some(document) = self.load_document(entry)? else { return Ok(None) };
         let event = entry.contribution.event.hyphenated();
         let warn = |error: &_| tracing::warn!(%event, %error, "hiding a draft that can no longer be parsed");
-        Ok(self.publisher.draft_view(&document).inspect_err(warn).ok())
+        Ok(self.publisher.parse_draft_view(&document).inspect_err(warn).ok())
     }
 
     fn list_holds(&self) -> Result<Vec<(QueueNumber, HeldPublish)>> {

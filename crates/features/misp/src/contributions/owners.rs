@@ -45,20 +45,20 @@ impl Contributions {
     }
 
     /// Registers the owner of an event that is about to be published. Returns the previous entry, for [`Self::revert_claim`].
-    pub fn claim(&self, new: &Contribution) -> Result<Option<ContributionEntry>, ServiceError> {
+    pub fn claim_ownership(&self, new: &Contribution) -> Result<Option<ContributionEntry>, ServiceError> {
         self.publisher.claim_object(&ownership_claim(new.event, new.organisation, Some(new.version)))?;
-        Ok(self.queue.claim(new)?)
+        Ok(self.queue.claim_ownership(new)?)
     }
 
     /// Reverts an ownership claim if the event was not published after all.
     pub fn revert_claim(&self, claimed: &Contribution, before: Option<ContributionEntry>) -> Result<(), ServiceError> {
         self.queue.revert_claim(claimed, before)?;
-        self.publisher.remove_claim(&ownership_claim(claimed.event, claimed.organisation, None))
+        self.publisher.remove_claim_if_unused(&ownership_claim(claimed.event, claimed.organisation, None))
     }
 
     /// Migrates event owners from this queue, where releases up to 0.2.0 stored them, to the register.
-    pub fn register_owners(&self, storage: &GatewayStorage) -> Result<(), ServiceError> {
-        let flags = storage.key_values(Dataset::MispConnectors);
+    pub fn migrate_legacy_owners(&self, storage: &GatewayStorage) -> Result<(), ServiceError> {
+        let flags = storage.key_value_store(Dataset::MispConnectors);
         if flags.get(REGISTERED)?.is_some() {
             return Ok(());
         }

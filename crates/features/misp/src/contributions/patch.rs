@@ -58,7 +58,7 @@ impl Contributions {
         }
 
         head.version = Some(version);
-        Ok(self.mark_addition(layout, head, base, addition))
+        Ok(self.mark_and_append_elements(layout, head, base, addition))
     }
 
     /// Returns whether the event may already have one of the new UUIDs, or a term from each group of `duplicate`.
@@ -109,7 +109,7 @@ impl Contributions {
     /// Prepares a patch that appends elements to a draft event: computes their markings (sharing restrictions), and
     /// records them in `head`, the draft's summary and index. Returns `None` if that cannot be done without the
     /// whole event.
-    fn mark_addition(
+    fn mark_and_append_elements(
         &self,
         layout: DraftLayout,
         mut head: DraftHead,
@@ -121,7 +121,7 @@ impl Contributions {
         let new_members = Vec::from_iter(change.members.iter().map(|member| (member.list, member.text)));
         let assembled = assemble_document(&head, base, &[], &new_members)?;
         let document = intake::normalise(assembled, None).ok()?.document;
-        let part = self.mark_part(&head, &document)?;
+        let part = self.compute_part_markings(&head, &document)?;
 
         // Store the new elements as they were normalised, not as they were sent.
         let uuids: HashSet<ObjectUuid> = addition.uuids.iter().copied().collect();

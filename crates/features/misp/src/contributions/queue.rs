@@ -60,7 +60,7 @@ impl ContributionQueue {
     }
 
     /// Drops the in-memory index, after another process has changed the entries.
-    pub fn unload(&self) {
+    pub fn drop_cached_index(&self) {
         *self.index.lock() = None;
         self.terms.invalidate_all();
     }
@@ -116,7 +116,7 @@ impl ContributionQueue {
         let contribution = with_short_title(contribution);
         self.with_index(|index| {
             check_quota(index, &contribution)?;
-            let entry = self.push(contribution, document)?;
+            let entry = self.write_parts_and_entry(contribution, document)?;
             if let Some(before) = index.insert(index_key(&entry.contribution), entry.clone()) {
                 // A crash before this removal leaves both entries; the newer one is used when loading.
                 let unused = &before.contribution.part_numbers() - &entry.contribution.part_numbers();
@@ -127,7 +127,11 @@ impl ContributionQueue {
     }
 
     /// Writes the new parts, and then the entry that names them.
-    fn push(&self, mut contribution: Contribution, document: NewDocument) -> Result<ContributionEntry, StoreError> {
+    fn write_parts_and_entry(
+        &self,
+        mut contribution: Contribution,
+        document: NewDocument,
+    ) -> Result<ContributionEntry, StoreError> {
         let NewDocument { head, chunks, index } = document;
         if let (Some(layout), Some(index)) = (&mut contribution.layout, index) {
             let (positions, chunks): (Vec<u32>, Vec<Vec<u8>>) = chunks.into_iter().unzip();
@@ -157,7 +161,7 @@ impl ContributionQueue {
         })
     }
 
-    /// Like [`Self::mark_published`], but only if the entry still equals `copy`.
+    /// Like [`Self::mark_published_and_destroy_document`], but only if the entry still equals `copy`.
     pub(super) fn mark_published_if_unchanged(
         &self,
         copy: &ContributionEntry,
@@ -176,12 +180,12 @@ impl ContributionQueue {
     }
 
     /// Records that an event is published, and destroys its document.
-    pub(crate) fn mark_published(&self, contribution: Contribution) -> Result<ContributionEntry> {
+    pub(crate) fn mark_published_and_destroy_document(&self, contribution: Contribution) -> Result<ContributionEntry> {
         self.with_index(|index| self.mark_published_in_index(index, contribution))
     }
 
     /// Records the owner before an event is published, in case of a crash. Returns the previous entry, for [`Self::revert_claim`].
-    pub(super) fn claim(&self, new: &Contribution) -> Result<Option<ContributionEntry>> {
+    pub(super) fn claim_ownership(&self, new: &Contribution) -> Result<Option<ContributionEntry>> {
         self.with_index(|index| {
             let before = index.get(&index_key(new)).cloned();
             match &before {
@@ -217,7 +221,7 @@ impl ContributionQueue {
         let mut loaded = self.index.lock();
         let result = match &mut *loaded {
             Some(index) => work(index),
-            unloaded => work(unloaded.insert(self.load()?)),
+            unloaded => work(unloaded.insert(self.load_index_and_clean_up()?)),
         };
         if matches!(result, Err(ContributionError::Store(_))) {
             // A write may have stopped half way. Loading again destroys the parts that it left behind.
@@ -227,7 +231,7 @@ impl ContributionQueue {
     }
 
     /// Loads the index, skipping damaged entries, and destroys what an interrupted write left behind.
-    fn load(&self) -> Result<ContributionIndex> {
+    fn load_index_and_clean_up(&self) -> Result<ContributionIndex> {
         let mut index = ContributionIndex::new();
         let mut outdated = BTreeSet::new();
         for (number, bytes) in self.stored.entries()? {
@@ -265,7 +269,7 @@ impl ContributionQueue {
     }
 
     fn update(&self, index: &mut ContributionIndex, entry: ContributionEntry) -> Result<ContributionEntry> {
-        self.stored.update(entry.number, &codec::encode(&entry.contribution))?;
+        self.stored.replace_entry(entry.number, &codec::encode(&entry.contribution))?;
         index.insert(index_key(&entry.contribution), entry.clone());
         Ok(entry)
     }
@@ -289,7 +293,7 @@ impl ContributionQueue {
         let bytes = codec::encode(&contribution);
         let number = match index.get(&index_key(&contribution)) {
             Some(previous) => {
-                self.stored.close(previous.number, &bytes)?;
+                self.stored.update_and_destroy_document(previous.number, &bytes)?;
                 self.terms.invalidate(&previous.number.0);
                 self.destroy(previous.contribution.part_numbers())?;
                 previous.number
@@ -306,7 +310,7 @@ impl ContributionQueue {
     /// Evicts the oldest published entries once there are too many.
     fn evict_oldest(&self, index: &mut ContributionIndex) -> Result<()> {
         while index.len() > ENTRIES_MAX {
-            let Some(oldest) = least_recently_changed(index).cloned() else { break };
+            let Some(oldest) = oldest_published_entry(index).cloned() else { break };
             self.stored.remove(&[oldest.number])?;
             index.remove(&index_key(&oldest.contribution));
         }
@@ -343,7 +347,7 @@ fn check_quota(index: &ContributionIndex, new: &Contribution) -> Result<()> {
 }
 
 /// The oldest published entry. Compares times, because an entry may keep its number when it changes.
-fn least_recently_changed(index: &ContributionIndex) -> Option<&ContributionEntry> {
+fn oldest_published_entry(index: &ContributionIndex) -> Option<&ContributionEntry> {
     let published = index.values().filter(|entry| entry.contribution.state == ContributionStatus::Published);
     published.min_by_key(|entry| (entry.contribution.since, entry.number))
 }
@@ -396,7 +400,7 @@ mod tests {
                 Contribution { since: UnixSeconds(since), state, ..draft(number as usize, "0000000000000001", 0) },
             )
         }));
-        assert_eq!(least_recently_changed(&index).unwrap().number, QueueNumber(2));
+        assert_eq!(oldest_published_entry(&index).unwrap().number, QueueNumber(2));
     }
 
     #[test]

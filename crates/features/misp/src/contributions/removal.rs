@@ -24,7 +24,7 @@ impl Contributions {
     }
 
     /// Destroys an entry's document and title, and cancels its hold. A published event keeps its owner. Requires the event's lock.
-    pub(crate) fn discard(&self, entry: &ContributionEntry) -> Result<()> {
+    pub(crate) fn discard_draft_and_hold(&self, entry: &ContributionEntry) -> Result<()> {
         let open = &entry.contribution;
         if open.state == ContributionStatus::OnHold {
             self.cancel_hold(open)?;
@@ -32,7 +32,7 @@ impl Contributions {
         let Some(version) = open.published else { return self.queue.remove(entry).map(drop) };
         let authors = open.published_authors.clone().or_else(|| open.authors.clone());
         let closed = Contribution { version, title: String::new(), authors, source_version: None, ..open.clone() };
-        self.queue.mark_published(closed).map(drop)
+        self.queue.mark_published_and_destroy_document(closed).map(drop)
     }
 
     /// Discards the drafts and titles that are copies of a removed version. Returns the entries as they were.
@@ -75,7 +75,7 @@ impl Contributions {
             self.try_lock(*event).ok_or_else(|| ServiceError::retryable_error("somebody is changing this event"))?;
         let mut entries = self.queue.entries_for_event(event)?;
         entries.retain(is_chosen);
-        entries.iter().try_for_each(|entry| self.discard(entry))?;
+        entries.iter().try_for_each(|entry| self.discard_draft_and_hold(entry))?;
         Ok(entries)
     }
 }

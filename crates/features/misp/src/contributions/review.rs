@@ -73,8 +73,10 @@ impl Contributions {
     pub fn list_submitted(&self) -> Result<Vec<ContributionEntry>> {
         let mut submitted = Vec::new();
         for entry in self.queue.list(|one| one.state == ContributionStatus::Submitted)? {
-            submitted
-                .extend(self.refresh(entry)?.filter(|entry| entry.contribution.state == ContributionStatus::Submitted));
+            submitted.extend(
+                self.refresh_hold_status(entry)?
+                    .filter(|entry| entry.contribution.state == ContributionStatus::Submitted),
+            );
         }
         Ok(submitted)
     }
@@ -88,9 +90,13 @@ impl Contributions {
     }
 
     /// One submitted contribution with its document.
-    pub fn inspect(&self, accounts: &Accounts, id: u64) -> Result<(ContributionSummary, Vec<u8>), ServiceError> {
+    pub fn load_submission(
+        &self,
+        accounts: &Accounts,
+        id: u64,
+    ) -> Result<(ContributionSummary, Vec<u8>), ServiceError> {
         let entry = self.find_submission(id)?;
-        Ok((self.summarise(accounts, &entry)?, self.submitted_document(&entry)?))
+        Ok((self.summarise(accounts, &entry)?, self.load_submitted_document(&entry)?))
     }
 
     /// Like [`Self::publish`], but follows a saved release plan exactly and uses that plan's approvals.
@@ -114,7 +120,7 @@ impl Contributions {
         plan: Vec<u8>,
     ) -> Result<(PublishResponse, Option<ObjectUuid>), ServiceError> {
         let (entry, _lock) = self.lock_submission(id)?;
-        let document = self.submitted_document(&entry)?;
+        let document = self.load_submitted_document(&entry)?;
         let contribution = entry.contribution;
         if query.dry_run {
             return Ok((self.publisher.publish(operator, document, query).await?, None));
@@ -122,7 +128,7 @@ impl Contributions {
 
         let event = contribution.event;
         if self.is_owned_by_others(&event, &contribution.organisation)? {
-            return Err(ServiceError::usage("somebody else publishes this event already").hint(format!(
+            return Err(ServiceError::usage_error("somebody else publishes this event already").with_hint(format!(
                 "`cresset contribution refuse {id}`; the other event may be hidden from the author, so do not mention it"
             )));
         }
@@ -141,7 +147,7 @@ impl Contributions {
     ) -> Result<(PublishResponse, Option<ObjectUuid>), ServiceError> {
         // Keep a copy, so that the author can still read the event if publishing is delayed.
         let copy = document.clone().into();
-        let previous = self.claim(&contribution)?;
+        let previous = self.claim_ownership(&contribution)?;
         let report = self.publisher.publish(operator, [plan, document].concat(), query).await;
 
         // The claim stands only if the event was released or put on hold.
@@ -163,7 +169,12 @@ impl Contributions {
     }
 
     /// Rejects a submission. The reason is shown to its author.
-    pub fn refuse(&self, accounts: &Accounts, id: u64, reason: String) -> Result<ContributionSummary, ServiceError> {
+    pub fn reject_submission(
+        &self,
+        accounts: &Accounts,
+        id: u64,
+        reason: String,
+    ) -> Result<ContributionSummary, ServiceError> {
         let (entry, _lock) = self.lock_submission(id)?;
         let summary = self.summarise(accounts, &entry)?;
         self.queue.set_status(&entry, ContributionStatus::Refused(reason), self.hub.now())?;
@@ -172,21 +183,21 @@ impl Contributions {
 
     fn find_submission(&self, id: u64) -> Result<ContributionEntry, ServiceError> {
         self.list_submitted()?.into_iter().find(|entry| entry.number.0 == id).ok_or_else(|| {
-            ServiceError::not_found_text(format!("no pending contribution {id}"))
-                .hint("`cresset contribution list` shows the pending ones; a contribution gets a new number when it is edited")
+            ServiceError::not_found_with_message(format!("no pending contribution {id}"))
+                .with_hint("`cresset contribution list` shows the pending ones; a contribution gets a new number when it is edited")
         })
     }
 
     fn lock_submission(&self, id: u64) -> Result<(ContributionEntry, EventLock), ServiceError> {
         let lock = self.try_lock(self.find_submission(id)?.contribution.event).ok_or_else(|| {
             ServiceError::retryable_error("the author is editing it")
-                .hint("look at `cresset contribution list` in a moment")
+                .with_hint("look at `cresset contribution list` in a moment")
         })?;
         // Look it up again under the lock, since an edit in the meantime changes the id.
         Ok((self.find_submission(id)?, lock))
     }
 
-    fn submitted_document(&self, entry: &ContributionEntry) -> Result<Vec<u8>, ServiceError> {
+    fn load_submitted_document(&self, entry: &ContributionEntry) -> Result<Vec<u8>, ServiceError> {
         self.load_document(entry)?.ok_or_else(|| ServiceError::not_found("the contribution's document"))
     }
 

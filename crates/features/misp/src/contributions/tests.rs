@@ -47,7 +47,7 @@ impl Hub {
     async fn with_event(published: bool) -> Self {
         let mut hub = TestGateway::start().await;
         let GatewayContext { hub: info, publisher, storage, .. } = hub.context.clone();
-        let contributions = Arc::new(Contributions::new(info, publisher, storage.contributions()));
+        let contributions = Arc::new(Contributions::new(info, publisher, storage.contribution_queue()));
         let misp = MispGateway::open(&hub.context, contributions.clone(), hub.directory(), None, Vec::new());
         let misp = Arc::new(misp.unwrap());
         hub.mount(misp.clone());
@@ -92,7 +92,7 @@ impl Hub {
     }
 
     fn rows(&self) -> usize {
-        self.hub.context.storage.contributions().entries().unwrap().len()
+        self.hub.context.storage.contribution_queue().entries().unwrap().len()
     }
 }
 
@@ -103,7 +103,7 @@ async fn additions_keep_the_stored_chunks_and_searches_read_only_their_matches()
     let added = hub.change("attributes/add", attribute(SIZE)).await;
     assert_eq!(added["Attribute"]["category"], "Network activity");
     hub.change("attributes/add", (SIZE + 1..2 * SIZE).map(attribute).collect()).await;
-    hub.contributions.queue.unload();
+    hub.contributions.queue.drop_cached_index();
     assert_eq!((hub.layout().chunks[0], hub.layout().chunks.len(), hub.rows()), (first, 2, 4));
     for number in [0, SIZE, 2 * SIZE - 1] {
         let part = hub.contributions.load_part(&hub.entry(), &[SearchTerm::Exact(value(number))]).unwrap().unwrap();
@@ -169,11 +169,11 @@ async fn erasure_destroys_the_chunks_and_index_that_had_the_value() {
     let subjects = hub.hub.context.subjects.with_gateways(vec![hub.misp.clone()]);
     let rest = RemainderAction::Republish;
     let find = SubjectFindRequest { value: value(3), rest: rest.clone(), from: None };
-    let items = block_in_place(|| subjects.find(&find)).unwrap().items.into_iter().collect();
+    let items = block_in_place(|| subjects.search_for_value(&find)).unwrap().items.into_iter().collect();
     let erase =
         SubjectEraseRequest { value: value(3), rest, reason: "request".into(), objects: Default::default(), items };
     block_in_place(|| subjects.erase(&erase, 1_001)).unwrap();
-    let stored = hub.hub.context.storage.contributions();
+    let stored = hub.hub.context.storage.contribution_queue();
     assert!(parts.len() == 2 && parts.iter().all(|part| stored.document(*part).unwrap().is_none()));
     assert_eq!((hub.found(3).await, hub.found(4).await), (0, 1));
 }
@@ -190,7 +190,7 @@ async fn a_draft_that_is_stored_whole_is_searched_and_its_next_edit_divides_it()
 
     // A crash can leave parts without an entry.
     let entry = hub.entry();
-    let stored = hub.hub.context.storage.contributions();
+    let stored = hub.hub.context.storage.contribution_queue();
     stored.remove(&[entry.number]).unwrap();
     assert!(ContributionQueue::new(stored).entries_for_event(&entry.contribution.event).unwrap().is_empty());
     assert_eq!(hub.rows(), 0);
@@ -200,7 +200,12 @@ async fn a_draft_that_is_stored_whole_is_searched_and_its_next_edit_divides_it()
 async fn a_draft_with_an_unreadable_part_stays_until_it_is_deleted() {
     let hub = Hub::with_event(false).await;
     let entry = hub.entry();
-    hub.hub.context.storage.contributions().remove(&[entry.contribution.part_numbers().pop_first().unwrap()]).unwrap();
+    hub.hub
+        .context
+        .storage
+        .contribution_queue()
+        .remove(&[entry.contribution.part_numbers().pop_first().unwrap()])
+        .unwrap();
     for route in ["edit", "publish"] {
         let refused = hub.hub.post(&hub.author, &format!("/events/{route}/{EVENT}"), "application/json", "{}").await;
         assert!(refused.text().contains("cannot be read"), "{}", refused.text());

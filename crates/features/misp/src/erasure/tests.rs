@@ -61,7 +61,7 @@ impl Hub {
     async fn start() -> Self {
         let mut hub = TestGateway::start().await;
         let GatewayContext { hub: info, publisher, storage, .. } = hub.context.clone();
-        let contributions = Arc::new(Contributions::new(info, publisher, storage.contributions()));
+        let contributions = Arc::new(Contributions::new(info, publisher, storage.contribution_queue()));
         let misp = Arc::new(MispGateway::open(&hub.context, contributions, hub.directory(), None, Vec::new()).unwrap());
         hub.mount(misp.clone());
         let stop = CancellationToken::new();
@@ -135,7 +135,7 @@ fn find(subjects: &DataSubjectService, rest: &RemainderAction) -> SubjectSearchR
     let mut from = None;
     loop {
         let request = SubjectFindRequest { value: CANARY.to_uppercase(), rest: rest.clone(), from };
-        let step = block_in_place(|| subjects.find(&request)).unwrap();
+        let step = block_in_place(|| subjects.search_for_value(&request)).unwrap();
         objects.extend(step.objects);
         if step.next.is_none() {
             return SubjectSearchResults { objects, ..step };
@@ -229,7 +229,7 @@ async fn nothing_of_a_destroyed_event_is_left() {
     }
     assert!(hub.view(reader, 10).await.is_some());
     assert_eq!(hub.done(writer, "/withdrawals", order("personal-data")).await["hubs"].as_array().unwrap().len(), 2);
-    block_in_place(|| hub.hub.context.withdrawals.confirm_destruction(DestructionScope::Object(id(10)))).unwrap();
+    block_in_place(|| hub.hub.context.withdrawals.confirm_and_destroy(DestructionScope::Object(id(10)))).unwrap();
 
     let is_gone = |found: SubjectSearchResults| found.objects.is_empty() && found.items.is_empty();
     until(|| is_gone(find(&subjects, &RemainderAction::Withdraw)) && hub.hub.files_containing("Canary").is_empty())

@@ -76,7 +76,7 @@ impl OutlineStore {
                 unused.remove(&copy);
             }
         }
-        self.stored.apply(unused.iter().map(|copy| (outline_key(event, copy), None)))
+        self.stored.commit_changes(unused.iter().map(|copy| (outline_key(event, copy), None)))
     }
 }
 

@@ -43,7 +43,7 @@ impl EventReader<'_> {
     }
 
     /// Whether an object is an event, or is served as one.
-    pub(super) fn is_event(&self, handle: &ObjectHandle) -> Result<bool, StoreError> {
+    pub(super) fn is_served_as_event(&self, handle: &ObjectHandle) -> Result<bool, StoreError> {
         Ok(!is_converted(handle) || (self.serves_format(handle) && self.has_indicators(handle)?))
     }
 

@@ -49,7 +49,7 @@ impl EventReader<'_> {
             }
         };
         let entry = entry.filter(|entry| self.is_own(&entry.contribution));
-        entry.map_or(Ok(None), |entry| contributions.refresh_with_document(entry))
+        entry.map_or(Ok(None), |entry| contributions.reconcile_hold_and_lost_document(entry))
     }
 
     /// All drafts of the account's organisation.
@@ -57,7 +57,7 @@ impl EventReader<'_> {
         let mut drafts = VisibleDrafts::default();
         for entry in self.list_unpublished_contributions(&ALL_OBJECTS)? {
             let Some(line) = self.draft_index_entry(&entry)? else { continue };
-            if self.is_overtaken(&entry)? {
+            if self.is_draft_displaced(&entry)? {
                 drafts.overtaken.insert(entry.contribution.event, overtaken_status(&entry));
             } else {
                 drafts.lines.insert(entry.contribution.event, line);
@@ -67,14 +67,17 @@ impl EventReader<'_> {
     }
 
     /// The source server's version of each of `events` that the account's organisation owns.
-    pub(crate) fn own_versions(&self, events: &BTreeSet<ObjectUuid>) -> Result<HashMap<ObjectUuid, u64>> {
+    pub(crate) fn source_versions_of_own_events(
+        &self,
+        events: &BTreeSet<ObjectUuid>,
+    ) -> Result<HashMap<ObjectUuid, u64>> {
         let drafts = self.list_drafts()?.lines;
         let mut own = HashMap::new();
         for entry in self.contributions().queue.list(|one| self.is_own(one) && events.contains(&one.event))? {
             let Contribution { event, version, source_version, .. } = entry.contribution;
             // The version of a colleague's hidden event is hidden, too.
-            if (drafts.contains_key(&event) || self.is_author(&entry) || self.can_see(&event)?)
-                && !self.is_overtaken(&entry)?
+            if (drafts.contains_key(&event) || self.is_editing_author(&entry) || self.can_see(&event)?)
+                && !self.is_draft_displaced(&entry)?
             {
                 own.insert(event, source_version.unwrap_or(version).0);
             }
@@ -100,7 +103,7 @@ impl EventReader<'_> {
         let Some(_lock) = self.contributions().try_lock(event) else { return Ok(()) };
         let Some(version) = self.version_without_entry(&event)? else { return Ok(()) };
 
-        self.contributions().queue.mark_published(Contribution {
+        self.contributions().queue.mark_published_and_destroy_document(Contribution {
             event,
             version,
             title: String::new(),
@@ -165,7 +168,7 @@ impl EventReader<'_> {
     }
 
     /// Whether a draft can affect a search: it may have a term from each group, or it hides a published version that may.
-    pub(super) fn is_candidate(
+    pub(super) fn draft_may_affect_search(
         &self,
         entry: &ContributionEntry,
         terms: &[Vec<SearchTerm>],
@@ -178,7 +181,7 @@ impl EventReader<'_> {
             return Ok(false);
         }
         let query = Query { uuids: event..=event, terms: terms.to_vec(), ..Query::default() };
-        Ok(self.scan(&query).next().transpose()?.is_some())
+        Ok(self.scan_current_versions(&query).next().transpose()?.is_some())
     }
 
     /// An event as the account works with it: its organisation's draft if there is one, else the published version.
@@ -192,7 +195,7 @@ impl EventReader<'_> {
         };
 
         let draft = self.open_draft(&entry)?;
-        if draft.is_some() && !self.is_overtaken(&entry)? {
+        if draft.is_some() && !self.is_draft_displaced(&entry)? {
             return Ok(draft);
         }
         // A hidden draft does not hide the published version.
@@ -213,14 +216,14 @@ impl EventReader<'_> {
         let grant = match entry.contribution.state {
             ContributionStatus::Published => match self.current_handle(&entry.contribution.event)? {
                 Some(handle) if self.is_author_of_version(entry, &handle) => return Ok(true),
-                Some(handle) => self.objects.visibility(&handle)?.grant(),
+                Some(handle) => self.objects.resolve_visibility(&handle)?.grant(),
                 None => None,
             },
-            _ if self.is_author(entry) => return Ok(true),
+            _ if self.is_editing_author(entry) => return Ok(true),
             _ => self
                 .contributions()
                 .load_draft_view(entry)?
-                .and_then(|view| self.objects.draft_grant(&self.draft_handle(entry), &view)),
+                .and_then(|view| self.objects.decide_draft_access(&self.draft_handle(entry), &view)),
         };
         Ok(grant.is_some_and(|grant| grant.is_unrestricted()))
     }
@@ -231,16 +234,16 @@ impl EventReader<'_> {
         entry: &ContributionEntry,
         part: &DraftPart,
     ) -> Result<Option<bool>, StoreError> {
-        if entry.contribution.state == ContributionStatus::Published || self.is_author(entry) {
+        if entry.contribution.state == ContributionStatus::Published || self.is_editing_author(entry) {
             let saw_all = self.has_full_view(entry)?;
             return Ok((saw_all || self.can_see(&entry.contribution.event)?).then_some(saw_all));
         }
-        let grant = self.objects.draft_part_grant(&self.draft_handle(entry), &part.profile, &part.view);
+        let grant = self.objects.decide_draft_part_access(&self.draft_handle(entry), &part.profile, &part.view);
         Ok(grant.map(|grant| grant.is_unrestricted()))
     }
 
     /// Whether the account sees somebody else's event in place of its organisation's draft.
-    pub(crate) fn is_overtaken(&self, entry: &ContributionEntry) -> Result<bool, StoreError> {
+    pub(crate) fn is_draft_displaced(&self, entry: &ContributionEntry) -> Result<bool, StoreError> {
         let Contribution { event, state, published, .. } = &entry.contribution;
         // If the organisation has published it, or is about to, the published event is its own.
         let is_unpublished =
@@ -257,7 +260,7 @@ impl EventReader<'_> {
         let mut open = Vec::new();
         let is_open = |one: &Contribution| one.state != ContributionStatus::Published;
         for entry in contributions.queue.list(|one| is_open(one) && range.contains(&one.event) && self.is_own(one))? {
-            open.extend(contributions.refresh(entry)?.filter(|entry| is_open(&entry.contribution)));
+            open.extend(contributions.refresh_hold_status(entry)?.filter(|entry| is_open(&entry.contribution)));
         }
         open.sort_by_key(|entry| entry.number);
         Ok(open)
@@ -282,16 +285,16 @@ impl EventReader<'_> {
 
     /// A reader that gives authors full access. Use it only for this stored version of the contribution.
     pub(super) fn with_author_access_to_version(&self, entry: &ContributionEntry, handle: &ObjectHandle) -> Self {
-        Self { objects: self.objects.as_author(self.is_author_of_version(entry, handle)), ..self.clone() }
+        Self { objects: self.objects.unredacted_if_author(self.is_author_of_version(entry, handle)), ..self.clone() }
     }
 
     /// Like [`Self::with_author_access_to_version`], for the contribution's unpublished document.
     fn with_author_access_to_draft(&self, entry: &ContributionEntry) -> Self {
-        Self { objects: self.objects.as_author(self.is_author(entry)), ..self.clone() }
+        Self { objects: self.objects.unredacted_if_author(self.is_editing_author(entry)), ..self.clone() }
     }
 
     /// Whether the account is an author and reads in order to edit. Exports get no more than policy serves.
-    fn is_author(&self, entry: &ContributionEntry) -> bool {
+    fn is_editing_author(&self, entry: &ContributionEntry) -> bool {
         self.objects.surface() == ExportSurface::Misp && entry.contribution.authors().contains(&self.account.id)
     }
 
@@ -299,7 +302,7 @@ impl EventReader<'_> {
     fn is_author_of_version(&self, entry: &ContributionEntry, handle: &ObjectHandle) -> bool {
         handle.origin == self.events.hub.id()
             && entry.contribution.published == Some(handle.object.version)
-            && self.is_author(entry)
+            && self.is_editing_author(entry)
     }
 
     fn is_own(&self, contribution: &Contribution) -> bool {

@@ -49,7 +49,7 @@ impl EventReader<'_> {
             (Some(cached), Some(changed)) if !self.may_affect_lists(&changed)? => {
                 ListWithEtag { etag: cached.etag, list: None }
             }
-            _ => attach_etag(build()?, &is_known),
+            _ => build_conditional_list(build()?, &is_known),
         };
 
         // A cancelled scan ends early, and its list is incomplete.
@@ -65,9 +65,9 @@ impl EventReader<'_> {
     /// Whether changes to these events can affect a list. A hidden event without earlier versions cannot.
     fn may_affect_lists(&self, changed: &BTreeSet<ObjectUuid>) -> Result<bool, StoreError> {
         for event in changed.iter().filter(|event| self.is_in_scope(event)) {
-            match self.objects.versions(event)?.as_slice() {
+            match self.objects.list_version_handles(event)?.as_slice() {
                 [] => {}
-                [only] if !only.is_withdrawn && matches!(self.visibility(only)?, Visibility::Hidden) => {}
+                [only] if !only.is_withdrawn && matches!(self.decide_visibility(only)?, Visibility::Hidden) => {}
                 _ => return Ok(true),
             }
         }
@@ -76,7 +76,7 @@ impl EventReader<'_> {
 }
 
 /// Computes the entity tag of a list, and drops the list if the client has it.
-fn attach_etag<T: AsRef<str>>(list: T, is_known: &dyn Fn(&str) -> bool) -> ListWithEtag<T> {
+fn build_conditional_list<T: AsRef<str>>(list: T, is_known: &dyn Fn(&str) -> bool) -> ListWithEtag<T> {
     let etag = compute_etag(list.as_ref());
     ListWithEtag { list: if is_known(&etag) { None } else { Some(list) }, etag }
 }

@@ -53,7 +53,7 @@ pub struct EventReader<'a> {
     pub(crate) account: &'a Account,
     pub(super) objects: Reader<'a>,
     pub(super) local_tags: Arc<OrganisationTags>,
-    /// Whether to read annotation events (containers for notes and proposals) instead of ordinary ones: see [`Self::for_event`].
+    /// Whether to read annotation events (containers for notes and proposals) instead of ordinary ones: see [`Self::for_kind_of_event`].
     pub(super) reads_annotation_events: bool,
     /// When reading for a MISP server, the other formats that it receives as events.
     pub(super) server_formats: Option<Arc<[EventFormat]>>,
@@ -76,12 +76,12 @@ impl MispEventService {
             accounts,
             contributions,
             local_tags,
-            ids: NumericIds::new(storage.ids()),
+            ids: NumericIds::new(storage.id_registry()),
             clusters: PushedClusters::default(),
-            pulled_versions: storage.key_values(Dataset::MispPulls),
-            last_fetches: storage.key_values(Dataset::MispTimestamps),
+            pulled_versions: storage.key_value_store(Dataset::MispPulls),
+            last_fetches: storage.key_value_store(Dataset::MispTimestamps),
             pull_formats: parking_lot::RwLock::default(),
-            outlines: OutlineStore::new(storage.key_values(Dataset::MispOutlines)),
+            outlines: OutlineStore::new(storage.key_value_store(Dataset::MispOutlines)),
             withdrawals,
             retired: HiddenAfterPullCache::default(),
             etags: EtagCache::default(),
@@ -89,7 +89,7 @@ impl MispEventService {
     }
 
     /// Runs `work` on a blocking thread, which keeps `caller`; `None` if it panicked. Its scans stop when this future is dropped.
-    pub async fn read<T: Send + 'static>(
+    pub async fn read_as_caller<T: Send + 'static>(
         self: &Arc<Self>,
         caller: Caller,
         output: OutputTarget,
@@ -103,7 +103,7 @@ impl MispEventService {
             let _permit = permit;
             work(&events.reader(&caller, output, waiting))
         };
-        cresset_tasks::spawn_blocking(move || output.lane().run(work)).await.ok()
+        cresset_tasks::spawn_blocking(move || output.lane().run_at_lane_priority(work)).await.ok()
     }
 
     /// Waits for a reader permit in the output's lane.
@@ -188,11 +188,11 @@ impl<'a> EventReader<'a> {
     pub(crate) fn shows_exercise(&self, event: &ObjectUuid) -> Result<bool, StoreError> {
         let objects = self.objects.with_all_formats();
         let Some(handle) = objects.current_handle(event)? else { return Ok(false) };
-        Ok(objects.visibility(&handle)?.grant().is_some_and(|grant| grant.shows_exercise()))
+        Ok(objects.resolve_visibility(&handle)?.grant().is_some_and(|grant| grant.shows_exercise()))
     }
 
     /// A reader of annotation events if `event` is an annotation event, otherwise of ordinary events.
-    pub(crate) fn for_event(&self, event: &ObjectUuid) -> Self {
+    pub(crate) fn for_kind_of_event(&self, event: &ObjectUuid) -> Self {
         Self { reads_annotation_events: is_annotation_event(event), ..self.clone() }
     }
 

@@ -94,7 +94,7 @@ struct PullRequest {
 impl EventReader<'_> {
     /// Prepares an event for a server that pulls or reads the feed, and records the fetch. Returns `None` if the
     /// account could see no version of it.
-    pub(crate) fn serve_pull(&self, name: EventName) -> Result<Option<PulledEvent>, StoreError> {
+    pub(crate) fn prepare_and_record_pull(&self, name: EventName) -> Result<Option<PulledEvent>, StoreError> {
         let Some(request) = self.authorise_pull(name)? else { return Ok(None) };
         let Some(mut pulled) = self.load_pulled_event(&request)? else { return Ok(None) };
         self.assign_timestamps(&request, &mut pulled)?;
@@ -110,7 +110,7 @@ impl EventReader<'_> {
         }
 
         if pulled.is_feed && grant.is_some() {
-            pulled.sightings = self.anonymised_sightings(&uuid)?;
+            pulled.sightings = self.load_anonymised_sightings(&uuid)?;
         }
         Ok(Some(pulled))
     }
@@ -118,18 +118,18 @@ impl EventReader<'_> {
     /// Finds an event's versions, and decides what the server may get of it.
     fn authorise_pull(&self, name: EventName) -> Result<Option<PullRequest>, StoreError> {
         let Some(uuid) = self.resolve_pulled_event(name)? else { return Ok(None) };
-        let mut superseded = self.objects.versions(&uuid)?;
+        let mut superseded = self.objects.list_version_handles(&uuid)?;
         let Some(newest) = superseded.last().cloned() else { return Ok(None) };
-        let fetched = self.fetched_versions(&uuid)?;
+        let fetched = self.load_fetched_versions(&uuid)?;
 
         // Without a grant the server gets an empty placeholder, but only if it could see the event before.
         if newest.is_withdrawn {
             let was_fetched = !fetched.is_empty();
             return Ok(was_fetched.then_some(PullRequest { uuid, newest, superseded, fetched, grant: None }));
         }
-        let grant = match self.visibility(&newest)? {
+        let grant = match self.decide_visibility(&newest)? {
             Visibility::Visible(grant) => Some(grant),
-            Visibility::Hidden if self.was_visible(&newest)? => None,
+            Visibility::Hidden if self.can_see_earlier_version(&newest)? => None,
             Visibility::Hidden | Visibility::Unreadable => return Ok(None),
         };
 
@@ -191,9 +191,9 @@ impl EventReader<'_> {
     }
 
     /// The visible part of an event that a connector is about to push. Records which elements it contains.
-    pub(crate) fn open_for_push(&self, event: &ObjectUuid) -> Result<Option<EventView>, StoreError> {
+    pub(crate) fn open_and_record_for_push(&self, event: &ObjectUuid) -> Result<Option<EventView>, StoreError> {
         let Some(handle) = self.current_handle(event)? else { return Ok(None) };
-        let Some((grant, event)) = self.visibility(&handle)?.grant().zip(self.load_content(&handle)?) else {
+        let Some((grant, event)) = self.decide_visibility(&handle)?.grant().zip(self.load_content(&handle)?) else {
             return Ok(None);
         };
         self.record_outline(&handle, &grant, || EventOutline::of(portions_for_server(&event, false, false).flatten()));
@@ -278,10 +278,11 @@ impl EventReader<'_> {
     pub(crate) fn build_tombstone(&self, event: &ObjectUuid) -> Result<Option<ServedEvent>, StoreError> {
         let Some(handle) = self.current_handle(event)? else {
             let is_held = self.is_in_scope(event) && self.has_fetched(event)?;
-            let withdrawn = if is_held { self.objects.versions(event)?.pop() } else { None };
+            let withdrawn = if is_held { self.objects.list_version_handles(event)?.pop() } else { None };
             return Ok(withdrawn.filter(|handle| handle.is_withdrawn).map(|handle| self.empty_placeholder(&handle)));
         };
-        let is_retired = matches!(self.visibility(&handle)?, Visibility::Hidden) && self.was_visible(&handle)?;
+        let is_retired =
+            matches!(self.decide_visibility(&handle)?, Visibility::Hidden) && self.can_see_earlier_version(&handle)?;
         Ok(is_retired.then(|| self.empty_placeholder(&handle)))
     }
 
@@ -317,7 +318,7 @@ impl EventReader<'_> {
     }
 
     pub(crate) fn has_fetched(&self, event: &ObjectUuid) -> Result<bool, StoreError> {
-        Ok(!self.fetched_versions(event)?.is_empty())
+        Ok(!self.load_fetched_versions(event)?.is_empty())
     }
 
     fn empty_placeholder(&self, handle: &ObjectHandle) -> ServedEvent {
@@ -327,19 +328,20 @@ impl EventReader<'_> {
     }
 
     /// Whether the account can see a version before this one.
-    pub(crate) fn was_visible(&self, newest: &ObjectHandle) -> Result<bool, StoreError> {
+    pub(crate) fn can_see_earlier_version(&self, newest: &ObjectHandle) -> Result<bool, StoreError> {
         if is_converted(newest) {
             return Ok(self
-                .fetched_versions(&newest.object.uuid)?
+                .load_fetched_versions(&newest.object.uuid)?
                 .iter()
                 .any(|version| *version < newest.object.version));
         }
-        let mut versions = self.objects.versions(&newest.object.uuid)?;
+        let mut versions = self.objects.list_version_handles(&newest.object.uuid)?;
         versions.retain(|handle| handle.object.version < newest.object.version);
         for handle in limit_to_replay_budget(&versions).iter().rev() {
             // Visibility cannot be evaluated for an erased version, so use the fetch record.
             if self.objects.decide_uncached(handle)?.is_some()
-                || (handle.is_withdrawn && self.fetched_versions(&handle.object.uuid)?.contains(&handle.object.version))
+                || (handle.is_withdrawn
+                    && self.load_fetched_versions(&handle.object.uuid)?.contains(&handle.object.version))
             {
                 return Ok(true);
             }
@@ -366,7 +368,7 @@ impl EventReader<'_> {
             && self.objects.is_from_group_member(handle, grant)
     }
 
-    fn fetched_versions(&self, event: &ObjectUuid) -> Result<Vec<ObjectVersion>, StoreError> {
+    fn load_fetched_versions(&self, event: &ObjectUuid) -> Result<Vec<ObjectVersion>, StoreError> {
         let bytes = self.events.pulled_versions.get(&fetched_key(&self.account.id, event))?.unwrap_or_default();
         Ok(bytes.as_chunks().0.iter().map(|version| ObjectVersion(u64::from_be_bytes(*version))).collect())
     }

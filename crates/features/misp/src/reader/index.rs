@@ -69,12 +69,12 @@ impl<'a> EventReader<'a> {
         Ok(())
     }
 
-    /// [`Self::scan`] in batches for [`Self::visit_index_batch`].
+    /// [`Self::scan_current_versions`] in batches for [`Self::visit_index_batch`].
     pub(crate) fn scan_batches(
         &self,
         query: &Query,
     ) -> impl Iterator<Item = Result<Vec<ObjectHandle>, StoreError>> + use<'_, 'a> {
-        let mut scan = self.scan(query).fuse();
+        let mut scan = self.scan_current_versions(query).fuse();
         std::iter::from_fn(move || {
             let handles = scan.by_ref().take(BATCH).collect::<Result<Vec<_>, StoreError>>();
             Some(handles).filter(|handles| !handles.as_ref().is_ok_and(Vec::is_empty))
@@ -140,7 +140,7 @@ mod tests {
     async fn index_and_manifest_from_extracts_equal_those_from_objects_under_each_policy() {
         let mut hub = TestGateway::start().await;
         let context = hub.context.clone();
-        let queue = context.storage.contributions();
+        let queue = context.storage.contribution_queue();
         let contributions = Arc::new(Contributions::new(context.hub.clone(), context.publisher.clone(), queue));
         let gateway = Arc::new(MispGateway::open(&context, contributions, hub.directory(), None, Vec::new()).unwrap());
         hub.mount(gateway.clone());
@@ -155,7 +155,7 @@ mod tests {
                     lists.push(hub.get(key, "/feed/manifest.json").await.text());
                 }
             }
-            cresset_tasks::block_in_place(|| context.access.update_extracts(&gateway.extracts())).unwrap();
+            cresset_tasks::block_in_place(|| context.access.store_missing_extracts(&gateway.extracts())).unwrap();
         }
         assert_eq!(rounds[0], rounds[1]);
         assert!(rounds[0].iter().all(|list| list.contains("Event 1")), "{:?}", rounds[0]);

@@ -72,7 +72,7 @@ impl ListedEvent<'_, '_> {
             .published_handle()
             .and_then(|handle| order.key_of_published(&handle.object.uuid, handle.object.version, handle.stored))
         {
-            Some(key) => Ok(self.reader.visibility(self.handle)?.grant().map(|_| key)),
+            Some(key) => Ok(self.reader.decide_visibility(self.handle)?.grant().map(|_| key)),
             None => Ok(self.index_entry()?.map(|line| order.key(line.fields(), line.fields()))),
         }
     }
@@ -117,7 +117,7 @@ impl<'a> EventReader<'a> {
             _ => None,
         };
 
-        for handle in self.scan(local_query.as_ref().unwrap_or(query)) {
+        for handle in self.scan_current_versions(local_query.as_ref().unwrap_or(query)) {
             let handle = &handle?;
 
             // Authors may see more of their own events than others do, which takes a reader with their rights.
@@ -166,8 +166,8 @@ impl<'a> EventReader<'a> {
     ) -> Result<()> {
         let Some(drafted) = self.visit_drafts(listing, query, visit)? else { return Ok(()) };
         let is_listed = |handle: &ObjectHandle| !drafted.contains(&handle.object.uuid) && accept(handle);
-        let handles = self.scan(query).filter(|handle| handle.as_ref().map_or(true, is_listed));
-        self.read_ahead(handles, expected, |handle, content| {
+        let handles = self.scan_current_versions(query).filter(|handle| handle.as_ref().map_or(true, is_listed));
+        self.visit_with_read_ahead(handles, expected, |handle, content| {
             visit(&ListedEvent { reader: self, handle, draft: None, content: Cell::new(content) })
         })
     }
@@ -201,7 +201,7 @@ impl<'a> EventReader<'a> {
 
     pub(super) fn for_each_draft(&self, query: &Query, visit: ListingVisitor<'_, 'a>) -> Result<()> {
         for entry in self.list_unpublished_contributions(&query.uuids)? {
-            if !self.is_candidate(&entry, &query.terms)? {
+            if !self.draft_may_affect_search(&entry, &query.terms)? {
                 continue;
             }
 
@@ -215,7 +215,7 @@ impl<'a> EventReader<'a> {
             let handle = &self.draft_handle(&entry);
             let listed =
                 ListedEvent { reader: self, handle, draft: Some((&entry, &line)), content: Cell::new(content) };
-            if !self.is_overtaken(&entry)? && visit(&listed)?.is_break() {
+            if !self.is_draft_displaced(&entry)? && visit(&listed)?.is_break() {
                 break;
             }
         }
@@ -259,7 +259,7 @@ impl<'a> EventReader<'a> {
     /// Finds an event, as an element of itself.
     fn locate_event(&self, listing: ListingScope, name: EventName) -> Result<Option<LocatedElement>> {
         let is_own = match self.find_own_contribution(name)? {
-            Some(entry) => !self.is_overtaken(&entry)?,
+            Some(entry) => !self.is_draft_displaced(&entry)?,
             None => false,
         };
         if listing == ListingScope::Own && !is_own {

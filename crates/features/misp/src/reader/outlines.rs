@@ -41,7 +41,7 @@ impl EventReader<'_> {
     ) {
         // A feed leaves out deleted elements.
         let copy = (handle.object.version.0, grant.digest() ^ u64::from(self.objects.surface() == ExportSurface::Feed));
-        if let Err(error) = self.add_copy(&handle.object.uuid, copy, outline)
+        if let Err(error) = self.record_served_copy(&handle.object.uuid, copy, outline)
             && !self.events.outlines.stored.is_read_only()
         {
             // A full disk must not stop reads.
@@ -53,7 +53,7 @@ impl EventReader<'_> {
     ///
     /// The copy's outline (a list of its elements) is stored, so that the server can be told what to delete even after
     /// the content is destroyed. Outlines that are no longer needed are dropped.
-    fn add_copy(
+    fn record_served_copy(
         &self,
         event: &ObjectUuid,
         copy: ServedCopyId,
@@ -103,10 +103,10 @@ impl EventReader<'_> {
 
     /// An event's withdrawn versions. Pruned and expired ones look withdrawn too, but are left out: a feed has thousands.
     fn withdrawn_versions(&self, event: &ObjectUuid) -> Result<BTreeSet<u64>, StoreError> {
-        let versions = self.objects.versions(event)?;
+        let versions = self.objects.list_version_handles(event)?;
         let last_pruned = self.objects.last_pruned_version(event)?;
         let withdrawn = versions.iter().filter(|handle| {
-            handle.is_withdrawn && Some(handle.object.version) > last_pruned && !handle.has_expired(self.now())
+            handle.is_withdrawn && Some(handle.object.version) > last_pruned && !handle.has_expired_unit(self.now())
         });
         Ok(withdrawn.map(|handle| handle.object.version.0).collect())
     }

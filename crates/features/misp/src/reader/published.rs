@@ -34,7 +34,7 @@ impl<'a> EventReader<'a> {
         let Some(first) = first_uuid(number) else { return Ok(None) };
         let last = first_uuid(number + 1).unwrap_or(ObjectUuid([u8::MAX; 16]));
         // Several events may have the same legacy id, some of them hidden.
-        for handle in self.scan(&Query { uuids: first..=last, ..Query::default() }) {
+        for handle in self.scan_current_versions(&Query { uuids: first..=last, ..Query::default() }) {
             let handle = handle?;
             if name.is_of(&handle.object.uuid)
                 && let Some(event) = self.load_content(&handle)?
@@ -46,9 +46,9 @@ impl<'a> EventReader<'a> {
     }
 
     /// Whether policy shows the current version of an event.
-    pub(crate) fn visibility(&self, handle: &ObjectHandle) -> Result<Visibility, StoreError> {
-        Ok(match self.objects.visibility(handle)? {
-            Visibility::Visible(_) if !self.is_event(handle)? => Visibility::Hidden,
+    pub(crate) fn decide_visibility(&self, handle: &ObjectHandle) -> Result<Visibility, StoreError> {
+        Ok(match self.objects.resolve_visibility(handle)? {
+            Visibility::Visible(_) if !self.is_served_as_event(handle)? => Visibility::Hidden,
             visibility => visibility,
         })
     }
@@ -56,12 +56,12 @@ impl<'a> EventReader<'a> {
     /// Whether an event is published and visible.
     pub(crate) fn can_see(&self, event: &ObjectUuid) -> Result<bool, StoreError> {
         let Some(handle) = self.current_handle(event)? else { return Ok(false) };
-        Ok(self.visibility(&handle)?.grant().is_some())
+        Ok(self.decide_visibility(&handle)?.grant().is_some())
     }
 
     /// The visible content of an event, with the local tags of the account's organisation.
     pub(crate) fn load_content(&self, handle: &ObjectHandle) -> Result<Option<EventView>, StoreError> {
-        if !self.is_event(handle)? {
+        if !self.is_served_as_event(handle)? {
             return Ok(None);
         }
         let Some(authorised) = self.open(handle)? else { return Ok(None) };
@@ -109,7 +109,7 @@ impl<'a> EventReader<'a> {
     ) -> Result<Vec<ValueMatches<T>>, StoreError> {
         self.objects.find_with_matcher(values, limit, |authorised, matcher| {
             let handle = authorised.handle().clone();
-            let is_served = self.is_in_scope(&handle.object.uuid) && self.is_event(&handle)?;
+            let is_served = self.is_in_scope(&handle.object.uuid) && self.is_served_as_event(&handle)?;
             let event = match is_served {
                 true if authorised.is_partial() && is_converted(&handle) => self.load_content(&handle)?,
                 true => self.render(authorised),
@@ -125,7 +125,10 @@ impl<'a> EventReader<'a> {
     }
 
     /// The current version of each event that may match a query, visible or not, in the order of their UUIDs.
-    pub(crate) fn scan(&self, query: &Query) -> impl Iterator<Item = Result<ObjectHandle, StoreError>> + use<'_, 'a> {
+    pub(crate) fn scan_current_versions(
+        &self,
+        query: &Query,
+    ) -> impl Iterator<Item = Result<ObjectHandle, StoreError>> + use<'_, 'a> {
         let mut query = query.clone();
         if self.reads_annotation_events {
             let requested = query.uuids;
@@ -136,7 +139,7 @@ impl<'a> EventReader<'a> {
             query.format = Some(MISP_MEDIA_TYPE.to_owned());
         }
         let is_covered = |handle: &ObjectHandle| self.is_in_scope(&handle.object.uuid) && self.serves_format(handle);
-        self.objects.scan(&query).filter(move |handle| handle.as_ref().map_or(true, is_covered))
+        self.objects.scan_candidates(&query).filter(move |handle| handle.as_ref().map_or(true, is_covered))
     }
 
     /// An index entry sufficient for [`IndexEntry::minimal`]. Reads the extract only if the summary does not determine the creator.
@@ -145,7 +148,7 @@ impl<'a> EventReader<'a> {
             return self.load_index_entry(handle);
         }
 
-        let Some(grant) = self.visibility(handle)?.grant() else { return Ok(None) };
+        let Some(grant) = self.decide_visibility(handle)?.grant() else { return Ok(None) };
         let creator = match self.objects.describe(handle, &grant)?.creator {
             Some(("", None)) => member_organisation(&self.events.hub, &handle.origin).map(|hub| hub.uuid),
             // Skip names such as `42`: the summary does not say if that was a string, and a JSON number is not a valid name.

@@ -61,7 +61,7 @@ impl EventReader<'_> {
     /// Visits each event in order, while worker threads load the [content](Self::content) of the following ones.
     /// `visit` gets `None` for content that was not loaded ahead. `expected` is how many events the caller probably
     /// needs.
-    pub(super) fn read_ahead(
+    pub(super) fn visit_with_read_ahead(
         &self,
         handles: impl Iterator<Item = Result<ObjectHandle, StoreError>>,
         expected: usize,

@@ -104,7 +104,7 @@ mod tests {
     async fn a_view_has_related_events_and_a_search_only_on_request() {
         let mut hub = TestGateway::start().await;
         let context = hub.context.clone();
-        let queue = context.storage.contributions();
+        let queue = context.storage.contribution_queue();
         let contributions = Arc::new(Contributions::new(context.hub.clone(), context.publisher.clone(), queue));
         let gateway = MispGateway::open(&context, contributions, hub.directory(), None, Vec::new()).unwrap();
         hub.mount(Arc::new(gateway));

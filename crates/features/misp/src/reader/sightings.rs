@@ -48,7 +48,7 @@ impl EventReader<'_> {
     /// The published version of an event, unless it is hidden.
     pub(crate) fn visible_handle(&self, event: &ObjectUuid) -> Result<Option<ObjectHandle>, StoreError> {
         let Some(handle) = self.current_handle(event)? else { return Ok(None) };
-        Ok(self.objects.visibility(&handle)?.grant().map(|_| handle))
+        Ok(self.objects.resolve_visibility(&handle)?.grant().map(|_| handle))
     }
 
     pub(crate) fn load_sightings(&self, event: &ObjectUuid) -> Result<Vec<ServedSighting>, StoreError> {
@@ -85,12 +85,12 @@ impl EventReader<'_> {
     }
 
     /// When the last visible sighting of an event arrived.
-    pub(crate) fn last_sighting(&self, handle: &ObjectHandle) -> Result<Option<UnixSeconds>, StoreError> {
+    pub(crate) fn last_sighting_time(&self, handle: &ObjectHandle) -> Result<Option<UnixSeconds>, StoreError> {
         Ok(self.events.sightings.list_visible(&self.objects, handle)?.iter().map(|one| one.reported.stored).max())
     }
 
     /// An event's sightings, anonymised for a shared server: no sources, and only hubs as reporters.
-    pub(crate) fn anonymised_sightings(&self, event: &ObjectUuid) -> Result<Vec<ServedSighting>, StoreError> {
+    pub(crate) fn load_anonymised_sightings(&self, event: &ObjectUuid) -> Result<Vec<ServedSighting>, StoreError> {
         if self.current_handle(event)?.as_ref().is_some_and(is_converted) {
             // A converted event's attributes have different UUIDs on servers.
             return Ok(Vec::new());
@@ -153,7 +153,7 @@ impl EventReader<'_> {
             }
             Ok(ControlFlow::Continue(()))
         })?;
-        for handle in self.scan(&query) {
+        for handle in self.scan_current_versions(&query) {
             if let Some(event) = reader.load_content(&handle?)? {
                 add_matching_attributes(&event, matches);
             }
@@ -162,7 +162,7 @@ impl EventReader<'_> {
     }
 
     /// Adds a sighting of each attribute; returns those that were added.
-    pub(crate) fn report_sightings(
+    pub(crate) fn record_sightings(
         &self,
         attributes: &[AttributeRef],
         report: &SightingReport,
@@ -203,7 +203,7 @@ impl EventReader<'_> {
     pub(crate) fn remove_sighting(&self, name: EventName) -> Result<bool, StoreError> {
         let name = self.events.ids.resolve(name)?;
         let Some(from) = lowest_uuid(name) else { return Ok(false) };
-        self.events.sightings.remove_own(self.objects.principal(), &from, |uuid| name.is_of(uuid))
+        self.events.sightings.remove_first_permitted(self.objects.principal(), &from, |uuid| name.is_of(uuid))
     }
 
     /// Assigns ids and reporters to sightings. An undisclosed reporter is replaced by this hub.

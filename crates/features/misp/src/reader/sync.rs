@@ -86,7 +86,7 @@ impl EventReader<'_> {
     /// Computes the fingerprint of every visible event.
     fn compute_all_fingerprints(&self) -> Result<BTreeMap<ObjectUuid, EventFingerprint>, StoreError> {
         let mut fingerprints = BTreeMap::new();
-        for handle in self.scan(&Query::default()) {
+        for handle in self.scan_current_versions(&Query::default()) {
             self.add_fingerprint(&handle?, &mut fingerprints)?;
         }
         self.add_annotation_digests(annotation_events(None), &mut fingerprints)?;
@@ -99,7 +99,7 @@ impl EventReader<'_> {
         handle: &ObjectHandle,
         fingerprints: &mut BTreeMap<ObjectUuid, EventFingerprint>,
     ) -> Result<(), StoreError> {
-        let Some(grant) = self.visibility(handle)?.grant() else { return Ok(()) };
+        let Some(grant) = self.decide_visibility(handle)?.grant() else { return Ok(()) };
         let version = handle.object.version.0;
         let sightings = self.sightings_digest(handle)?;
         let fingerprint = EventFingerprint { version, view: grant.digest(), sightings, annotations: 0 };
@@ -113,8 +113,8 @@ impl EventReader<'_> {
         uuids: RangeInclusive<ObjectUuid>,
         fingerprints: &mut BTreeMap<ObjectUuid, EventFingerprint>,
     ) -> Result<(), StoreError> {
-        let reader = self.for_event(uuids.start());
-        for handle in reader.scan(&Query { uuids, ..Query::default() }) {
+        let reader = self.for_kind_of_event(uuids.start());
+        for handle in reader.scan_current_versions(&Query { uuids, ..Query::default() }) {
             let handle = handle?;
             let Some((event, grant)) = reader.annotated_event(&handle)? else { continue };
 
@@ -130,7 +130,7 @@ impl EventReader<'_> {
     /// The event that a visible annotation event refers to, and the account's read permission for the annotation event.
     fn annotated_event(&self, handle: &ObjectHandle) -> Result<Option<(ObjectUuid, ReadGrant)>, StoreError> {
         let about = self.load_index_entry(handle)?.and_then(|line| line.annotated_event());
-        Ok(about.zip(self.visibility(handle)?.grant()))
+        Ok(about.zip(self.decide_visibility(handle)?.grant()))
     }
 
     /// An event's custom clusters, notes and proposals. Unless `with_own`, only those added by other organisations.
@@ -157,7 +157,7 @@ impl EventReader<'_> {
         let (checkpoint, mut changed) = self.objects.find_changes_since(earlier)?;
         let holders: Vec<ObjectUuid> = changed.iter().flatten().copied().filter(is_annotation_event).collect();
         for holder in holders {
-            let reader = self.for_event(&holder);
+            let reader = self.for_kind_of_event(&holder);
             if let Some(handle) = reader.current_handle(&holder)?
                 && let Some((event, _)) = reader.annotated_event(&handle)?
                 && let Some(changed) = &mut changed
@@ -174,26 +174,32 @@ impl EventReader<'_> {
         let reason = self.objects.unavailability_reason(event)?;
         if let (None, Some(handle)) = (reason, self.current_handle(event)?) {
             // Policy shows it, but it has no indicator left, or its format is not served any more.
-            return Ok(matches!(self.visibility(&handle)?, Visibility::Hidden).then_some(Unavailability::Temporarily));
+            return Ok(
+                matches!(self.decide_visibility(&handle)?, Visibility::Hidden).then_some(Unavailability::Temporarily)
+            );
         }
         if reason != Some(Unavailability::Permanently) {
             return Ok(reason);
         }
 
-        let may_return = match self.events.withdrawals.class_of(event)? {
+        let may_return = match self.events.withdrawals.latest_withdrawal_class(event)? {
             Some(class) => class == Class::Error,
-            None => self.objects.versions(event)?.last().is_some_and(|newest| newest.has_expired(self.now())),
+            None => self
+                .objects
+                .list_version_handles(event)?
+                .last()
+                .is_some_and(|newest| newest.has_expired_unit(self.now())),
         };
         Ok(if may_return { Some(Unavailability::Temporarily) } else { reason })
     }
 
     /// The elements and tags of all versions of an event, to compare with a server's copy. Includes hidden ones: never serve it.
-    pub(crate) fn known_elements(&self, event: &ObjectUuid) -> Result<KnownElements, StoreError> {
-        if self.objects.versions(event)?.last().is_some_and(is_converted) {
+    pub(crate) fn collect_known_elements(&self, event: &ObjectUuid) -> Result<KnownElements, StoreError> {
+        if self.objects.list_version_handles(event)?.last().is_some_and(is_converted) {
             return Ok(KnownElements { converted: Some(*event), ..KnownElements::default() });
         }
 
-        let UnitHistory { units, tags, has_gaps } = self.objects.unit_history(event)?;
+        let UnitHistory { units, tags, has_gaps } = self.objects.load_unit_history(event)?;
         let tags = tags.into_iter().map(|(owner, tag)| (portable_uuid(&owner), tag)).collect();
         let mut elements: BTreeSet<ObjectUuid> = units.iter().map(portable_uuid).collect();
         if has_gaps {

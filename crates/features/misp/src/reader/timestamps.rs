@@ -167,8 +167,8 @@ impl EventReader<'_> {
         event: &ObjectUuid,
     ) -> Result<Option<u64>, StoreError> {
         let Some(previous) = fetches.0.get(event) else { return Ok(None) };
-        let Some(newest) = self.objects.versions(event)?.pop() else { return Ok(None) };
-        let grant = if newest.is_withdrawn { None } else { self.visibility(&newest)?.grant() };
+        let Some(newest) = self.objects.list_version_handles(event)?.pop() else { return Ok(None) };
+        let grant = if newest.is_withdrawn { None } else { self.decide_visibility(&newest)?.grant() };
         let state = self.compute_served_state(&newest, grant.as_ref())?;
         Ok(Some(LastFetch::compute_next(Some(*previous), state, self.now().0, |_| true).timestamp))
     }
@@ -226,7 +226,7 @@ impl EventReader<'_> {
         let row = codec::encode(&served);
         let mark = previous.map(|_| (self.account_key_prefix(), Some([&event.0[..], &row].concat())));
         let rows = [(self.account_key_prefix() + &event.hyphenated(), Some(row))].into_iter().chain(mark);
-        if let Err(error) = table.apply(rows)
+        if let Err(error) = table.commit_changes(rows)
             && !table.is_read_only()
         {
             // A full disk must not stop reads.

@@ -34,7 +34,7 @@ pub(super) fn collect_arrivals(channel: &Channel) -> Result<bool, ServiceError> 
     if config.is_subscribed_to(NotificationTopic::Requests) {
         items.extend(collect_messages(channel, &of_type(MESSAGE_MEDIA_TYPE).collect::<Vec<_>>())?);
     }
-    page.commit(items, state)
+    page.enqueue_and_advance(items, state)
 }
 
 /// Selects the newly stored alerts that the channel must report. Returns their outbox items, and the state to store
@@ -69,7 +69,7 @@ fn collect_alerts<'a>(
 
         // Queue a notice, and record the version so that it is not reported twice.
         let reported_key = format!("reported/{id}");
-        if is_report_due(channel, &reported_key, &entry)? {
+        if must_report_alert_version(channel, &reported_key, &entry)? {
             state.push(encode_state_row(reported_key, &entry.version));
             items.push(OutboxItem::Alert { id, version: entry.version });
         }
@@ -82,14 +82,14 @@ fn collect_alerts<'a>(
 }
 
 /// Whether this version must be reported. Once an alert was reported, all its updates are, even at a lower severity.
-fn is_report_due(channel: &Channel, reported_key: &str, entry: &AlertEntry) -> Result<bool, ServiceError> {
+fn must_report_alert_version(channel: &Channel, reported_key: &str, entry: &AlertEntry) -> Result<bool, ServiceError> {
     Ok(match channel.outbox.load_state::<u64>(reported_key)? {
         Some(version) => version != entry.version,
-        None => is_selected(&channel.config, entry),
+        None => channel_accepts_alert(&channel.config, entry),
     })
 }
 
-fn is_selected(config: &ChannelConfig, entry: &AlertEntry) -> bool {
+fn channel_accepts_alert(config: &ChannelConfig, entry: &AlertEntry) -> bool {
     match config.sends_early_warnings() {
         true => entry.own && entry.early_warning,
         // A TLP:RED alert passes the filter, because its severity and sectors are not readable here.

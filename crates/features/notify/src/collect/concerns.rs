@@ -80,7 +80,7 @@ fn run_digest_round(channel: &Channel, now: u64) -> Result<bool, ServiceError> {
     if round.embargoed != embargoed_before {
         state.push(encode_state_row(EMBARGOED, &round.embargoed));
     }
-    page.commit(items, state)
+    page.enqueue_and_advance(items, state)
 }
 
 /// Returns the one constituent that the channel serves, or `None` if it serves all.
@@ -88,7 +88,7 @@ fn resolve_configured_account(channel: &Channel) -> Result<Option<AccountId>, Se
     let Some(id) = channel.config.account.as_deref() else { return Ok(None) };
     match channel.sources.concerns.find_account(id) {
         Some(account) => Ok(Some(account.id)),
-        None => Err(ServiceError::usage(format!("`account`: there is no account `{id}`"))),
+        None => Err(ServiceError::usage_error(format!("`account`: there is no account `{id}`"))),
     }
 }
 
@@ -127,7 +127,7 @@ impl<'a> DigestRound<'a> {
         let position = self.channel.outbox.load_state::<u64>(EXPLOITED)?;
         let news = self.channel.sources.concerns.find_newly_exploited(position)?;
         for (id, cves) in news.accounts {
-            if self.only_account.is_none_or(|only| only == id) && self.has_address(&id) {
+            if self.only_account.is_none_or(|only| only == id) && self.has_delivery_address(&id) {
                 self.digests.entry(id).or_default().extend(cves);
             }
         }
@@ -148,7 +148,7 @@ impl<'a> DigestRound<'a> {
         items
     }
 
-    fn has_address(&self, id: &AccountId) -> bool {
+    fn has_delivery_address(&self, id: &AccountId) -> bool {
         self.only_account.is_some()
             || self.channel.sources.concerns.accounts().get(id).is_some_and(|account| account.email.is_some())
     }
@@ -159,7 +159,7 @@ impl<'a> DigestRound<'a> {
         let uuid = handle.object.uuid;
         let concerned = sources.concerns.find_accounts_to_notify(handle, self.only_account)?;
         for id in concerned {
-            if self.has_address(&id) && notified.insert(id.to_string()) {
+            if self.has_delivery_address(&id) && notified.insert(id.to_string()) {
                 self.digests.entry(id).or_default().insert(uuid.hyphenated());
                 self.pairs += 1;
             }

@@ -40,13 +40,13 @@ impl<'a> FeedPage<'a> {
             None => None,
         };
 
-        let mut feed = access.feed(position.unwrap_or(channel.opened_at), PAGE);
+        let mut feed = access.changes_after(position.unwrap_or(channel.opened_at), PAGE);
         let page = feed.next_page()?;
         let next = if position == Some(page.next) { None } else { Some(access.encode_cursor(page.next)?) };
         Ok(Self { channel, name, next, feed, has_more: page.more, stored: select_new_versions(channel, page)? })
     }
 
-    /// Goes on to the next page, if there is one. [`Self::commit`] then moves past both.
+    /// Goes on to the next page, if there is one. [`Self::enqueue_and_advance`] then moves past both.
     pub(super) fn advance_to_next_page(&mut self) -> Result<bool, ServiceError> {
         let Some(page) = self.feed.next().transpose()? else { return Ok(false) };
         self.next = Some(self.channel.sources.access.encode_cursor(page.next)?);
@@ -56,10 +56,14 @@ impl<'a> FeedPage<'a> {
     }
 
     /// Atomically queues `items` and advances the position past this page. Returns whether the feed has more.
-    pub(super) fn commit(self, items: Vec<OutboxItem>, mut state: Vec<StateRow>) -> Result<bool, ServiceError> {
+    pub(super) fn enqueue_and_advance(
+        self,
+        items: Vec<OutboxItem>,
+        mut state: Vec<StateRow>,
+    ) -> Result<bool, ServiceError> {
         if !items.is_empty() || !state.is_empty() {
             state.extend(self.next.map(|next| encode_state_row(self.name, &next)));
-            self.channel.outbox.push(items, state)?;
+            self.channel.outbox.enqueue_with_state(items, state)?;
         } else if let Some(next) = self.next {
             self.channel.outbox.set_state(self.name, &next)?;
         }
@@ -81,7 +85,7 @@ fn select_new_versions(channel: &Channel, page: ChangePage) -> Result<Vec<Object
 /// Deletes an unsubscribed topic's state, so that resubscribing does not report the events in between.
 pub(super) fn delete_topic_state(channel: &Channel, name: &str) -> Result<bool, ServiceError> {
     if channel.outbox.load_state::<IgnoredAny>(name)?.is_some() {
-        channel.outbox.push(Vec::new(), vec![(name.to_owned(), None)])?;
+        channel.outbox.enqueue_with_state(Vec::new(), vec![(name.to_owned(), None)])?;
     }
     Ok(false)
 }

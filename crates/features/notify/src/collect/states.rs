@@ -34,7 +34,7 @@ pub(super) fn collect_overdue_alerts(channel: &Channel) -> Result<(), ServiceErr
         None => one.0 >= Some(channel.opened_s),
     });
     let items = new.map(|(_, id)| OutboxItem::Overdue { id: id.clone() }).collect();
-    channel.outbox.push(items, vec![encode_state_row(OVERDUE, &current)])
+    channel.outbox.enqueue_with_state(items, vec![encode_state_row(OVERDUE, &current)])
 }
 
 /// Combines conditions that become due together, so that a network outage causes one mail and not one per peer.
@@ -59,5 +59,5 @@ pub(super) fn collect_conditions(channel: &Channel, topic: NotificationTopic) ->
         return Ok(());
     }
     let item = (!keys.is_empty()).then_some(OutboxItem::Conditions { topic, keys });
-    channel.outbox.push(item.into_iter().collect(), vec![encode_state_row(name, &after)])
+    channel.outbox.enqueue_with_state(item.into_iter().collect(), vec![encode_state_row(name, &after)])
 }

@@ -49,7 +49,7 @@ pub(super) fn collect_watched_objects(channel: &Channel) -> Result<bool, Service
     if embargoed != embargoed_before {
         state.push(encode_state_row(EMBARGOED, &embargoed));
     }
-    page.commit(items.collect(), state)
+    page.enqueue_and_advance(items.collect(), state)
 }
 
 /// Lists, each once, the objects that add a watched value: among `stored`, and among those whose embargo has ended.
@@ -59,13 +59,13 @@ fn find_objects_to_report(
     embargoed: &mut BTreeMap<String, PendingEmbargo<usize>>,
 ) -> Result<Vec<String>, ServiceError> {
     let mut handles = select_candidates(sources, stored)?;
-    let reader = sources.reader();
+    let reader = sources.reader_without_red();
     handles.extend(find_ended_embargoes(&reader, embargoed, sources.hub.now().0)?);
 
     let mut objects = Vec::new();
     for handle in &handles {
         let id = handle.object.uuid.hyphenated();
-        if adds_watched_value(sources, &reader, handle, embargoed)? && !objects.contains(&id) {
+        if detect_or_defer_watched_value(sources, &reader, handle, embargoed)? && !objects.contains(&id) {
             objects.push(id);
         }
     }
@@ -109,7 +109,7 @@ fn select_candidates(sources: &ChannelSources, stored: &[ObjectHandle]) -> Resul
 
 /// Whether this version adds a watched value to the object, so that an event that is edited daily is reported only once. Keeps the
 /// object in `embargoed` while an embargo may hide further values.
-fn adds_watched_value(
+fn detect_or_defer_watched_value(
     sources: &ChannelSources,
     reader: &Reader<'_>,
     handle: &ObjectHandle,
@@ -145,7 +145,7 @@ fn has_more_than_previous_version(
     handle: &ObjectHandle,
     found: &BTreeSet<usize>,
 ) -> Result<bool, ServiceError> {
-    let versions = reader.versions(&handle.object.uuid)?;
+    let versions = reader.list_version_handles(&handle.object.uuid)?;
     let previous = versions.iter().rfind(|other| other.object.version < handle.object.version && !other.is_withdrawn);
     let Some(previous) = previous else { return Ok(true) };
     Ok(!found.is_subset(&find_watched_in_version(sources, reader, previous)?))

@@ -17,7 +17,7 @@ pub(super) fn compose_alert_notice(config: &ChannelConfig, hub: &str, entry: &Al
     let kind = describe_alert_kind(entry);
 
     // Above the channel's TLP ceiling, the notice only says that something has arrived.
-    let mut notice = start_notice(hub, topic, entry, kind);
+    let mut notice = new_alert_notice(hub, topic, entry, kind);
     match content_within_ceiling(config, entry) {
         Some(alert) => {
             notice.heading =
@@ -59,7 +59,7 @@ fn add_next_steps(notice: &mut Notice, config: &ChannelConfig, hub: &str, entry:
 /// Composes the notice for an alert that was not acknowledged in time, with whom to call.
 pub(super) fn compose_overdue_notice(config: &ChannelConfig, hub: &str, escalation: &Escalation) -> Notice {
     let entry = &escalation.entry;
-    let mut notice = start_notice(hub, NotificationTopic::Overdue, entry, "Alert not acknowledged in time");
+    let mut notice = new_alert_notice(hub, NotificationTopic::Overdue, entry, "Alert not acknowledged in time");
 
     match content_within_ceiling(config, entry) {
         Some(alert) => add_overdue_details(&mut notice, config, escalation, alert),
@@ -110,7 +110,7 @@ pub(super) fn country_or_placeholder(hub: &HubName) -> &str {
     if hub.country.is_empty() { "an unnamed hub" } else { &hub.country }
 }
 
-fn start_notice(hub: &str, topic: NotificationTopic, entry: &AlertEntry, heading: &str) -> Notice {
+fn new_alert_notice(hub: &str, topic: NotificationTopic, entry: &AlertEntry, heading: &str) -> Notice {
     let mut notice = Notice::new(hub, topic, entry.tlp, heading);
     notice.id = Some(entry.id.clone());
     notice.is_exercise = entry.exercise;

@@ -44,14 +44,14 @@ pub(super) fn compose_digest(
         return Ok(None);
     }
 
-    let Some(mut notice) = compose_content(config, sources, &account, id, objects)? else { return Ok(None) };
+    let Some(mut notice) = compose_asset_match_notice(config, sources, &account, id, objects)? else { return Ok(None) };
     notice.to = to;
     Ok(Some(notice))
 }
 
 /// Composes the notice about the reports and exploited vulnerabilities in `objects` that match an account's assets.
 /// Returns `None` if none does any more.
-fn compose_content(
+fn compose_asset_match_notice(
     config: &ChannelConfig,
     sources: &ChannelSources,
     account: &Account,

@@ -25,7 +25,7 @@ pub(super) fn compose_watch_notice(
     sources: &ChannelSources,
     ids: &[String],
 ) -> Result<Option<Notice>, ServiceError> {
-    let reader = sources.reader();
+    let reader = sources.reader_without_red();
     let mut objects = Vec::new();
     for id in ids {
         objects.extend(describe_object(sources, &reader, id, config.ceiling)?);

@@ -61,7 +61,7 @@ type Service = State<Arc<Notifier>>;
 pub(crate) fn routes(notifier: Arc<Notifier>) -> Router {
     Router::new()
         .route("/subscriptions", get(handle_list))
-        .route("/subscriptions/{name}", get(handle_show).post(handle_action))
+        .route("/subscriptions/{name}", get(handle_show).post(handle_channel_form))
         .with_state(notifier)
 }
 
@@ -87,7 +87,12 @@ async fn handle_show(
 
 /// Handles a channel's form: saves or resets the subscription, or sends a test message. Shows the form again after
 /// an error.
-async fn handle_action(State(notifier): Service, viewer: Viewer, Path(name): Path<String>, form: Form) -> PageResult {
+async fn handle_channel_form(
+    State(notifier): Service,
+    viewer: Viewer,
+    Path(name): Path<String>,
+    form: Form,
+) -> PageResult {
     let mut fields = form.fields;
     viewer.require_operator()?;
     let page = ChannelPage::new(&notifier, &viewer, &name)?;
@@ -105,7 +110,7 @@ async fn handle_action(State(notifier): Service, viewer: Viewer, Path(name): Pat
         let operator = viewer.account.id;
         let channel = name.clone();
         let change = move || match new_subscription {
-            Some(subscription) => Ok(notifier.subscribe(&channel, subscription, &operator)),
+            Some(subscription) => Ok(notifier.override_subscription(&channel, subscription, &operator)),
             None => Ok(notifier.reset_subscription(&channel, &operator)),
         };
         match viewer.run_blocking_for_page(change).await? {

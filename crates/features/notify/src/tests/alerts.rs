@@ -136,7 +136,8 @@ async fn an_outside_address_gets_early_warnings_only_and_delivery_is_recorded() 
     let sources = factory.create_sources(&parse(&csirts.channel("inside", "")).unwrap()[0]);
     let uuid = ObjectUuid::parse_hyphenated(&warning.id).unwrap();
     let channels = eventually(|| {
-        let shown = cresset_tasks::block_in_place(|| running.alerts.read_detail(&sources.reader(), &uuid)).unwrap()?;
+        let shown = cresset_tasks::block_in_place(|| running.alerts.read_detail(&sources.reader_without_red(), &uuid))
+            .unwrap()?;
         (!shown.deliveries.is_empty()).then(|| Vec::from_iter(shown.deliveries.into_iter().map(|one| one.channel)))
     });
     assert_eq!(channels.await, ["csirts"]);

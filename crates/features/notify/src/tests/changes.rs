@@ -26,7 +26,7 @@ async fn a_change_applies_at_once_survives_a_restart_and_can_be_undone() {
     let running = Running::start(&hub.context, &settings);
     running.send(critical("before")).await;
     let wanted = Subscription { severity: Some(Severity::Critical), ..of(&[NotificationTopic::Alerts]) };
-    running.notifier.subscribe("chat", wanted.clone(), &by).unwrap();
+    running.notifier.override_subscription("chat", wanted.clone(), &by).unwrap();
     running.send(alert("too low", "green")).await;
     running.send(critical("after")).await;
     assert_eq!(titles(&receiver.accepted(1).await), ["after"]);
@@ -63,11 +63,11 @@ async fn a_change_is_checked_as_the_configuration_is_and_never_leads_outside() {
         ("network", of(&[NotificationTopic::Alerts]), "only in the configuration file"),
         ("other", of(&[NotificationTopic::Alerts]), "no [[notify]] entry"),
     ] {
-        let error = running.notifier.subscribe(name, subscription, &by).unwrap_err().to_string();
+        let error = running.notifier.override_subscription(name, subscription, &by).unwrap_err().to_string();
         assert!(error.contains(reason), "{error}");
     }
     assert_eq!(running.notifier.subscription("chat").unwrap(), before);
-    running.notifier.subscribe("chat", of(&[NotificationTopic::Alerts]), &by).unwrap();
+    running.notifier.override_subscription("chat", of(&[NotificationTopic::Alerts]), &by).unwrap();
     running.stop().await;
 
     let running = Running::start(&hub.context, &outside("chat"));
@@ -83,7 +83,7 @@ async fn tags_and_topics_can_be_watched_and_are_stored_encrypted() {
     let watch =
         ["actor:sand worm", "tag:Ransomware", "technique:T1486", "malware:Unreported"].map(str::to_owned).into();
     let wanted = Subscription { watch, ..of(&[NotificationTopic::Watch]) };
-    running.notifier.subscribe("chat", wanted, &AccountId::from_connector_name("anna")).unwrap();
+    running.notifier.override_subscription("chat", wanted, &AccountId::from_connector_name("anna")).unwrap();
     let tags =
         ["tlp:green", "ransomware", r#"misp-galaxy:threat-actor="Sandworm""#].map(|name| json!({ "name": name }));
     let event = json!({ "Event": {
@@ -107,7 +107,7 @@ async fn an_erased_value_is_no_longer_watched() {
         watch: vec!["kim@post.example".into(), "kept.example".into()],
         ..of(&[NotificationTopic::Watch])
     };
-    running.notifier.subscribe("chat", wanted, &AccountId::from_connector_name("anna")).unwrap();
+    running.notifier.override_subscription("chat", wanted, &AccountId::from_connector_name("anna")).unwrap();
     let erase = |value| {
         running.notifier.search(&SubjectValueMatcher::new(value).unwrap(), &mut |_| Ok(true)).unwrap();
         running.notifier.subscription("chat").unwrap()

@@ -32,14 +32,14 @@ async fn publish(hub: &TestGateway, (number, version): (u8, u64), label: &str, d
 async fn each_constituent_is_mailed_its_own_news_once() {
     let directory = tempfile::tempdir().unwrap();
     let Some(server) = SmtpServer::start(&directory.path().join("smtp"), "tls") else {
-        return cresset_test_support::skip("smtp", NEEDS);
+        return cresset_test_support::report_skip_or_panic("smtp", NEEDS);
     };
     let hub = TestGateway::start().await;
     constituent(&hub, "grid", &[TestPermission::NeedToKnow]);
     constituent(&hub, "rail", &[]);
     let settings = format!(
         "[[notify]]\nname = 'all'\nsubscribe = ['concerns']\nto = ['duty@cert.example']\n{}",
-        server.settings()
+        server.notify_settings()
     );
     let mails = async |count: usize| {
         let mut mails = eventually(|| Some(server.messages()).filter(|mails| mails.len() >= count)).await;

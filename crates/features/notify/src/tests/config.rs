@@ -37,7 +37,7 @@ fn a_bad_setting_is_named() {
 #[test]
 fn a_missing_file_is_named() {
     let configs = parse(&format!("[[notify]]\nname = 'chat'\n{WEBHOOK}")).unwrap();
-    let error = crate::check_files(&configs).unwrap_err().to_string();
+    let error = crate::check_key_and_certificate_files(&configs).unwrap_err().to_string();
     assert!(error.starts_with("[[notify]] `chat`: `key_file`: cannot read `absent.key`"), "{error}");
 }
 

@@ -7,7 +7,7 @@ use super::*;
 fn server(directory: &tempfile::TempDir, security: &'static str) -> Option<SmtpServer> {
     let server = SmtpServer::start(&directory.path().join(security), security);
     if server.is_none() {
-        cresset_test_support::skip("smtp", NEEDS);
+        cresset_test_support::report_skip_or_panic("smtp", NEEDS);
     }
     server
 }
@@ -25,7 +25,7 @@ async fn mail_arrives_as_plain_text_and_waits_through_an_outage() {
     let directory = tempfile::tempdir().unwrap();
     let Some(mut server) = server(&directory, "starttls") else { return };
     let hub = TestGateway::start().await;
-    let running = Running::start(&hub.context, &channel("duty", &server.settings(), "'duty@cert.example'"));
+    let running = Running::start(&hub.context, &channel("duty", &server.notify_settings(), "'duty@cert.example'"));
     let description = "See https://evil.example/a\n.\nQUIT\nBcc: other@cert.example".into();
     running.send(AlertForm { description, ..alert("Tõrge =?utf-8?q?=0D=0ABcc:_x?=", "green") }).await;
     let mail = messages(&server, 1).await.remove(0);
@@ -54,7 +54,7 @@ async fn an_unknown_mailbox_keeps_mail_from_nobody_else() {
     let directory = tempfile::tempdir().unwrap();
     let Some(server) = server(&directory, "tls") else { return };
     let hub = TestGateway::start().await;
-    let start = |to| Running::start(&hub.context, &channel("duty", &server.settings(), to));
+    let start = |to| Running::start(&hub.context, &channel("duty", &server.notify_settings(), to));
     let running = start("'unknown@cert.example', 'duty@cert.example'");
     running.send(alert("first", "green")).await;
     let error = running.until(|target| target.error.is_some()).await.error.unwrap().to_string();
@@ -74,11 +74,15 @@ async fn nothing_is_sent_without_tls_trust_and_the_password() {
     let Some((plain, secure)) = server(&directory, "none").zip(server(&directory, "starttls")) else { return };
     let hub = TestGateway::start().await;
     let channels = [
-        ("plain", plain.settings(), None),
-        ("downgraded", plain.settings().replace("tls = \"none\"", ""), Some("STARTTLS is not supported")),
-        ("untrusted", secure.settings().replace("starttls/ca.pem", "none/ca.pem"), Some("invalid peer certificate")),
-        ("stranger", secure.settings().replace("user = \"hub\"", "user = \"other\""), Some("signing in at")),
-        ("unlisted", secure.settings().replace("networks =", "#"), Some("`networks`")),
+        ("plain", plain.notify_settings(), None),
+        ("downgraded", plain.notify_settings().replace("tls = \"none\"", ""), Some("STARTTLS is not supported")),
+        (
+            "untrusted",
+            secure.notify_settings().replace("starttls/ca.pem", "none/ca.pem"),
+            Some("invalid peer certificate"),
+        ),
+        ("stranger", secure.notify_settings().replace("user = \"hub\"", "user = \"other\""), Some("signing in at")),
+        ("unlisted", secure.notify_settings().replace("networks =", "#"), Some("`networks`")),
     ];
     let settings: String = channels.iter().map(|(name, keys, _)| channel(name, keys, "'duty@cert.example'")).collect();
     let running = Running::start(&hub.context, &settings);
@@ -111,11 +115,15 @@ async fn a_self_signed_server_is_pinned_and_gets_the_client_certificate() {
             std::fs::copy(file(from), file(to)).unwrap();
         }
         server.resume();
-        let known =
-            format!("{}certificate = {:?}\nkey = {:?}\n", server.settings(), file("client.pem"), file("client.key"));
+        let known = format!(
+            "{}certificate = {:?}\nkey = {:?}\n",
+            server.notify_settings(),
+            file("client.pem"),
+            file("client.key")
+        );
         let channels = [
             ("pinned", known.clone()),
-            ("anonymous", server.settings()),
+            ("anonymous", server.notify_settings()),
             ("other", known.replace("ca.pem", "client.pem")),
         ];
         let settings: String = channels.iter().map(|(name, keys)| channel(name, keys, "'duty@cert.example'")).collect();

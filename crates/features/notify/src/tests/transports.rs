@@ -53,7 +53,7 @@ impl OauthMail {
     fn start(expires_in: Value) -> Option<Self> {
         let directory = tempfile::tempdir().unwrap();
         let Some(server) = SmtpServer::start(directory.path(), "starttls") else {
-            cresset_test_support::skip("smtp", NEEDS);
+            cresset_test_support::report_skip_or_panic("smtp", NEEDS);
             return None;
         };
         let requests = Arc::new(Mutex::new(Vec::<BTreeMap<String, String>>::new()));
@@ -83,7 +83,7 @@ impl OauthMail {
     }
 
     fn channel(&self) -> String {
-        let server = self.server.settings().replace("ca.pem", "both.pem");
+        let server = self.server.notify_settings().replace("ca.pem", "both.pem");
         let url = self.endpoint.url();
         format!(
             "[[notify]]\nname = 'duty'\n{server}to = ['duty@cert.example']\ntoken_url = '{url}/token'\n\
@@ -125,7 +125,7 @@ async fn a_revoked_token_is_replaced() {
 async fn the_token_request_follows_the_outbound_rules_and_its_errors_hide_the_secret() {
     let Some(mail) = OauthMail::start(json!(3_599)) else { return };
     let unlisted = parse(&mail.channel().replace("networks =", "#")).unwrap();
-    let error = crate::check_files(&unlisted).unwrap_err().to_string();
+    let error = crate::check_key_and_certificate_files(&unlisted).unwrap_err().to_string();
     assert!(error.contains("`token_url`") && error.contains("not on the public internet"), "{error}");
 
     let error = send(&open(&mail.channel().replace("both.pem", "ca.pem"))).await.unwrap_err();

@@ -51,7 +51,7 @@ impl Login {
         let (Some(user), Some(file)) = (config.user.clone(), &config.key_file) else { return Ok(None) };
         let secret = read_secret(file).map_err(|error| config.setting_error("key_file", error))?;
         Ok(Some(match &config.token_url {
-            Some(url) => Self::Token(user, Box::new(TokenSource::open(config, url, &secret)?)),
+            Some(url) => Self::Token(user, Box::new(TokenSource::with_config(config, url, &secret)?)),
             None => Self::Password(Credentials::new(user, secret.to_string())),
         }))
     }
@@ -95,7 +95,7 @@ impl Mailer {
         notice: &Notice,
     ) -> Result<(), DeliveryError> {
         let Self { route, egress, .. } = &**self;
-        let mut addresses = egress.allow_list.resolve(&route.host, route.port).await?;
+        let mut addresses = egress.allow_list.resolve_allowed_addresses(&route.host, route.port).await?;
         if route.security == SmtpSecurity::None {
             // Unencrypted mail must not leave this machine, whatever the name resolves to.
             addresses.retain(|address| address.ip().is_loopback());
@@ -113,7 +113,7 @@ impl Mailer {
         let mailer = self.clone();
         let recipient = recipient.to_owned();
         let session = cresset_tasks::spawn_blocking(move || {
-            submit_message(mailer.connect(&addresses, login)?, &message, &recipient)
+            send_mail_and_close(mailer.connect_and_authenticate(&addresses, login)?, &message, &recipient)
         });
 
         let outcome = tokio::time::timeout(SESSION_TIMEOUT, session).await.map_err(|_| OutboundError::Timeout)?;
@@ -145,7 +145,11 @@ impl Mailer {
 
     /// Opens an SMTP session and signs in. Blocks. Fails if the server does not offer STARTTLS: there is no
     /// fallback to plain text.
-    fn connect(&self, addresses: &[SocketAddr], login: Option<SaslLogin>) -> Result<SmtpConnection, DeliveryError> {
+    fn connect_and_authenticate(
+        &self,
+        addresses: &[SocketAddr],
+        login: Option<SaslLogin>,
+    ) -> Result<SmtpConnection, DeliveryError> {
         let Self { route, egress, tls, .. } = self;
         let step_error = |step: &str, error: SmtpError| {
             Unavailable(format!("{step} {}:{} failed: {}", route.host, route.port, format_smtp_error(&error)))
@@ -175,7 +179,11 @@ impl Mailer {
 }
 
 /// Sends one mail over an open session, and closes that. Blocks.
-fn submit_message(mut connection: SmtpConnection, message: &Message, recipient: &str) -> Result<(), DeliveryError> {
+fn send_mail_and_close(
+    mut connection: SmtpConnection,
+    message: &Message,
+    recipient: &str,
+) -> Result<(), DeliveryError> {
     connection.send(message.envelope(), &message.formatted()).map_err(|error| match error.status() {
         Some(_) => Rejected(format!("the mail server rejects mail to {recipient}: {}", format_smtp_error(&error))),
         None => {
@@ -189,7 +197,7 @@ fn submit_message(mut connection: SmtpConnection, message: &Message, recipient: 
 }
 
 /// lettre does not support a custom verifier, and its own rejects self-signed certificates. It therefore checks only the handshake
-/// signature, and [`Mailer::connect`] authenticates the server before the password or a message is sent.
+/// signature, and [`Mailer::connect_and_authenticate`] authenticates the server before the password or a message is sent.
 fn build_tls_parameters(egress: &EgressSettings, host: &str) -> Result<TlsParameters, OutboundError> {
     // Reports unusable files before the first mail.
     egress.tls_config()?;

@@ -21,7 +21,7 @@ pub(crate) enum Transport {
 }
 
 /// Checks the channels' key and certificate files without sending. A running hub only reports such errors as a failing channel.
-pub fn check_files(configs: &[ChannelConfig]) -> Result<(), ConfigError> {
+pub fn check_key_and_certificate_files(configs: &[ChannelConfig]) -> Result<(), ConfigError> {
     configs.iter().try_for_each(|config| Transport::open(config).map(drop))
 }
 
@@ -29,7 +29,7 @@ impl Transport {
     pub(crate) fn open(config: &ChannelConfig) -> Result<Self, ConfigError> {
         match config.parse_destination()? {
             Destination::Mail(route) => Mailer::open(config, route).map(Arc::new).map(Self::Mail),
-            Destination::Webhook(url) => Webhook::open(config, &url).map(Box::new).map(Self::Webhook),
+            Destination::Webhook(url) => Webhook::with_config(config, &url).map(Box::new).map(Self::Webhook),
         }
     }
 

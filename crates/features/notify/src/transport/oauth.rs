@@ -28,7 +28,7 @@ pub(super) struct TokenSource {
 
 impl TokenSource {
     /// Validates the settings. Nothing is sent yet.
-    pub(super) fn open(config: &ChannelConfig, url: &str, secret: &str) -> Result<Self, ConfigError> {
+    pub(super) fn with_config(config: &ChannelConfig, url: &str, secret: &str) -> Result<Self, ConfigError> {
         let remote = OutboundClient::with_plain_loopback(url, &config.egress()).map_err(|error| match error {
             OutboundError::Address(_) => config.setting_error(
                 "token_url",
@@ -58,7 +58,8 @@ impl TokenSource {
 
     /// Returns a new token with its lifetime in seconds, which is 0 if the server states none.
     async fn fetch_token(&self) -> Result<(String, u64), String> {
-        let request = self.remote.post().timeout(TIMEOUT).header("accept", "application/json").form(&self.form);
+        let request =
+            self.remote.build_post_request().timeout(TIMEOUT).header("accept", "application/json").form(&self.form);
         let response = self.remote.send(request, RESPONSE_BYTES_MAX).await;
         let response = response.map_err(|error| error.problem().one_line())?;
         let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();

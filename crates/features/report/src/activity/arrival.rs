@@ -54,8 +54,8 @@ pub(super) fn find_newest_version(
     reader: &Reader<'_>,
     uuid: &ObjectUuid,
 ) -> Result<Option<(ObjectHandle, UnixSeconds)>, ServiceError> {
-    let mut versions = reader.versions(uuid)?;
-    let Some(newest) = versions.pop().filter(|newest| !newest.is_reference()) else { return Ok(None) };
+    let mut versions = reader.list_version_handles(uuid)?;
+    let Some(newest) = versions.pop().filter(|newest| !newest.is_auxiliary()) else { return Ok(None) };
     let mut time = reader.reported_at(&newest)?;
     for earlier in versions.iter().take(VERSIONS_MAX) {
         if reader.decide_uncached(earlier)?.is_some() {

@@ -61,7 +61,7 @@ impl Tally for DailyTally {
         // Without a list of changes, count everything again.
         let changed = match changed {
             Some(changed) => Vec::from_iter(changed),
-            None => self.scan(reader, since, formats)?,
+            None => self.recount_in_bulk(reader, since, formats)?,
         };
         for uuid in &changed {
             if reader.is_cancelled() {
@@ -90,7 +90,7 @@ impl DailyTally {
     }
 
     /// Starts again with most objects, and returns those that have to be read one by one.
-    fn scan(
+    fn recount_in_bulk(
         &mut self,
         reader: &Reader<'_>,
         since: UnixSeconds,
@@ -99,7 +99,7 @@ impl DailyTally {
         let mut scanned = std::mem::take(self).scanned;
         scanned.clear();
         let rest = reader.scan_extracts::<ActivityExtract>(since, |object, rows| {
-            let added = self.add(&Arrival::from_scanned(object), &rows, formats);
+            let added = self.count_object(&Arrival::from_scanned(object), &rows, formats);
             scanned.extend(added.map(|added| (to_uuid_key(&object.uuid), added)));
         })?;
         scanned.sort_unstable_by_key(|(key, _)| *key);
@@ -123,7 +123,7 @@ impl DailyTally {
             && time >= since
             && let Some(extract) = reader.read_extract::<ActivityExtract>(&handle)?
         {
-            added = self.add(&Arrival::from_handle(&handle, &extract.grant, time), &extract.rows, formats);
+            added = self.count_object(&Arrival::from_handle(&handle, &extract.grant, time), &extract.rows, formats);
         }
         self.changed.insert(to_uuid_key(uuid), added);
         Ok(())
@@ -131,10 +131,10 @@ impl DailyTally {
 
     /// Counts one object, and returns what it added so that this can be subtracted later. Returns `None` if the
     /// object is not counted.
-    fn add(&mut self, arrival: &Arrival<'_>, rows: &[ActivityRow], formats: &Formats) -> Option<Contribution> {
+    fn count_object(&mut self, arrival: &Arrival<'_>, rows: &[ActivityRow], formats: &Formats) -> Option<Contribution> {
         let (label, hub) = arrival.label_and_hub(rows)?;
         let format = formats.get(arrival.media_type).ok()?.name();
-        let (pap, sectors, indicators) = sum_rows(rows, label.pap);
+        let (pap, sectors, indicators) = summarise_rows(rows, label.pap);
 
         // Find the count that this object belongs to, or start a new one.
         let (day, arrived) = report_and_arrival_days(find_report_time(rows, arrival.time).0, arrival.time);
@@ -163,7 +163,7 @@ impl DailyTally {
 }
 
 /// Returns an object's strictest PAP (at least `pap`), all its sectors, and its number of indicators for detection.
-fn sum_rows(rows: &[ActivityRow], mut pap: Pap) -> (Pap, Sectors, u32) {
+fn summarise_rows(rows: &[ActivityRow], mut pap: Pap) -> (Pap, Sectors, u32) {
     let mut sectors = Sectors::default();
     let mut indicators = 0;
     for row in rows {

@@ -1,7 +1,7 @@
 //! What is stored of every object for counting.
 
 use cresset_hub::access::{Extract, ExtractKind, ObjectTimes, RowWriter};
-use cresset_hub::catalog::source_name;
+use cresset_hub::catalog::creator_organisation_name;
 use cresset_interop::alert::{ALERT_MEDIA_TYPE, Alert, AlertKind};
 use cresset_interop::background::is_catalogue;
 use cresset_interop::dates::StatedDates;
@@ -18,7 +18,7 @@ use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::view::VerifiedView;
 use minicbor::{Decode, Encode};
 
-use super::term::{ActivityTermKey, hash, is_compared};
+use super::term::{ActivityTermKey, hash, may_be_attacker_controlled};
 use crate::audience::ReportMarking;
 
 /// The tag of a shared situation report. Values that it quotes from other objects are not counted again.
@@ -148,7 +148,8 @@ fn read_alert(
 
 impl IndicatorRow {
     fn from_indicator(indicator: Indicator) -> Self {
-        let values = indicator.observables.iter().map(|value| (hash(value), is_compared(&indicator, value)));
+        let values =
+            indicator.observables.iter().map(|value| (hash(value), may_be_attacker_controlled(&indicator, value)));
         Self {
             label: ReportMarking::from_marking(&indicator.marking),
             has_comment: indicator.comment.is_some(),
@@ -201,7 +202,7 @@ fn add_provenance_row(schema: &dyn Schema, number: usize, unit: &Unit, rows: &mu
             rows.push_distinct(number, &ActivityRow::Report);
         }
         UnitKind::Container | UnitKind::Other if texts(schema, unit, FieldRoles::CREATOR_NAME).next().is_some() => {
-            let name = source_name(schema, &std::iter::once(unit.clone()).collect());
+            let name = creator_organisation_name(schema, &std::iter::once(unit.clone()).collect());
             rows.push_distinct(number, &ActivityRow::Contributor(name));
         }
         _ => {}

@@ -95,7 +95,7 @@ impl Participation {
 
         for stats in objects {
             // The first object with a value gets the credit for it, even if that object is too old to be counted.
-            let first_reported = credit_new_values(stats, &mut known_values);
+            let first_reported = record_and_count_new_values(stats, &mut known_values);
             let Some(week) = find_arrival_week(stats, today) else { continue };
             let Some(hub) = stats.source.hub else { continue };
 
@@ -119,7 +119,7 @@ impl Participation {
 }
 
 /// Marks an object's values as known, and returns how many were new. A withdrawn object gets no credit.
-fn credit_new_values(stats: &ObjectStats, known_values: &mut HashSet<u64>) -> u64 {
+fn record_and_count_new_values(stats: &ObjectStats, known_values: &mut HashSet<u64>) -> u64 {
     let mut first_reported = 0;
     if stats.withdrawn.is_none() {
         for value in &stats.values {

@@ -64,8 +64,8 @@ impl ActivityTracker {
     }
 
     /// Keeps the tallies that were asked for up to date. Runs until it is dropped.
-    pub(crate) async fn run(&self) {
-        tokio::join!(self.daily.run(), self.detailed.run());
+    pub(crate) async fn keep_tallies_updated(&self) {
+        tokio::join!(self.daily.keep_tallies_updated(), self.detailed.keep_tallies_updated());
     }
 
     /// Keeps daily counts ready for every personal account, so that the first console page has data. Runs until dropped.

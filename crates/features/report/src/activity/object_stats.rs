@@ -191,7 +191,12 @@ impl ObjectStats {
     }
 
     /// Records who reported sightings, excluding the origin hub and its accounts.
-    pub(super) fn set_sightings(&mut self, sightings: &[VisibleSighting], origin: &HubId, this_hub: &HubId) {
+    pub(super) fn record_sighting_reporters(
+        &mut self,
+        sightings: &[VisibleSighting],
+        origin: &HubId,
+        this_hub: &HubId,
+    ) {
         let seen = sightings.iter().filter(|visible| visible.reported.sighting.kind == SightingKind::Seen);
         let consumers = seen.filter_map(|visible| match &visible.reported.reporter {
             SightingReporter::Account { organisation, .. } => (origin != this_hub).then(|| hash(organisation)),

@@ -73,7 +73,7 @@ impl Tally for ActivityTally {
         let now = context.hub.now();
         let today = now.0 / SECONDS_PER_DAY;
         let since = UnixSeconds(today.saturating_sub(HISTORY_DAYS) * SECONDS_PER_DAY);
-        let has_new_basis = !last_checkpoint.is_some_and(|last| last.has_same_basis(&checkpoint));
+        let has_new_basis = !last_checkpoint.is_some_and(|last| last.has_same_access_inputs(&checkpoint));
         let guard = context.publisher.benign().current_guard();
         let round = TallyUpdate { reader, context, lists: guard.warning_lists(), since, has_new_basis };
 
@@ -81,7 +81,7 @@ impl Tally for ActivityTally {
         let mut needs_snapshot = last_day != Some(today) || changed.is_none();
         let mut changed = match changed {
             Some(changed) => changed,
-            None => self.scan(&round)?,
+            None => self.reread_in_bulk(&round)?,
         };
 
         // Reread the changed objects, and those that an earlier round left unsettled.
@@ -116,7 +116,7 @@ impl ActivityTally {
     }
 
     /// Rereads most objects in one pass, and returns those that have to be read one by one.
-    fn scan(&mut self, round: &TallyUpdate<'_>) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
+    fn reread_in_bulk(&mut self, round: &TallyUpdate<'_>) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
         let mut scanned = Vec::new();
         let rest = round.reader.scan_extracts::<ActivityExtract>(round.since, |object, rows| {
             let arrival = Arrival::from_scanned(object);
@@ -133,7 +133,7 @@ impl ActivityTally {
                 Arc::make_mut(&mut stats).went_to_all = went_to_all;
             }
             scanned.push(object.uuid);
-            self.insert(stats);
+            self.insert_within_limits(stats);
         })?;
 
         self.finish_scan(round, scanned, rest)
@@ -173,7 +173,7 @@ impl ActivityTally {
         let unchanged =
             previous.filter(|previous| state(previous) == state(&stats) && previous.consumers == stats.consumers);
         let is_changed = unchanged.is_none();
-        self.insert(unchanged.unwrap_or_else(|| Arc::new(stats)));
+        self.insert_within_limits(unchanged.unwrap_or_else(|| Arc::new(stats)));
         Ok(is_changed)
     }
 
@@ -228,7 +228,11 @@ impl ActivityTally {
     ) -> Result<(), ServiceError> {
         let TallyUpdate { reader, context, .. } = round;
         if !handle.is_withdrawn {
-            stats.set_sightings(&context.sightings.list_visible(reader, handle)?, &handle.origin, &context.hub.id());
+            stats.record_sighting_reporters(
+                &context.sightings.list_visible(reader, handle)?,
+                &handle.origin,
+                &context.hub.id(),
+            );
         }
         if stats.went_to_all.is_none() || round.has_new_basis {
             stats.went_to_all =
@@ -269,7 +273,7 @@ impl ActivityTally {
         Some(stats)
     }
 
-    fn insert(&mut self, stats: Arc<ObjectStats>) {
+    fn insert_within_limits(&mut self, stats: Arc<ObjectStats>) {
         self.values += stats.values.len();
         self.terms += stats.terms.len();
         self.objects.insert(stats.uuid, stats);

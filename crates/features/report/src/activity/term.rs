@@ -32,7 +32,7 @@ pub(crate) struct ObjectTerm(u64);
 impl ActivityTermKey {
     /// Keys for the values that [are compared](is_compared).
     pub(crate) fn from_indicator(indicator: &Indicator) -> impl Iterator<Item = (Self, &Observable)> {
-        let values = indicator.observables.iter().filter(|value| is_compared(indicator, value));
+        let values = indicator.observables.iter().filter(|value| may_be_attacker_controlled(indicator, value));
         values.map(|value| (Self::from_value_hash(hash(value)), value))
     }
 
@@ -108,7 +108,7 @@ pub(super) fn find_repeated_keys<I: Iterator<Item = (ActivityTermKey, u32)>>(
 }
 
 /// Whether an attacker may control a value. Links are skipped, since citing the same page does not relate two reports.
-pub(super) fn is_compared(indicator: &Indicator, value: &Observable) -> bool {
+pub(super) fn may_be_attacker_controlled(indicator: &Indicator, value: &Observable) -> bool {
     indicator.type_name != "link" && is_checked(value)
 }
 

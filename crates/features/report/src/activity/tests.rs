@@ -69,7 +69,7 @@ async fn a_value_is_reported_first_once_and_passes_on_with_a_withdrawal() {
     bench.hub.hub.pass(8 * SECONDS_PER_DAY);
     bench.publish(2, "Hospital", &["tlp:clear"], vec![domain("TWO"), domain("three")]).await;
     let extractors = [Extractor::new::<extract::ActivityExtract>()];
-    cresset_tasks::block_in_place(|| bench.hub.context.access.update_extracts(&extractors)).unwrap();
+    cresset_tasks::block_in_place(|| bench.hub.context.access.store_missing_extracts(&extractors)).unwrap();
 
     let grid = bench.contributor("Grid").await;
     let hospital = bench.contributor("Hospital").await;
@@ -153,7 +153,7 @@ async fn counts_from_extracts_equal_counts_from_objects_under_each_policy() {
         }
         rounds.push(results);
         let extractors = [Extractor::new::<extract::ActivityExtract>()];
-        cresset_tasks::block_in_place(|| bench.hub.context.access.update_extracts(&extractors)).unwrap();
+        cresset_tasks::block_in_place(|| bench.hub.context.access.store_missing_extracts(&extractors)).unwrap();
     }
     assert_eq!(rounds[0], rounds[1]);
     assert_eq!((rounds[0][0].1.len(), rounds[0][1].1.len()), (6, 7));

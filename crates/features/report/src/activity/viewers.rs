@@ -93,7 +93,7 @@ impl<T: Tally> ViewerTallies<T> {
             return Ok(None);
         };
         let checkpoint = self.read_as_viewer(viewer, |reader, _| Ok(reader.take_checkpoint()?)).await?;
-        Ok(checkpoint.has_same_basis(T::checkpoint(&latest)).then_some(latest))
+        Ok(checkpoint.has_same_access_inputs(T::checkpoint(&latest)).then_some(latest))
     }
 
     /// Finds or creates the principal's tally, and waits until `deadline` if no slot is free.
@@ -112,7 +112,7 @@ impl<T: Tally> ViewerTallies<T> {
     }
 
     /// Keeps the tallies that were asked for up to date. Runs until it is dropped.
-    pub(super) async fn run(&self) {
+    pub(super) async fn keep_tallies_updated(&self) {
         loop {
             let began = Instant::now();
             self.viewers.lock().retain(|(_, used)| used.elapsed() < IDLE_MAX);
@@ -215,6 +215,8 @@ impl<T: Tally> ViewerTallies<T> {
         let alive = Arc::downgrade(&self.alive);
         let principal = viewer.principal.lock().clone();
         let read = move || work(&context.access.reader(principal, OUTPUT, alive), &context);
-        cresset_tasks::spawn_blocking(move || ReadLane::Bulk.run(read)).await.map_err(ServiceError::internal)?
+        cresset_tasks::spawn_blocking(move || ReadLane::Bulk.run_at_lane_priority(read))
+            .await
+            .map_err(ServiceError::internal)?
     }
 }

@@ -64,7 +64,7 @@ pub(super) fn post_when_counted<T: DeserializeOwned>(
 }
 
 pub(super) fn read_text(path: &Path) -> Result<String, CommandError> {
-    let text = String::from_utf8(decode(path, files::read(path, ASSESSMENT_BYTES_MAX)?)?).ok();
+    let text = String::from_utf8(decode(path, files::read_file_or_stdin(path, ASSESSMENT_BYTES_MAX)?)?).ok();
     let invalid = || CommandError::input_error(path, "it is not plain text", "save it as a text file in UTF-8");
     text.filter(|text| !text.contains('\0')).ok_or_else(invalid)
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::content::{Draft, DraftTexts, EntryBasis, EntryChoice, EntryState};
-use crate::request::{ASSESSMENT_BYTES_MAX, ReportRequest, normalise_text, report_tlp};
+use crate::request::{ASSESSMENT_BYTES_MAX, ReportRequest, normalise_text, parse_report_tlp};
 
 /// The longest comment, list of key points or list of actions: some two pages.
 const TEXT_BYTES_MAX: usize = 8 << 10;
@@ -75,8 +75,8 @@ impl TextChange {
             return Ok(());
         }
         if self.revision.is_some_and(|revision| revision != draft.revision) {
-            return Err(ServiceError::usage("the draft's texts have changed since you read them")
-                .hint("read the draft again, and then repeat your change"));
+            return Err(ServiceError::usage_error("the draft's texts have changed since you read them")
+                .with_hint("read the draft again, and then repeat your change"));
         }
 
         draft.texts = texts;
@@ -97,7 +97,7 @@ impl TextChange {
             texts.assessment = validate_text("the assessment", text, ASSESSMENT_BYTES_MAX)?;
         }
         if let Some(label) = &self.label {
-            texts.label = report_tlp(label)?;
+            texts.label = parse_report_tlp(label)?;
         }
 
         // A label that is written in a text raises the label of all texts.
@@ -113,10 +113,11 @@ impl EntryChange {
     pub(crate) fn normalise(&self) -> Result<Self, ServiceError> {
         let id = self.id.trim();
         if id.is_empty() || id.len() > ENTRY_BYTES_MAX || !id.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(ServiceError::usage("that is not the id of an entry").hint("`cresset report draft` lists them"));
+            return Err(ServiceError::usage_error("that is not the id of an entry")
+                .with_hint("`cresset report draft` lists them"));
         }
         if self.position == Some(0) {
-            return Err(ServiceError::usage("positions start at 1"));
+            return Err(ServiceError::usage_error("positions start at 1"));
         }
         Ok(Self {
             id: CveId::read(id).map_or_else(|| id.to_lowercase(), |cve| cve.to_string()),
@@ -199,14 +200,16 @@ impl EntryChange {
 fn check_draft_limits(draft: &Draft) -> Result<(), ServiceError> {
     if draft.choices.len() > CHOICES_MAX || draft.pins().count() > PINS_MAX {
         let problem = format!("a draft holds {PINS_MAX} pins, and decisions about {CHOICES_MAX} entries");
-        return Err(ServiceError::usage(problem).hint("reset some entries, or clear the draft"));
+        return Err(ServiceError::usage_error(problem).with_hint("reset some entries, or clear the draft"));
     }
     Ok(())
 }
 
 fn validate_text(name: &str, text: &str, bytes_max: usize) -> Result<String, ServiceError> {
     if text.len() > bytes_max {
-        return Err(ServiceError::usage(format!("{name} is longer than {bytes_max} bytes")).hint("shorten it"));
+        return Err(
+            ServiceError::usage_error(format!("{name} is longer than {bytes_max} bytes")).with_hint("shorten it")
+        );
     }
     Ok(normalise_text(text))
 }
@@ -214,8 +217,8 @@ fn validate_text(name: &str, text: &str, bytes_max: usize) -> Result<String, Ser
 /// Readers rely on the report's label, so a label that a text states counts.
 fn find_stated_label(text: &str) -> Result<Tlp, ServiceError> {
     match signs::in_text(text).tlp {
-        Some(Tlp::Red) => Err(ServiceError::usage("the text is marked TLP:RED, which no report may contain")
-            .hint("send it as an alert to named recipients")),
+        Some(Tlp::Red) => Err(ServiceError::usage_error("the text is marked TLP:RED, which no report may contain")
+            .with_hint("send it as an alert to named recipients")),
         stated => Ok(stated.unwrap_or(Tlp::Clear)),
     }
 }

@@ -32,7 +32,7 @@ impl DraftStore {
     /// The draft, without what rests on objects that are gone.
     pub(crate) fn load(&self) -> Result<Draft, ServiceError> {
         let mut draft = self.read_stored()?;
-        self.forget_withdrawn(&mut draft)?;
+        self.remove_choices_on_withdrawn_objects(&mut draft)?;
         Ok(draft)
     }
 
@@ -44,25 +44,25 @@ impl DraftStore {
         let mut needs_purge = self.writing.lock();
         let stored = self.read_stored()?;
         let mut draft = stored.clone();
-        *needs_purge |= self.forget_withdrawn(&mut draft)?;
+        *needs_purge |= self.remove_choices_on_withdrawn_objects(&mut draft)?;
         change(&mut draft)?;
         if draft != stored {
             let row = serde_json::to_vec(&draft).map_err(ServiceError::internal)?;
-            self.context.storage.key_values(Dataset::ReportDraft).to_encrypted().set(ROW, &row)?;
+            self.context.storage.key_value_store(Dataset::ReportDraft).to_encrypted().set(ROW, &row)?;
         }
         Ok(())
     }
 
     /// Destroys the comments on objects that are gone, and stores the restrictions that the others have inherited.
-    pub(crate) fn purge_withdrawn(&self) -> Result<(), ServiceError> {
+    pub(crate) fn purge_withdrawn_and_inherit_markings(&self) -> Result<(), ServiceError> {
         self.update(|_| Ok(()))?;
         if std::mem::take(&mut *self.writing.lock()) {
-            self.context.storage.purge().inspect_err(|_| *self.writing.lock() = true)?;
+            self.context.storage.expunge_deleted_and_replaced().inspect_err(|_| *self.writing.lock() = true)?;
         }
         self.update(|draft| self.inherit_markings(draft))
     }
 
-    pub(crate) fn search(
+    pub(crate) fn search_or_erase_lines(
         &self,
         needle: &SubjectValueMatcher,
         visit: SubjectItemVisitor<'_>,
@@ -78,7 +78,7 @@ impl DraftStore {
     }
 
     fn read_stored(&self) -> Result<Draft, ServiceError> {
-        Ok(self.context.storage.key_values(Dataset::ReportDraft).to_encrypted().get_json(ROW)?.unwrap_or_default())
+        Ok(self.context.storage.key_value_store(Dataset::ReportDraft).to_encrypted().get_json(ROW)?.unwrap_or_default())
     }
 
     fn inherit_markings(&self, draft: &mut Draft) -> Result<(), ServiceError> {
@@ -98,7 +98,7 @@ impl DraftStore {
 
     /// Removes a comment if any object that it is based on is withdrawn or erased, and a pin or drop if all are
     /// withdrawn. Returns whether a comment was removed.
-    fn forget_withdrawn(&self, draft: &mut Draft) -> Result<bool, ServiceError> {
+    fn remove_choices_on_withdrawn_objects(&self, draft: &mut Draft) -> Result<bool, ServiceError> {
         let alive = Arc::new(());
         let principal = internal_principal("report", Client::new(ClientKind::Person));
         let reader = self.context.access.reader(principal, OUTPUT, Arc::downgrade(&alive));
@@ -149,10 +149,10 @@ fn find_version_status(
     object: &DerivationInput,
     now: UnixSeconds,
 ) -> Result<VersionStatus, ServiceError> {
-    let versions = reader.versions(&object.uuid)?;
+    let versions = reader.list_version_handles(&object.uuid)?;
     let Some(newest) = versions.last() else { return Ok(VersionStatus::Withdrawn) };
     let exists = matches!(reader.status(newest)?, VersionStatus::Kept | VersionStatus::Superseded);
-    if !exists || newest.has_expired(now) {
+    if !exists || newest.has_expired_unit(now) {
         return Ok(VersionStatus::Withdrawn);
     }
 

@@ -12,7 +12,7 @@ use cresset_gateway::{NavEntry, NavGroup};
 use cresset_hub::access::Reader;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, file_response, render_with_status, text};
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, download_response, render_with_status, text};
 use url::form_urlencoded;
 
 use super::editing::{self, HUBS, SCOPE};
@@ -138,7 +138,7 @@ async fn download_or_share(
         Ok(report) if is_shared => plan_release(planner.ok_or_else(PageError::not_found)?, viewer, report).await?,
         Ok(report) => {
             let name = format!("situation-report-{}.html", report.last_day);
-            return Ok(file_response(&name, "text/html; charset=utf-8", report.render_html()?));
+            return Ok(download_response(&name, "text/html; charset=utf-8", report.render_html()?));
         }
         Err(error) => Err(error),
     };
@@ -204,8 +204,8 @@ async fn render_page(
         periods: &PERIODS,
         audiences: &AUDIENCES,
         labels: &LABELS,
-        may_share: can_release && viewer.may_act(),
-        may_clear: viewer.may_act(),
+        may_share: can_release && viewer.may_make_changes(),
+        may_clear: viewer.may_make_changes(),
         shown,
     };
     render_with_status(page.form.status(), &page)

@@ -38,7 +38,7 @@ async fn key_points(bench: &Bench) -> Vec<String> {
 }
 
 fn stored(bench: &Bench) -> String {
-    let row = bench.hub.context.storage.key_values(Dataset::ReportDraft).to_encrypted().get("draft").unwrap();
+    let row = bench.hub.context.storage.key_value_store(Dataset::ReportDraft).to_encrypted().get("draft").unwrap();
     String::from_utf8(row.unwrap()).unwrap()
 }
 
@@ -134,7 +134,7 @@ async fn a_comment_follows_a_value_that_is_raised_and_ignores_one_that_is_added(
     publish(vec![domain("a", &[])]).await;
     assert!(!shows("green").await, "removing the value does not lift its restriction");
 
-    cresset_tasks::block_in_place(|| bench.reports.draft.purge_withdrawn()).unwrap();
+    cresset_tasks::block_in_place(|| bench.reports.draft.purge_withdrawn_and_inherit_markings()).unwrap();
     for _ in 0..32 {
         publish(vec![domain("a", &[])]).await;
     }
@@ -170,7 +170,7 @@ async fn a_draft_keeps_nothing_that_was_withdrawn_or_erased() {
 
     bench.withdraw(1, Class::SourceProtection);
     assert!(!bench.bytes(drafted(ReportRequest::default())).await.contains("quoted"));
-    cresset_tasks::block_in_place(|| bench.reports.draft.purge_withdrawn()).unwrap();
+    cresset_tasks::block_in_place(|| bench.reports.draft.purge_withdrawn_and_inherit_markings()).unwrap();
     assert!(!stored(&bench).contains("quoted") && !stored(&bench).contains(&id(1)), "{}", stored(&bench));
 
     let needle = SubjectValueMatcher::new("jo@port.example").unwrap();

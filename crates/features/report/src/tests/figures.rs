@@ -95,7 +95,7 @@ async fn campaigns_and_values_cross_borders_and_the_report_is_shared_as_derived_
         event(&peer, 3, "There [x](y)", &["tlp:green", "actor:grey-heron", "cresset:purpose=\"defence\""], values());
     publish(&peer, there, everybody()).await;
     let terms = BenignEntryOptions { by: "test".into(), reason: "ours".into(), lifetime_s: None };
-    let add = || peer.publisher.benign().add(&["benign.ferry-login.net".to_owned()], false, &terms);
+    let add = || peer.publisher.benign().mark_benign_or_allowed(&["benign.ferry-login.net".to_owned()], false, &terms);
     cresset_tasks::block_in_place(add).unwrap();
 
     let reports = reports(&peer);

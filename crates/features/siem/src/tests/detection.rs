@@ -115,7 +115,9 @@ async fn a_false_positive_report_removes_the_value_from_every_object_until_it_is
     for object in store.sightings.sighted_events().unwrap() {
         for reported in cresset_hub::sightings::load_for_event(store, &object).unwrap() {
             let sighting = reported.sighting.uuid;
-            assert!(hub.context.sightings.remove_own(&principal, &sighting, |uuid| *uuid == sighting).unwrap());
+            assert!(
+                hub.context.sightings.remove_first_permitted(&principal, &sighting, |uuid| *uuid == sighting).unwrap()
+            );
         }
     }
     driven.settle().await.unwrap();

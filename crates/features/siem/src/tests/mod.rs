@@ -78,7 +78,7 @@ impl SteppedStream {
     async fn step(&mut self) -> Result<bool, SiemError> {
         let outcome = self.stream.sync_next_page().await;
         let recorded = outcome.as_ref().map(drop).map_err(SiemError::to_connector_failure);
-        let _ = self.handle.run_now(std::future::ready(recorded)).await;
+        let _ = self.handle.run_operator_command(std::future::ready(recorded)).await;
         outcome
     }
 

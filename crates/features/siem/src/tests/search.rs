@@ -81,7 +81,7 @@ async fn an_unconfirmed_delivery_is_withdrawn_and_purged_too() {
     publish(&hub, event(1, 1, &["erased.example"], &OPEN)).await;
     driven.settle().await.unwrap_err();
     assert_eq!(server.values(), ["erased.example"]);
-    let rows = || hub.context.storage.key_values(Dataset::SiemLedgers).read_range("", "", 10).unwrap();
+    let rows = || hub.context.storage.key_value_store(Dataset::SiemLedgers).read_range("", "", 10).unwrap();
     assert!(rows().len() == 2 && rows().iter().all(|(_, row)| !String::from_utf8_lossy(row).contains("erased")));
 
     withdraw(&hub, 1, Class::PersonalData);
@@ -152,7 +152,7 @@ async fn more_objects_than_one_page_are_swept() {
     let entry = crate::ledger::ObjectDeliveryState { slots: 1, ..Default::default() };
     let entries = (0..1_100_u128).map(|number| (ObjectUuid((u128::MAX - number).to_be_bytes()), Some(entry.clone())));
     let ledger = crate::ledger::StreamLedger::new(&hub.context.storage, "soc");
-    ledger.write(&ledger.load_progress().unwrap(), entries).unwrap();
+    ledger.save_progress_and_entries(&ledger.load_progress().unwrap(), entries).unwrap();
     SteppedStream::new(&hub, &server.config()).settle().await.unwrap();
     assert_eq!(server.engine.lock().documents.len(), 1_100);
     assert!(ledger.list_objects(&ObjectUuid([0; 16]), 1).unwrap().is_empty());
@@ -180,7 +180,7 @@ async fn invalid_settings_are_named() {
     let server = MockSearch::start();
     let problem = |mut settings: Value| {
         settings["ca"] = json!(server.config().ca);
-        crate::check(&config(settings)).unwrap_err().to_string()
+        crate::validate_config(&config(settings)).unwrap_err().to_string()
     };
     let search = "https://search.example";
     let syslog = "tls://syslog.example";
@@ -206,9 +206,9 @@ async fn invalid_settings_are_named() {
     assert!(serde_json::from_value::<SiemConfig>(high).unwrap_err().to_string().contains("from 0 to 100"));
     let named = |name: &str| SiemConfig { name: name.into(), ..server.config() };
     for entries in [[named("a"), named("a")], [named("a"), named("b")], [named("a/b"), named("c")]] {
-        assert!(crate::check_distinct(&entries).is_err());
+        assert!(crate::validate_names_and_indexes(&entries).is_err());
     }
-    crate::check_distinct(&[named("a"), SiemConfig { index: None, ..named("b") }]).unwrap();
+    crate::validate_names_and_indexes(&[named("a"), SiemConfig { index: None, ..named("b") }]).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

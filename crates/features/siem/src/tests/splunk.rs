@@ -122,5 +122,5 @@ async fn the_probe_checks_the_token_and_stores_nothing() {
     let error = crate::probe(&splunk.config()).await.unwrap_err().to_string();
     assert!(error.contains("HTTP 403 Forbidden, code 4") && error.contains("`key_file`"), "{error}");
     assert!(splunk.take_events().is_empty());
-    assert!(crate::check(&SiemConfig { key_file: None, ..splunk.config() }).is_err());
+    assert!(crate::validate_config(&SiemConfig { key_file: None, ..splunk.config() }).is_err());
 }

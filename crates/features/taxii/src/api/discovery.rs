@@ -18,7 +18,7 @@ const API_ROOT: &str = "/taxii2/cti/";
 #[utoipa::path(get, path = "/taxii2/", tag = "TAXII", responses(
     (status = 200, description = "The discovery resource.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses,
 ))]
-pub(super) async fn server(State(server): Server, _: TaxiiRequest, base_url: BaseUrl) -> Response {
+pub(super) async fn serve_discovery(State(server): Server, _: TaxiiRequest, base_url: BaseUrl) -> Response {
     // Not every client resolves a relative URL.
     let root = base_url.join(API_ROOT);
     let title = format!("Cresset hub {}", server.hub.name());
@@ -29,7 +29,7 @@ pub(super) async fn server(State(server): Server, _: TaxiiRequest, base_url: Bas
 #[utoipa::path(get, path = "/taxii2/cti/", tag = "TAXII", responses(
     (status = 200, description = "The API root resource.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses,
 ))]
-pub(super) async fn api_root(_: TaxiiRequest) -> Response {
+pub(super) async fn serve_api_root(_: TaxiiRequest) -> Response {
     let title = "Shared threat intelligence";
     let root = json!({ "title": title, "versions": [TAXII_MEDIA_TYPE], "max_content_length": ENVELOPE_BYTES_MAX });
     json_response(StatusCode::OK, &root)
@@ -39,7 +39,7 @@ pub(super) async fn api_root(_: TaxiiRequest) -> Response {
 #[utoipa::path(get, path = "/taxii2/cti/collections/", tag = "TAXII", responses(
     (status = 200, description = "The collections resource.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses,
 ))]
-pub(super) async fn collections(State(server): Server, TaxiiRequest { caller, .. }: TaxiiRequest) -> Response {
+pub(super) async fn serve_collections(State(server): Server, TaxiiRequest { caller, .. }: TaxiiRequest) -> Response {
     let all = Collection::list_for_account(&caller, &server.hub);
     let collections: Vec<Value> = all.iter().map(|collection| collection_to_json(collection, &caller)).collect();
     json_response(StatusCode::OK, &json!({ "collections": collections }))

@@ -18,9 +18,9 @@ use state::{Server, not_found_error};
 /// The specification ends every path with a slash. Some clients omit it, so each route has an undocumented alias without it.
 pub(crate) fn routes() -> OpenApiRouter<Arc<TaxiiServerState>> {
     let all: [UtoipaMethodRouter<Arc<TaxiiServerState>>; 9] = [
-        routes!(discovery::server),
-        routes!(discovery::api_root),
-        routes!(discovery::collections),
+        routes!(discovery::serve_discovery),
+        routes!(discovery::serve_api_root),
+        routes!(discovery::serve_collections),
         routes!(discovery::collection),
         routes!(objects::manifest),
         routes!(objects::list, writes::add),

@@ -6,7 +6,7 @@ use axum::extract::State;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::Response;
 use cresset_gateway::HttpError;
-use cresset_gateway::limits::{pad_latency, pad_search};
+use cresset_gateway::limits::{pad_latency, pad_search_latency};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 use utoipa::IntoParams;
@@ -117,7 +117,7 @@ pub(super) async fn manifest(State(server): Server, request: TaxiiRequest) -> Re
 )]
 pub(super) async fn one(State(server): Server, request: TaxiiRequest) -> Result<Response, HttpError> {
     let filter = TaxiiFilter::parse(request.query.as_deref(), VersionFilter::last())?;
-    find_object(&server, request, filter, render_envelope).await
+    respond_with_object(&server, request, filter, render_envelope).await
 }
 
 /// The versions of an object.
@@ -136,7 +136,7 @@ pub(super) async fn versions(State(server): Server, request: TaxiiRequest) -> Re
         let versions = page.objects().map(|found| found.version()).filter(|version| seen.insert(version.clone()));
         render_page(&page, "versions", versions.map(|version| Value::from(version).to_string()))
     };
-    find_object(&server, request, filter, render).await
+    respond_with_object(&server, request, filter, render).await
 }
 
 async fn search_collection(
@@ -147,13 +147,13 @@ async fn search_collection(
     let started = Instant::now();
     let collection = server.find_collection(&request.caller, &request.collection)?;
     let filter = TaxiiFilter::parse(request.query.as_deref(), VersionFilter::last())?;
-    let response = server.read_page(request.caller, collection, filter, render).await;
-    pad_search(started).await;
+    let response = server.read_and_render_page(request.caller, collection, filter, render).await;
+    pad_search_latency(started).await;
     response
 }
 
 /// Looks up one object. If it exists but does not match the filter, the result is an empty page rather than 404.
-async fn find_object(
+async fn respond_with_object(
     server: &TaxiiServerState,
     request: TaxiiRequest,
     filter: TaxiiFilter,
@@ -164,7 +164,7 @@ async fn find_object(
     let filter = TaxiiFilter { ids: [request.id.clone()].into(), ..filter };
 
     let render = |page: CollectionPage| (page.is_empty(), render(page));
-    let (is_empty, response) = server.read_page(request.caller.clone(), collection, filter, render).await?;
+    let (is_empty, response) = server.read_and_render_page(request.caller.clone(), collection, filter, render).await?;
     if is_empty && !server.has_object(&request).await? {
         pad_latency(started).await;
         return Err(not_found_error("object"));
@@ -178,7 +178,7 @@ impl TaxiiServerState {
         let any = TaxiiFilter::parse(None, VersionFilter::all())?;
         let filter = TaxiiFilter { ids: [request.id.clone()].into(), limit: 1, ..any };
         let collection = self.find_collection(&request.caller, &request.collection)?;
-        self.read_page(request.caller.clone(), collection, filter, |page| !page.is_empty()).await
+        self.read_and_render_page(request.caller.clone(), collection, filter, |page| !page.is_empty()).await
     }
 }
 

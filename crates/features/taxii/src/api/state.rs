@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use cresset_gateway::limits::KeyedSemaphore;
-use cresset_gateway::{Caller, GatewayContext, HttpError, HubInfo, read_as};
+use cresset_gateway::{Caller, GatewayContext, HttpError, HubInfo, read_as_caller};
 use cresset_hub::access::Reader;
 use cresset_protocol::ids::ObjectUuid;
 use tokio::sync::Semaphore;
@@ -46,7 +46,7 @@ impl TaxiiServerState {
     }
 
     /// Reads a page and renders it with `render` on a blocking thread. Prefetches the next pages' documents in the background.
-    pub(super) async fn read_page<T: Send + 'static>(
+    pub(super) async fn read_and_render_page<T: Send + 'static>(
         &self,
         caller: Caller,
         collection: Collection,
@@ -56,7 +56,7 @@ impl TaxiiServerState {
         let library = self.repository.clone();
         let account = caller.clone();
 
-        read_as(&self.repository.access, caller, OUTPUT, move |reader| {
+        read_as_caller(&self.repository.access, caller, OUTPUT, move |reader| {
             let page = StixReadSession::new(&library, reader)?.build_page(&collection, &filter)?;
 
             // Start loading the documents that the client will probably ask for next, with the same account's
@@ -68,7 +68,7 @@ impl TaxiiServerState {
                 let prefetch =
                     move |reader: &Reader<'_>| Ok(StixReadSession::new(&library, reader)?.prefetch_document(slot)?);
                 // Errors are ignored here, and surface when a page reaches that document.
-                cresset_tasks::spawn(async move { read_as(&access, account, OUTPUT, prefetch).await });
+                cresset_tasks::spawn(async move { read_as_caller(&access, account, OUTPUT, prefetch).await });
             }
 
             Ok(render(page))

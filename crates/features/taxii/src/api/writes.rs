@@ -52,7 +52,7 @@ pub(super) async fn add(
             return Err(HttpError::bad_request("invalid envelope: it has no `objects`"));
         }
 
-        let receipt = server.writer.add_envelope(&caller, &envelope, None)?;
+        let receipt = server.writer.publish_or_submit_envelope(&caller, &envelope, None)?;
         Ok(json_response(StatusCode::ACCEPTED, &server.statuses.create(caller.id, receipt)?))
     })
     .await
@@ -95,7 +95,7 @@ pub(super) async fn delete(State(server): Server, request: TaxiiRequest) -> Resu
         ErrorKind::Invalid => HttpError::new(StatusCode::CONFLICT, error.message),
         _ => error.into(),
     };
-    if run_write_to_completion(move || shared.writer.delete(&caller, &filter).map_err(conflict)).await? {
+    if run_write_to_completion(move || shared.writer.delete_own_versions(&caller, &filter).map_err(conflict)).await? {
         return Ok(raw_json_response(StatusCode::OK, "{}".to_owned()));
     }
 

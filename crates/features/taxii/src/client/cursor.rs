@@ -85,7 +85,7 @@ impl PollCursor {
 
     /// Adds a page from a TAXII server to the batch, and sets where the next request starts. Returns whether there
     /// are more pages. Fails if the server's paging makes no progress.
-    pub(super) fn advance(&mut self, page: RemotePage) -> Result<bool, &'static str> {
+    pub(super) fn add_page_and_advance(&mut self, page: RemotePage) -> Result<bool, &'static str> {
         let RemotePage { body, objects, more, next, first, last } = page;
 
         // If the server reuses one `next` token for all pages, a loop can only be detected by repeated content.

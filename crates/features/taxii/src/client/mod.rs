@@ -17,7 +17,7 @@ use cresset_gateway::connector::{
 };
 use cresset_gateway::storage::KeyValueStore;
 use cresset_gateway::{ConnectorDirection, GatewayContext, HubInfo};
-use cresset_hub::catalog::ownership::source_organisation;
+use cresset_hub::catalog::ownership::derive_source_organisation_id;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::Publisher;
@@ -143,7 +143,7 @@ impl Poller {
             config,
             hub: context.hub.clone(),
             writer,
-            states: context.storage.key_values(Dataset::TaxiiSources).to_encrypted(),
+            states: context.storage.key_value_store(Dataset::TaxiiSources).to_encrypted(),
             publisher: context.publisher.clone(),
             interrupted: Mutex::default(),
         };
@@ -181,7 +181,7 @@ impl Poller {
             })
         };
         // The failure is in the stored state too.
-        let _ = self.handle.run_now(work).await;
+        let _ = self.handle.run_operator_command(work).await;
         stored.and_then(|()| self.status())
     }
 
@@ -201,7 +201,7 @@ impl Poller {
             cursor = state.to_cursor();
         }
 
-        self.handle.set_problem(None);
+        self.handle.set_item_problem(None);
         let outcome = self.import_pages(&mut state, cursor).await.map_err(|error| error.failure);
         state.error = outcome.as_ref().err().map(|failure| failure.problem.clone());
         state.polled = Some(self.hub.now().0);
@@ -212,14 +212,14 @@ impl Poller {
     async fn import_pages(&self, state: &mut PollState, mut cursor: PollCursor) -> Result<(), PollError> {
         let is_resumed = cursor.next.is_some();
         let mut pages_received = 0;
-        let mut outcome = self.fetch_pages(state, &mut cursor, &mut pages_received).await;
+        let mut outcome = self.fetch_pages_and_store_batches(state, &mut cursor, &mut pages_received).await;
 
         // The `next` token may have expired, so retry without it.
         let is_rejected = outcome.as_ref().is_err_and(|error| error.cause == PollErrorKind::Rejected);
         if is_resumed && pages_received == 0 && is_rejected {
             state.resume = None;
             cursor = state.to_cursor();
-            outcome = self.fetch_pages(state, &mut cursor, &mut pages_received).await;
+            outcome = self.fetch_pages_and_store_batches(state, &mut cursor, &mut pages_received).await;
         }
 
         let Err(error) = outcome else {
@@ -265,7 +265,7 @@ impl Poller {
     }
 
     /// Fetches pages until the server has no more. Stores each full batch, and leaves the last one to the caller.
-    async fn fetch_pages(
+    async fn fetch_pages_and_store_batches(
         &self,
         state: &mut PollState,
         cursor: &mut PollCursor,
@@ -279,23 +279,24 @@ impl Poller {
                 self.store_batch(state, cursor).await?;
             }
 
-            let has_more = cursor.advance(page).map_err(|fault| PollErrorKind::PositionLost.error(fault))?;
+            let has_more =
+                cursor.add_page_and_advance(page).map_err(|fault| PollErrorKind::PositionLost.error(fault))?;
             if !has_more {
                 return Ok(());
             }
             cursor.received = self.hub.now().0;
-            self.report_gap(state, cursor);
+            self.warn_if_objects_skipped(state, cursor);
         }
 
         Err(PollErrorKind::Unavailable.error(format!("the poll stopped after {PAGES_MAX} pages")))
     }
 
     /// Warns the operator if paging by time may have skipped objects.
-    fn report_gap(&self, state: &mut PollState, cursor: &mut PollCursor) {
+    fn warn_if_objects_skipped(&self, state: &mut PollState, cursor: &mut PollCursor) {
         let Some(time) = cursor.gap.take() else { return };
         let warning =
             format!("objects added at {time:.6} may be missing: they fill a page, and the server sends no `next`");
-        self.handle.set_problem(Some(Problem::new(&warning)));
+        self.handle.set_item_problem(Some(Problem::new(&warning)));
         state.record_rejections([warning].into_iter());
     }
 
@@ -307,9 +308,11 @@ impl Poller {
         }
 
         let writer = self.writer.clone();
-        let account = self.account();
+        let account = self.publishing_account();
         let label = self.config.label;
-        let task = cresset_tasks::spawn_blocking(move || writer.add_envelope(&account, &merge_pages(&pages)?, label));
+        let task = cresset_tasks::spawn_blocking(move || {
+            writer.publish_or_submit_envelope(&account, &merge_pages(&pages)?, label)
+        });
         let outcome = task.await.map_err(|_| PollErrorKind::PositionLost.error("the poll was interrupted"))?;
         let receipt =
             outcome.map_err(|error| PollErrorKind::PositionLost.error(sanitise_remote_text(&error.message)))?;
@@ -320,9 +323,10 @@ impl Poller {
     }
 
     /// The account that publishes polled objects. Each source has its own, so that it cannot withdraw other sources' objects.
-    fn account(&self) -> Account {
+    fn publishing_account(&self) -> Account {
         let name = format!("taxii/{}", self.config.name);
-        let organisation = Organisation { public_body: true, ..Organisation::new(source_organisation(&name), &name) };
+        let organisation =
+            Organisation { public_body: true, ..Organisation::new(derive_source_organisation_id(&name), &name) };
         Account { publishes: true, ..Account::for_connector(&name, organisation) }
     }
 

@@ -61,7 +61,7 @@ impl<'a> StixReadSession<'a> {
     pub(super) fn find_visible_document(&self, slot: TimelineSlot) -> Result<Option<VisibleDocument>, StoreError> {
         let current = self.reader.current_handle(&slot.document)?;
         let Some(handle) = current.filter(|handle| handle.object.version == slot.version) else { return Ok(None) };
-        Ok(self.reader.visibility(&handle)?.grant().map(|_| VisibleDocument { slot, handle }))
+        Ok(self.reader.resolve_visibility(&handle)?.grant().map(|_| VisibleDocument { slot, handle }))
     }
 
     /// The visible objects of a document; `None` if it is unreadable.
@@ -101,7 +101,7 @@ impl<'a> StixReadSession<'a> {
         if !READ_AHEAD_UNITS.contains(&holder.handle.units) || self.library.opening.is_locked(&holder.slot.document) {
             return Ok(false);
         }
-        let grant = self.reader.visibility(&holder.handle)?.grant();
+        let grant = self.reader.resolve_visibility(&holder.handle)?.grant();
         Ok(grant.is_some_and(|grant| {
             grant.strictest_tlp() != Tlp::Red && !self.reader.is_memoised::<StixDocumentView>(&grant)
         }))
@@ -125,7 +125,7 @@ impl<'a> StixReadSession<'a> {
     pub(super) fn find_documents_with_id(&mut self, id: &str) -> Result<VisibleDocuments, StoreError> {
         let Some(uuid) = parse_stix_uuid(id) else { return Ok(VisibleDocuments::new()) };
         let query = Query { terms: vec![vec![SearchTerm::Element(uuid)]], ..Query::default() };
-        let indexed = self.reader.scan(&query).map(|handle| handle.map(|handle| handle.object.uuid));
+        let indexed = self.reader.scan_candidates(&query).map(|handle| handle.map(|handle| handle.object.uuid));
         let mut documents = indexed.collect::<Result<Vec<_>, _>>()?;
 
         let hint = self.library.hints.get(&self.library.hint_key(self.reader.principal().account, id));
@@ -156,7 +156,7 @@ impl<'a> StixReadSession<'a> {
     ///
     /// The same object may also be in `others`. This copy is served if the client has asked for its version, and no other
     /// copy is newer or less restricted. Only the owner's copies count, so nobody can hide an object by publishing its id.
-    pub(super) fn is_selected(
+    pub(super) fn should_serve_copy(
         &mut self,
         holder: &VisibleDocument,
         document: &Arc<StixDocumentView>,

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use cresset_hub::catalog::ownership::{Owner, content_hash, is_owned};
+use cresset_hub::catalog::ownership::{Owner, can_have_owner, content_hash};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
@@ -23,13 +23,13 @@ impl StixReadSession<'_> {
         let publisher = if others.is_empty() { None } else { self.seniority.owner(&holder.slot.document)? };
         let Some(publisher) = publisher else { return Ok(Some(others)) };
 
-        let owner = if is_owned(&object.id, object.time) { self.find_owner(&object.id, holders)? } else { None };
+        let owner = if can_have_owner(&object.id, object.time) { self.find_owner(&object.id, holders)? } else { None };
         let Some(owner) = owner else {
             return Ok(Some(self.partition_by_owner(others, |author| author == publisher)?.0));
         };
 
         let (entitled, _) = self.partition_by_owner(others, |author| author.may_change(owner))?;
-        let is_served = publisher.may_change(owner) || self.has_copy(&entitled, object)?;
+        let is_served = publisher.may_change(owner) || self.any_holds_identical_copy(&entitled, object)?;
         Ok(if is_served { Some(entitled) } else { None })
     }
 
@@ -113,7 +113,11 @@ impl StixReadSession<'_> {
         Ok(self.open_document(holder)?.is_some_and(|document| document.find_versions(id).next().is_some()))
     }
 
-    fn has_copy(&mut self, holders: &[Rc<VisibleDocument>], object: &ServedStixObject) -> Result<bool, StoreError> {
+    fn any_holds_identical_copy(
+        &mut self,
+        holders: &[Rc<VisibleDocument>],
+        object: &ServedStixObject,
+    ) -> Result<bool, StoreError> {
         let is_same = |(_, copy): (usize, &ServedStixObject)| {
             copy.json == object.json || content_hash(&copy.json) == content_hash(&object.json)
         };

@@ -65,7 +65,13 @@ impl CollectionPage {
     }
 
     /// Adds an object, unless the page has it already or is full.
-    fn push(&mut self, document: &Arc<StixDocumentView>, position: usize, added: UnixMicros, limit: usize) -> bool {
+    fn try_add_object(
+        &mut self,
+        document: &Arc<StixDocumentView>,
+        position: usize,
+        added: UnixMicros,
+        limit: usize,
+    ) -> bool {
         let Some(ServedStixObject { json, .. }) = document.objects.get(position) else { return false };
         if !self.texts.insert(self.texts.hasher().hash_one(json)) {
             return false;
@@ -189,11 +195,16 @@ impl StixReadSession<'_> {
         }
         let terms = vec![filter.types.iter().cloned().map(SearchTerm::Type).collect()];
         let uuid = holder.slot.document;
-        Ok(self.reader.scan(&Query { terms, uuids: uuid..=uuid, ..Query::default() }).next().transpose()?.is_some())
+        Ok(self
+            .reader
+            .scan_candidates(&Query { terms, uuids: uuid..=uuid, ..Query::default() })
+            .next()
+            .transpose()?
+            .is_some())
     }
 
     /// Remembers the generated ids in a served object (its own and its references), so that the account can look them up.
-    fn remember_ids(&self, object: &ServedStixObject, document: &StixDocumentView, uuid: ObjectUuid) {
+    fn remember_generated_ids(&self, object: &ServedStixObject, document: &StixDocumentView, uuid: ObjectUuid) {
         let named = object.json.split('"').filter(|text| text.contains("--")).flat_map(|id| document.find_versions(id));
         for (_, derived) in named.filter(|(_, object)| object.is_derived) {
             self.library.hints.insert(self.library.hint_key(self.reader.principal().account, &derived.id), uuid);
@@ -260,10 +271,10 @@ impl StixReadSession<'_> {
 
             let documents = batch_documents.get(index).or_else(|| by_id.get(&*object.id));
             let others = documents.map(Vec::as_slice).unwrap_or_default();
-            if !self.is_selected(holder, document, position, others, &filter.versions, collection)? {
+            if !self.should_serve_copy(holder, document, position, others, &filter.versions, collection)? {
                 continue;
             }
-            let has_fitted = page.push(document, position, slot.date_added(position), filter.limit);
+            let has_fitted = page.try_add_object(document, position, slot.date_added(position), filter.limit);
             if !has_fitted {
                 continue;
             }
@@ -272,7 +283,7 @@ impl StixReadSession<'_> {
 
             // The hub has generated this object, so remember its document for later requests by id.
             if object.is_derived || !slot.is_stix {
-                self.remember_ids(object, document, slot.document);
+                self.remember_generated_ids(object, document, slot.document);
             }
         }
         Ok(has_red_object)

@@ -94,7 +94,7 @@ impl Timeline {
         Self {
             hub: context.hub.clone(),
             access: context.access.clone(),
-            rows: context.storage.key_values(Dataset::TaxiiTimeline),
+            rows: context.storage.key_value_store(Dataset::TaxiiTimeline),
             writing: Mutex::default(),
             random: RandomState::new(),
         }
@@ -134,13 +134,13 @@ impl Timeline {
         let _prefetch = slots.and(self.access.prefetch(&changed));
 
         for document in released.iter().chain(&changed).filter(|document| seen.insert(**document)) {
-            self.assign_slot(document, released.contains(document), &mut position.end, &mut writes)?;
+            self.assign_or_remove_slot(document, released.contains(document), &mut position.end, &mut writes)?;
         }
 
         // The new position is stored together with the slots.
         position.cursor = cursor;
         writes.push((POSITION.to_owned(), Some(codec::encode(&position))));
-        self.rows.apply(writes)?;
+        self.rows.commit_changes(writes)?;
         Ok(page.more || !released.is_empty())
     }
 
@@ -160,7 +160,7 @@ impl Timeline {
 
     /// Updates a document's slot, its place on the timeline that TAXII clients poll. A document that is new, or
     /// whose embargo has ended (`is_released`), moves to the `end`; a withdrawn one is removed.
-    fn assign_slot(
+    fn assign_or_remove_slot(
         &self,
         document: &ObjectUuid,
         is_released: bool,

@@ -23,7 +23,7 @@ async fn a_red_object_in_a_green_envelope_reaches_nobody() {
 
     // Another hub has the TLP:GREEN objects, and its own organisation sees no more.
     let peer = bench.hub.peer("EE").await;
-    let router = cresset_gateway::router(&peer, None, &[Arc::new(TaxiiGateway::new(&peer, &[]))]);
+    let router = cresset_gateway::build_api_router(&peer, None, &[Arc::new(TaxiiGateway::new(&peer, &[]))]);
     let server = cresset_gateway::outbound::fixture::TestServer::start(router);
     let remote = cresset_gateway::outbound::OutboundClient::new(&server.url(), &server.egress()).unwrap();
     let request = remote.request(axum::http::Method::GET, "taxii2/cti/collections/all/objects/");

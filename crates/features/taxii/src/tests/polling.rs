@@ -64,8 +64,11 @@ pub(super) fn page(objects: &[Value], [first, last]: [u8; 2], more: bool, next: 
 async fn a_hub_polls_another_hub() {
     let (there, here) = tokio::join!(Bench::start(), Bench::start());
     let context = &there.hub.context;
-    let server =
-        TestServer::start(cresset_gateway::router(context, None, &[Arc::new(TaxiiGateway::new(context, &[]))]));
+    let server = TestServer::start(cresset_gateway::build_api_router(
+        context,
+        None,
+        &[Arc::new(TaxiiGateway::new(context, &[]))],
+    ));
     let key_file = here.hub.directory().join("partner.key");
     let source = SourceConfig { user: Some("hub".into()), key_file: Some(key_file.clone()), ..source(&server, ALL) };
     there.add(&[indicator(1, GREEN), indicator(2, AMBER)]).await;

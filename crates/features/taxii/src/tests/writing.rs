@@ -135,7 +135,7 @@ async fn deleting_withdraws_the_document_and_keeps_its_other_objects() {
     assert_eq!(bench.indicators(&bench.reader, "match[version]=all").await, ids([4, 2]));
     let document = ObjectUuid::parse_hyphenated(first["x_cresset_object"].as_str().unwrap()).unwrap();
     assert!(matches!(
-        bench.hub.hub.services.catalog.current(&document),
+        bench.hub.hub.services.catalog.current_version(&document),
         Ok(cresset_hub::catalog::CurrentVersion::Withdrawn { .. })
     ));
 }

@@ -50,7 +50,7 @@ enum PostedStatus {
 impl TaxiiWriter {
     /// Publishes an envelope's new objects, or submits them for review if the account may not publish. `label` applies to objects
     /// without a TLP. On error, nothing is stored.
-    pub(crate) fn add_envelope(
+    pub(crate) fn publish_or_submit_envelope(
         &self,
         account: &Account,
         envelope: &Envelope<'_>,
@@ -61,18 +61,18 @@ impl TaxiiWriter {
         let requested = UnixMicros::now().to_string();
 
         // Each check moves the objects that it refuses to `failures`, and the others go on.
-        let (objects, failures) = envelope.validate(&requested);
+        let (objects, failures) = envelope.partition_valid_objects(&requested);
         let mut validation = EnvelopeValidation { objects, failures, label };
         self.flag_new_ids(&mut validation.objects)?;
         self.refuse_withdrawn(&reader, &mut validation)?;
-        let needs_review = self.refuse_foreign(account, &reader, &mut validation)?;
+        let needs_review = self.refuse_other_owners_objects(account, &reader, &mut validation)?;
 
         // Only the format's parser finds some errors. If it does, drop the objects at fault and try once more.
         let account = &Account { publishes: account.publishes && !needs_review, ..account.clone() };
-        let mut attempt = self.add_valid(account, &reader, &validation);
-        if is_invalid(&attempt) {
+        let mut attempt = self.store_validated_objects(account, &reader, &validation);
+        if is_invalid_input_error(&attempt) {
             self.refuse_invalid(&mut validation);
-            attempt = self.add_valid(account, &reader, &validation);
+            attempt = self.store_validated_objects(account, &reader, &validation);
         }
 
         // If the rest is still invalid as a whole, every object fails with that reason.
@@ -123,7 +123,7 @@ impl TaxiiWriter {
     }
 
     /// Stores the validated objects as one document, unless the account can already read all of them.
-    fn add_valid(
+    fn store_validated_objects(
         &self,
         account: &Account,
         reader: &Reader<'_>,
@@ -133,7 +133,7 @@ impl TaxiiWriter {
         let objects = admission.objects.as_slice();
         let label = admission.label;
         let statuses = self.compare_with_stored(reader, objects, label.is_some())?;
-        let SortedObjects { added, known, changed } = sort_by_status(objects, &statuses);
+        let SortedObjects { added, known, changed } = partition_by_status(objects, &statuses);
         if added.is_empty() {
             return Ok(AddObjectsResult { known, ..AddObjectsResult::default() });
         }
@@ -228,7 +228,7 @@ struct SortedObjects<'o> {
 }
 
 /// Sorts posted objects by their statuses, which are in the same order.
-fn sort_by_status<'o>(objects: &'o [PostedObject<'_>], statuses: &[PostedStatus]) -> SortedObjects<'o> {
+fn partition_by_status<'o>(objects: &'o [PostedObject<'_>], statuses: &[PostedStatus]) -> SortedObjects<'o> {
     let mut sorted = SortedObjects::default();
     for (object, status) in objects.iter().zip(statuses) {
         match status {
@@ -257,7 +257,7 @@ pub(super) fn is_definition(id: &str) -> bool {
     id.contains("-definition--")
 }
 
-pub(super) fn is_invalid<T>(result: &Result<T>) -> bool {
+pub(super) fn is_invalid_input_error<T>(result: &Result<T>) -> bool {
     result.as_ref().is_err_and(|error| error.kind == ErrorKind::Invalid)
 }
 

@@ -24,13 +24,13 @@ pub(super) fn select_new_with_context<'e>(objects: &[PostedObject<'e>], is_new: 
         }
     }
 
-    select_restrictors(objects, restrictors, &mut selected);
-    select_referenced(objects, known, &mut selected);
+    add_restricting_objects(objects, restrictors, &mut selected);
+    add_referenced_objects(objects, known, &mut selected);
     selected.into_iter().filter_map(|position| Some(objects.get(position)?.json)).collect()
 }
 
 /// Adds the known objects that restrict a selected one, directly or through others.
-fn select_restrictors(
+fn add_restricting_objects(
     objects: &[PostedObject<'_>],
     mut restrictors: HashMap<String, Vec<usize>>,
     selected: &mut BTreeSet<usize>,
@@ -48,7 +48,7 @@ fn select_restrictors(
 }
 
 /// Adds the known objects whose id occurs as a string in a selected one.
-fn select_referenced(
+fn add_referenced_objects(
     objects: &[PostedObject<'_>],
     mut known: HashMap<&str, Vec<usize>>,
     selected: &mut BTreeSet<usize>,

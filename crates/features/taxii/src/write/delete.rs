@@ -66,7 +66,7 @@ struct StixIdAndVersion {
 
 impl TaxiiWriter {
     /// Deletes the versions of an object that the account's organisation has added and the filter selects; `false` if there are none.
-    pub(crate) fn delete(&self, account: &Account, filter: &TaxiiFilter) -> Result<bool> {
+    pub(crate) fn delete_own_versions(&self, account: &Account, filter: &TaxiiFilter) -> Result<bool> {
         let request = Arc::new(());
         let reader = self.library.access.reader(account.principal(), OUTPUT, Arc::downgrade(&request));
         let _deleting = self.deleting.lock();
@@ -203,14 +203,14 @@ impl TaxiiWriter {
         let format = Some(STIX_MEDIA_TYPE.to_owned());
         let origins = vec![self.publisher.me()];
 
-        for handle in reader.scan(&Query { format, origins, terms, ..Query::default() }) {
+        for handle in reader.scan_candidates(&Query { format, origins, terms, ..Query::default() }) {
             let handle = handle?;
             let formats = &self.library.formats;
             let uuid = handle.object.uuid;
             let Some(owner) = self.find_own_record(account, &uuid)? else { continue };
 
             // The account that added a document sees all of it, whatever its markings.
-            let author = reader.as_author(owner.account == account.id);
+            let author = reader.unredacted_if_author(owner.account == account.id);
             if let Some(shown) =
                 author.derive_cached(&handle, |authorised| StixDocumentView::from_view(formats, authorised.view()))?
             {
@@ -249,14 +249,14 @@ impl TaxiiWriter {
         }
 
         for (document, remainder) in &planned {
-            self.replace_document(account, document, remainder.as_ref(), class, reason)?;
+            self.replace_document_with_remainder(account, document, remainder.as_ref(), class, reason)?;
         }
 
         Ok(!planned.is_empty())
     }
 
     /// Withdraws a document, or cancels it if it is pending, and stores the objects that remain of it as a new one.
-    fn replace_document(
+    fn replace_document_with_remainder(
         &self,
         account: &Account,
         document: &OwnedStixDocument,
@@ -281,7 +281,9 @@ impl TaxiiWriter {
     /// review again.
     fn choose_remainder_release(&self, account: &Account, document: &OwnedStixDocument) -> Result<BundleReleaseMode> {
         Ok(match document.pending {
-            None if account.publishes && !self.publisher.was_addressed(&document.uuid)? => BundleReleaseMode::AtOnce,
+            None if account.publishes && !self.publisher.has_named_recipients(&document.uuid)? => {
+                BundleReleaseMode::AtOnce
+            }
             Some((PendingLocation::Hold(_), _)) if account.publishes => BundleReleaseMode::AfterHold,
             _ => BundleReleaseMode::AfterReview,
         })
@@ -296,7 +298,8 @@ impl TaxiiWriter {
         withdrawn: &[ObjectUuid],
     ) -> Result<Option<DraftBundle>> {
         // Start from the whole document, so that objects hidden from the caller are not lost.
-        let unreadable = || ServiceError::integrity(format!("object `{}` cannot be read", document.uuid.hyphenated()));
+        let unreadable =
+            || ServiceError::integrity_error(format!("object `{}` cannot be read", document.uuid.hyphenated()));
         let view = self.load_unfiltered_view(document)?.ok_or_else(unreadable)?;
         let native = self.library.formats.rebuild(&view).map_err(|_| unreadable())?;
 
@@ -334,7 +337,7 @@ fn check_markings_kept(
             } else {
                 "another object"
             };
-            return Err(ServiceError::usage(format!(
+            return Err(ServiceError::usage_error(format!(
                 "{name} takes its marking from the object to be deleted: delete the dependent object first"
             )));
         }

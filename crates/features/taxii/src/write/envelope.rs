@@ -76,13 +76,13 @@ impl<'e> Envelope<'e> {
         let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
         // serde would also read a struct from a list.
         if !body.trim_ascii_start().starts_with(b"{") {
-            return Err(ServiceError::usage("invalid envelope: expected a JSON object with `objects`"));
+            return Err(ServiceError::usage_error("invalid envelope: expected a JSON object with `objects`"));
         }
-        serde_json::from_slice(body).map_err(|error| ServiceError::usage(format!("invalid envelope: {error}")))
+        serde_json::from_slice(body).map_err(|error| ServiceError::usage_error(format!("invalid envelope: {error}")))
     }
 
     /// Returns the valid objects and the failures. `now` is the version of objects that have none.
-    pub(super) fn validate(&self, now: &str) -> (Vec<PostedObject<'e>>, Vec<ObjectStatusDetail>) {
+    pub(super) fn partition_valid_objects(&self, now: &str) -> (Vec<PostedObject<'e>>, Vec<ObjectStatusDetail>) {
         let mut valid = Vec::new();
         let mut failures = Vec::new();
         for (position, raw) in self.objects.iter().enumerate() {

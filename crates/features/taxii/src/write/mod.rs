@@ -15,7 +15,7 @@ use std::sync::{Arc, OnceLock};
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::Account;
 use cresset_gateway::storage::KeyValueStore;
-use cresset_gateway::submissions::{NewSubmission, SubmissionQueue, unattended_release};
+use cresset_gateway::submissions::{NewSubmission, SubmissionQueue, build_unattended_release_request};
 use cresset_hub::access::AccountId;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::{ErrorKind, ServiceError};
@@ -112,8 +112,8 @@ impl TaxiiWriter {
             publisher: context.publisher.clone(),
             submissions: context.submissions.clone(),
             withdrawals: context.withdrawals.clone(),
-            owners: context.storage.key_values(Dataset::TaxiiOwners),
-            contents: context.storage.key_values(Dataset::TaxiiContents).to_encrypted(),
+            owners: context.storage.key_value_store(Dataset::TaxiiOwners),
+            contents: context.storage.key_value_store(Dataset::TaxiiContents).to_encrypted(),
             destroyed: OnceLock::new(),
             deleting: Mutex::default(),
         }
@@ -196,10 +196,10 @@ impl TaxiiWriter {
         self.claim_ownership(owner.organisation, draft)?;
 
         if release != BundleReleaseMode::AfterReview {
-            let mut request = unattended_release(draft.native.clone(), draft.parameters.clone());
+            let mut request = build_unattended_release_request(draft.native.clone(), draft.parameters.clone());
             request.hold_s = if release == BundleReleaseMode::AtOnce { Some(0) } else { None };
-            match Handle::current().block_on(self.publisher.release(request)) {
-                Ok(response) => return Ok(response.objects.into_iter().find_map(reason_for_author)),
+            match Handle::current().block_on(self.publisher.release_or_hold(request)) {
+                Ok(response) => return Ok(response.objects.into_iter().find_map(disclosable_withholding_reason)),
 
                 // What cannot be published unattended goes to the review queue below.
                 Err(error) if error.kind == ErrorKind::Invalid => tracing::info!(%error, "a STIX bundle needs review"),
@@ -216,7 +216,7 @@ impl TaxiiWriter {
 }
 
 /// Why no other hub receives a document, unless the reason would reveal a stored object that the author may not see.
-fn reason_for_author(published: PublishedObject) -> Option<String> {
+fn disclosable_withholding_reason(published: PublishedObject) -> Option<String> {
     if published.warnings.contains(&Warning::RestrictedByStored.to_string()) {
         return None;
     }

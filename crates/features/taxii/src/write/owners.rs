@@ -8,7 +8,7 @@ use cresset_hub::catalog::ownership::Owner;
 use cresset_hub::error::ErrorKind;
 use cresset_protocol::ids::ObjectUuid;
 
-use super::add::{is_definition, is_invalid};
+use super::add::{is_definition, is_invalid_input_error};
 use super::envelope::{EnvelopeValidation, PostedObject};
 use super::{Result, TaxiiWriter};
 use crate::read::{ServedStixObject, StixDocumentView, StixReadSession};
@@ -23,7 +23,7 @@ impl TaxiiWriter {
     ///
     /// If the account cannot see the other owner's object, a rejection would reveal it, so the posted one stays. Returns
     /// `true` if it would replace the hidden one, in which case an operator must decide.
-    pub(super) fn refuse_foreign<'e>(
+    pub(super) fn refuse_other_owners_objects<'e>(
         &self,
         account: &Account,
         reader: &Reader<'_>,
@@ -77,14 +77,14 @@ impl TaxiiWriter {
         let refused = admission.objects.iter().filter_map(&cause).count();
         let is_partly_refused = refused > 0 && refused < admission.objects.len();
         let mut before = if is_partly_refused { Some(self.compute_markings(admission)) } else { None };
-        if before.as_ref().is_some_and(is_invalid) {
+        if before.as_ref().is_some_and(is_invalid_input_error) {
             self.refuse_invalid(admission);
             before = Some(self.compute_markings(admission));
         }
 
         admission.refuse_matching(cause);
         let Some(before) = before else { return Ok(()) };
-        match before.and_then(|before| self.refuse_dependents(&before, admission)) {
+        match before.and_then(|before| self.refuse_objects_with_weakened_marking(&before, admission)) {
             Err(error) if error.kind == ErrorKind::Invalid => admission.refuse_matching(|_| Some(&error.message)),
             result => result?,
         }
@@ -92,7 +92,11 @@ impl TaxiiWriter {
     }
 
     /// Rejects the objects whose marking is weaker than in `before`, such as a relationship that inherited a rejected victim's TLP.
-    fn refuse_dependents(&self, before: &StixDocumentView, admission: &mut EnvelopeValidation<'_>) -> Result<()> {
+    fn refuse_objects_with_weakened_marking(
+        &self,
+        before: &StixDocumentView,
+        admission: &mut EnvelopeValidation<'_>,
+    ) -> Result<()> {
         for _ in 0..ROUNDS_MAX {
             if admission.objects.is_empty() {
                 return Ok(());

@@ -64,7 +64,7 @@ pub(crate) struct TaxiiStatusStore {
 
 impl TaxiiStatusStore {
     pub(crate) fn new(context: &GatewayContext) -> Self {
-        Self { context: context.clone(), rows: context.storage.key_values(Dataset::TaxiiStatuses).to_encrypted() }
+        Self { context: context.clone(), rows: context.storage.key_value_store(Dataset::TaxiiStatuses).to_encrypted() }
     }
 
     pub(crate) fn create(&self, account: AccountId, receipt: AddObjectsResult) -> Result<StatusResource> {
@@ -72,7 +72,7 @@ impl TaxiiStatusStore {
         let expires = self.context.hub.now().0.saturating_add(KEPT_S);
         let row = serde_json::to_vec(&receipt).map_err(|error| ServiceError::internal(error.to_string()))?;
         let name = format!("{account}/{id}");
-        self.rows.apply([
+        self.rows.commit_changes([
             (format!("{EXPIRY}{expires:016x}/{name}"), Some(Vec::new())),
             (format!("{RECEIPTS}{name}"), Some(row)),
         ])?;
@@ -94,7 +94,7 @@ impl TaxiiStatusStore {
             changes.extend(row.split_once('/').map(|(_, name)| (format!("{RECEIPTS}{name}"), None)));
             changes.push((format!("{EXPIRY}{row}"), None));
         }
-        if changes.is_empty() { Ok(()) } else { self.rows.apply(changes) }
+        if changes.is_empty() { Ok(()) } else { self.rows.commit_changes(changes) }
     }
 
     /// Builds the status of a request from its stored receipt.

@@ -26,14 +26,14 @@ impl TaxiiWriter {
             if is_definition(&object.detail.id) {
                 return Ok(None);
             }
-            if !destroyed.is_empty() && destroyed.contains(&fingerprint(object.json)) {
+            if !destroyed.is_empty() && destroyed.contains(&hash_stix_version(object.json)) {
                 return Ok(Some(DESTROYED.to_owned()));
             }
 
             let Some(screening) = screening.as_mut() else { return Ok(None) };
             // An invalid object fails later, with its own message.
             let Ok(part) = StixFormat.parse(object.json.as_bytes()) else { return Ok(None) };
-            Ok(screening.check_part(&part)?.map(|cause| cause.format_with_remedy()))
+            Ok(screening.find_part_suppression_cause(&part)?.map(|cause| cause.format_with_remedy()))
         };
         objects.iter().map(cause).collect()
     }
@@ -45,7 +45,7 @@ impl TaxiiWriter {
         }
 
         let mut all = HashSet::new();
-        for case in self.withdrawals.cases()?.into_iter().filter(|case| case.destroyed.is_some()) {
+        for case in self.withdrawals.list_cases()?.into_iter().filter(|case| case.destroyed.is_some()) {
             let Some(object) = case.object else { continue };
             let row = self.contents.get(&object.uuid.hyphenated())?;
             all.extend(row.unwrap_or_default().as_chunks().0.iter().copied::<StixVersionHash>());
@@ -54,7 +54,7 @@ impl TaxiiWriter {
     }
 }
 
-fn fingerprint(json: &str) -> StixVersionHash {
+fn hash_stix_version(json: &str) -> StixVersionHash {
     #[derive(Default, serde::Deserialize)]
     struct StixIdAndModified {
         id: String,

@@ -72,14 +72,14 @@ enum AddObjectOutcome {
 
 impl ExportCollector<'_, '_> {
     /// Processes pending work, most urgent first. `sweeps` requests a full scan, unless one is running.
-    pub(super) fn collect_file(mut self, sweeps: bool) -> Result<CollectedFile, ServiceError> {
+    pub(super) fn collect_next_file_contents(mut self, sweeps: bool) -> Result<CollectedFile, ServiceError> {
         let mut positions = self.load_feed_positions(sweeps)?;
         let access = self.access;
         let removals = access.resume_feed(&positions.removals, REMOVALS_PAGE)?.only_removals();
         let mut is_complete = self.follow_feed(removals, &mut positions.removals)?
             && self.follow_feed(access.resume_feed(&positions.changes, PAGE)?, &mut positions.changes)?
             && self.process_resend()?
-            && self.examine_due()?;
+            && self.collect_due_objects()?;
 
         if is_complete && let Some(cursor) = &mut positions.sweep {
             is_complete = self.follow_feed(access.resume_feed(cursor, PAGE)?, cursor)?;
@@ -103,7 +103,7 @@ impl ExportCollector<'_, '_> {
             }
         };
 
-        let interval = if self.reader.is_volatile() { VOLATILE_SWEEP_EVERY_S } else { SWEEP_EVERY_S };
+        let interval = if self.reader.has_volatile_policy() { VOLATILE_SWEEP_EVERY_S } else { SWEEP_EVERY_S };
         let is_due = positions.sweep.is_none() && (sweeps || self.now.0.abs_diff(positions.swept.0) >= interval);
         let basis = sha256(&[&self.reader.decision_inputs_digest()?, &self.membership.roster.digest().0]);
         if is_due || basis != positions.basis {
@@ -118,7 +118,7 @@ impl ExportCollector<'_, '_> {
     fn follow_feed(&mut self, feed: Feed<'_, ChangePage>, cursor: &mut String) -> Result<bool, ServiceError> {
         for page in feed {
             let page = page?;
-            if !self.examine_all(&page.objects())? {
+            if !self.collect_objects_until_full(&page.objects())? {
                 return Ok(false);
             }
             *cursor = self.access.encode_cursor(page.next)?;
@@ -134,25 +134,25 @@ impl ExportCollector<'_, '_> {
     fn process_resend(&mut self) -> Result<bool, ServiceError> {
         let Some(files) = self.ledger.state.resends.last().copied() else { return Ok(true) };
         let objects = self.ledger.list_objects_in_files(files, ITEMS_MAX)?;
-        if self.examine_all(&objects)? && objects.len() < ITEMS_MAX {
+        if self.collect_objects_until_full(&objects)? && objects.len() < ITEMS_MAX {
             self.gathered.fills = Some(files);
         }
         Ok(self.gathered.fills.is_some() && self.ledger.state.resends.len() == 1)
     }
 
-    fn examine_due(&mut self) -> Result<bool, ServiceError> {
+    fn collect_due_objects(&mut self) -> Result<bool, ServiceError> {
         let objects = if self.is_paused { Vec::new() } else { self.ledger.list_due_objects(self.now, ITEMS_MAX)? };
-        Ok(self.examine_all(&objects)? && objects.len() < ITEMS_MAX)
+        Ok(self.collect_objects_until_full(&objects)? && objects.len() < ITEMS_MAX)
     }
 
     /// Returns whether all objects were examined before the file had to be closed.
-    fn examine_all(&mut self, objects: &[ObjectUuid]) -> Result<bool, ServiceError> {
+    fn collect_objects_until_full(&mut self, objects: &[ObjectUuid]) -> Result<bool, ServiceError> {
         for objects in objects.chunks(PAGE) {
             let _prefetch = (self.access.prefetch(objects), self.ledger.prefetch(objects));
             for uuid in objects {
                 let items = self.gathered.objects + self.gathered.withdrawals;
                 let is_closed = items >= ITEMS_MAX || (items > 0 && self.started.elapsed() >= GATHER_MAX);
-                if is_closed || !self.examine_object(uuid)? {
+                if is_closed || !self.add_pending_content_and_withdrawals(uuid)? {
                     return Ok(false);
                 }
             }
@@ -163,7 +163,7 @@ impl ExportCollector<'_, '_> {
     /// Brings the receiver up to date on one object: adds the withdrawals and the permitted content that it lacks
     /// to the transfer file, and updates the ledger (the record of what was sent). Returns `false` if some of that
     /// must wait for the next file.
-    fn examine_object(&mut self, uuid: &ObjectUuid) -> Result<bool, ServiceError> {
+    fn add_pending_content_and_withdrawals(&mut self, uuid: &ObjectUuid) -> Result<bool, ServiceError> {
         let old = self.ledger.load_entry(uuid)?;
         let file_number = self.next_file_number();
         let delivered = self.find_delivered_versions(uuid, &old)?;
@@ -204,7 +204,7 @@ impl ExportCollector<'_, '_> {
         if let Some(lost) = self.ledger.state.lost
             && let Some(version) = self.reader.find_possibly_delivered(uuid, &delivered, lost.published_until())?
         {
-            delivered.add(version);
+            delivered.record_transfer(version);
         }
         Ok(delivered)
     }
@@ -272,7 +272,7 @@ impl ExportCollector<'_, '_> {
         match outcome {
             AddObjectOutcome::Sent => entry.record_delivery(offer.disclosure, self.next_file_number()),
             AddObjectOutcome::NotYet => {
-                let retry_at = self.reader.retry_at(&offer.handle);
+                let retry_at = self.reader.next_retry_time(&offer.handle);
                 entry.due = Some(entry.due.unwrap_or(retry_at).min(retry_at));
             }
             AddObjectOutcome::NoRoom => {
@@ -300,11 +300,12 @@ impl ExportCollector<'_, '_> {
     /// Opens the receiver's view of an object and adds it to the file, with the proof that its origin has logged
     /// it.
     fn add_object(&mut self, offer: &TransferOffer) -> Result<AddObjectOutcome, ServiceError> {
-        let VerifiableView { share, mut payload, publication, .. } = match self.reader.open(offer)? {
-            OpenOfferOutcome::View(view) => *view,
-            OpenOfferOutcome::Withheld => return Ok(AddObjectOutcome::Withheld),
-            OpenOfferOutcome::Unreadable => return Ok(AddObjectOutcome::NotYet),
-        };
+        let VerifiableView { share, mut payload, publication, .. } =
+            match self.reader.decrypt_and_redact_offer(offer)? {
+                OpenOfferOutcome::View(view) => *view,
+                OpenOfferOutcome::Withheld => return Ok(AddObjectOutcome::Withheld),
+                OpenOfferOutcome::Unreadable => return Ok(AddObjectOutcome::NotYet),
+            };
 
         // The proof needs a signed checkpoint that covers the origin's record, and there may be none yet.
         let mut origin_proof = None;

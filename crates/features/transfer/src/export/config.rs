@@ -42,14 +42,14 @@ pub struct ConfigError {
 pub fn check_config(sections: &[ExportConfig]) -> Result<(), ConfigError> {
     for (position, section) in sections.iter().enumerate() {
         let invalid = |problem: Problem| ConfigError { name: section.name.clone(), problem: problem.one_line() };
-        section.validate(sections.get(..position).unwrap_or_default()).map_err(invalid)?;
+        section.validate_and_read_key(sections.get(..position).unwrap_or_default()).map_err(invalid)?;
     }
     Ok(())
 }
 
 impl ExportConfig {
     /// The files and directories that the section names.
-    pub fn paths(&mut self) -> Vec<&mut PathBuf> {
+    pub fn paths_mut(&mut self) -> Vec<&mut PathBuf> {
         vec![&mut self.key_file, &mut self.directory]
     }
 
@@ -59,7 +59,7 @@ impl ExportConfig {
     }
 
     /// Validates the settings, including conflicts with `earlier` sections, and returns the receiver's key.
-    pub(super) fn validate(&self, earlier: &[Self]) -> Result<ReceiverKey, Problem> {
+    pub(super) fn validate_and_read_key(&self, earlier: &[Self]) -> Result<ReceiverKey, Problem> {
         let is_plain = self.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
         let problems = [
             (self.name.is_empty() || !is_plain, "`name` must consist of letters, digits, `.`, `_` and `-`"),

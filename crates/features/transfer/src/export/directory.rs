@@ -72,7 +72,7 @@ impl ExportDirectory<'_> {
 
 impl PartialTransferFile {
     /// Truncates the unused space, syncs the file and renames it to its final name. Returns its length.
-    pub(super) fn finish(mut self) -> io::Result<u64> {
+    pub(super) fn truncate_sync_and_rename(mut self) -> io::Result<u64> {
         let length = self.file.stream_position()?;
         self.file.set_len(length)?;
         self.file.sync_all()?;

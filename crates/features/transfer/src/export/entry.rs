@@ -82,7 +82,7 @@ impl ExportEntry {
         for known in &mut self.withdrawals {
             known.is_overtaken |= known.version >= view.version;
         }
-        self.delivered.add(view);
+        self.delivered.record_transfer(view);
         self.file = Some(file);
         self.is_lost = false;
     }

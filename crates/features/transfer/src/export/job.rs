@@ -126,7 +126,7 @@ impl ExportJob {
     pub(super) fn schedule_resend(&self, from: u64) -> Result<(), ServiceError> {
         let key = self
             .config
-            .validate(&self.earlier)
+            .validate_and_read_key(&self.earlier)
             .map_err(|problem| ServiceError::from_diagnostic(ErrorKind::Invalid, &problem))?;
         let mut memory = self.memory.lock();
         let mut ledger = ExportLedger::open(&self.context.storage, &key.receiver)?;
@@ -135,8 +135,11 @@ impl ExportJob {
         if !(1..=last).contains(&from) {
             let files =
                 if last == 0 { "none has been written".to_owned() } else { format!("the files are 1 to {last}") };
-            return Err(ServiceError::usage(format!("transfer `{}` has no file {from}: {files}", self.config.name))
-                .hint("`cresset transfer status` at the receiver shows the numbers that it lacks"));
+            return Err(ServiceError::usage_error(format!(
+                "transfer `{}` has no file {from}: {files}",
+                self.config.name
+            ))
+            .with_hint("`cresset transfer status` at the receiver shows the numbers that it lacks"));
         }
 
         ledger.state.schedule_resend(from);
@@ -150,7 +153,7 @@ impl ExportJob {
     /// Runs one step, holding `permit` while objects are read. Blocking.
     pub(super) fn run_step<P>(&self, permit: P) -> Result<StepProgress, ConnectorFailure> {
         let mut memory = self.memory.lock();
-        let key = self.config.validate(&self.earlier)?;
+        let key = self.config.validate_and_read_key(&self.earlier)?;
         let open = || ExportLedger::open(&self.context.storage, &key.receiver);
         let mut ledger = open()?;
         let outcome = self.export_next_file(&mut memory, &key, &mut ledger, permit);
@@ -221,7 +224,7 @@ impl ExportJob {
             started: Instant::now(),
             gathered,
         };
-        let gathered = collector.collect_file(!memory.has_swept)?;
+        let gathered = collector.collect_next_file_contents(!memory.has_swept)?;
         drop(permit);
 
         // Write the file, and only then commit its success to the ledger (the record of what was sent).
@@ -317,7 +320,7 @@ impl ExportJob {
 
         draft.repeat_withdrawals(ledger.select_withdrawals_to_repeat(time)?);
         let header = TransferHeader { to: key, link, roster: &chain.effective(), number, time, fills };
-        let closed = draft.close(&header).map_err(Problem::new)?;
+        let closed = draft.finalise_with_log_records(&header).map_err(Problem::new)?;
 
         // Reserve the disk space before the number is used.
         let partial = reserve_file(directory, number, bytes)?;
@@ -327,13 +330,15 @@ impl ExportJob {
         let records = checkpoints.append_transfer_records(closed.records()).inspect_err(|_| {
             memory.unsigned = self.log.logs().log_size(&self.log.id).unwrap_or_default();
         })?;
-        self.encrypt(&closed, &records, &checkpoints, &on_success, &partial).map_err(|error| match error {
-            DraftError::Write(error) => directory.describe_write_error(&error),
-            error => Problem::new(error),
-        })?;
+        self.write_encrypted_file(&closed, &records, &checkpoints, &on_success, &partial).map_err(
+            |error| match error {
+                DraftError::Write(error) => directory.describe_write_error(&error),
+                error => Problem::new(error),
+            },
+        )?;
 
         self.check_emergency_stop(number, objects)?;
-        let length = partial.finish().map_err(|error| directory.describe_write_error(&error))?;
+        let length = partial.truncate_sync_and_rename().map_err(|error| directory.describe_write_error(&error))?;
 
         // The file is in place, so the ledger no longer needs to treat it as lost.
         on_success.resends.retain(|files| Some(*files) != fills);
@@ -369,7 +374,7 @@ impl ExportJob {
         }
     }
 
-    fn encrypt(
+    fn write_encrypted_file(
         &self,
         closed: &ClosedTransfer,
         records: &[LoggedLeaf],
@@ -387,11 +392,11 @@ impl ExportJob {
             nodes: tree,
             earlier: state.checkpoints.get(log).map(Vec::as_slice).unwrap_or_default(),
         });
-        closed.write(records, &Vec::from_iter(logs), BufWriter::new(&partial.file))
+        closed.write_encrypted(records, &Vec::from_iter(logs), BufWriter::new(&partial.file))
     }
 
     fn update_permission_status(&self, permissions: &ExportPermissions, memory: &TransientExportState) {
-        self.handle.set_problem(permissions.problem.clone().or_else(|| memory.refused.clone()));
+        self.handle.set_item_problem(permissions.problem.clone().or_else(|| memory.refused.clone()));
         let mut status = self.status.lock();
         let configured = || self.config.partner.clone().unwrap_or_else(|| self.config.name.clone());
         status.partner = (permissions.link == PartnerLinkKind::Bridge)

@@ -176,7 +176,7 @@ impl ExportLedger {
     /// The ledger is keyed by receiver, so renaming a section does not reset the file numbers that the receiver tracks.
     pub(super) fn open(storage: &GatewayStorage, receiver: &ReceivingHub) -> Result<Self, StoreError> {
         let rows = storage
-            .key_values(Dataset::TransferExports)
+            .key_value_store(Dataset::TransferExports)
             .with_prefix(&format!("{}/{}/", receiver.consortium, receiver.hub));
         let state: ExportState = rows.get(STATE)?.as_deref().map(decode).transpose()?.unwrap_or_default();
         Ok(Self { rows, stored: state.clone(), state, changes: BTreeMap::new() })
@@ -186,7 +186,7 @@ impl ExportLedger {
     pub(super) fn commit(&mut self) -> Result<(), StoreError> {
         if self.state != self.stored || !self.changes.is_empty() {
             let state = (STATE.to_owned(), Some(codec::encode(&self.state)));
-            self.rows.apply(std::mem::take(&mut self.changes).into_iter().chain([state]))?;
+            self.rows.commit_changes(std::mem::take(&mut self.changes).into_iter().chain([state]))?;
             self.stored = self.state.clone();
         }
         Ok(())

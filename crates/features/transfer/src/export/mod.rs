@@ -52,10 +52,10 @@ impl TransferExporter {
 
     /// Schedules a resend of the current state of all objects in the files from `from` onwards. Blocks until the request is stored.
     /// The files are written later, even across a restart.
-    pub fn resend(&self, name: &str, from: u64) -> Result<ExportStatus, ServiceError> {
+    pub fn schedule_resend(&self, name: &str, from: u64) -> Result<ExportStatus, ServiceError> {
         let job = self.jobs.iter().find(|job| job.config.name == name).ok_or_else(|| {
-            ServiceError::not_found_text(format!("no [[transfer_out]] has the name `{}`", name.escape_debug()))
-                .hint("`cresset transfer status` lists them")
+            ServiceError::not_found_with_message(format!("no [[transfer_out]] has the name `{}`", name.escape_debug()))
+                .with_hint("`cresset transfer status` lists them")
         })?;
         job.schedule_resend(from)?;
         Ok(job.status())
@@ -69,7 +69,7 @@ impl HubFeature for TransferExporter {
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         let steps = self.jobs.iter().map(|job| (job.handle.clone(), ExportConnector(job.clone())));
-        Box::pin(connector::run(steps.collect(), stop))
+        Box::pin(connector::run_connectors_until_stopped(steps.collect(), stop))
     }
 }
 

@@ -60,8 +60,8 @@ impl TransferNotices {
             && revision != self.revision
         {
             let since = UnixSeconds(lost.from.0.saturating_sub(WITHDRAWAL_DELAY_S));
-            let blind = withdrawals.blind_withdrawals(since, lost.published_until(), |copy| {
-                Ok(ledger.load_entry(&copy.uuid)?.delivered.includes(copy.version))
+            let blind = withdrawals.list_untracked_withdrawals(since, lost.published_until(), |copy| {
+                Ok(ledger.load_entry(&copy.uuid)?.delivered.may_include_version(copy.version))
             })?;
             self.are_unsent |= blind != self.blind;
             self.blind = blind;

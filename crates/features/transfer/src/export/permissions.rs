@@ -116,7 +116,8 @@ impl PermissionInputs<'_> {
     fn resolve_principal(&self, state: &mut ExportState) -> Result<(Option<Principal>, Option<Problem>), Problem> {
         let pinned = state.account.clone().map(|(setting, id)| AccountPin { setting, id: Some(id) });
         let mut pin = pinned.unwrap_or_default();
-        let problem = pin.resolve(self.accounts, &self.config.account).err().as_ref().map(AccountPinError::problem);
+        let problem =
+            pin.resolve_and_pin(self.accounts, &self.config.account).err().as_ref().map(AccountPinError::problem);
         let Some(id) = pin.id else { return Err(problem.unwrap_or_default()) };
 
         let account =
@@ -134,7 +135,7 @@ impl PermissionInputs<'_> {
 
 /// Returns the kind of link with the strictest TLP that may cross it.
 fn choose_boundary(link: PartnerLinkKind, partner: Option<&Partner>) -> TransferBoundary {
-    let ceiling = partner.map_or(link.ceiling_max(), |partner| partner.ceiling);
+    let ceiling = partner.map_or(link.max_allowed_tlp(), |partner| partner.ceiling);
     if link == PartnerLinkKind::Bridge { TransferBoundary::Bridge(ceiling) } else { TransferBoundary::AirGap(ceiling) }
 }
 

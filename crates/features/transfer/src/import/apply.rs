@@ -17,7 +17,9 @@ use super::agreement::ImportAgreement;
 use super::blind;
 use super::history::{FilePosition, ObjectImportHistory};
 use super::numbers::FileNumbering;
-use super::state::{ImportChanges, PartnerImportState, PartnerStore, SenderState, history_row_key, push_newest};
+use super::state::{
+    ImportChanges, PartnerImportState, PartnerStore, SenderState, history_row_key, push_evicting_oldest,
+};
 use super::status::{SkippedObject, split_hint};
 
 const CHUNK: usize = 1_024;
@@ -48,21 +50,22 @@ impl Importer<'_> {
         }
 
         // Each sender numbers its files, which tells a new or missing file from a duplicate.
-        let is_needed = sender.numbering.register_file(number, file.time.0);
-        let mut changes = if is_needed { self.select_items(&mut file, sender)? } else { ImportChanges::default() };
+        let is_needed = sender.numbering.register_file_if_needed(number, file.time.0);
+        let mut changes =
+            if is_needed { self.retain_applicable_items(&mut file, sender)? } else { ImportChanges::default() };
 
         // Even a duplicate can bring rosters and suspensions. A new file is stored as missing until its items are
         // applied, so that a crash leaves a gap for a resend to fill.
-        self.update_members(&file)?;
+        self.update_member_exclusions(&file)?;
         changes.chain = file.chain_changed.then_some(&file.chain);
         changes.heads = Some(&file.heads);
-        self.store.write(&state, changes)?;
+        self.store.save_state_and_changes(&state, changes)?;
 
         if is_needed { self.apply_items(file, state) } else { Ok(()) }
     }
 
     /// Reduces a new file to the items that are to be applied, and returns the records to store for them.
-    fn select_items(
+    fn retain_applicable_items(
         &self,
         file: &mut Transfer,
         sender: &mut SenderState,
@@ -80,10 +83,10 @@ impl Importer<'_> {
     }
 
     /// Stores which of the partner's hubs are excluded, according to the file's rosters and suspensions.
-    fn update_members(&self, file: &Transfer) -> Result<(), ServiceError> {
+    fn update_member_exclusions(&self, file: &Transfer) -> Result<(), ServiceError> {
         let stored = self.store.load_members()?;
         let mut members = stored.clone();
-        if let Err(error) = members.update(&file.chain, &file.suspensions, self.hub.now()) {
+        if let Err(error) = members.apply_rosters_and_suspensions(&file.chain, &file.suspensions, self.hub.now()) {
             tracing::warn!(partner = self.agreement.partner.name, %error, "cannot update the suspensions of a partner's hubs");
         }
 
@@ -105,7 +108,7 @@ impl Importer<'_> {
             .and_then(|()| self.publish_objects(&mut file, &mut state));
         if result.is_err() {
             // Save the counters, because a retry would skip the completed work without counting it.
-            self.store.write(&state, ImportChanges::default())?;
+            self.store.save_state_and_changes(&state, ImportChanges::default())?;
             return result;
         }
 
@@ -131,7 +134,7 @@ impl Importer<'_> {
 
         state.totals.files += 1;
         state.last_imported = Some(self.hub.now().0);
-        self.store.write(&state, ImportChanges::default())
+        self.store.save_state_and_changes(&state, ImportChanges::default())
     }
 
     /// Removes items that a later file has superseded, and returns the changed histories.
@@ -178,8 +181,9 @@ impl Importer<'_> {
         let _prefetch =
             self.store.values.prefetch(file.objects.iter().map(|object| history_row_key(&object.share.uuid)));
         for object in std::mem::take(&mut file.objects) {
-            let record =
-                |history: &mut ObjectImportHistory| history.add_view(position, object.share.version).then_some(());
+            let record = |history: &mut ObjectImportHistory| {
+                history.record_version_unless_superseded(position, object.share.version).then_some(())
+            };
             if self.update_history(changed, object.share.uuid, record)?.is_some() {
                 file.objects.push(object);
             }
@@ -229,8 +233,9 @@ impl Importer<'_> {
             return Ok(());
         }
         if let Some(suspension) = self.store.load_members()?.exclusion_reason(&file.sender.hub, self.hub.now()) {
-            return Err(ServiceError::retryable_error(suspension)
-                .hint("the file's objects are imported when the suspension ends; delete the file to prevent that"));
+            return Err(ServiceError::retryable_error(suspension).with_hint(
+                "the file's objects are imported when the suspension ends; delete the file to prevent that",
+            ));
         }
 
         // The operator may have named a sharing group for the partner's TLP:AMBER content.
@@ -273,7 +278,7 @@ impl Importer<'_> {
 
         // Return before the skipped objects are recorded, because the retry would record them again.
         if let Some(cause) = retry_cause {
-            return Err(retry_error(&cause));
+            return Err(retryable_error_from_cause(&cause));
         }
         for (uuid, cause) in skipped {
             self.record_skipped(state, SkippedObject { uuid: uuid.hyphenated(), file: file_number, cause });
@@ -286,7 +291,7 @@ impl Importer<'_> {
         let SkippedObject { uuid, file, cause } = &object;
         tracing::warn!(partner, file, uuid, cause, "skipped an object in a transfer file");
         state.totals.skipped += 1;
-        push_newest(&mut state.skipped, object, SKIPPED_MAX);
+        push_evicting_oldest(&mut state.skipped, object, SKIPPED_MAX);
     }
 
     fn resolve_group(&self, setting: &str) -> Result<GroupId, ServiceError> {
@@ -295,16 +300,20 @@ impl Importer<'_> {
         let mut named = membership.groups.values().filter(|group| group.name == setting || Some(group.id) == id);
         match (named.next(), named.next()) {
             (Some(group), None) => Ok(group.id),
-            _ => Err(ServiceError::usage(format!("unknown or ambiguous sharing group `{setting}` in `amber_to`"))
-                .hint("set `amber_to` in [[transfer_in]] to the name or id of one of this hub's groups, and reload the hub")),
+            _ => Err(ServiceError::usage_error(format!(
+                "unknown or ambiguous sharing group `{setting}` in `amber_to`"
+            ))
+            .with_hint(
+                "set `amber_to` in [[transfer_in]] to the name or id of one of this hub's groups, and reload the hub",
+            )),
         }
     }
 }
 
 /// Turns a cause, which may end in a hint, into an error after which the file is tried again.
-fn retry_error(cause: &str) -> ServiceError {
+fn retryable_error_from_cause(cause: &str) -> ServiceError {
     match split_hint(cause) {
-        (message, Some(hint)) => ServiceError::retryable_error(message).hint(hint),
+        (message, Some(hint)) => ServiceError::retryable_error(message).with_hint(hint),
         (message, None) => ServiceError::retryable_error(message),
     }
 }

@@ -19,7 +19,7 @@ pub(super) fn resolve_withdrawals(
 ) -> Result<BTreeMap<PublicationDigest, PublicationState>, ServiceError> {
     let mut changed = BTreeMap::new();
     resolve_digests(store, file, position, &mut changed)?;
-    record_arrivals(store, file, position, &mut changed)?;
+    record_or_drop_arrivals(store, file, position, &mut changed)?;
     Ok(changed)
 }
 
@@ -55,7 +55,7 @@ fn resolve_digests(
 }
 
 /// Keeps each object and records its digest, unless a later file has already withdrawn or delivered it.
-fn record_arrivals(
+fn record_or_drop_arrivals(
     store: &PartnerStore,
     file: &mut Transfer,
     position: FilePosition,

@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
-use cresset_federation::is_file_name;
+use cresset_federation::is_importable_file_name;
 use cresset_protocol::diagnostic::Problem;
 use rustix::fs::{Mode, OFlags};
 
@@ -46,7 +46,7 @@ struct WaitingFile {
 
 impl WaitingFile {
     /// Starts the wait again if the file was written to, or the clock was set back.
-    fn restart_if_changed(&mut self, stamp: FileChangeStamp, now: u64) {
+    fn restart_wait_if_changed(&mut self, stamp: FileChangeStamp, now: u64) {
         if self.stamp != stamp || self.since > now {
             *self = Self { stamp, since: now, due: now + 1, problem: None };
         }
@@ -75,15 +75,15 @@ impl ImportDirectory {
         // Rebuild the list of waiting files, so that those that have disappeared are forgotten.
         let mut previously_waiting = std::mem::take(&mut self.waiting);
         for entry in fs::read_dir(&self.path)? {
-            let Some((name, stamp)) = inspect_regular_file(&entry?) else { continue };
+            let Some((name, stamp)) = regular_file_name_and_stamp(&entry?) else { continue };
 
-            if name.strip_suffix(SET_ASIDE).is_some_and(is_file_name) {
+            if name.strip_suffix(SET_ASIDE).is_some_and(is_importable_file_name) {
                 if is_kept(&name) {
                     listing.set_aside.insert(name);
                 } else if let Err(error) = self.delete(&name) {
                     tracing::debug!(file = name, %error, "cannot delete a transfer file that was set aside");
                 }
-            } else if is_file_name(&name) {
+            } else if is_importable_file_name(&name) {
                 let waiting = previously_waiting.remove(&name);
                 self.list_transfer_file(&mut listing, name, stamp, waiting, now);
             }
@@ -104,7 +104,7 @@ impl ImportDirectory {
         listing.files += 1;
         let mut is_due = true;
         if let Some(mut waiting) = waiting {
-            waiting.restart_if_changed(stamp, now);
+            waiting.restart_wait_if_changed(stamp, now);
             is_due = waiting.due <= now;
             self.waiting.insert(name.clone(), waiting);
         }
@@ -172,7 +172,7 @@ impl ImportDirectory {
 }
 
 /// Returns an entry's name and change stamp, if it is a regular file whose name is valid UTF-8.
-fn inspect_regular_file(entry: &fs::DirEntry) -> Option<(String, FileChangeStamp)> {
+fn regular_file_name_and_stamp(entry: &fs::DirEntry) -> Option<(String, FileChangeStamp)> {
     let name = entry.file_name().into_string().ok()?;
     // `metadata` does not follow symlinks, and fails if the file has disappeared.
     let metadata = entry.metadata().ok()?;

@@ -67,7 +67,7 @@ impl ObjectImportHistory {
     }
 
     /// Records that a file contains this version. Returns `false` if a later file has already replaced or withdrawn it.
-    pub(super) fn add_view(&mut self, position: FilePosition, version: ObjectVersion) -> bool {
+    pub(super) fn record_version_unless_superseded(&mut self, position: FilePosition, version: ObjectVersion) -> bool {
         let is_withdrawn = self.withdrawals.iter().any(|(at, last, _)| at.is_after(&position) && version <= *last);
         let is_newest = !is_withdrawn && !self.view.is_some_and(|(at, _)| at.is_after(&position));
         if is_newest {
@@ -145,16 +145,19 @@ mod tests {
     fn a_withdrawal_that_comes_first_keeps_out_its_versions_only() {
         let mut history = ObjectImportHistory::default();
         assert_eq!(withdraw(&mut history, 6, 1, &[(1, 6)]), Some(1));
-        assert!(!history.add_view(file(2), ObjectVersion(1)));
-        assert!(history.add_view(file(5), ObjectVersion(2)));
-        assert!(!history.add_view(file(4), ObjectVersion(2)));
-        assert!(history.add_view(file(5), ObjectVersion(2)), "a file is repeated after a crash");
+        assert!(!history.record_version_unless_superseded(file(2), ObjectVersion(1)));
+        assert!(history.record_version_unless_superseded(file(5), ObjectVersion(2)));
+        assert!(!history.record_version_unless_superseded(file(4), ObjectVersion(2)));
+        assert!(
+            history.record_version_unless_superseded(file(5), ObjectVersion(2)),
+            "a file is repeated after a crash"
+        );
     }
 
     #[test]
     fn a_late_withdrawal_spares_what_was_sent_again() {
         let mut history = ObjectImportHistory::default();
-        assert!(history.add_view(file(5), ObjectVersion(3)));
+        assert!(history.record_version_unless_superseded(file(5), ObjectVersion(3)));
         assert_eq!(withdraw(&mut history, 4, 3, &[(4, 4)]), Some(2));
         assert_eq!(withdraw(&mut history, 6, 3, &[(6, 6)]), Some(3));
     }
@@ -166,8 +169,8 @@ mod tests {
         assert_eq!(withdraw(&mut history, 2, 1, &[(2, 2)]), Some(1), "a file is repeated after a crash");
         assert_eq!(withdraw(&mut history, 3, 1, &[(3, 3)]), None);
         assert_eq!(withdraw(&mut history, 5, 1, &[(4, 5)]), Some(1));
-        assert!(!history.add_view(file(4), ObjectVersion(1)));
-        assert!(history.add_view(file(6), ObjectVersion(1)));
+        assert!(!history.record_version_unless_superseded(file(4), ObjectVersion(1)));
+        assert!(history.record_version_unless_superseded(file(6), ObjectVersion(1)));
         assert_eq!(withdraw(&mut history, 7, 1, &[(7, 7)]), Some(1));
     }
 }

@@ -27,7 +27,7 @@ use super::agreement::ImportAgreement;
 use super::apply::Importer;
 use super::directory::{EVIDENCE, FileChangeStamp, ImportDirectory, IncomingFiles, SET_ASIDE};
 use super::numbers::FileNumbering;
-use super::state::{ImportChanges, PartnerImportState, PartnerStore, SenderState, push_newest};
+use super::state::{ImportChanges, PartnerImportState, PartnerStore, SenderState, push_evicting_oldest};
 use super::status::{ImportStatus, MissingFiles, PartnerLogFork, RejectedFile, ResumeDecision};
 use crate::config::ImportConfig;
 use crate::key::TransferKey;
@@ -75,7 +75,7 @@ pub(crate) struct ImportConnector {
 
 impl Connector for ImportConnector {
     async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
-        Ok(block_in_place(|| self.job.poll_directory(&self.stop))?)
+        Ok(block_in_place(|| self.job.poll_and_import_files(&self.stop))?)
     }
 }
 
@@ -112,7 +112,7 @@ impl ImportJob {
 
     /// Lists the partner's directory, and imports the files that are due. Fails while a log fork has stopped the
     /// import. Blocks.
-    pub(super) fn poll_directory(&self, stop: &CancellationToken) -> Result<StepProgress, ServiceError> {
+    pub(super) fn poll_and_import_files(&self, stop: &CancellationToken) -> Result<StepProgress, ServiceError> {
         let work = &mut *self.work.lock();
         let agreement = self.find_agreement()?;
         let store = PartnerStore::new(&self.storage, agreement.partner.consortium);
@@ -122,7 +122,7 @@ impl ImportJob {
         self.update_status(&store, &state, work)?;
         self.retry_if_conditions_changed(work, membership.roster.version());
 
-        let listing = self.list_files(&mut work.directory, &store, &mut state, now)?;
+        let listing = self.list_and_prune_files(&mut work.directory, &store, &mut state, now)?;
         self.update_status(&store, &state, work)?;
         self.check_not_stopped(&state)?;
         if listing.due.is_empty() {
@@ -178,7 +178,7 @@ impl ImportJob {
     }
 
     /// Lists the directory, deletes the rejected files that have expired, and forgets those that are gone.
-    fn list_files(
+    fn list_and_prune_files(
         &self,
         directory: &mut ImportDirectory,
         store: &PartnerStore,
@@ -192,24 +192,24 @@ impl ImportJob {
 
         if listing.set_aside.len() != state.set_aside.len() {
             state.set_aside.retain(|refusal| listing.set_aside.contains(&refusal.file));
-            store.write(state, ImportChanges::default())?;
+            store.save_state_and_changes(state, ImportChanges::default())?;
         }
         Ok(listing)
     }
 
     /// Resumes the import after a fork, trusting the forked log's next checkpoint. Blocking.
-    pub(crate) fn resume(&self, user: u32, reason: &str) -> Result<(), ServiceError> {
+    pub(crate) fn resume_after_fork(&self, user: u32, reason: &str) -> Result<(), ServiceError> {
         let work = self.work.lock();
         let store = PartnerStore::new(&self.storage, self.find_agreement()?.partner.consortium);
         let mut state = store.load_state()?;
         let mut heads = store.load_heads()?;
         let Some(fork) = state.forks.last_mut().filter(|fork| fork.resumed.is_none()) else {
-            return Err(ServiceError::usage(format!("the import from `{}` is not stopped", self.config.partner)));
+            return Err(ServiceError::usage_error(format!("the import from `{}` is not stopped", self.config.partner)));
         };
 
-        heads.forget(&fork.log.parse().map_err(ServiceError::integrity)?);
+        heads.forget(&fork.log.parse().map_err(ServiceError::integrity_error)?);
         fork.resumed = Some(ResumeDecision { user, time: self.hub.now().0, reason: reason.to_owned() });
-        store.write(&state, ImportChanges { heads: Some(&heads), ..ImportChanges::default() })?;
+        store.save_state_and_changes(&state, ImportChanges { heads: Some(&heads), ..ImportChanges::default() })?;
         tracing::warn!(partner = self.config.partner, user, reason, "an operator resumed an import after a fork");
 
         self.update_status(&store, &state, &work)?;
@@ -218,7 +218,7 @@ impl ImportJob {
     }
 
     /// Imports a partner's roster file or suspension out of band, since the affected hub may not send it. Blocking.
-    pub(crate) fn import_roster(&self, bytes: &[u8]) -> Result<(), ServiceError> {
+    pub(crate) fn import_roster_or_suspension(&self, bytes: &[u8]) -> Result<(), ServiceError> {
         let mut work = self.work.lock();
         let store = PartnerStore::new(&self.storage, self.find_agreement()?.partner.consortium);
         let now = self.hub.now();
@@ -234,10 +234,12 @@ impl ImportJob {
 
         // Work out which of the partner's hubs are now excluded, and store that with the chain.
         let mut members = store.load_members()?;
-        members.update(&chain, suspension.as_slice(), now).map_err(|error| self.invalid_roster_error(&error))?;
+        members
+            .apply_rosters_and_suspensions(&chain, suspension.as_slice(), now)
+            .map_err(|error| self.invalid_roster_error(&error))?;
         store.set_members(&members)?;
         let state = store.load_state()?;
-        store.write(&state, ImportChanges { chain: Some(&chain), ..ImportChanges::default() })?;
+        store.save_state_and_changes(&state, ImportChanges { chain: Some(&chain), ..ImportChanges::default() })?;
         tracing::info!(partner = self.config.partner, "an operator imported a partner's roster or suspension");
 
         // Files may be waiting for this roster, or for a suspension to end.
@@ -268,8 +270,8 @@ impl ImportJob {
     }
 
     fn invalid_roster_error(&self, error: &dyn std::fmt::Display) -> ServiceError {
-        ServiceError::integrity(format!("not a valid roster or suspension of `{}`: {error}", self.config.partner))
-            .hint("get the partner's newest roster file from its officers, and import that before a suspension")
+        ServiceError::integrity_error(format!("not a valid roster or suspension of `{}`: {error}", self.config.partner))
+            .with_hint("get the partner's newest roster file from its officers, and import that before a suspension")
     }
 
     fn find_agreement(&self) -> Result<ImportAgreement, ServiceError> {
@@ -331,7 +333,7 @@ impl ImportJob {
     ) -> Result<bool, ServiceError> {
         let evidence_name = fork.file.clone();
         self.record_and_rename(work, store, (name, &evidence_name), |state| {
-            push_newest(&mut state.forks, fork, LISTED_MAX)
+            push_evicting_oldest(&mut state.forks, fork, LISTED_MAX)
         })
     }
 
@@ -412,7 +414,7 @@ impl ImportJob {
             RejectedFile { file: file.clone(), time: Some(now.0), cause: problem.message, hint: problem.hint };
         self.record_and_rename(work, store, (name, &file), |state| {
             state.set_aside.retain(|earlier| earlier.file != file);
-            push_newest(&mut state.set_aside, refusal, SET_ASIDE_MAX);
+            push_evicting_oldest(&mut state.set_aside, refusal, SET_ASIDE_MAX);
         })
     }
 
@@ -426,7 +428,7 @@ impl ImportJob {
     ) -> Result<bool, ServiceError> {
         let mut state = store.load_state()?;
         record(&mut state);
-        store.write(&state, ImportChanges::default())?;
+        store.save_state_and_changes(&state, ImportChanges::default())?;
         // One file that cannot be renamed must not hold up the others.
         let renamed = work.directory.rename(name, to);
         Ok(renamed.inspect_err(|error| tracing::warn!(file = name, %error, "cannot rename a transfer file")).is_ok())
@@ -435,7 +437,7 @@ impl ImportJob {
     fn check_not_stopped(&self, state: &PartnerImportState) -> Result<(), ServiceError> {
         let Some(fork) = state.forks.last().filter(|fork| fork.resumed.is_none()) else { return Ok(()) };
         let message = format!("the import is stopped: log `{}` has two histories, see `{}`", fork.origin, fork.file);
-        Err(ServiceError::integrity(message).hint(format!(
+        Err(ServiceError::integrity_error(message).with_hint(format!(
             "tell the officers of both consortia; `cresset transfer resume {} --reason TEXT` resumes the import",
             self.config.partner
         )))
@@ -443,7 +445,7 @@ impl ImportJob {
 
     fn directory_error(&self, error: &io::Error) -> ServiceError {
         ServiceError::internal(format!("the directory `{}` cannot be used: {error}", self.config.directory.display()))
-            .hint("it must exist, and the hub must be allowed to read and delete its files")
+            .with_hint("it must exist, and the hub must be allowed to read and delete its files")
     }
 
     /// Builds the resend command. It uses this hub's id, because the sender's name for the transfer is unknown here.
@@ -474,7 +476,7 @@ impl ImportJob {
             ..ImportStatus::default()
         };
 
-        self.handle.set_problem(status.most_severe_warning());
+        self.handle.set_item_problem(status.most_severe_warning());
         *self.status.lock() = status;
         Ok(())
     }

@@ -50,7 +50,7 @@ impl PartnerMembers {
 
     /// Updates which of a partner consortium's hubs are excluded, from its chain of rosters (member lists) and from
     /// new signed suspensions. An invalid suspension is reported, but the others still apply.
-    pub(super) fn update(
+    pub(super) fn apply_rosters_and_suspensions(
         &mut self,
         chain: &RosterChain,
         statements: &[SignedSuspension],

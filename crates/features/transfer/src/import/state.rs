@@ -52,7 +52,7 @@ pub(super) struct SenderState {
     pub(super) left_out_from: Option<u64>,
 }
 
-pub(super) fn push_newest<T>(list: &mut Vec<T>, entry: T, max: usize) {
+pub(super) fn push_evicting_oldest<T>(list: &mut Vec<T>, entry: T, max: usize) {
     list.push(entry);
     list.drain(..list.len().saturating_sub(max));
 }
@@ -77,8 +77,8 @@ impl PartnerStore {
     pub(super) fn new(storage: &GatewayStorage, partner: ConsortiumId) -> Self {
         Self {
             partner,
-            values: storage.key_values(Dataset::TransferImports).with_prefix(&format!("{partner}/")),
-            members: storage.key_values(Dataset::TransferMembers),
+            values: storage.key_value_store(Dataset::TransferImports).with_prefix(&format!("{partner}/")),
+            members: storage.key_value_store(Dataset::TransferMembers),
         }
     }
 
@@ -121,13 +121,17 @@ impl PartnerStore {
         decode_or_default(self.values.get(&history_row_key(uuid))?, |bytes| codec::decode(bytes, HISTORY_BYTES_MAX))
     }
 
-    pub(super) fn write(&self, state: &PartnerImportState, changes: ImportChanges<'_>) -> Result<(), ServiceError> {
+    pub(super) fn save_state_and_changes(
+        &self,
+        state: &PartnerImportState,
+        changes: ImportChanges<'_>,
+    ) -> Result<(), ServiceError> {
         let mut rows = vec![(STATE.to_owned(), serde_json::to_vec(state).map_err(ServiceError::internal)?)];
         rows.extend(changes.heads.map(|heads| (HEADS.to_owned(), heads.to_bytes())));
         rows.extend(changes.chain.map(|chain| (CHAIN.to_owned(), chain.to_file().to_bytes())));
         rows.extend(changes.publications.iter().map(|(digest, row)| (publication_row_key(digest), codec::encode(row))));
         rows.extend(changes.histories.iter().map(|(uuid, history)| (history_row_key(uuid), codec::encode(history))));
-        Ok(self.values.apply(rows.into_iter().map(|(name, value)| (name, Some(value))))?)
+        Ok(self.values.commit_changes(rows.into_iter().map(|(name, value)| (name, Some(value))))?)
     }
 }
 
@@ -155,6 +159,6 @@ fn decode_or_default<T: Default, E: std::fmt::Display>(
 }
 
 fn damaged_state_error(error: impl std::fmt::Display) -> ServiceError {
-    ServiceError::integrity(format!("the stored state of this transfer is damaged: {error}"))
-        .hint("run `cresset log fsck`, and restore a backup")
+    ServiceError::integrity_error(format!("the stored state of this transfer is damaged: {error}"))
+        .with_hint("run `cresset log fsck`, and restore a backup")
 }

@@ -164,7 +164,7 @@ impl ImportStatus {
     }
 
     /// How many files are missing.
-    pub fn missing_files(&self) -> u64 {
+    pub fn missing_file_count(&self) -> u64 {
         self.missing.iter().fold(0, |sum, missing| sum.saturating_add(missing.files))
     }
 

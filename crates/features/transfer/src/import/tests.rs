@@ -9,7 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_alerts::{AlertAuthor, AlertForm, AlertService, EarlyWarningForm};
-use cresset_federation::{Partner, PartnerLinkKind, PartnerLogHead, PartnerLogHeads, Partners, is_file_name};
+use cresset_federation::{
+    Partner, PartnerLinkKind, PartnerLogHead, PartnerLogHeads, Partners, is_importable_file_name,
+};
 use cresset_gateway::HubFeature;
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::connector::StepProgress;
@@ -130,7 +132,7 @@ impl Sender {
         for _ in 0..6_000 {
             if is_done(&self.status()) {
                 let mut names = names(&self.folder);
-                names.retain(|name| is_file_name(name));
+                names.retain(|name| is_importable_file_name(name));
                 let [name] = <[String; 1]>::try_from(names).unwrap();
                 let bytes = fs::read(self.folder.path().join(&name)).unwrap();
                 fs::remove_file(self.folder.path().join(&name)).unwrap();
@@ -163,7 +165,7 @@ impl Sender {
     async fn resend(&self, command: &str) -> CarriedTestFile {
         let words = Vec::from_iter(command.split_once("cresset transfer resend ").unwrap().1.split([' ', '`']));
         let before = self.status().files;
-        block_in_place(|| self.transfers.resend(words[0], words[2].parse().unwrap())).unwrap();
+        block_in_place(|| self.transfers.schedule_resend(words[0], words[2].parse().unwrap())).unwrap();
         self.take(|status| status.files > before).await
     }
 }
@@ -185,7 +187,7 @@ impl Receiver {
     }
 
     fn try_poll(&self) -> Result<(), ServiceError> {
-        while block_in_place(|| self.transfers.imports[0].poll_directory(&CancellationToken::new()))?
+        while block_in_place(|| self.transfers.imports[0].poll_and_import_files(&CancellationToken::new()))?
             == StepProgress::More
         {}
         Ok(())
@@ -214,7 +216,7 @@ impl Receiver {
     /// The numbers of the events that it serves.
     fn serves(&self) -> Vec<u8> {
         let catalog = &self.hub.hub.services.catalog;
-        (1..5).filter(|number| catalog.current(&uuid(*number)).unwrap().live().is_some()).collect()
+        (1..5).filter(|number| catalog.current_version(&uuid(*number)).unwrap().live().is_some()).collect()
     }
 
     /// Makes the roster assign the partner to this hub, or to another.
@@ -337,7 +339,7 @@ async fn two_histories_stop_the_import_until_an_operator_resumes_it() {
     );
     let heads = PartnerLogHeads::from_bytes(&codec::encode(&twin)).unwrap();
     let state = rows.load_state().unwrap();
-    rows.write(&state, ImportChanges { heads: Some(&heads), ..ImportChanges::default() }).unwrap();
+    rows.save_state_and_changes(&state, ImportChanges { heads: Some(&heads), ..ImportChanges::default() }).unwrap();
     drop(rows);
 
     receiver.put(&sender.publish(1).await);
@@ -346,15 +348,15 @@ async fn two_histories_stop_the_import_until_an_operator_resumes_it() {
     let receiver = receiver.restart().await;
     assert!(receiver.try_poll().is_err() && receiver.serves().is_empty());
 
-    assert!(receiver.transfers.resume("north", 1_001, " ").is_err());
-    receiver.transfers.resume("north", 1_001, "they were restored").unwrap();
+    assert!(receiver.transfers.resume_import_after_fork("north", 1_001, " ").is_err());
+    receiver.transfers.resume_import_after_fork("north", 1_001, "they were restored").unwrap();
     let status = receiver.after(0);
     assert_eq!(
-        (receiver.serves(), status.missing_files(), status.has_problem(ImportProblemKind::Fork)),
+        (receiver.serves(), status.missing_file_count(), status.has_problem(ImportProblemKind::Fork)),
         (vec![2], 1, false)
     );
     assert_eq!(names(&receiver.folder), [status.forks[0].file.as_str()]);
-    assert!(receiver.transfers.resume("north", 1_001, "again").is_err());
+    assert!(receiver.transfers.resume_import_after_fork("north", 1_001, "again").is_err());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -435,7 +437,7 @@ mod slow {
         receiver.after(AGREEMENT_S);
         let status = receiver.deliver(&[&sender.publish(3).await, &sender.withdraw(2).await]);
         assert!(receiver.serves().is_empty() && status.skipped[0].cause.contains("has ended"), "{status:?}");
-        assert_eq!(status.missing_files(), 1, "a renewed agreement needs a resend");
+        assert_eq!(status.missing_file_count(), 1, "a renewed agreement needs a resend");
     }
 
     #[tokio::test(flavor = "multi_thread")]
@@ -449,7 +451,11 @@ mod slow {
         let lost = sender.publish(2).await;
         let _also_lost = sender.withdraw(1).await;
         let status = receiver.deliver(&[&sender.publish(3).await]);
-        assert_eq!((receiver.serves(), status.missing_files()), (vec![3], 2), "the next file repeats the withdrawal");
+        assert_eq!(
+            (receiver.serves(), status.missing_file_count()),
+            (vec![3], 2),
+            "the next file repeats the withdrawal"
+        );
         let status = receiver.deliver(&[&sender.resend(&status.missing[0].resend).await, &lost]);
         assert_eq!((receiver.serves(), warning(&status).as_str()), (vec![2, 3], ""));
     }
@@ -462,6 +468,6 @@ mod slow {
         let withdrawal = sender.withdraw(1).await;
         assert_eq!(receiver.deliver(&[&first, &withdrawal]).missing[0].gaps, [(2, 3)]);
         let status = receiver.deliver(&[&two, &one]);
-        assert_eq!((receiver.serves(), status.totals.objects, status.missing_files()), (vec![2], 1, 0));
+        assert_eq!((receiver.serves(), status.totals.objects, status.missing_file_count()), (vec![2], 1, 0));
     }
 }

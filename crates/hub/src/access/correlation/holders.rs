@@ -110,7 +110,7 @@ impl FeatureHolders {
     fn scan_until_common(&mut self, reader: &Reader<'_>, number: usize, term: SearchTerm) -> Result<(), StoreError> {
         let query = Query { terms: vec![vec![term]], ..Query::default() };
         let mut batch = Vec::new();
-        for handle in reader.scan(&query) {
+        for handle in reader.scan_candidates(&query) {
             let handle = handle?;
             if !self.examined.contains(&handle.object.uuid) {
                 batch.push(handle);
@@ -129,14 +129,14 @@ impl FeatureHolders {
     fn tally_objects(&mut self, reader: &Reader<'_>, handles: &[ObjectHandle]) -> Result<(), StoreError> {
         for (handle, opened) in handles.iter().zip(reader.open_small_objects(handles)?) {
             self.examined.insert(handle.object.uuid);
-            if handle.is_reference() {
+            if handle.is_auxiliary() {
                 continue;
             }
 
             match opened {
                 Some(authorised) => {
                     let object = VisibleObject { handle: handle.clone(), grant: authorised.grant().clone() };
-                    self.add(object, Arc::new(compute_fingerprint(reader, &authorised)));
+                    self.tally_fingerprint(object, Arc::new(compute_fingerprint(reader, &authorised)));
                 }
                 None => self.tally_skipped_object(reader, handle)?,
             }
@@ -146,15 +146,15 @@ impl FeatureHolders {
 
     /// Counts an object that the batch did not open. Large objects are slow to open, so the fingerprint is cached.
     fn tally_skipped_object(&mut self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<(), StoreError> {
-        let Some(grant) = reader.visibility(handle)?.grant() else { return Ok(()) };
+        let Some(grant) = reader.resolve_visibility(handle)?.grant() else { return Ok(()) };
         let fingerprint = reader.derive_cached(handle, |authorised| Some(compute_fingerprint(reader, &authorised)))?;
         if let Some(fingerprint) = fingerprint {
-            self.add(VisibleObject { handle: handle.clone(), grant }, fingerprint);
+            self.tally_fingerprint(VisibleObject { handle: handle.clone(), grant }, fingerprint);
         }
         Ok(())
     }
 
-    fn add(&mut self, object: VisibleObject, signature: Arc<FeatureFingerprint>) {
+    fn tally_fingerprint(&mut self, object: VisibleObject, signature: Arc<FeatureFingerprint>) {
         let mut is_related = false;
         for (number, effect) in signature.intersect_keys(&self.numbers) {
             let Some(tally) = self.tallies.get_mut(number) else { continue };

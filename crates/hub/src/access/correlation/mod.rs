@@ -167,7 +167,8 @@ impl RankedCandidate<'_> {
             }
         }
 
-        let tie_break = |ranked: &Self| (ranked.days_apart, Reverse(ranked.candidate.holder.object.handle.position()));
+        let tie_break =
+            |ranked: &Self| (ranked.days_apart, Reverse(ranked.candidate.holder.object.handle.timeline_position()));
         tie_break(self).cmp(&tie_break(other))
     }
 }

@@ -68,7 +68,7 @@ impl EntityTerms {
 impl NameHolders {
     /// Finds the newest visible objects for each name in turn, until a limit on names, objects or units is reached.
     pub(super) fn find(reader: &Reader<'_>, subject: &ObjectHandle, names: &[EntityTerms]) -> Result<Self, StoreError> {
-        let visited = BTreeSet::from([subject.position()]);
+        let visited = BTreeSet::from([subject.timeline_position()]);
         let mut search = NameSearch { reader, subject, holders: Self::default(), visited, units_read: 0 };
 
         for (number, name) in names.iter().enumerate() {
@@ -77,7 +77,7 @@ impl NameHolders {
                 search.holders.is_cut = true;
                 break;
             }
-            search.search_name(number, name, limit)?;
+            search.add_objects_with_name(number, name, limit)?;
             search.holders.looked_up += 1;
         }
         Ok(search.holders)
@@ -100,7 +100,7 @@ impl NameSearch<'_, '_> {
     }
 
     /// Adds the newest objects that have one name, until there are `limit` in all.
-    fn search_name(&mut self, number: usize, name: &EntityTerms, limit: usize) -> Result<(), StoreError> {
+    fn add_objects_with_name(&mut self, number: usize, name: &EntityTerms, limit: usize) -> Result<(), StoreError> {
         let timeline = self.build_query(name);
         self.reader.visit_timeline(&timeline, OBJECTS_PER_NAME_MAX, |object, authorised| {
             let Some(authorised) = authorised else { return Ok(ControlFlow::Continue(())) };
@@ -131,7 +131,7 @@ impl NameSearch<'_, '_> {
         };
 
         self.units_read += authorised.view().units().len();
-        self.visited.insert(object.handle.position());
+        self.visited.insert(object.handle.timeline_position());
         self.holders.found.push((FeatureHolder { object, signature }, number));
     }
 }

@@ -42,14 +42,14 @@ impl Overlap<'_> {
         let names: f64 = NAME_KINDS.iter().map(|(kind, weight)| weight * self.topic_similarity(*kind)).sum();
 
         // Each kind of evidence has its own band of scores, so a weaker kind never outranks a stronger one.
-        let score = if self.has_indicators(guard) {
+        let score = if self.shares_significant_indicators(guard) {
             1.0 + values
         } else if self.names == NameMatch::DifferentActors {
             // Different actors buy the same malware and exploit the same vulnerabilities.
             return None;
         } else if self.names == NameMatch::SameSubject {
             0.5 + names / 2.0
-        } else if self.has_vulnerabilities() || self.has_file_names() {
+        } else if self.shares_main_vulnerabilities() || self.shares_many_file_names() {
             values / 2.0
         } else {
             return None;
@@ -71,10 +71,10 @@ impl Overlap<'_> {
     }
 
     /// Whether the objects share a strong indicator, or weak ones that are many or that a shared name supports.
-    fn has_indicators(&self, guard: &Guard) -> bool {
+    fn shares_significant_indicators(&self, guard: &Guard) -> bool {
         let mut weak = BTreeMap::<&str, usize>::new();
-        for (_, value) in self.values.iter().filter(|(_, value)| is_indicator(value)) {
-            if self.names == NameMatch::NotCompared || !self.is_weak(value, guard) {
+        for (_, value) in self.values.iter().filter(|(_, value)| is_activity_specific(value)) {
+            if self.names == NameMatch::NotCompared || !self.is_weak_indicator(value, guard) {
                 return true;
             }
             *weak.entry(value.kind()).or_default() += 1;
@@ -87,7 +87,7 @@ impl Overlap<'_> {
     }
 
     /// Whether unrelated reports often share such an indicator. Long lists of hashes include public tools without saying so.
-    fn is_weak(&self, value: &Observable, guard: &Guard) -> bool {
+    fn is_weak_indicator(&self, value: &Observable, guard: &Guard) -> bool {
         let is_weak_kind = match value {
             Observable::Digest(_) | Observable::FuzzyHash(_) | Observable::Network(_) => true,
             Observable::Address(_) | Observable::Service(..) => self.days_apart > ADDRESS_DAYS_MAX,
@@ -98,7 +98,7 @@ impl Overlap<'_> {
     }
 
     /// Whether both objects are about the same vulnerabilities: one that a title names, or several that are much of both.
-    fn has_vulnerabilities(&self) -> bool {
+    fn shares_main_vulnerabilities(&self) -> bool {
         let values = self.values.iter().map(|(_, value)| *value);
         let shared = Vec::from_iter(values.filter(|value| matches!(value, Observable::Vulnerability(_))));
 
@@ -115,7 +115,7 @@ impl Overlap<'_> {
     }
 
     /// Whether several file names are much of both objects. A path also yields its last part, so only those count.
-    fn has_file_names(&self) -> bool {
+    fn shares_many_file_names(&self) -> bool {
         let is_name = |value: &Observable| matches!(value, Observable::FileName(name) if !name.contains(['/', '\\']));
         let shared = self.values.iter().filter(|(_, value)| is_name(value)).count();
         shared > 1 && shared * CONTEXT_ONE_IN >= self.sorted_value_counts().1
@@ -134,6 +134,6 @@ fn rarity_weight(objects: usize) -> f64 {
 }
 
 /// Whether a value points to one activity. Unrelated attacks share file names, hosting providers and vulnerabilities.
-fn is_indicator(value: &Observable) -> bool {
+fn is_activity_specific(value: &Observable) -> bool {
     !matches!(value, Observable::FileName(_) | Observable::AutonomousSystem(_) | Observable::Vulnerability(_))
 }

@@ -48,13 +48,13 @@ struct PendingVersion {
 
 impl AccessService {
     /// Keeps the extracts up to date, whenever publishing and ingest leave time for it. Runs in the writer until dropped.
-    pub fn follow_extracts(self: Arc<Self>, extractors: Vec<Extractor>) -> impl Future<Output = ()> + Send {
+    pub fn keep_extracts_updated(self: Arc<Self>, extractors: Vec<Extractor>) -> impl Future<Output = ()> + Send {
         // Known before the task first runs, or a starting hub would report that it has caught up.
-        let position = block_in_place(|| self.extract_follower(&extractors).position());
+        let position = block_in_place(|| self.follower_for_extractors(&extractors).position());
         *self.catalog.extracted.lock() = Some(position.ok().flatten().unwrap_or(Cursor::START));
         async move {
             loop {
-                if let Err(error) = self.follow_until_error(&extractors).await {
+                if let Err(error) = self.update_extracts_until_error(&extractors).await {
                     tracing::warn!(%error, "cannot store extracts: lists and reports are slower meanwhile; trying again");
                 }
                 tokio::time::sleep(ERROR_PAUSE).await;
@@ -63,17 +63,17 @@ impl AccessService {
     }
 
     /// Stores all missing extracts now.
-    pub fn update_extracts(&self, extractors: &[Extractor]) -> Result<(), StoreError> {
-        while self.extract_next_changes(extractors)? {}
+    pub fn store_missing_extracts(&self, extractors: &[Extractor]) -> Result<(), StoreError> {
+        while self.store_extracts_for_next_changes(extractors)? {}
         Ok(())
     }
 
-    async fn follow_until_error(&self, extractors: &[Extractor]) -> Result<(), StoreError> {
-        let head = || block_in_place(|| self.catalog.head());
+    async fn update_extracts_until_error(&self, extractors: &[Extractor]) -> Result<(), StoreError> {
+        let head = || block_in_place(|| self.catalog.feed_head());
         let mut changes = self.catalog.subscribe();
         loop {
             let before = head()?;
-            if !block_in_place(|| self.extract_next_changes(extractors))? {
+            if !block_in_place(|| self.store_extracts_for_next_changes(extractors))? {
                 let _ = changes.changed().await;
             } else if head()?.changes_since(before) <= STEP_ARRIVALS_MAX {
                 tokio::task::yield_now().await;
@@ -92,7 +92,7 @@ impl AccessService {
     }
 
     /// A new extract or revision changes the name, and so starts from the first change.
-    fn extract_follower(&self, extractors: &[Extractor]) -> Follower {
+    fn follower_for_extractors(&self, extractors: &[Extractor]) -> Follower {
         let name = Vec::from_iter(
             extractors.iter().map(|extractor| format!("{}.{}", extractor.kind as u8, extractor.revision)),
         )
@@ -101,10 +101,10 @@ impl AccessService {
     }
 
     /// Stores the extracts for the next page of the change feed, and returns whether there are more changes.
-    fn extract_next_changes(&self, extractors: &[Extractor]) -> Result<bool, StoreError> {
-        let follower = self.extract_follower(extractors);
+    fn store_extracts_for_next_changes(&self, extractors: &[Extractor]) -> Result<bool, StoreError> {
+        let follower = self.follower_for_extractors(extractors);
         let after = follower.position()?.unwrap_or(Cursor::START);
-        let mut page = self.catalog.feed(after, STEP_CHANGES).next_page()?;
+        let mut page = self.catalog.changes_after(after, STEP_CHANGES).next_page()?;
         if page.next == after {
             return Ok(false);
         }
@@ -117,7 +117,7 @@ impl AccessService {
         }
 
         // The write holds the commit lock, so it must not run at the pool's low priority.
-        let writes = parallel::EXTRACT.run(|| self.compute_missing_extracts(newest, extractors))?;
+        let writes = parallel::EXTRACT.run_and_wait(|| self.compute_missing_extracts(newest, extractors))?;
         self.log.store.catalog.replace_extracts(&writes.new, &writes.obsolete)?;
 
         // The position moves last, so that a crash repeats the step.
@@ -276,7 +276,7 @@ impl AccessService {
             if rows.bytes.len() <= ROW_BYTES_MAX {
                 // A group lets scans share one policy decision among similar objects.
                 let is_grouped = extractor.is_scanned && other_versions.is_empty();
-                let group = if is_grouped { self.decision_group(&handle, &grant.profile)? } else { None };
+                let group = if is_grouped { self.find_decision_group(&handle, &grant.profile)? } else { None };
 
                 let revision = extractor.revision;
                 let header = ExtractHeader { revision, uuid: object.uuid, version: object.version, classes, group };

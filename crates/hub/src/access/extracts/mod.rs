@@ -17,4 +17,4 @@ pub use read::Extracted;
 pub use rows::RowWriter;
 pub use scan::ScannedObject;
 #[cfg(test)]
-pub(crate) use stored::stored_layers;
+pub(crate) use stored::load_decryptable_layer_rows;

@@ -112,7 +112,7 @@ impl<'a> Reader<'a> {
             true => grant.shows_red_heading() || grant.shows_red_tag(),
             false => grant.strictest_tlp() == Tlp::Red,
         };
-        self.record_read_if(is_red, handle)?;
+        self.log_read_if_red(is_red, handle)?;
 
         let rows = match self.load_stored_rows::<E>(handle, &grant, ahead.extract)? {
             None => self.compute_rows_from_object::<E>(handle, &grant)?,
@@ -130,7 +130,7 @@ impl<'a> Reader<'a> {
         let store = &self.access.log.store;
         let extractor = Extractor::new::<E>();
         let Some(id) = handle.record.as_deref().and_then(|record| extractor.id(record)) else { return Ok(None) };
-        if (E::USES_ALL_UNITS && !grant.shows_all()) || store.catalog.is_unreadable(&handle.object) {
+        if (E::USES_ALL_UNITS && !grant.shows_all_unchanged()) || store.catalog.is_unreadable(&handle.object) {
             return Ok(None);
         }
 

@@ -156,7 +156,7 @@ impl ChangedObjects {
 
 impl AccessService {
     /// The decision group of a version. `None` if it needs a decision of its own.
-    pub(super) fn decision_group(
+    pub(super) fn find_decision_group(
         &self,
         handle: &ObjectHandle,
         profile: &ObjectProfile,
@@ -223,7 +223,7 @@ impl Reader<'_> {
     ) -> Result<Option<GroupDecision>, StoreError> {
         let Some(handle) = self.find_extracted_version(header, id)? else { return Ok(None) };
         let Some(profile) = self.access.load_profile_uncached(&handle)? else { return Ok(None) };
-        if forked.contains(&handle.object.log) || self.access.decision_group(&handle, &profile)? != header.group {
+        if forked.contains(&handle.object.log) || self.access.find_decision_group(&handle, &profile)? != header.group {
             return Ok(None);
         }
 

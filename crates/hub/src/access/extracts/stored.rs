@@ -203,7 +203,7 @@ fn apply_patches(whole: &ExtractLayer, patches: &[ExtractLayer]) -> Option<Vec<u
 
 /// The own rows of every extract of a kind that the store's keys can still decrypt.
 #[cfg(test)]
-pub(crate) fn stored_layers(store: &Store, extractor: super::definition::Extractor) -> Vec<Vec<u8>> {
+pub(crate) fn load_decryptable_layer_rows(store: &Store, extractor: super::definition::Extractor) -> Vec<Vec<u8>> {
     let mut layers = Vec::new();
     let collect = |_, bytes: &[u8]| {
         layers.push(ExtractLayer::decode(bytes, extractor.revision).unwrap().rows.bytes);

@@ -101,19 +101,19 @@ impl SourceGrouper {
         let (first, rest) = earlier.split_at(earlier.len().min(COMPARED_MAX));
         let mut compared = first.iter().chain(rest.iter().rev().take(COMPARED_MAX));
         let original = compared.find(|(other, _)| {
-            self.has_same_values(object, other) || self.is_derived(object, other) || self.is_derived(other, object)
+            self.shares_most_values(object, other) || self.is_derived(object, other) || self.is_derived(other, object)
         });
         original.map(|(_, source)| *source)
     }
 
-    fn has_same_values(&mut self, one: &ObjectSource, other: &ObjectSource) -> bool {
+    fn shares_most_values(&mut self, one: &ObjectSource, other: &ObjectSource) -> bool {
         if one.values.len().min(other.values.len()) < CACHED_VALUES_MIN {
-            return one.has_same_values(other);
+            return one.shares_most_values(other);
         }
         if self.same_values.len() >= CACHED_PAIRS_MAX {
             self.same_values.clear();
         }
-        *self.same_values.entry((one.object, other.object)).or_insert_with(|| one.has_same_values(other))
+        *self.same_values.entry((one.object, other.object)).or_insert_with(|| one.shares_most_values(other))
     }
 
     fn is_derived(&self, object: &ObjectSource, from: &ObjectSource) -> bool {

@@ -36,7 +36,7 @@ impl Reader<'_> {
 
 impl AccessService {
     /// Groups current versions into sources without any policy, for the operator. Unreadable ones are left out.
-    pub fn sources_of_records(&self, records: Vec<ObjectRecord>) -> Result<SourceGroups, StoreError> {
+    pub fn group_records_by_source(&self, records: Vec<ObjectRecord>) -> Result<SourceGroups, StoreError> {
         let mut objects = Vec::new();
         for handle in records.into_iter().map(ObjectHandle::from) {
             objects.extend(
@@ -53,7 +53,7 @@ impl AccessService {
         let mut sources = Vec::from_iter(objects.iter().map(unopened));
         if ObjectSource::have_several_creators(sources.iter().map(|source| &**source)) {
             for (object, source) in objects.iter().zip(&mut sources) {
-                if let Some(opened) = self.source_with_values(object)? {
+                if let Some(opened) = self.load_source_with_values(object)? {
                     *source = opened;
                 }
             }
@@ -61,7 +61,7 @@ impl AccessService {
         Ok(SourceGrouper::new(self).group_by_source(&Vec::from_iter(sources.iter().map(|source| &**source))))
     }
 
-    fn source_with_values(&self, object: &VisibleObject) -> Result<Option<Arc<ObjectSource>>, StoreError> {
+    fn load_source_with_values(&self, object: &VisibleObject) -> Result<Option<Arc<ObjectSource>>, StoreError> {
         let VisibleObject { handle, grant } = object;
         if let Some(known) = grant.find_memo() {
             return Ok(Some(known));

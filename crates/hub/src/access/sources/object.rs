@@ -88,7 +88,7 @@ impl ObjectSource {
     }
 
     /// Whether the smaller of two objects has enough values, and nearly all of them are in the other.
-    pub(super) fn has_same_values(&self, other: &Self) -> bool {
+    pub(super) fn shares_most_values(&self, other: &Self) -> bool {
         let (few, many) = if self.values.len() <= other.values.len() { (self, other) } else { (other, self) };
         let mut missing = few.values.iter().filter(|value| many.values.binary_search(value).is_err());
         few.values.len() >= COPY_VALUES_MIN && missing.nth(few.values.len() / COPY_TOLERANCE).is_none()
@@ -107,7 +107,7 @@ fn visible_creator(grant: &ReadGrant) -> [Option<String>; 2] {
     let summary = &grant.profile.summary;
     let is_shown = match &summary.authorship {
         Some(authorship) => authorship.creator_classes.iter().all(|class| grant.shows_attribution(*class)),
-        None => grant.shows_all(),
+        None => grant.shows_all_unchanged(),
     };
     if !is_shown {
         return [None, None];

@@ -80,7 +80,7 @@ impl TransferDisclosure {
 
 impl DeliveredVersions {
     /// Records the transfer of a version.
-    pub fn add(&mut self, disclosure: TransferDisclosure) {
+    pub fn record_transfer(&mut self, disclosure: TransferDisclosure) {
         if let Err(position) = self.versions.binary_search(&disclosure.version) {
             self.versions.insert(position, disclosure.version);
         }
@@ -100,7 +100,7 @@ impl DeliveredVersions {
     }
 
     /// Whether a version was transferred. Returns `true` for versions that are too old to be tracked.
-    pub fn includes(&self, version: ObjectVersion) -> bool {
+    pub fn may_include_version(&self, version: ObjectVersion) -> bool {
         let is_forgotten = self.versions.len() == VERSIONS_MAX && self.versions.first() > Some(&version);
         is_forgotten || self.versions.contains(&version)
     }

@@ -86,13 +86,13 @@ impl TransferReader<'_> {
     }
 
     /// Whether policy decisions can change at any moment, because rules depend on the clock or on anchoring.
-    pub fn is_volatile(&self) -> bool {
+    pub fn has_volatile_policy(&self) -> bool {
         let engine = &self.reader.decider.engine;
         engine.reads_clock() || engine.reads_anchoring()
     }
 
     /// When to retry a version. The delay grows with its age, so a version that never becomes ready costs little.
-    pub fn retry_at(&self, handle: &ObjectHandle) -> UnixSeconds {
+    pub fn next_retry_time(&self, handle: &ObjectHandle) -> UnixSeconds {
         let now = self.reader.access.log.now().0;
         UnixSeconds(now.saturating_add(now.saturating_sub(handle.stored.0).clamp(1, YOUNG_S)))
     }
@@ -110,9 +110,9 @@ impl TransferReader<'_> {
         let next_deadline = deadlines.filter(|time| *time > now).min();
 
         let visibility = self.reader.decide_visibility(handle, profile, None)?;
-        let is_whole = matches!(&visibility, Visibility::Visible(grant) if grant.shows_all());
-        let may_widen = !is_whole && self.is_volatile() && now.0.saturating_sub(handle.stored.0) < YOUNG_S;
-        Ok((visibility, next_deadline.into_iter().chain(may_widen.then(|| self.retry_at(handle))).min()))
+        let is_whole = matches!(&visibility, Visibility::Visible(grant) if grant.shows_all_unchanged());
+        let may_widen = !is_whole && self.has_volatile_policy() && now.0.saturating_sub(handle.stored.0) < YOUNG_S;
+        Ok((visibility, next_deadline.into_iter().chain(may_widen.then(|| self.next_retry_time(handle))).min()))
     }
 
     /// Whether the object's format may be transferred across this boundary. Unknown formats may not.

@@ -52,7 +52,7 @@ impl TransferReader<'_> {
 
         // Then the last delivered version, if the receiver may no longer have all that it got.
         if let Some(sent) = &delivered.live
-            && let Some(class) = self.retraction_class(sent, &records, offer, is_hidden)?
+            && let Some(class) = self.decide_retraction_class(sent, &records, offer, is_hidden)?
         {
             retract(sent.version, class);
         }
@@ -72,7 +72,7 @@ impl TransferReader<'_> {
         last_pruned: Option<ObjectVersion>,
     ) -> Result<Option<Class>, StoreError> {
         let version = record.object.version;
-        if record.standing != ObjectStatus::Withdrawn || !delivered.includes(version) {
+        if record.standing != ObjectStatus::Withdrawn || !delivered.may_include_version(version) {
             return Ok(None);
         }
 
@@ -84,7 +84,7 @@ impl TransferReader<'_> {
         }
 
         // A supersession can arrive before the version that shows how much the receiver loses.
-        let is_withheld_now = is_hidden || offer.is_some_and(|later| !later.grant.shows_all());
+        let is_withheld_now = is_hidden || offer.is_some_and(|later| !later.grant.shows_all_unchanged());
         let is_last_delivered = delivered.newest() == Some(version);
         if is_withheld_now && is_last_delivered && superseded::is_hidden(&self.reader.access.log.store, record)? {
             return Ok(Some(STRICTER));
@@ -114,7 +114,7 @@ impl TransferReader<'_> {
 
     /// The class with which to retract the last transferred version, although its owner has not withdrawn it. A version that is
     /// damaged locally, or missing after a restore, is not retracted.
-    fn retraction_class(
+    fn decide_retraction_class(
         &self,
         sent: &TransferDisclosure,
         records: &[ObjectRecord],
@@ -129,7 +129,7 @@ impl TransferReader<'_> {
 
         // Decide what would be sent of that version today.
         let handle = ObjectHandle::from(record.clone());
-        let grant = match self.decide_unless_offered(&handle, offer)? {
+        let grant = match self.reuse_or_decide_visibility(&handle, offer)? {
             Visibility::Visible(grant) => grant,
             Visibility::Hidden => return Ok(Some(HIDDEN)),
             Visibility::Unreadable => return Ok(None),
@@ -152,7 +152,7 @@ impl TransferReader<'_> {
     }
 
     /// Decides what may be sent of a version. The offer's decision is reused if it is for the same one.
-    fn decide_unless_offered(
+    fn reuse_or_decide_visibility(
         &self,
         handle: &ObjectHandle,
         offer: Option<&TransferOffer>,
@@ -183,7 +183,7 @@ impl TransferReader<'_> {
         earlier: &ObjectHandle,
         grant: &ReadGrant,
     ) -> Result<bool, StoreError> {
-        if later.grant.shows_all() {
+        if later.grant.shows_all_unchanged() {
             return Ok(false);
         }
 

@@ -17,7 +17,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use super::{DeliveredVersions, TransferDisclosure, TransferOffer, TransferReader};
 use crate::access::decision::{FieldVisibilityFilter, ReadGrant};
 use crate::access::handle::ObjectHandle;
-use crate::catalog::ownership::{accepted_versions, release_table};
+use crate::catalog::ownership::{accepted_versions, load_release_table};
 use crate::catalog::stored_view::{self, StoredViewError};
 
 /// A view with its salts, redacted for a transfer. Only a [`TransferReader`] creates one.
@@ -53,8 +53,8 @@ pub enum OpenOfferOutcome {
 
 impl TransferReader<'_> {
     /// Decrypts and redacts the object version that this reader selected for transfer.
-    pub fn open(&self, offer: &TransferOffer) -> Result<OpenOfferOutcome, StoreError> {
-        match self.try_open(offer) {
+    pub fn decrypt_and_redact_offer(&self, offer: &TransferOffer) -> Result<OpenOfferOutcome, StoreError> {
+        match self.open_offer_with_proof(offer) {
             Ok(opened) => Ok(opened),
             Err(StoredViewError::Store(error)) if !error.is_of_one_payload() => Err(error),
             Err(error) => {
@@ -65,7 +65,7 @@ impl TransferReader<'_> {
     }
 
     /// Reads an offered version, redacts it under its grant, and attaches the proof of its origin.
-    fn try_open(&self, offer: &TransferOffer) -> Result<OpenOfferOutcome, StoredViewError> {
+    fn open_offer_with_proof(&self, offer: &TransferOffer) -> Result<OpenOfferOutcome, StoredViewError> {
         let access = self.reader.access;
         let TransferOffer { handle, grant, .. } = offer;
         let Some(stored) = access.log.store.objects.read_payload(&handle.object)? else {
@@ -83,7 +83,7 @@ impl TransferReader<'_> {
 
         // Remove what the receiver may not have. The marking becomes that of the remaining units.
         let mut marking = share.marking.clone();
-        if !grant.shows_all() || Some(marking.tlp) > self.boundary.ceiling() {
+        if !grant.shows_all_unchanged() || Some(marking.tlp) > self.boundary.ceiling() {
             let Some(whole) = access.open_unredacted(handle)? else { return Ok(OpenOfferOutcome::Unreadable) };
             let Some(cut) = self.redact_payload(whole, payload, grant) else { return Ok(OpenOfferOutcome::Withheld) };
             (payload, marking) = cut;
@@ -123,7 +123,7 @@ impl TransferReader<'_> {
         let Some(record) = offer.handle.record.as_deref().filter(|record| record.origin == access.log.me) else {
             return Ok(false);
         };
-        Ok(release_table(&access.catalog, record)?.is_some_and(|table| {
+        Ok(load_release_table(&access.catalog, record)?.is_some_and(|table| {
             let has_peers = table.recipients.iter().any(|hub| hub.hub != access.log.me);
             table.situation.only || (has_peers && table.groups_of_recipients().is_empty())
         }))
@@ -133,7 +133,7 @@ impl TransferReader<'_> {
     fn redact_payload(&self, whole: VerifiedView, payload: Vec<u8>, grant: &ReadGrant) -> Option<(Vec<u8>, Marking)> {
         let access = self.reader.access;
         let schema = access.schema_of(&whole);
-        let payload = match grant.shows_all() {
+        let payload = match grant.shows_all_unchanged() {
             true => payload,
             false => {
                 grant.with_filter(&whole, schema, |is_field_visible| redact(&whole, payload, is_field_visible))??
@@ -215,7 +215,7 @@ impl TransferReader<'_> {
             let handle = ObjectHandle::from(record);
             let Some(grant) = self.decide_visibility(&handle)?.0.grant() else { continue };
             let offer = TransferOffer { disclosure: TransferDisclosure::from_grant(&handle, &grant), handle, grant };
-            if matches!(self.open(&offer)?, OpenOfferOutcome::View(_)) {
+            if matches!(self.decrypt_and_redact_offer(&offer)?, OpenOfferOutcome::View(_)) {
                 return Ok(Some(offer.disclosure));
             }
         }

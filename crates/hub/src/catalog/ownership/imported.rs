@@ -36,11 +36,11 @@ impl ImportRecord {
 }
 
 /// The row that allows or forbids importing a withdrawn copy's version again.
-pub(crate) fn returnable_row(copy: &ObjectRef, is_returnable: bool) -> RowUpdate {
-    (returnable_key(copy), is_returnable.then(Vec::new))
+pub(crate) fn reimport_permission_row(copy: &ObjectRef, is_returnable: bool) -> RowUpdate {
+    (reimport_permission_key(copy), is_returnable.then(Vec::new))
 }
 
-fn returnable_key(copy: &ObjectRef) -> String {
+fn reimport_permission_key(copy: &ObjectRef) -> String {
     format!("{RETURNABLE}{}/{:016x}", copy.log, copy.index.0)
 }
 
@@ -73,15 +73,15 @@ impl Catalog {
         Ok(records)
     }
 
-    pub(crate) fn is_returnable(&self, copy: &ObjectRef) -> Result<bool, StoreError> {
-        Ok(self.store.cursors.cursor(&returnable_key(copy))?.is_some())
+    pub(crate) fn is_reimport_allowed(&self, copy: &ObjectRef) -> Result<bool, StoreError> {
+        Ok(self.store.cursors.cursor(&reimport_permission_key(copy))?.is_some())
     }
 
     /// Whether a version was withdrawn here, and every such withdrawal allows the partner to send it again.
     pub(crate) fn may_import_again(&self, uuid: &ObjectUuid, version: ObjectVersion) -> Result<bool, StoreError> {
         let copies = self.withdrawn_copies(uuid, version)?;
         for record in &copies {
-            if !self.is_returnable(&record.object)? {
+            if !self.is_reimport_allowed(&record.object)? {
                 return Ok(false);
             }
         }

@@ -29,7 +29,7 @@ impl Owner {
 }
 
 /// The synthetic organisation id of a configured source, such as `taxii/partner`. Each source owns the objects that it delivers.
-pub fn source_organisation(name: &str) -> ObjectUuid {
+pub fn derive_source_organisation_id(name: &str) -> ObjectUuid {
     ObjectUuid(uuid::Uuid::new_v5(&uuid::Uuid::NAMESPACE_URL, name.as_bytes()).into_bytes())
 }
 
@@ -48,12 +48,12 @@ impl Catalog {
     }
 
     /// For whom an object is published: its owner or, before its first version is stored, whoever has claimed it.
-    pub fn publisher_of(&self, object: &ObjectUuid) -> Result<Owner, StoreError> {
+    pub fn owner_or_claimant(&self, object: &ObjectUuid) -> Result<Owner, StoreError> {
         if let Some(owner) = self.owner(object)? {
             return Ok(owner);
         }
 
-        Ok(match self.claimant(object)? {
+        Ok(match self.load_claimant(object)? {
             Some(claimant) => Owner::Organisation(claimant.organisation),
             None => Owner::Operator,
         })
@@ -79,11 +79,12 @@ impl Catalog {
         }
 
         let is_stored = |version| versions.iter().any(|record| record.object.version == version);
-        let claimant = self.claimant(&first.object.uuid)?.filter(|claimant| claimant.version.is_none_or(is_stored));
+        let claimant =
+            self.load_claimant(&first.object.uuid)?.filter(|claimant| claimant.version.is_none_or(is_stored));
         Ok(Some(claimant.map_or(Owner::Operator, |claimant| Owner::Organisation(claimant.organisation))))
     }
 
-    pub(crate) fn claimant(&self, object: &ObjectUuid) -> Result<Option<Claimant>, StoreError> {
+    pub(crate) fn load_claimant(&self, object: &ObjectUuid) -> Result<Option<Claimant>, StoreError> {
         Ok(self.store.cursors.cursor(&claim_key(object))?.and_then(|row| {
             let (organisation, version) = row.split_first_chunk()?;
             let version = version.try_into().ok().map(|bytes| ObjectVersion(u64::from_be_bytes(bytes)));

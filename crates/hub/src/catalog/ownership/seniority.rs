@@ -58,7 +58,7 @@ impl<'c> OwnershipResolver<'c> {
         }
 
         // An owner may have published the element earlier in another object, so look at all that have it.
-        for object in self.list_holders(element, objects)? {
+        for object in self.list_objects_with_element(element, objects)? {
             self.update_earliest_time(element, &object, &mut earliest_by_owner)?;
         }
 
@@ -67,7 +67,11 @@ impl<'c> OwnershipResolver<'c> {
     }
 
     /// The `known` objects, and those that the index lists for an element.
-    fn list_holders(&self, element: &ObjectUuid, known: &[ObjectUuid]) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+    fn list_objects_with_element(
+        &self,
+        element: &ObjectUuid,
+        known: &[ObjectUuid],
+    ) -> Result<BTreeSet<ObjectUuid>, StoreError> {
         let mut candidates = self.catalog.find_candidates_per_term(&[SearchTerm::Element(*element)])?;
         let indexed = candidates.pop().flatten().unwrap_or_default();
         Ok(indexed.into_iter().take(HOLDERS_MAX).chain(known.iter().copied()).collect())

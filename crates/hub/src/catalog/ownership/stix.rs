@@ -32,7 +32,7 @@ pub struct ReplacedContent {
 }
 
 /// Whether a STIX id has an owner. Observables and marking definitions have no versions, and producers share their ids.
-pub fn is_owned(id: &str, version: Option<Timestamp>) -> bool {
+pub fn can_have_owner(id: &str, version: Option<Timestamp>) -> bool {
     version.is_some() && !id.starts_with("marking-definition--")
 }
 
@@ -64,7 +64,7 @@ impl<'j> IncomingStixObject<'j> {
         let id = id.to_ascii_lowercase();
         let time = modified.or(created)?.parse().ok()?;
         let element = ObjectUuid::parse_hyphenated(id.rsplit_once("--")?.1).ok()?;
-        is_owned(&id, Some(time)).then_some(Self { id, element, time, json })
+        can_have_owner(&id, Some(time)).then_some(Self { id, element, time, json })
     }
 }
 
@@ -130,7 +130,9 @@ impl StixComparison<'_> {
         // The id belongs to whoever published it first.
         live.sort_by_key(|(record, _)| (record.stored, record.origin != self.catalog.me, record.object.index));
         match self.find_earliest_holder(incoming, &live)? {
-            Some((object, owner)) if Some(owner) != except => self.compare_with_owner(incoming, &live, object, owner),
+            Some((object, owner)) if Some(owner) != except => {
+                self.compare_with_owner_copies(incoming, &live, object, owner)
+            }
             _ => Ok(None),
         }
     }
@@ -147,7 +149,7 @@ impl StixComparison<'_> {
     }
 
     /// Compares an incoming object with the newest copies from the owner of its id. `None` if one is identical.
-    fn compare_with_owner(
+    fn compare_with_owner_copies(
         &mut self,
         incoming: &IncomingStixObject<'_>,
         live: &[(ObjectRecord, Owner)],

@@ -33,7 +33,7 @@ async fn a_repeat_changes_nothing_under_a_later_policy_or_roster() {
     let outcomes = world.take(objects);
     assert!(matches!(&outcomes[..], [Unchanged, Refused(cause)] if cause.contains("not-active")), "{outcomes:?}");
     assert_eq!(world.hosts(1), [Some(vec![1, 2]), Some(vec![1])]);
-    assert!(world.hub().withdrawals.cases().unwrap().is_empty());
+    assert!(world.hub().withdrawals.list_cases().unwrap().is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,7 +5,7 @@ use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::Tlp;
 
 use super::*;
-use crate::catalog::ownership::{Owner, release_table};
+use crate::catalog::ownership::{Owner, load_release_table};
 use crate::imports::ImportOutcome::{Older, OtherOwner, Published, Refused, StaysHere, Unchanged};
 use crate::review::not_accepted::NotAcceptedReason;
 use crate::review::{self, ReviewQueueCase};
@@ -26,11 +26,11 @@ async fn a_view_without_its_seed_is_cut_by_the_local_policy_and_keeps_its_root()
     for hub in [world.hub(), &world.peer] {
         assert_eq!(served(hub, 1).unwrap().share().object_root, root);
         assert_eq!(from(hub, 1), "AT in north, through AT; origin verified");
-        let record = hub.catalog.current(&id(1)).unwrap().live().unwrap();
+        let record = hub.catalog.current_version(&id(1)).unwrap().live().unwrap();
         assert!(hub.catalog.load_inputs(record.origin, &record.object).unwrap().is_empty());
     }
-    let record = world.hub().catalog.current(&id(1)).unwrap().live().unwrap();
-    let table = release_table(&world.hub().catalog, &record).unwrap().unwrap();
+    let record = world.hub().catalog.current_version(&id(1)).unwrap().live().unwrap();
+    let table = load_release_table(&world.hub().catalog, &record).unwrap().unwrap();
     assert!(matches!(replay(&table, &BundleSet::with_baseline()), ReplayResult::Confirmed { .. }));
     assert_eq!(
         world.hub().publisher.find_unit_recipients(&id(1), None).unwrap().get(&world.peer.log.me),

@@ -110,7 +110,7 @@ fn document(hub: &HubServices, number: u8) -> Option<String> {
 
 /// What `cresset show` says after "from".
 fn from(hub: &HubServices, number: u8) -> String {
-    let record = hub.catalog.current(&id(number)).unwrap().live().unwrap();
+    let record = hub.catalog.current_version(&id(number)).unwrap().live().unwrap();
     let view = served(hub, number).unwrap();
     let snapshot = hub.log.membership.snapshot();
     hub.catalog.find_transfer_origin(&snapshot.roster, &record.origin, view.share()).unwrap().unwrap().to_string()
@@ -148,13 +148,13 @@ impl World {
             hub: south.services.log.me,
             link,
             agreement: [1; 32],
-            ceiling: link.ceiling_max(),
+            ceiling: link.max_allowed_tlp(),
             until: UnixSeconds(now.0 + 365 * 86_400),
             sender: None,
         };
         next_roster(&north, link, Vec::new());
         let file = RosterFile::from_bytes(&next_roster(&south, link, vec![partner.clone()])).unwrap();
-        peer.log.membership.accept(&file.rosters, now).unwrap();
+        peer.log.membership.verify_and_apply_rosters(&file.rosters, now).unwrap();
         let rosters = north.services.log.membership.all_rosters().into_iter().map(|(_, roster)| roster).collect();
         let chain = RosterChain::verify_file(&partner.consortium, &RosterFile { rosters }, now, &Verifier).unwrap();
         Self { north, south, peer, partner, chain }
@@ -176,14 +176,17 @@ impl World {
         let to = key.public_key();
         let link = self.partner.link;
         let time = log.now();
-        let closed =
-            draft.close(&TransferHeader { to: &to, link, roster: &roster, number: 1, time, fills: None }).unwrap();
+        let closed = draft
+            .finalise_with_log_records(&TransferHeader { to: &to, link, roster: &roster, number: 1, time, fills: None })
+            .unwrap();
         let mut checkpoints = CoveringCheckpoints::new(log);
         let records = checkpoints.append_transfer_records(closed.records()).unwrap();
         let note = checkpoints.heads()[&log.id].note.clone();
         let tree = log.store.logs.tree(&log.id).unwrap();
         let mut file = Vec::new();
-        closed.write(&records, &[LogState { log: log.id, note, nodes: &tree, earlier: &[] }], &mut file).unwrap();
+        closed
+            .write_encrypted(&records, &[LogState { log: log.id, note, nodes: &tree, earlier: &[] }], &mut file)
+            .unwrap();
         let heads = PartnerLogHeads::default();
         let known = ImportContext {
             partner: &self.partner,

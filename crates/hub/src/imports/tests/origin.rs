@@ -5,7 +5,7 @@ use cresset_policy::detectors::NationalSources;
 
 use super::*;
 use crate::access::{AccessService, AccountId, DefaultPap, OutputTarget, Principal};
-use crate::catalog::ownership::release_table;
+use crate::catalog::ownership::load_release_table;
 use crate::imports::ImportOutcome::StaysHere;
 use crate::review::not_accepted::NotAcceptedReason;
 use crate::review::{self, ReviewQueueCase};
@@ -24,7 +24,7 @@ fn listed(hub: &HubServices, number: u8) -> [Option<String>; 2] {
         assets: None,
     };
     let reader = access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&request));
-    let record = hub.catalog.current(&id(number)).unwrap().live().unwrap();
+    let record = hub.catalog.current_version(&id(number)).unwrap().live().unwrap();
     let shown = reader.get(&id(number)).unwrap().unwrap();
     let for_operator = hub.catalog.import_origin_label(&hub.log.membership.snapshot(), &record).unwrap();
     [for_operator, reader.import_origin_label(shown.handle(), shown.grant()).unwrap()]
@@ -61,8 +61,8 @@ async fn the_release_of_an_import_that_stays_here_has_its_origin_proof() {
     let world = World::new(PartnerLinkKind::Bridge).await;
     assert_eq!(world.import(whole(&event(1, 100, AMBER, &[AMBER]))), StaysHere);
     let hub = world.hub();
-    let record = hub.catalog.current(&id(1)).unwrap().live().unwrap();
-    assert!(release_table(&hub.catalog, &record).unwrap().is_some());
+    let record = hub.catalog.current_version(&id(1)).unwrap().live().unwrap();
+    assert!(load_release_table(&hub.catalog, &record).unwrap().is_some());
     let parts = hub.log.store.logs.audit_parts(&hub.log.id, cresset_protocol::ids::LeafIndex(0), 1_000).unwrap();
     let kept =
         Vec::from_iter(parts.iter().filter_map(|(_, part)| cresset_federation::extract_imported_share(&part.audit)));
@@ -134,14 +134,14 @@ async fn rules_for_readers_go_by_the_origins_country_and_not_the_importers() {
     let country = |number: u8| {
         let catalog = &world.peer.catalog;
         let snapshot = world.peer.log.membership.snapshot();
-        let record = catalog.current(&id(number)).unwrap().live().unwrap();
+        let record = catalog.current_version(&id(number)).unwrap().live().unwrap();
         catalog.origin_country(&snapshot, &record).unwrap().map(|country| country.to_string())
     };
     assert_eq!([country(2), country(3)], [None, Some("AT".to_owned())]);
 
     // Without the partner, its objects must not turn into the importer's own.
     let file = RosterFile::from_bytes(&next_roster(&world.south, PartnerLinkKind::Bridge, Vec::new())).unwrap();
-    world.peer.log.membership.accept(&file.rosters, hub.log.now()).unwrap();
+    world.peer.log.membership.verify_and_apply_rosters(&file.rosters, hub.log.now()).unwrap();
     assert_eq!([is_shown(1), is_shown(2)], [false, true]);
     assert_eq!(country(3).as_deref(), Some("ZZ"));
     assert_eq!(listed(&world.peer, 3), named("another consortium (not verified)"));
@@ -188,8 +188,8 @@ async fn a_partners_declared_sites_do_not_count_as_the_importers() {
     world.import((share, tree.full_view().to_bytes()));
     world.replicate();
     for hub in [world.hub(), &world.peer] {
-        until(|| hub.catalog.current(&object.uuid).unwrap().live().is_some()).await;
-        hub.publisher.benign().reload().unwrap();
+        until(|| hub.catalog.current_version(&object.uuid).unwrap().live().is_some()).await;
+        hub.publisher.benign().reload_if_changed().unwrap();
         assert!(hub.publisher.benign().declared_sites().is_empty());
     }
 }

@@ -31,7 +31,7 @@ async fn a_wider_or_narrower_view_replaces_the_stored_one_also_after_that_is_des
         assert_eq!(world.hosts(1), both(hosts));
     }
     for hub in [world.hub(), &world.peer] {
-        let cases = hub.withdrawals.confirm_destruction(DestructionScope::Object(id(1))).unwrap();
+        let cases = hub.withdrawals.confirm_and_destroy(DestructionScope::Object(id(1))).unwrap();
         assert_eq!(cases.iter().filter(|case| case.destroyed.is_some()).count(), 2);
     }
     assert_eq!(world.hosts(1), both(&[1]));

@@ -58,7 +58,7 @@ pub struct WelcomeReport {
 impl WelcomeReport {
     /// Describes the roster that lists this hub.
     pub fn new(data_dir: &DataDir, roster: &VerifiedRoster, now: UnixSeconds) -> Result<Self, EnrolError> {
-        let me = data_dir.manifest()?.value().hub;
+        let me = data_dir.load_manifest()?.value().hub;
         let listed = &roster.hub(&me).ok_or(EnrolError::NotActive(roster.version()))?.recovery_key;
 
         let mut warnings: Vec<String> = roster.warnings(now).iter().map(ToString::to_string).collect();
@@ -82,7 +82,7 @@ impl WelcomeReport {
 }
 
 /// Verifies a welcome bundle or a packet, and stores it for a stopped hub. Returns the roster that lists this hub.
-pub fn finish(
+pub fn verify_and_store_welcome(
     data_dir: &DataDir,
     keys: &dyn KeyStore,
     bundle: &[u8],
@@ -95,17 +95,17 @@ pub fn finish(
     if matches!(data_dir.load_roster_chain(now, &Verifier), Err(DataDirError::Missing { .. })) {
         data_dir.begin_first_contact()?;
     }
-    data_dir.set_chain(&chain)?;
+    data_dir.save_roster_chain(&chain)?;
     Ok(chain.effective())
 }
 
-/// Like [`finish`] for a running hub, which adopts the roster, passes it on and presents the certificate.
+/// Like [`verify_and_store_welcome`] for a running hub, which adopts the roster, passes it on and presents the certificate.
 pub fn adopt_welcome(lifecycle: &LifecycleService, bundle: &[u8]) -> Result<WelcomeReport, ServiceError> {
     let data_dir = &lifecycle.log.data_dir;
     let now = lifecycle.log.now();
     let to_service_error = |error: EnrolError| match error.hint() {
-        Some(hint) => ServiceError::integrity(error).hint(hint),
-        None => ServiceError::integrity(error),
+        Some(hint) => ServiceError::integrity_error(error).with_hint(hint),
+        None => ServiceError::integrity_error(error),
     };
 
     let verified = verify_welcome(data_dir, &*lifecycle.keys, bundle, now, WelcomePurpose::Enrolment);
@@ -114,7 +114,10 @@ pub fn adopt_welcome(lifecycle: &LifecycleService, bundle: &[u8]) -> Result<Welc
     // No hub releases under a roster without its policy, and peers may be able to fetch that only from this hub.
     let policy_error = find_roster_policy(bundle, &chain.effective())
         .and_then(|named| policy::import_bundle(lifecycle.publisher.policy(), &named).err());
-    lifecycle.membership.accept(&chain.to_file().rosters, now).map_err(ServiceError::integrity)?;
+    lifecycle
+        .membership
+        .verify_and_apply_rosters(&chain.to_file().rosters, now)
+        .map_err(ServiceError::integrity_error)?;
     data_dir.set_certificates(&certificates)?;
     lifecycle.renewal.new_certificate.notify_one();
 
@@ -143,15 +146,15 @@ fn verify_welcome(
     now: UnixSeconds,
     purpose: WelcomePurpose,
 ) -> Result<(RosterChain, Vec<CertificateDer>), EnrolError> {
-    let consortium = data_dir.consortium()?;
-    let manifest = data_dir.manifest()?;
+    let consortium = data_dir.load_consortium_id()?;
+    let manifest = data_dir.load_manifest()?;
     let me = manifest.value().hub;
 
     // Open the bundle, which must be addressed to this hub.
     let (welcome, packet) = unpack_welcome(bundle, &me)?;
     check_addressee(&welcome, consortium, me)?;
 
-    let pairs = data_dir.encryption_keys(keys, &HubKeyNames::standard()?.wrapping)?;
+    let pairs = data_dir.unwrap_encryption_keys(keys, &HubKeyNames::standard()?.wrapping)?;
     let mut content = decrypt_welcome(&welcome, &pairs)?;
     // The welcome bundles of a packet share one roster chain.
     if let Some(shared) = packet.as_ref().and_then(Packet::rosters) {
@@ -237,7 +240,7 @@ fn decrypt_welcome(
 
 /// The installed certificate chain, if its leaf was issued after that of `offered`.
 fn newer_certificates(data_dir: &DataDir, offered: &[CertificateDer]) -> Option<Vec<CertificateDer>> {
-    let installed = data_dir.certificates().ok()?;
+    let installed = data_dir.load_certificates().ok()?;
     let installed_from = CertificateValidity::from_der(installed.chain.first()?)?.from;
     let offered_from = CertificateValidity::from_der(&offered.first()?.0)?.from;
     let certificates = installed.chain.into_iter().chain([installed.root]).map(CertificateDer);

@@ -19,7 +19,7 @@ use cresset_protocol::suite::Suite;
 use cresset_token::{FileConfig, FileKeyStore, KeyName, KeyStore, KeyStoreConfig};
 
 use super::EnrolError;
-use super::finish::{WelcomePurpose, WelcomeReport, adopt_welcome, finish};
+use super::finish::{WelcomePurpose, WelcomeReport, adopt_welcome, verify_and_store_welcome};
 use super::request::{EnrolmentParams, build_enrolment_request, designation_evidence};
 use crate::config::HubConfig;
 use crate::policy;
@@ -86,7 +86,7 @@ fn scene() -> EnrolmentFixture {
         KeyStoreConfig::File(FileConfig { directory: directory.path().join("hub") }),
     );
     let data_dir = DataDir::new(&config);
-    data_dir.create().unwrap();
+    data_dir.create_directories().unwrap();
     data_dir.set_consortium(&consortium_id(&codec::encode(&founding))).unwrap();
     let keys = FileKeyStore::open(directory.path().join("hub")).unwrap();
     let (_, request) = build_enrolment_request(&data_dir, &keys, order(), NOW).unwrap();
@@ -148,11 +148,16 @@ impl EnrolmentFixture {
     fn refused(&self, spoil: impl FnOnce(&mut WelcomeParts)) -> EnrolError {
         let mut bundle = self.bundle();
         spoil(&mut bundle);
-        let error =
-            finish(&self.data_dir, &self.keys, &self.welcome(bundle).to_bytes(), LATER, WelcomePurpose::Enrolment)
-                .unwrap_err();
+        let error = verify_and_store_welcome(
+            &self.data_dir,
+            &self.keys,
+            &self.welcome(bundle).to_bytes(),
+            LATER,
+            WelcomePurpose::Enrolment,
+        )
+        .unwrap_err();
         assert!(
-            matches!(self.data_dir.certificates(), Err(DataDirError::Missing { .. })),
+            matches!(self.data_dir.load_certificates(), Err(DataDirError::Missing { .. })),
             "something was stored in spite of {error}"
         );
         error
@@ -163,15 +168,18 @@ impl EnrolmentFixture {
 fn a_request_and_its_welcome_make_a_member() {
     let scene = scene();
     let welcome = scene.welcome(scene.bundle()).to_bytes();
-    let roster = finish(&scene.data_dir, &scene.keys, &welcome, LATER, WelcomePurpose::Enrolment).unwrap();
+    let roster =
+        verify_and_store_welcome(&scene.data_dir, &scene.keys, &welcome, LATER, WelcomePurpose::Enrolment).unwrap();
     assert_eq!((roster.version().0, roster.active_hubs().count()), (1, 1));
-    assert_eq!(scene.data_dir.certificates().unwrap().chain.len(), 2);
+    assert_eq!(scene.data_dir.load_certificates().unwrap().chain.len(), 2);
     // The roster is unconfirmed until a majority of its hubs has reported it. The confirmation is permanent.
     assert!(scene.data_dir.awaits_first_contact().unwrap());
     scene.data_dir.end_first_contact().unwrap();
     // Repeating the step, as after a lost response, changes nothing.
     assert_eq!(
-        finish(&scene.data_dir, &scene.keys, &welcome, LATER, WelcomePurpose::Enrolment).unwrap().digest(),
+        verify_and_store_welcome(&scene.data_dir, &scene.keys, &welcome, LATER, WelcomePurpose::Enrolment)
+            .unwrap()
+            .digest(),
         roster.digest()
     );
     assert!(!scene.data_dir.awaits_first_contact().unwrap());
@@ -187,23 +195,24 @@ fn an_old_welcome_does_not_replace_a_newer_certificate() {
     renewed.certificates[0].clone_from(&newer);
     for bundle in [scene.bundle(), renewed, scene.bundle()] {
         let welcome = scene.welcome(bundle).to_bytes();
-        finish(&scene.data_dir, &scene.keys, &welcome, LATER, WelcomePurpose::Enrolment).unwrap();
+        verify_and_store_welcome(&scene.data_dir, &scene.keys, &welcome, LATER, WelcomePurpose::Enrolment).unwrap();
     }
-    assert_eq!(scene.data_dir.certificates().unwrap().chain[0], newer);
+    assert_eq!(scene.data_dir.load_certificates().unwrap().chain[0], newer);
 }
 
 #[test]
 fn a_packet_needs_a_welcome_for_this_hub() {
     let scene = scene();
-    let read =
-        |packet: &Packet| finish(&scene.data_dir, &scene.keys, &packet.to_bytes(), LATER, WelcomePurpose::Enrolment);
+    let read = |packet: &Packet| {
+        verify_and_store_welcome(&scene.data_dir, &scene.keys, &packet.to_bytes(), LATER, WelcomePurpose::Enrolment)
+    };
     let welcome = scene.welcome(scene.bundle());
     let mut packet = Packet::default();
     packet.insert(PartKind::WELCOME, WelcomeBundle { hub: HubId([9; 16]), ..welcome.clone() }.to_bytes());
     assert!(matches!(read(&packet), Err(EnrolError::NotInPacket)));
     let mut truncated = packet.to_bytes();
     truncated.pop();
-    let result = finish(&scene.data_dir, &scene.keys, &truncated, LATER, WelcomePurpose::Enrolment);
+    let result = verify_and_store_welcome(&scene.data_dir, &scene.keys, &truncated, LATER, WelcomePurpose::Enrolment);
     assert!(matches!(result, Err(EnrolError::DamagedPacket)));
     packet.insert(PartKind::WELCOME, welcome.to_bytes());
     assert_eq!(read(&packet).unwrap().version(), RosterVersion(1));
@@ -213,7 +222,8 @@ fn a_packet_needs_a_welcome_for_this_hub() {
 fn a_roster_with_an_earlier_recovery_key_gives_a_warning() {
     let scene = scene();
     let welcome = scene.welcome(scene.bundle()).to_bytes();
-    let roster = finish(&scene.data_dir, &scene.keys, &welcome, LATER, WelcomePurpose::Enrolment).unwrap();
+    let roster =
+        verify_and_store_welcome(&scene.data_dir, &scene.keys, &welcome, LATER, WelcomePurpose::Enrolment).unwrap();
     for (requested, warns) in [(scene.request.body().recovery_key.clone(), false), (order().recovery_key, true)] {
         scene.data_dir.set_requested_recovery_key(&requested).unwrap();
         let report = WelcomeReport::new(&scene.data_dir, &roster, LATER).unwrap();
@@ -277,9 +287,9 @@ fn a_hub_without_its_files_may_have_lost_the_keys_of_an_ended_log() {
     let scene = scene();
     let welcome = scene.welcome(scene.bundle()).to_bytes();
     scene.keys.destroy(&name("log-p384")).unwrap();
-    let enrolled = finish(&scene.data_dir, &scene.keys, &welcome, LATER, WelcomePurpose::Enrolment);
+    let enrolled = verify_and_store_welcome(&scene.data_dir, &scene.keys, &welcome, LATER, WelcomePurpose::Enrolment);
     assert!(matches!(enrolled, Err(EnrolError::Mismatch("log"))));
-    assert!(finish(&scene.data_dir, &scene.keys, &welcome, LATER, WelcomePurpose::Recovery).is_ok());
+    assert!(verify_and_store_welcome(&scene.data_dir, &scene.keys, &welcome, LATER, WelcomePurpose::Recovery).is_ok());
 }
 
 #[test]
@@ -299,7 +309,9 @@ fn an_expired_roster_is_refused() {
     let welcome = scene.welcome(bundle).to_bytes();
     // A roster is still valid during its grace period.
     let long_after = UnixSeconds(LATER.0 + 2 + ROSTER_GRACE_SECONDS);
-    let expired = finish(&scene.data_dir, &scene.keys, &welcome, long_after, WelcomePurpose::Enrolment).unwrap_err();
+    let expired =
+        verify_and_store_welcome(&scene.data_dir, &scene.keys, &welcome, long_after, WelcomePurpose::Enrolment)
+            .unwrap_err();
     assert!(matches!(expired, EnrolError::Expired(_)), "{expired}");
 }
 
@@ -337,14 +349,15 @@ fn a_welcome_for_somebody_else_is_refused() {
     let refused = |spoil: &dyn Fn(&mut WelcomeBundle)| {
         let mut welcome = scene.welcome(scene.bundle());
         spoil(&mut welcome);
-        finish(&scene.data_dir, &scene.keys, &welcome.to_bytes(), LATER, WelcomePurpose::Enrolment).unwrap_err()
+        verify_and_store_welcome(&scene.data_dir, &scene.keys, &welcome.to_bytes(), LATER, WelcomePurpose::Enrolment)
+            .unwrap_err()
     };
     assert!(matches!(refused(&|welcome| welcome.consortium.0[0] ^= 1), EnrolError::OtherConsortium { .. }));
     assert!(matches!(refused(&|welcome| welcome.hub.0[0] ^= 1), EnrolError::OtherHub { .. }));
     assert!(matches!(refused(&|welcome| welcome.key.0[0] ^= 1), EnrolError::NoSuchKey(_)));
     assert!(matches!(refused(&|welcome| *welcome.sealed.last_mut().unwrap() ^= 1), EnrolError::Hpke(_)));
     assert!(matches!(
-        finish(&scene.data_dir, &scene.keys, b"welcome", LATER, WelcomePurpose::Enrolment),
+        verify_and_store_welcome(&scene.data_dir, &scene.keys, b"welcome", LATER, WelcomePurpose::Enrolment),
         Err(EnrolError::Codec(_))
     ));
 }
@@ -359,7 +372,7 @@ async fn a_running_hub_takes_only_the_named_policy_from_a_packet() {
     let hub = lifecycle.me;
     let recipient = &roster.hub(&hub).unwrap().encryption_keys[0].key;
     let key = encryption_key_id(recipient);
-    let held = lifecycle.log.data_dir.certificates().unwrap();
+    let held = lifecycle.log.data_dir.load_certificates().unwrap();
     let certificates = held.chain.into_iter().chain([held.root]).map(CertificateDer).collect();
     let content = WelcomeContent { certificates, rosters: chain.to_file() };
     let info = WelcomeBundle::info(Suite::Hybrid2026, &consortium, &hub, &key);

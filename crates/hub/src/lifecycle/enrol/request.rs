@@ -46,14 +46,14 @@ pub fn build_enrolment_request(
     params: EnrolmentParams,
     now: UnixSeconds,
 ) -> Result<(EnrolmentRequest, CheckedEnrolment), EnrolError> {
-    let consortium = data_dir.consortium()?;
+    let consortium = data_dir.load_consortium_id()?;
     let origin = Origin::new(&params.domain, FIRST_GENERATION)?;
     let names = HubKeyNames::standard()?;
 
     // The manifest fixes the hub's id and its log keys, so a repeated request reuses the stored one.
-    let manifest = match data_dir.manifest() {
+    let manifest = match data_dir.load_manifest() {
         Ok(manifest) => manifest,
-        Err(DataDirError::Missing { .. }) => create_manifest(data_dir, keys, &names, consortium, origin, now)?,
+        Err(DataDirError::Missing { .. }) => create_keys_and_manifest(data_dir, keys, &names, consortium, origin, now)?,
         Err(error) => return Err(error.into()),
     };
     check_manifest(&manifest, keys, &names, &params)?;
@@ -87,7 +87,7 @@ pub fn build_enrolment_request(
 }
 
 /// Generates the hub's id and log keys, and stores the manifest of its first log.
-fn create_manifest(
+fn create_keys_and_manifest(
     data_dir: &DataDir,
     keys: &dyn KeyStore,
     names: &HubKeyNames,
@@ -143,7 +143,7 @@ fn ensure_first_encryption_key(
 ) -> Result<Vec<EncryptionKeyEntry>, EnrolError> {
     ensure_wrapping_key(keys, wrapping)?;
 
-    let held = data_dir.encryption_keys(keys, wrapping)?;
+    let held = data_dir.unwrap_encryption_keys(keys, wrapping)?;
     let (period, pair) = match held.into_iter().next() {
         Some(first) => first,
         None => {

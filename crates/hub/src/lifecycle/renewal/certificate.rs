@@ -21,7 +21,7 @@ const PEER_LOOK_PERIOD: Duration = Duration::from_millis(500);
 const PEER_WAIT: Duration = Duration::from_secs(15);
 
 /// Watches the certificate files, the roster and the clock.
-pub async fn run(lifecycle: Arc<LifecycleService>) {
+pub async fn watch_certificate(lifecycle: Arc<LifecycleService>) {
     let mut changes = lifecycle.membership.subscribe();
     let mut presented = PresentedCertificate::default();
     loop {
@@ -60,7 +60,7 @@ impl PresentedCertificate {
 
     /// Presents the stored certificate chain to peers, if it, the roster or the keys have changed.
     fn present_stored_chain(&mut self, lifecycle: &LifecycleService) -> Result<(), RenewalError> {
-        let certificates = lifecycle.log.data_dir.certificates()?;
+        let certificates = lifecycle.log.data_dir.load_certificates()?;
         let stored: Vec<_> = certificates.chain.into_iter().map(CertificateDer::from).collect();
         let chain = if self.must_wait_for_peers(lifecycle, &stored) { self.chain.clone() } else { stored };
 
@@ -113,7 +113,7 @@ pub fn expiry_time(lifecycle: &LifecycleService) -> UnixSeconds {
         return UnixSeconds(presented_until);
     }
 
-    let certificates = lifecycle.log.data_dir.certificates().ok();
+    let certificates = lifecycle.log.data_dir.load_certificates().ok();
     let validity = certificates.and_then(|certificates| CertificateValidity::from_der(certificates.chain.first()?));
     validity.map_or(UnixSeconds(0), |validity| validity.until)
 }

@@ -35,8 +35,8 @@ pub struct ConnectionKeys {
 impl ConnectionKeys {
     /// Selects the keys for new connections by comparing the key store with the certificate and the roster entry
     /// `hub`.
-    pub fn read(lifecycle: &LifecycleService, hub: &HubEntry) -> Result<Self, RenewalError> {
-        let certificates = lifecycle.log.data_dir.certificates()?;
+    pub fn select_from_key_store(lifecycle: &LifecycleService, hub: &HubEntry) -> Result<Self, RenewalError> {
+        let certificates = lifecycle.log.data_dir.load_certificates()?;
         let leaf = certificates.chain.first().map(|leaf| CertificateDer::from(leaf.as_slice()));
         let certified = leaf.and_then(|leaf| spki_digest(&leaf).ok());
 
@@ -95,7 +95,10 @@ pub fn authentication_keys(keys: &dyn KeyStore) -> Result<Vec<NamedPublicKey<MlD
 }
 
 /// The name of the listed authentication key. If that is missing, the standard name, which officers will refuse.
-pub(crate) fn authentication_name(lifecycle: &LifecycleService, keys: &dyn KeyStore) -> Result<KeyName, KeyStoreError> {
+pub(crate) fn authentication_key_name(
+    lifecycle: &LifecycleService,
+    keys: &dyn KeyStore,
+) -> Result<KeyName, KeyStoreError> {
     let snapshot = lifecycle.membership.snapshot();
     let listed = snapshot.roster.hub(&lifecycle.me).map(|hub| &hub.authentication_key);
     let held = authentication_keys(keys)?.into_iter().find(|(_, key)| Some(key) == listed);

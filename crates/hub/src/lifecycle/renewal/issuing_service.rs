@@ -69,7 +69,7 @@ impl DeskSettings {
 
 /// Keeps in touch with the service that issues this hub's TLS certificate. Calls it at the start, when the
 /// membership changes, daily, and after a failure until a call succeeds.
-pub(crate) async fn run(lifecycle: Arc<LifecycleService>, settings: DeskSettings) {
+pub(crate) async fn poll_issuing_service(lifecycle: Arc<LifecycleService>, settings: DeskSettings) {
     let mut changes = lifecycle.membership.subscribe();
     let mut pause = PAUSE_MIN;
     let mut last_success = None::<UnixSeconds>;
@@ -116,7 +116,7 @@ async fn contact_service(lifecycle: &LifecycleService, settings: &DeskSettings) 
     };
 
     let outcome = match settings.check_network(listed) {
-        Ok(()) => synchronise(lifecycle, &address, &settings.network).await,
+        Ok(()) => sync_rosters_certificate_and_revocations(lifecycle, &address, &settings.network).await,
         refused => refused,
     };
 
@@ -141,7 +141,7 @@ fn record_outcome(lifecycle: &LifecycleService, address: String, error: Option<S
 ///
 /// Rosters come first, because they decide which key and root count. The list comes last, because it is verified
 /// with the certificate's issuer. All three are tried, and the first error is returned.
-async fn synchronise(
+async fn sync_rosters_certificate_and_revocations(
     lifecycle: &LifecycleService,
     address: &str,
     network: &HubNetworkConfig,
@@ -212,10 +212,10 @@ async fn fetch_newer_rosters(
     remote_version: RosterVersion,
 ) -> Result<(), IssuerError> {
     let membership = &lifecycle.membership;
-    let request = block_in_place(|| request::proof_of_membership(lifecycle))?;
+    let request = block_in_place(|| request::build_membership_proof(lifecycle))?;
     for version in (local_version.0..=remote_version.0).map(RosterVersion) {
         let rosters = client.fetch_rosters(version, &request).await?;
-        block_in_place(|| membership.accept(&rosters, lifecycle.log.now()))?;
+        block_in_place(|| membership.verify_and_apply_rosters(&rosters, lifecycle.log.now()))?;
 
         // Without progress, a forged status could keep this loop running.
         if membership.newest_version() < version {
@@ -257,7 +257,7 @@ fn keys_due_for_certificate(
         return Ok(None);
     };
 
-    let keys = ConnectionKeys::read(lifecycle, hub)?;
+    let keys = ConnectionKeys::select_from_key_store(lifecycle, hub)?;
     let is_due = is_certificate_due(lifecycle, &keys, issuer)?;
     if is_due && !lifecycle.renewal.roster_mismatches().is_empty() {
         return Err(IssuerError::ForeignKeys);
@@ -271,7 +271,7 @@ fn is_certificate_due(
     keys: &ConnectionKeys,
     issuer: Option<&str>,
 ) -> Result<bool, IssuerError> {
-    let chain = lifecycle.log.data_dir.certificates()?.chain;
+    let chain = lifecycle.log.data_dir.load_certificates()?.chain;
     let validity = chain.first().and_then(|leaf| CertificateValidity::from_der(leaf));
     let own_issuer = chain.get(1).map(|der| HEXLOWER.encode(digest(&SHA256, der).as_ref()));
     // Look a day ahead, or the daily call could be up to a day late.
@@ -289,7 +289,7 @@ fn install_certificates(
     certificates: &[CertificateDer],
     key: SpkiDigest,
 ) -> Result<(), IssuerError> {
-    let installed = lifecycle.log.data_dir.certificates()?.chain;
+    let installed = lifecycle.log.data_dir.load_certificates()?.chain;
     let [leaf, issuing, root] = certificates else { return Err(IssuerError::Useless) };
     let listed_root = lifecycle.membership.snapshot().roster.body().root_certificate;
 

@@ -102,11 +102,11 @@ fn load_listed_manifest(
     entry: &HubEntry,
 ) -> Result<Canonical<LogManifest>, RenewalError> {
     if let Some(log) = entry.current_log()
-        && let Some(next) = lifecycle.log.data_dir.next_manifest(&log.id)?
+        && let Some(next) = lifecycle.log.data_dir.load_next_manifest(&log.id)?
     {
         return Ok(next);
     }
-    Ok(lifecycle.log.data_dir.manifest()?)
+    Ok(lifecycle.log.data_dir.load_manifest()?)
 }
 
 /// Whether post-quantum keys are protected at least as the roster says. A hub that moved them to a token keeps its old

@@ -34,7 +34,7 @@ const LOOK_PERIOD: Duration = Duration::from_secs(5);
 
 /// Rotates keys as the roster and the clock require: starts to use new keys, logs the change, and destroys the old
 /// ones.
-pub async fn run(lifecycle: Arc<LifecycleService>) {
+pub async fn run_key_rotation(lifecycle: Arc<LifecycleService>) {
     let mut changes = lifecycle.membership.subscribe();
     let mut cleaner = expired_keys::ExpiredKeyCleaner::default();
     let mut applied_roster = None;

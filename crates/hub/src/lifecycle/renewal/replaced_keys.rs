@@ -38,7 +38,7 @@ impl ReplacedKeyCleaner {
         }
 
         // Wait until the TLS key in use has its certificate.
-        let current = ConnectionKeys::read(lifecycle, hub)?;
+        let current = ConnectionKeys::select_from_key_store(lifecycle, hub)?;
         if !current.is_certified {
             return Ok(());
         }
@@ -86,7 +86,7 @@ fn destroy_replaced_authentication_keys(
         }
 
         // A peer with an older roster still expects the old key.
-        if is_known_everywhere(lifecycle, snapshot, hub) {
+        if all_peers_know_authentication_key(lifecycle, snapshot, hub) {
             lifecycle.keys.destroy(&name)?;
             lifecycle.renewal.record_key_change();
             tracing::info!(key = name.as_str(), "the former authentication key is destroyed");
@@ -98,7 +98,11 @@ fn destroy_replaced_authentication_keys(
 }
 
 /// Whether every other active hub is connected and has shown a roster that lists the authentication key.
-fn is_known_everywhere(lifecycle: &LifecycleService, snapshot: &MembershipSnapshot, hub: &HubEntry) -> bool {
+fn all_peers_know_authentication_key(
+    lifecycle: &LifecycleService,
+    snapshot: &MembershipSnapshot,
+    hub: &HubEntry,
+) -> bool {
     let since = lifecycle.membership.first_version_listing(|entry| entry.authentication_key == hub.authentication_key);
     let peers = lifecycle.network.peers();
     let knows = |other: &HubEntry| {

@@ -19,7 +19,7 @@ use super::listing::meets_listed_custody;
 use super::supplement::RecoverySupplement;
 use crate::lifecycle::LifecycleService;
 use crate::log::log_keys;
-use crate::state::data_dir::wrapping_key;
+use crate::state::data_dir::wrapping_key_name;
 
 const PERIOD_S: u64 = 31 * SECONDS_PER_DAY;
 /// How far ahead encryption keys are listed.
@@ -79,7 +79,7 @@ pub fn build_certificate_request(
 }
 
 /// A request that also verifies under a roster which this hub has not seen yet, and which may list its next keys.
-pub(super) fn proof_of_membership(lifecycle: &LifecycleService) -> Result<RenewalRequest, RenewalError> {
+pub(super) fn build_membership_proof(lifecycle: &LifecycleService) -> Result<RenewalRequest, RenewalError> {
     let mut authentication = authentication_keys(&*lifecycle.keys)?;
     let snapshot = lifecycle.membership.snapshot();
     let current = snapshot.roster.hub(&lifecycle.me).map(|hub| &hub.authentication_key);
@@ -144,7 +144,7 @@ pub fn prepare_renewal(
     }
 
     // Generate each kind of key that is asked for, or reuse one that still waits to be listed.
-    let current = ConnectionKeys::read(lifecycle, hub)?;
+    let current = ConnectionKeys::select_from_key_store(lifecycle, hub)?;
     let log = if options.log { next_log_keys(lifecycle, hub)? } else { None };
     let encryption =
         if options.encryption { ensure_future_encryption_keys(lifecycle, hub, options.at_once)? } else { Vec::new() };
@@ -186,7 +186,7 @@ fn seal_supplement(
     hub: &HubEntry,
     pairs: &[(KeyPeriod, Arc<EncryptionKeyPair>)],
 ) -> Result<Option<Vec<u8>>, RenewalError> {
-    let software_keys = lifecycle.log.data_dir.software_keys().snapshot(lifecycle.log.now())?;
+    let software_keys = lifecycle.log.data_dir.software_keys().take_snapshot(lifecycle.log.now())?;
     if pairs.is_empty() && software_keys.is_none() {
         return Ok(None);
     }
@@ -279,7 +279,7 @@ fn ensure_future_encryption_keys(
             Some(pair) => pair.clone(),
             None => {
                 let pair = EncryptionKeyPair::generate()?;
-                lifecycle.log.data_dir.add_encryption_key(&*lifecycle.keys, &wrapping_key()?, period, &pair)?;
+                lifecycle.log.data_dir.add_encryption_key(&*lifecycle.keys, &wrapping_key_name()?, period, &pair)?;
                 Arc::new(pair)
             }
         };

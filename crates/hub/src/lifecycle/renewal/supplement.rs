@@ -51,7 +51,7 @@ impl RecoverySupplement {
     }
 
     /// Decrypts the keys.
-    pub fn open(&self, recovery: &EncryptionKeyPair) -> Result<Vec<(KeyPeriod, EncryptionKeyPair)>, HpkeError> {
+    pub fn decrypt_keys(&self, recovery: &EncryptionKeyPair) -> Result<Vec<(KeyPeriod, EncryptionKeyPair)>, HpkeError> {
         let rows = hpke_open(recovery, &hpke_info(&self.consortium, &self.hub), &[], &self.sealed)?;
         let mut keys = Vec::new();
         for row in rows.chunks(ROW_BYTES) {
@@ -91,13 +91,13 @@ mod tests {
             keys.iter().map(|(period, pair)| (*period, pair)),
         );
         let read = RecoverySupplement::from_bytes(&made.unwrap().to_bytes()).unwrap();
-        let opened = read.open(&recovery).unwrap();
+        let opened = read.decrypt_keys(&recovery).unwrap();
         let public = |keys: &[(KeyPeriod, EncryptionKeyPair)]| {
             keys.iter().map(|(period, pair)| (*period, pair.public().clone())).collect::<Vec<_>>()
         };
         assert!(public(&opened) == public(&keys));
-        assert!(matches!(read.open(&keys[0].1), Err(HpkeError::Open)));
+        assert!(matches!(read.decrypt_keys(&keys[0].1), Err(HpkeError::Open)));
         let stolen = RecoverySupplement { hub: HubId([3; 16]), ..read };
-        assert!(matches!(stolen.open(&recovery), Err(HpkeError::Open)));
+        assert!(matches!(stolen.decrypt_keys(&recovery), Err(HpkeError::Open)));
     }
 }

@@ -57,7 +57,7 @@ impl Publisher {
 
     /// Releases a manifest or puts it on hold, according to `plan` or else `query`. Calls `prepare` once all checks pass.
     /// Idempotent.
-    pub fn release_manifest(
+    pub fn release_or_hold_manifest(
         &self,
         user: Option<u32>,
         document: Vec<u8>,
@@ -147,7 +147,7 @@ impl Publisher {
         parameters: &PublishParameters,
     ) -> Result<PlannedPublish, ServiceError> {
         let mut plans = crate::publish::parse_and_plan(self, document, parameters)?;
-        suppressed::screen_plans(self, &mut plans, user)?;
+        suppressed::flag_suppressed_plans(self, &mut plans, user)?;
         let planned = plans.pop().ok_or_else(|| ServiceError::internal("the manifest holds no object"))?;
         suppressed::check_content_and_inputs(&planned)?;
         Ok(planned)
@@ -162,7 +162,7 @@ impl Publisher {
         has_saved_plan: bool,
     ) -> Result<(), ServiceError> {
         self.check_may_publish()?;
-        self.log.may_log_release().map_err(PublishError::Halted)?;
+        self.log.check_may_log_release().map_err(PublishError::Halted)?;
         if let Some(seconds) = query.hold_s {
             dispatch::check_hold_time(seconds)?;
         }
@@ -180,8 +180,9 @@ impl Publisher {
 fn check_key_reaches_a_hub(planned: &PlannedPublish) -> Result<(), ServiceError> {
     // Attachments cannot be reviewed: the queue would hold another copy of the key, and a reviewer could not see the content.
     if let Some(question) = planned.plan.unclear().first() {
-        let error = ServiceError::usage(format!("the attachment would be held for review: {}", question.rule.words));
-        return Err(error.hint(
+        let error =
+            ServiceError::usage_error(format!("the attachment would be held for review: {}", question.rule.words));
+        return Err(error.with_hint(
             "remove addresses, personal names and wording that restricts sharing from its title, name and licence",
         ));
     }
@@ -190,15 +191,14 @@ fn check_key_reaches_a_hub(planned: &PlannedPublish) -> Result<(), ServiceError>
         let reason =
             planned.obstacle.as_ref().map_or("policy permits no recipient", |obstacle| obstacle.reason.as_str());
         let hint = "name its recipients with `--to` or `--group`; `--dry-run` shows what each hub gets";
-        return Err(ServiceError::usage(format!("no hub would get the attachment: {reason}")).hint(hint));
+        return Err(ServiceError::usage_error(format!("no hub would get the attachment: {reason}")).with_hint(hint));
     }
 
     if find_key_recipients(&planned.plan.audit).is_empty() {
         let cause =
             "no hub would get the key of the attachment: policy removes fields from it, and content cannot be redacted";
-        return Err(
-            ServiceError::usage(cause).hint("its title or name may identify a victim; `--dry-run` shows the plan")
-        );
+        return Err(ServiceError::usage_error(cause)
+            .with_hint("its title or name may identify a victim; `--dry-run` shows the plan"));
     }
     Ok(())
 }

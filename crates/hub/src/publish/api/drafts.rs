@@ -22,7 +22,7 @@ pub struct DraftBase<'a> {
 
 impl Publisher {
     /// The profile of units that [`Self::parse_single_object`] has marked.
-    pub fn draft_profile(&self, units: &Units) -> Option<DraftProfile> {
+    pub fn build_draft_profile(&self, units: &Units) -> Option<DraftProfile> {
         let summary = CatalogSummary::from_units(units, self.find_format(None).schema())?;
         let marking = units.first()?.marking.clone();
         let unrestricted = DraftProfile::unrestricted_markings(&marking);
@@ -39,7 +39,7 @@ impl Publisher {
         let is_base = |record: &ObjectRecord| {
             record.origin == self.me && record.object.version == version && record.data_key.is_some()
         };
-        if let Some(record) = self.catalog.current(id)?.live().filter(is_base) {
+        if let Some(record) = self.catalog.current_version(id)?.live().filter(is_base) {
             return Ok(Some(DraftBase { publisher: self, record, is_live: true }));
         }
         let record = self.catalog.versions(id)?.into_iter().find(is_base);

@@ -12,7 +12,7 @@ use cresset_policy::detectors::refuse_classified;
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::Marking;
 
-use super::feed::{FeedPublisher, suggest_feed};
+use super::feed::{FeedPublisher, find_feed_candidates};
 use super::submit::split_off_prefix;
 use crate::config::UnreadTextAction;
 use crate::error::ServiceError;
@@ -55,7 +55,11 @@ pub fn import_with_options<'f>(
 }
 
 /// Gives the publisher's date to the values of an imported list that have none.
-pub fn apply_date(document: &[u8], layout: Option<&mut ListLayout>, seen: &str) -> Result<Vec<u8>, IntakeError> {
+pub fn fill_missing_dates(
+    document: &[u8],
+    layout: Option<&mut ListLayout>,
+    seen: &str,
+) -> Result<Vec<u8>, IntakeError> {
     let layout =
         layout.ok_or_else(|| IntakeError::new("a date can only be set for an indicator list", "leave out `--seen`"))?;
     layout.undated = 0;
@@ -82,14 +86,15 @@ impl Publisher {
         let prefix = split_off_prefix(&mut body, query.policy_bytes.or(query.plan_bytes).unwrap_or(0))?;
 
         // Convert the file. An edition of a feed has its own way of being published.
-        let (document, mut notes) = self.import(body, &mut query).await?;
+        let (document, mut notes) = self.convert_to_document(body, &mut query).await?;
         if is_imported_edition(&document) {
             let response = self.publish_edition(FeedPublisher::Operator(user), prefix, document, query).await?;
             return Ok(add_warnings(response, notes));
         }
 
-        let (similar, mut document) =
-            self.run_blocking_with_service(move |service| Ok((suggest_feed(service, &document)?, document))).await?;
+        let (similar, mut document) = self
+            .run_blocking_with_service(move |service| Ok((find_feed_candidates(service, &document)?, document)))
+            .await?;
         document.splice(..0, prefix);
         let response = self.publish(user, document, query).await?;
 
@@ -108,12 +113,12 @@ impl Publisher {
         list: Vec<u8>,
         mut query: PublishQuery,
     ) -> Result<PublishResponse, ServiceError> {
-        let (document, notes) = self.import(list, &mut query).await?;
+        let (document, notes) = self.convert_to_document(list, &mut query).await?;
         Ok(add_warnings(self.publish_edition(sender, Vec::new(), document, query).await?, notes))
     }
 
     /// Converts a file to a document and sets the query's media type, unless it has one. Also returns notes on skipped parts.
-    pub async fn import(
+    pub async fn convert_to_document(
         self: &Arc<Self>,
         file: Vec<u8>,
         query: &mut PublishQuery,
@@ -121,7 +126,7 @@ impl Publisher {
         self.import_with_layout(file, query).await.map(|(document, notes, _)| (document, notes))
     }
 
-    /// Like [`Publisher::import`], and also returns how each column and line of a list was interpreted.
+    /// Like [`Publisher::convert_to_document`], and also returns how each column and line of a list was interpreted.
     pub async fn import_with_layout(
         self: &Arc<Self>,
         file: Vec<u8>,
@@ -133,7 +138,7 @@ impl Publisher {
         // Give the publisher's date to values that have none.
         if let Some(seen) = query.seen.take() {
             let dated = self.run_blocking_with_service(move |_| {
-                let document = apply_date(&document, layout.as_mut(), &seen).map_err(PublishError::Intake)?;
+                let document = fill_missing_dates(&document, layout.as_mut(), &seen).map_err(PublishError::Intake)?;
                 Ok((document, layout))
             });
             (document, layout) = dated.await?;
@@ -141,7 +146,7 @@ impl Publisher {
 
         // Text that the hub does not understand may restrict the list, so it can be held for review.
         let holds_unread_text =
-            query.unread_text.take().or(self.unread_text).is_some_and(UnreadTextAction::holds_unattended);
+            query.unread_text.take().or(self.unread_text).is_some_and(UnreadTextAction::needs_review_when_unattended);
         if holds_unread_text && layout.as_ref().is_some_and(|layout| !layout.unread.is_empty()) {
             document = self
                 .run_blocking_with_service(move |_| Ok(hold_list(&document).map_err(PublishError::Intake)?))
@@ -164,12 +169,12 @@ impl Publisher {
         file: Vec<u8>,
         query: &mut PublishQuery,
     ) -> Result<(Vec<u8>, Vec<String>, Option<ListLayout>), ServiceError> {
-        let options = ConversionOptions::take_from(query)?;
+        let options = ConversionOptions::take_from_query(query)?;
 
         // A file with a stated media type is a document already, so no import option applies to it.
         if query.media_type.is_some() {
-            if let Some(what) = options.name_first_set() {
-                return Err(ServiceError::usage(format!("`media_type` cannot be combined with {what}")));
+            if let Some(what) = options.first_set_option_name() {
+                return Err(ServiceError::usage_error(format!("`media_type` cannot be combined with {what}")));
             }
             return Ok((file, Vec::new(), None));
         }
@@ -189,7 +194,7 @@ impl Publisher {
 fn move_inputs_to_query(body: &mut Vec<u8>, query: &mut PublishQuery) -> Result<(), ServiceError> {
     let Some(length) = query.derived_from_bytes.take() else { return Ok(()) };
     let list = split_off_prefix(body, length)?;
-    let inputs = String::from_utf8_lossy(&list).parse::<DerivationInputs>().map_err(ServiceError::usage)?;
+    let inputs = String::from_utf8_lossy(&list).parse::<DerivationInputs>().map_err(ServiceError::usage_error)?;
     query.derived_from.get_or_insert_default().0.extend(inputs.0);
     Ok(())
 }
@@ -205,24 +210,24 @@ struct ConversionOptions {
 
 impl ConversionOptions {
     /// Removes the options from a query, and checks those for a feed.
-    fn take_from(query: &mut PublishQuery) -> Result<Self, ServiceError> {
+    fn take_from_query(query: &mut PublishQuery) -> Result<Self, ServiceError> {
         let format = query.format.take();
         let title = query.title.take();
         let columns = query.columns.take();
         let encoding = query.encoding.take();
         let feed = match (query.feed.take(), query.pap.take()) {
             (Some(_), _) if query.seen.is_some() => {
-                return Err(ServiceError::usage("`feed` cannot be combined with `seen`"));
+                return Err(ServiceError::usage_error("`feed` cannot be combined with `seen`"));
             }
             (Some(name), pap) => Some(FeedOptions::parse(&name, pap.as_deref()).map_err(PublishError::Intake)?),
-            (None, Some(_)) => return Err(ServiceError::usage("`pap` needs `feed`")),
+            (None, Some(_)) => return Err(ServiceError::usage_error("`pap` needs `feed`")),
             (None, None) => None,
         };
         Ok(Self { format, title, columns, encoding, feed })
     }
 
     /// Names the first option that is set, for an error message.
-    fn name_first_set(&self) -> Option<&'static str> {
+    fn first_set_option_name(&self) -> Option<&'static str> {
         match self {
             Self { feed: Some(_), .. } => Some("`feed`"),
             Self { columns: Some(_), .. } => Some("`columns`"),

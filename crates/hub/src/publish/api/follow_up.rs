@@ -33,7 +33,7 @@ impl Publisher {
     /// Releases a plan and waits for the log, unless it has something that is on the suppression list. It blocks.
     pub fn release_now(&self, mut planned: PlannedPublish, parameters: &PublishParameters) -> Result<(), ServiceError> {
         self.check_may_publish()?;
-        suppressed::screen_release(self, std::slice::from_mut(&mut planned), None)?;
+        suppressed::screen_and_withdraw_outdated(self, std::slice::from_mut(&mut planned), None)?;
 
         for outcome in execute_plans(self, vec![planned], parameters) {
             describe_outcome(self, outcome).map_err(|(_, error)| error)?;
@@ -47,7 +47,7 @@ impl Publisher {
         id: &ObjectUuid,
         unit: Option<&ObjectUuid>,
     ) -> Result<BTreeMap<HubId, Tlp>, ServiceError> {
-        let published = PublishedVersion::find(self, id)?;
+        let published = PublishedVersion::load_newest(self, id)?;
 
         let mut labels = Vec::new();
         let mut unit_position = if unit.is_none() { Some(0) } else { None };
@@ -65,7 +65,7 @@ impl Publisher {
 
     /// The addressing of the latest release of a local object.
     pub fn load_last_parameters(&self, id: &ObjectUuid) -> Result<PublishParameters, ServiceError> {
-        Ok(PublishedVersion::find(self, id)?.to_object_and_parameters()?.1)
+        Ok(PublishedVersion::load_newest(self, id)?.to_object_and_parameters()?.1)
     }
 }
 

@@ -47,9 +47,9 @@ impl KnownVersion {
 impl Publisher {
     /// Returns an error with the reason if the hub cannot publish anything at the moment.
     pub fn check_ready(&self) -> Result<(), String> {
-        self.first_contact.check(self.log.now()).map_err(|error| error.message)?;
+        self.first_contact.require_confirmed_roster(self.log.now()).map_err(|error| error.message)?;
         self.log.leaving.check_not_leaving().map_err(|error| error.message)?;
-        self.log.may_log_release().map_err(|halt| match halt {
+        self.log.check_may_log_release().map_err(|halt| match halt {
             ReleaseHaltReason::Stopped(_) => "`cresset orders` says who stopped all releases".to_owned(),
             halt => halt.to_string(),
         })?;
@@ -87,7 +87,7 @@ impl Publisher {
     }
 
     /// Like [`Self::parse_single_object`], but returns a view that a reader can filter.
-    pub fn draft_view(&self, document: &[u8]) -> Result<VerifiedView, PublishError> {
+    pub fn parse_draft_view(&self, document: &[u8]) -> Result<VerifiedView, PublishError> {
         Ok(VerifiedView::of_own(
             self.parse_single_object(document)?,
             Suite::Hybrid2026,
@@ -95,8 +95,12 @@ impl Publisher {
         )?)
     }
 
-    /// Like [`Self::draft_view`], for each object of a document in any format.
-    pub fn draft_views(&self, media_type: Option<&str>, document: &[u8]) -> Result<Vec<VerifiedView>, PublishError> {
+    /// Like [`Self::parse_draft_view`], for each object of a document in any format.
+    pub fn parse_draft_views(
+        &self,
+        media_type: Option<&str>,
+        document: &[u8],
+    ) -> Result<Vec<VerifiedView>, PublishError> {
         let view = |object| Ok(VerifiedView::of_own(object, Suite::Hybrid2026, AttributeSeed::new(random_bytes()?))?);
         self.parse_marked_objects(media_type, document)?.into_iter().map(view).collect()
     }
@@ -117,7 +121,7 @@ impl Publisher {
     }
 
     /// Cancels a publish that is on hold.
-    pub fn cancel_hold(&self, number: QueueNumber) -> Result<HeldPublish, HoldError> {
+    pub fn cancel_held_publish(&self, number: QueueNumber) -> Result<HeldPublish, HoldError> {
         queue::cancel(self, number)
     }
 
@@ -132,18 +136,21 @@ impl Publisher {
     }
 
     /// Whether an operator named hubs or groups for the newest local version.
-    pub fn was_addressed(&self, id: &ObjectUuid) -> Result<bool, StoreError> {
+    pub fn has_named_recipients(&self, id: &ObjectUuid) -> Result<bool, StoreError> {
         ownership::has_named_recipients(&self.catalog, id)
     }
 
     /// The unfiltered content of the version that is served. After a restore it may be only the part that other hubs had.
     pub fn open_served_view(&self, id: &ObjectUuid) -> Result<Option<VerifiedView>, StoreError> {
-        self.catalog.current(id)?.live().map_or(Ok(None), |record| self.catalog.open_if_readable(&record.object))
+        self.catalog
+            .current_version(id)?
+            .live()
+            .map_or(Ok(None), |record| self.catalog.open_if_readable(&record.object))
     }
 
     /// The live version of a local object; `None` for imported objects.
     pub fn find_live_local_version(&self, id: &ObjectUuid) -> Result<Option<KnownVersion>, StoreError> {
-        let Some(record) = self.catalog.current(id)?.live().filter(|record| record.origin == self.me) else {
+        let Some(record) = self.catalog.current_version(id)?.live().filter(|record| record.origin == self.me) else {
             return Ok(None);
         };
         Ok((!self.catalog.is_imported(id)?).then_some(KnownVersion(record)))

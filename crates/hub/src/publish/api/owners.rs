@@ -57,7 +57,7 @@ impl Publisher {
             return Ok(is_other_format || !Owner::Organisation(claim.organisation).may_change(owner));
         }
 
-        let other = self.catalog.claimant(&claim.object)?.filter(|other| other.organisation != claim.organisation);
+        let other = self.catalog.load_claimant(&claim.object)?.filter(|other| other.organisation != claim.organisation);
         Ok(other.is_some() && self.is_on_hold(&claim.object)?)
     }
 
@@ -65,12 +65,12 @@ impl Publisher {
     /// the owner, if the object [belongs to somebody else](Self::has_other_owner).
     pub fn claim_object(&self, claim: &OwnershipClaim<'_>) -> Result<(), ServiceError> {
         if self.has_other_owner(claim)? {
-            return Err(ServiceError::usage("somebody else publishes this object already"));
+            return Err(ServiceError::usage_error("somebody else publishes this object already"));
         }
 
         let covers_all_versions = |known: Claimant| known.organisation == claim.organisation && known.version.is_none();
         if self.catalog.owner(&claim.object)?.is_none()
-            && !self.catalog.claimant(&claim.object)?.is_some_and(covers_all_versions)
+            && !self.catalog.load_claimant(&claim.object)?.is_some_and(covers_all_versions)
         {
             let claimant = Claimant { organisation: claim.organisation, version: claim.version };
             self.catalog.set_claimant(&claim.object, Some(claimant))?;
@@ -79,8 +79,8 @@ impl Publisher {
     }
 
     /// Removes a claim, unless the object was stored or put on hold.
-    pub fn remove_claim(&self, claim: &OwnershipClaim<'_>) -> Result<(), ServiceError> {
-        let claimant = self.catalog.claimant(&claim.object)?;
+    pub fn remove_claim_if_unused(&self, claim: &OwnershipClaim<'_>) -> Result<(), ServiceError> {
+        let claimant = self.catalog.load_claimant(&claim.object)?;
         let is_own = claimant.is_some_and(|claimant| claimant.organisation == claim.organisation);
         if is_own && self.catalog.owner(&claim.object)?.is_none() && !self.is_on_hold(&claim.object)? {
             self.catalog.set_claimant(&claim.object, None)?;
@@ -96,14 +96,14 @@ impl Publisher {
         document: &[u8],
     ) -> Result<Vec<ReplacedContent>, ServiceError> {
         let mut replaced = Vec::new();
-        for view in self.draft_views(media_type, document)? {
+        for view in self.parse_draft_views(media_type, document)? {
             let object = view.share().uuid;
             let whole = |owner| ReplacedContent { id: object.hyphenated(), object, owner, is_superseded: true };
             replaced.extend(self.catalog.owner(&object)?.map(whole));
 
             if view.share().media_type == STIX_MEDIA_TYPE {
-                let stix =
-                    to_stix(&self.catalog.formats, &view).map_err(|error| ServiceError::usage(error.to_string()))?;
+                let stix = to_stix(&self.catalog.formats, &view)
+                    .map_err(|error| ServiceError::usage_error(error.to_string()))?;
                 replaced.extend(
                     self.catalog.find_replaced_stix(stix.objects.iter().map(|object| object.json.as_str()), None)?,
                 );

@@ -90,7 +90,8 @@ impl Publisher {
         native: PublishDocument,
     ) -> Result<PublishResponse, ServiceError> {
         let mode = PublishMode::Order(PublishParameters::default());
-        self.release(ReleaseRequest { native, mode, publisher: None, hold_s: None, store_unreleased: true }).await
+        self.release_or_hold(ReleaseRequest { native, mode, publisher: None, hold_s: None, store_unreleased: true })
+            .await
     }
 
     /// Runs a file through intake, and records the resulting amendments in `parameters`.
@@ -103,7 +104,7 @@ impl Publisher {
     ) -> Result<(Vec<u8>, PublishParameters), ServiceError> {
         self.run_blocking_with_service(move |service| {
             let format = service.find_format(parameters.media_type.as_deref());
-            let destroy_by = destroy_by::requested_time(&parameters, service.log.now());
+            let destroy_by = destroy_by::requested_destroy_by_time(&parameters, service.log.now());
             let options = IntakeOptions { matchable: options.matchable || parameters.matchable, destroy_by, ..options };
             let (native, amendments) = normalise::prepare_document(service, format, bytes, options, user)?;
 
@@ -133,7 +134,7 @@ impl Publisher {
     }
 
     /// Publishes a document now, or puts it on hold.
-    pub async fn release(self: &Arc<Self>, request: ReleaseRequest) -> Result<PublishResponse, ServiceError> {
+    pub async fn release_or_hold(self: &Arc<Self>, request: ReleaseRequest) -> Result<PublishResponse, ServiceError> {
         self.release_and_propagate(request, PublishCaller::Service).await
     }
 
@@ -148,7 +149,7 @@ impl Publisher {
                 return publish_as_service(service, &request);
             }
 
-            let feed_head = service.catalog.head()?;
+            let feed_head = service.catalog.feed_head()?;
             let mut response = publish_document(service, &request, caller)?;
             republish::propagate_after_release(service, feed_head, &mut response);
             Ok(response)
@@ -178,15 +179,15 @@ impl Publisher {
         let snapshot = self.membership.snapshot();
         let mut addressing = Addressing { only: query.only, ..Addressing::default() };
         for text in split_at_commas(&query.to) {
-            let hub = snapshot.roster.find(text).map_err(ServiceError::usage)?;
+            let hub = snapshot.roster.find(text).map_err(ServiceError::usage_error)?;
             addressing.to.insert(hub.id);
         }
 
         for text in split_at_commas(&query.group) {
             let group = snapshot.groups.values().find(|group| group.name == text || group.id.to_string() == text);
             let Some(group) = group else {
-                return Err(ServiceError::usage(format!("this hub is in no sharing group `{text}`"))
-                    .hint("`cresset status` lists its groups"));
+                return Err(ServiceError::usage_error(format!("this hub is in no sharing group `{text}`"))
+                    .with_hint("`cresset status` lists its groups"));
             };
             addressing.groups.insert(group.id);
         }
@@ -195,7 +196,7 @@ impl Publisher {
 
     /// Fails if the first roster is unconfirmed, the hub is leaving, or the disk is full (at once, and not after a timeout).
     pub(crate) fn check_may_publish(&self) -> Result<(), ServiceError> {
-        self.first_contact.check(self.log.now())?;
+        self.first_contact.require_confirmed_roster(self.log.now())?;
         self.log.leaving.check_not_leaving()?;
         match self.store.trouble() {
             Some(StorageProblem::Full) => Err(StoreError::DiskFull { path: self.store.path().to_owned() }.into()),
@@ -217,15 +218,15 @@ impl Publisher {
 /// Takes trial policies from the start of a body. They are not in force, so they must never decide a release.
 fn split_off_trial_policies(body: &mut Vec<u8>, length: u64, query: &PublishQuery) -> Result<String, ServiceError> {
     if !query.dry_run || query.plan_out || query.plan_bytes.is_some() {
-        return Err(ServiceError::usage("trial policies can only be used in a dry run, without a plan file"));
+        return Err(ServiceError::usage_error("trial policies can only be used in a dry run, without a plan file"));
     }
     String::from_utf8(split_off_prefix(body, length)?)
-        .map_err(|_| ServiceError::usage("the policies are not UTF-8 text"))
+        .map_err(|_| ServiceError::usage_error("the policies are not UTF-8 text"))
 }
 
 /// Fails if a query sets anything that its saved plan has fixed.
 fn check_options_for_saved_plan(query: &PublishQuery, options: IntakeOptions) -> Result<(), ServiceError> {
-    let conflict = if query.is_addressed() || query.dry_run || options != IntakeOptions::default() {
+    let conflict = if query.names_recipients_or_lane() || query.dry_run || options != IntakeOptions::default() {
         "recipients, a lane, a label, a distribution or a dry run"
     } else if query.destroy_by.is_some() || query.retention.is_some() {
         "a destroy-by time or retention class"
@@ -236,7 +237,7 @@ fn check_options_for_saved_plan(query: &PublishQuery, options: IntakeOptions) ->
     } else {
         return Ok(());
     };
-    Err(ServiceError::usage(format!("a saved plan cannot be combined with {conflict}")))
+    Err(ServiceError::usage_error(format!("a saved plan cannot be combined with {conflict}")))
 }
 
 /// Plans a document, and reports what publishing it would do. Nothing is released.
@@ -248,7 +249,7 @@ fn dry_run(
     query: &PublishQuery,
 ) -> Result<PublishResponse, ServiceError> {
     let mut plans = publish::parse_and_plan(service, native, parameters)?;
-    suppressed::screen_plans(service, &mut plans, user)?;
+    suppressed::flag_suppressed_plans(service, &mut plans, user)?;
 
     // A refusal is an error for a single object, or if the plan is to be saved. Otherwise it is reported with its object.
     if query.plan_out || plans.len() == 1 {
@@ -258,7 +259,7 @@ fn dry_run(
     // Work out the effects on earlier versions, and on other stored objects.
     mark_unreleased_for_storage(service, &mut plans)?;
     for planned in &mut plans {
-        publish::preview_supersession(service, planned, parameters)?;
+        publish::attach_supersession_preview(service, planned, parameters)?;
     }
     let mut forecasts =
         forecast_affected_objects(service, native, &plans, parameters, query.confirm_withdrawals)?.into_iter();
@@ -304,7 +305,7 @@ pub fn parse_intake_options(label: Option<&str>, distribution: Option<&str>) -> 
     let distribution = distribution.map(|name| match name.trim().to_lowercase().as_str() {
         "connected" | "2" => Ok(2),
         "all" | "3" => Ok(3),
-        _ => Err(ServiceError::usage("invalid distribution: expected `connected` (2) or `all` (3)")),
+        _ => Err(ServiceError::usage_error("invalid distribution: expected `connected` (2) or `all` (3)")),
     });
     let label = label.map(parse_tlp).transpose()?;
     Ok(IntakeOptions { label, distribution: distribution.transpose()?, ..IntakeOptions::default() })
@@ -312,7 +313,7 @@ pub fn parse_intake_options(label: Option<&str>, distribution: Option<&str>) -> 
 
 fn parse_tlp(text: &str) -> Result<Tlp, ServiceError> {
     Tlp::from_user_input(text)
-        .ok_or_else(|| ServiceError::usage("invalid label: expected clear, green, amber, amber+strict or red"))
+        .ok_or_else(|| ServiceError::usage_error("invalid label: expected clear, green, amber, amber+strict or red"))
 }
 
 /// Splits off the bytes that precede the document.
@@ -323,7 +324,7 @@ pub(in crate::publish) fn split_off_prefix(body: &mut Vec<u8>, length: u64) -> R
     }
 
     let Some(length) = usize::try_from(length).ok().filter(|length| *length <= body.len()) else {
-        return Err(ServiceError::usage("the request body is shorter than its declared prefix"));
+        return Err(ServiceError::usage_error("the request body is shorter than its declared prefix"));
     };
     let document = body.split_off(length);
     Ok(std::mem::replace(body, document))
@@ -335,7 +336,7 @@ pub(in crate::publish) fn encode_plan(
     parameters: &PublishParameters,
 ) -> Result<EncodedPlanFile, ServiceError> {
     let file = publish::build_plan_file(service, plans, parameters)?;
-    let bytes = file.to_bytes().map_err(ServiceError::usage)?;
+    let bytes = file.to_bytes().map_err(ServiceError::usage_error)?;
     Ok(EncodedPlanFile { digest: file.digest().to_string(), file: BASE64.encode(&bytes) })
 }
 

@@ -34,7 +34,7 @@ pub fn execute_plans(
             (planned.plan.object, planned.parsed.object.units.octets())
         });
     for batch in batches {
-        execute_batch(&mut pipeline, batch, parameters);
+        prepare_and_submit_batch(&mut pipeline, batch, parameters);
     }
 
     pipeline.wait_for_all();
@@ -42,7 +42,7 @@ pub fn execute_plans(
 }
 
 /// Prepares a batch of plans, each with its place in the document, and submits them in order.
-fn execute_batch(
+fn prepare_and_submit_batch(
     pipeline: &mut AppendPipeline<'_>,
     batch: Vec<(usize, PlannedPublish)>,
     parameters: &PublishParameters,
@@ -67,7 +67,7 @@ fn execute_batch(
 }
 
 /// Logs "superseded" notices for versions that are in the log already. The caller holds the locks on their objects.
-pub(in crate::publish) fn execute_notices(
+pub(in crate::publish) fn log_supersession_notices(
     service: &Publisher,
     notices: Vec<SupersessionNotice>,
 ) -> Vec<ExecutionOutcome> {
@@ -118,7 +118,7 @@ fn submit_prepared<'a>(
         Ok(PrepareOutcome::Append(append)) if grant_lock.is_some() => {
             return append_with_grants(pipeline, position, planned, append);
         }
-        Ok(PrepareOutcome::Append(append)) => return pipeline.enqueue(position, planned, append),
+        Ok(PrepareOutcome::Append(append)) => return pipeline.enqueue_and_submit_if_full(position, planned, append),
 
         // Do not wait here: a feed of mostly known objects must not cost a flush for each.
         Ok(PrepareOutcome::Repeated(first)) => {
@@ -139,7 +139,7 @@ fn append_with_grants(
     append: ObjectLeaves,
 ) {
     let granted_keys = append.granted.clone();
-    pipeline.enqueue(position, planned, append);
+    pipeline.enqueue_and_submit_if_full(position, planned, append);
     pipeline.wait_for_all();
 
     let is_logged = match pipeline.outcomes.get(&position) {

@@ -311,7 +311,7 @@ fn build_release_leaf(
 
 /// Encodes the part of a RELEASE leaf that an auditor reads: the decision table and its extensions.
 fn encode_release_audit(service: &Publisher, planned: &PlannedPublish) -> Result<Vec<u8>, PublishError> {
-    let mut audit = planned.plan.audit.to_record(planned.interventions())?;
+    let mut audit = planned.plan.audit.to_record(planned.collect_interventions())?;
 
     // If an import goes to no other hub, it gets no PUBLISH entry, so record its origin here.
     let has_room = audit.len() + 2 * SHARE_BYTES_MAX <= RELEASE_AUDIT_BYTES_MAX;

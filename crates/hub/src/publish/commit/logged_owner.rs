@@ -59,7 +59,7 @@ fn find_owning_organisation(service: &Publisher, planned: &PlannedPublish) -> Re
     }
 
     let object = &planned.plan.object;
-    let Some(Claimant { organisation, version }) = service.catalog.claimant(object)? else { return Ok(None) };
+    let Some(Claimant { organisation, version }) = service.catalog.load_claimant(object)? else { return Ok(None) };
     let is_owner = version.is_none_or(|claimed| claimed == planned.plan.version)
         || service.catalog.owner(object)? == Some(Owner::Organisation(organisation));
     Ok(is_owner.then_some(organisation))

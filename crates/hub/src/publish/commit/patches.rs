@@ -15,7 +15,7 @@ use cresset_protocol::object::patch::{PATCH_BYTES_MAX, Patch, PatchBase};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
-use crate::catalog::ownership::{own_versions, release_table};
+use crate::catalog::ownership::{load_release_table, own_versions};
 use crate::catalog::views::ReleasedView;
 use crate::log::erasures::version_at;
 use crate::membership::MembershipSnapshot;
@@ -145,7 +145,7 @@ impl SentView {
 
         let catalog = &service.catalog;
         let leaf = catalog.views_of_copy(copy)?.into_iter().find(|view| !view.is_direct && is_wanted(view));
-        let (Some(leaf), Some(table)) = (leaf, release_table(catalog, copy)?) else { return Ok(None) };
+        let (Some(leaf), Some(table)) = (leaf, load_release_table(catalog, copy)?) else { return Ok(None) };
         if is_retracted(service, &leaf)? {
             return Ok(None);
         }

@@ -87,7 +87,12 @@ impl<'a> AppendPipeline<'a> {
     }
 
     /// Adds an object to the next round, and submits that once it is full.
-    pub(in crate::publish) fn enqueue(&mut self, position: usize, planned: PlannedPublish, append: ObjectLeaves) {
+    pub(in crate::publish) fn enqueue_and_submit_if_full(
+        &mut self,
+        position: usize,
+        planned: PlannedPublish,
+        append: ObjectLeaves,
+    ) {
         self.queued_leaves += append.leaves.len();
         self.queued_bytes += append.total_bytes();
         self.pending_objects.insert(planned.plan.object);

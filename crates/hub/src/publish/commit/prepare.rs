@@ -89,7 +89,7 @@ pub(in crate::publish) fn prepare_append<'a>(
 
     // Each group of hubs that shares an announced view needs an audience key.
     let maker = service.log.leaf_maker(parameters.urgent);
-    if !reserve_audience_keys(service, &snapshot, &maker, planned, &changes, grants) {
+    if !lock_key_grants_if_needed(service, &snapshot, &maker, planned, &changes, grants) {
         return Ok(PrepareOutcome::NeedsGrant);
     }
 
@@ -97,7 +97,7 @@ pub(in crate::publish) fn prepare_append<'a>(
 
     // Check again, because the membership may have changed while a large object was encrypted.
     let membership_check = check_membership(service, &service.membership.snapshot(), planned);
-    if let Err(error) = membership_check.and_then(|()| derived::record_inputs(service, planned)) {
+    if let Err(error) = membership_check.and_then(|()| derived::record_and_recheck_inputs(service, planned)) {
         append.forget_granted_keys(service);
         return Err(error);
     }
@@ -105,7 +105,7 @@ pub(in crate::publish) fn prepare_append<'a>(
 }
 
 /// Takes the lock for new key grants if that is allowed and needed. `false` if a key is missing and may not be granted.
-fn reserve_audience_keys<'a>(
+fn lock_key_grants_if_needed<'a>(
     service: &'a Publisher,
     snapshot: &MembershipSnapshot,
     maker: &LeafMaker<'_>,
@@ -123,7 +123,7 @@ fn reserve_audience_keys<'a>(
             *grant_lock = audiences.lock_for_new_grants(snapshot, service.me, maker.time, hub_groups);
             true
         }
-        KeyGrants::Forbidden => audiences.are_in_force(snapshot, service.me, maker.time, hub_groups),
+        KeyGrants::Forbidden => audiences.all_have_logged_keys(snapshot, service.me, maker.time, hub_groups),
     }
 }
 
@@ -191,7 +191,7 @@ fn finish_without_append(
     match previous {
         Some(PreviousPublish { leaf }) => {
             // Record the inputs even for a repeated publish, so that a user can add ones that were omitted the first time.
-            derived::record_inputs(service, planned)?;
+            derived::record_and_recheck_inputs(service, planned)?;
             Ok(PrepareOutcome::Repeated(leaf))
         }
         None if planned.store_unreleased => Ok(PrepareOutcome::Repeated(None)),
@@ -317,7 +317,7 @@ fn check_membership(
 ) -> Result<(), PublishError> {
     // An emergency stop must not prevent this hub from applying a stricter label locally.
     if !planned.plan.releases_nothing() {
-        service.log.may_log_release().map_err(PublishError::Halted)?;
+        service.log.check_may_log_release().map_err(PublishError::Halted)?;
     }
 
     let mut recipients = planned.plan.views.iter().flat_map(|view| &view.hubs);

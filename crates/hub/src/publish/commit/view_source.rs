@@ -91,7 +91,7 @@ pub(in crate::publish) fn build_view_source<'p>(
 ) -> Result<ViewSource<'p>, PublishError> {
     let object = &planned.parsed.object;
     if has_versions {
-        refuse_foreign_version(service, object)?;
+        refuse_outdated_or_foreign(service, object)?;
     }
 
     let (root, source) = if let Some(foreign) = planned.foreign.as_deref() {
@@ -148,7 +148,7 @@ fn new_seed(service: &Publisher, object: &CtiObject) -> AttributeSeed {
 }
 
 /// Rejects an outdated version, or another hub's UUID, which every recipient would hold for review.
-fn refuse_foreign_version(service: &Publisher, object: &CtiObject) -> Result<(), PublishError> {
+fn refuse_outdated_or_foreign(service: &Publisher, object: &CtiObject) -> Result<(), PublishError> {
     let versions = accepted_versions(&service.store, &object.uuid)?;
     if let Some(record) = versions.iter().find(|record| record.origin != service.me) {
         let origin = service.membership.snapshot().roster.hub(&record.origin).map(|hub| hub.domain.clone());

@@ -71,7 +71,7 @@ pub(crate) fn find_transitive_dependents(
     while let Some(uuid) = inputs.pop() {
         for dependent in find_direct_dependents(service, &uuid)? {
             let object = dependent.record.object;
-            let served = service.catalog.current(&object.uuid)?.live();
+            let served = service.catalog.current_version(&object.uuid)?.live();
             if served.is_none_or(|served| served.object.version != object.version) {
                 continue;
             }

@@ -122,7 +122,7 @@ fn input_error(input: ObjectUuid, fault: InputErrorKind) -> PublishError {
 /// Pins each unversioned input to its current version, so that a delayed publish does not pick up a later one.
 pub(super) fn pin_input_versions(catalog: &Catalog, inputs: &DerivationInputs) -> Result<DerivationInputs, StoreError> {
     let pinned = |input: &DerivationInput| -> Result<DerivationInput, StoreError> {
-        let current = if input.version.is_none() { catalog.current(&input.uuid)?.live() } else { None };
+        let current = if input.version.is_none() { catalog.current_version(&input.uuid)?.live() } else { None };
         Ok(DerivationInput { uuid: input.uuid, version: current.map(|record| record.object.version).or(input.version) })
     };
     inputs.0.iter().map(pinned).collect()
@@ -193,7 +193,8 @@ fn resolve_input(
 
 fn attach_inherited_inputs(service: &Publisher, plans: &mut [PlannedPublish]) -> Result<(), PublishError> {
     for plans in plans.chunks_mut(PREFETCHED) {
-        let _prefetch = lineage::prefetch(&service.store, plans.iter().map(|planned| planned.plan.object));
+        let _prefetch =
+            lineage::prefetch_sources_and_dependents(&service.store, plans.iter().map(|planned| planned.plan.object));
         for planned in plans {
             planned.derivation = match validate_inherited_inputs(service, planned) {
                 Err(PublishError::Input(error)) => Derivation::Refused(InputError { input: None, ..error }),
@@ -220,7 +221,7 @@ fn validate_inherited_inputs(service: &Publisher, planned: &PlannedPublish) -> R
 
 /// Records an object's sources before it is logged, then fails if one has been withdrawn since planning. This order ensures that a
 /// concurrent withdrawal finds the record.
-pub(super) fn record_inputs(service: &Publisher, planned: &PlannedPublish) -> Result<(), PublishError> {
+pub(super) fn record_and_recheck_inputs(service: &Publisher, planned: &PlannedPublish) -> Result<(), PublishError> {
     let Some(sources) = planned.derivation.sources() else { return Ok(()) };
     lineage::store_sources(&service.catalog, planned.plan.object, planned.plan.version, sources.clone())?;
     for source in sources {

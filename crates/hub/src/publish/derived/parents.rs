@@ -23,7 +23,7 @@ impl Publisher {
     /// The other hubs that are known to hold what this hub received of an object: its publisher, and those that share the key of
     /// its envelope. Hubs that were given another view, or a direct delivery, are not known.
     pub fn find_other_holders(&self, id: &ObjectUuid) -> Result<BTreeSet<HubId>, StoreError> {
-        let Some(record) = self.catalog.current(id)?.live() else { return Ok(BTreeSet::new()) };
+        let Some(record) = self.catalog.current_version(id)?.live() else { return Ok(BTreeSet::new()) };
         let mut hubs = find_received_leaf(self, &record)?.map_or_else(|| [record.origin].into(), |leaf| leaf.hubs);
         hubs.remove(&self.me);
         Ok(hubs)

@@ -64,7 +64,7 @@ impl RaisedParts {
             .filter(|copy| copy.object.version > base.object.version && among.contains(&copy.object.version));
         for copy in later.by_ref().take(LATER_VERSIONS_MAX) {
             let load_units = || Ok(catalog.open_if_readable(&copy.object)?.map(|view| view.units().clone()));
-            raised.compare_versions(catalog, base, &load_classes(catalog, copy)?, load_units, now)?;
+            raised.add_raised_markings(catalog, base, &load_classes(catalog, copy)?, load_units, now)?;
         }
         raised.has_gaps |= later.next().is_some();
 
@@ -105,7 +105,7 @@ impl RaisedParts {
         let copies = load_readable_copies(catalog, source)?;
         if let Some(base) = select_base_copy(&copies) {
             let classes = BTreeSet::from_iter(draft.units.markings()).into_iter().map(MarkingClass::from).collect();
-            raised.compare_versions(catalog, base, &classes, || Ok(Some(draft.units.clone())), now)?;
+            raised.add_raised_markings(catalog, base, &classes, || Ok(Some(draft.units.clone())), now)?;
         }
         Ok(raised)
     }
@@ -144,7 +144,7 @@ impl RaisedParts {
     }
 
     /// Adds the markings that a later version raises on fields of `base`.
-    fn compare_versions(
+    fn add_raised_markings(
         &mut self,
         catalog: &Catalog,
         base: &ObjectRecord,
@@ -158,11 +158,11 @@ impl RaisedParts {
         if base_classes.iter().all(|before| later_classes.iter().all(|after| may_quote(before, after, now))) {
             return Ok(());
         }
-        self.compare_all_fields(catalog, base, later_units, now)
+        self.record_raised_fields(catalog, base, later_units, now)
     }
 
     /// Opens both versions, and compares the markings of each field of `base`.
-    fn compare_all_fields(
+    fn record_raised_fields(
         &mut self,
         catalog: &Catalog,
         base: &ObjectRecord,
@@ -182,13 +182,18 @@ impl RaisedParts {
         };
 
         for hash in before.fields.keys() {
-            self.compare_field(&before.find_classes(hash), &after.find_classes(hash), now);
+            self.record_field_if_raised(&before.find_classes(hash), &after.find_classes(hash), now);
         }
         Ok(())
     }
 
     /// A field can occur under several markings. It is restricted if it gains one, and no occurrence is as open as before.
-    fn compare_field(&mut self, old_classes: &[&MarkingClass], new_classes: &[&MarkingClass], now: UnixSeconds) {
+    fn record_field_if_raised(
+        &mut self,
+        old_classes: &[&MarkingClass],
+        new_classes: &[&MarkingClass],
+        now: UnixSeconds,
+    ) {
         for old in old_classes {
             if new_classes.iter().any(|new| may_quote(old, new, now)) {
                 continue;
@@ -236,7 +241,7 @@ fn list_unreadable_versions(
         unread.push((successor.version, MarkingClass::from(&successor.marking)));
     }
 
-    if let CurrentVersion::Withdrawn(current) = catalog.current(&source.uuid)?
+    if let CurrentVersion::Withdrawn(current) = catalog.current_version(&source.uuid)?
         && current.is_content_lost()
     {
         unread.extend(strictest_class(&current).map(|class| (current.object.version, class)));

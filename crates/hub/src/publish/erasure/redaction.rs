@@ -56,7 +56,7 @@ impl RedactedView {
         front.and_then(|()| stored.write_all(payload)).map_err(StoreError::of_stream)?;
         // No envelope matches this copy. `ownership::is_redacted_here` detects that by the missing header.
         let record = ObjectRecord { header: None, data_key: None, units: view.units().len() as u64, ..record.clone() };
-        catalog.new_object(record, view.units(), stored.finish(view.units(), None)?, None)
+        catalog.index_and_prepare_object(record, view.units(), stored.finish(view.units(), None)?, None)
     }
 }
 

@@ -51,7 +51,7 @@ pub(in crate::publish) fn store_if_embargoed(service: &Publisher, planned: &mut 
 }
 
 /// Releases each object when it is due.
-pub async fn run(service: Arc<Publisher>) {
+pub async fn run_embargo_releases(service: Arc<Publisher>) {
     let mut embargoes = EmbargoSchedule::default();
     loop {
         if let Err(error) = cresset_tasks::block_in_place(|| embargoes.release_due(&service)) {
@@ -88,7 +88,7 @@ impl EmbargoSchedule {
 
     /// Finds newly stored objects under embargo. Skips the scan if the change feed has not advanced.
     fn scan_new_objects(&mut self, service: &Publisher, now: UnixSeconds) -> Result<(), StoreError> {
-        let head = Some(service.catalog.head()?);
+        let head = Some(service.catalog.feed_head()?);
         if head == self.head {
             return Ok(());
         }
@@ -131,7 +131,7 @@ fn load_embargoed_version(service: &Publisher, record: &ObjectRecord) -> Result<
 
 /// Releases the current version with its original addressing. Returns `false` if it must be retried.
 fn release_after_embargo(service: &Publisher, uuid: &ObjectUuid) -> Result<bool, PublishError> {
-    let record = service.catalog.current(uuid)?.live().filter(|record| record.origin == service.me);
+    let record = service.catalog.current_version(uuid)?.live().filter(|record| record.origin == service.me);
     let Some(record) = record else { return Ok(true) };
     let Some(waiting) = load_embargoed_version(service, &record)? else { return Ok(true) };
     let Some((_, Some(view))) = service.open_local_version(uuid)? else { return Ok(true) };

@@ -183,7 +183,7 @@ pub(crate) fn stop_restored_holds(store: &cresset_provenance::Store) -> Result<(
 }
 
 /// Releases each publish when it is due.
-pub async fn run(service: Arc<Publisher>) {
+pub async fn run_hold_releases(service: Arc<Publisher>) {
     loop {
         let next = cresset_tasks::block_in_place(|| release_due(&service));
         let pause = match next {
@@ -265,7 +265,7 @@ fn execute_held(service: &Publisher, number: QueueNumber, held: &HeldPublish) ->
 
     // The roster, the policy or the suppression list may have changed during the window.
     let (mut plans, parameters) = replan_after_hold(service, native, &approved).map_err(classify_error)?;
-    suppressed::screen_release(service, &mut plans, held.publisher).map_err(classify_error)?;
+    suppressed::screen_and_withdraw_outdated(service, &mut plans, held.publisher).map_err(classify_error)?;
 
     // Update review cases only at release, because a cancelled publish must not open or close any.
     let resolved_cases =
@@ -301,7 +301,10 @@ fn check_may_release(service: &Publisher, held: &HeldPublish) -> Result<(), Held
         return Err(HeldReleaseError::Permanent(reason.to_owned()));
     }
 
-    service.first_contact.check(service.log.now()).map_err(|refusal| HeldReleaseError::Transient(refusal.message))?;
+    service
+        .first_contact
+        .require_confirmed_roster(service.log.now())
+        .map_err(|refusal| HeldReleaseError::Transient(refusal.message))?;
     service.log.leaving.check_not_leaving().map_err(|refusal| HeldReleaseError::Permanent(refusal.message))
 }
 
@@ -340,10 +343,12 @@ impl From<HoldError> for ServiceError {
     fn from(error: HoldError) -> Self {
         match error {
             HoldError::Store(error) => error.into(),
-            HoldError::GoingOut => Self::retryable_error(error).hint("look at `cresset publish waiting` in a moment"),
-            HoldError::Gone(_) => Self::not_found_text(error.to_string())
-                .hint("`cresset publish waiting` lists held publishes; a completed release cannot be cancelled"),
-            HoldError::Codec(_) => Self::integrity(error.to_string()),
+            HoldError::GoingOut => {
+                Self::retryable_error(error).with_hint("look at `cresset publish waiting` in a moment")
+            }
+            HoldError::Gone(_) => Self::not_found_with_message(error.to_string())
+                .with_hint("`cresset publish waiting` lists held publishes; a completed release cannot be cancelled"),
+            HoldError::Codec(_) => Self::integrity_error(error.to_string()),
         }
     }
 }

@@ -14,7 +14,7 @@ use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 
-use crate::catalog::ownership::{own_versions, release_table};
+use crate::catalog::ownership::{load_release_table, own_versions};
 use crate::config::RetentionPeriod;
 use crate::error::ServiceError;
 use crate::order::{PublishParameters, destroy_by_of};
@@ -39,14 +39,18 @@ pub(in crate::publish) fn resolve_retention_class(
 pub(in crate::publish) fn parse_time(text: &str, now: UnixSeconds) -> Result<UnixSeconds, ServiceError> {
     let start_of_day = || Some(Date::strptime("%Y-%m-%d", text).ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp());
     let time = text.parse::<Timestamp>().ok().or_else(start_of_day).ok_or_else(|| {
-        ServiceError::usage("invalid destroy-by time").hint("use a form like 2027-06-30 or 2027-06-30T12:00:00Z")
+        ServiceError::usage_error("invalid destroy-by time")
+            .with_hint("use a form like 2027-06-30 or 2027-06-30T12:00:00Z")
     })?;
     let time = u64::try_from(time.as_second()).ok().filter(|time| *time > now.0);
-    time.map(UnixSeconds).ok_or_else(|| ServiceError::usage("the destroy-by time has passed already"))
+    time.map(UnixSeconds).ok_or_else(|| ServiceError::usage_error("the destroy-by time has passed already"))
 }
 
 /// The destroy-by time that the options give to a version published at `now`.
-pub(in crate::publish) fn requested_time(parameters: &PublishParameters, now: UnixSeconds) -> Option<UnixSeconds> {
+pub(in crate::publish) fn requested_destroy_by_time(
+    parameters: &PublishParameters,
+    now: UnixSeconds,
+) -> Option<UnixSeconds> {
     let by_class = parameters.retain_s.map(|seconds| UnixSeconds(now.0.saturating_add(seconds)));
     by_class.into_iter().chain(parameters.destroy_by).min()
 }
@@ -62,7 +66,8 @@ pub(in crate::publish) fn is_kept_beyond(
     }
 
     // The record has the earliest time of any unit, so it only stands in for a lost table.
-    let published = release_table(&service.catalog, copy)?.map_or(copy.retain_until, |table| destroy_by_of(&table));
+    let published =
+        load_release_table(&service.catalog, copy)?.map_or(copy.retain_until, |table| destroy_by_of(&table));
     Ok(published.is_none_or(|published| time < published))
 }
 
@@ -72,7 +77,7 @@ pub(in crate::publish) fn apply_to_object(
     object: &mut CtiObject,
     parameters: &PublishParameters,
 ) -> Result<(), PublishError> {
-    let period = read_retention_tags(service, object)?.into_iter().chain(parameters.retain_s).min();
+    let period = retention_seconds_from_tags(service, object)?.into_iter().chain(parameters.retain_s).min();
     let by_class = period.map(|seconds| end_of_period(service, object, seconds)).transpose()?;
     let planned = parameters.amendments.get(&(object.uuid, object.version)).and_then(|amended| amended.destroy_by);
     let destroy_by = [by_class, planned, parameters.destroy_by].into_iter().flatten().min();
@@ -86,7 +91,7 @@ pub(in crate::publish) fn apply_to_object(
     Ok(())
 }
 
-fn read_retention_tags(service: &Publisher, object: &CtiObject) -> Result<Option<u64>, PublishError> {
+fn retention_seconds_from_tags(service: &Publisher, object: &CtiObject) -> Result<Option<u64>, PublishError> {
     let classes = |role| -> Vec<String> {
         let tags = labels(service.catalog.formats.schema(&object.media_type), &object.units, role);
         tags.iter().filter_map(|tag| parse_retention_tag(tag)).map(str::to_owned).collect()
@@ -120,6 +125,6 @@ fn end_of_period(service: &Publisher, object: &CtiObject, seconds: u64) -> Resul
 
     // A clock that was set back must not make the same period look shorter.
     let end = UnixSeconds(now.max(record.stored).0.saturating_add(seconds));
-    let published = release_table(&service.catalog, record)?.and_then(|table| destroy_by_of(&table));
+    let published = load_release_table(&service.catalog, record)?.and_then(|table| destroy_by_of(&table));
     Ok(published.map_or(end, |published| published.min(end)))
 }

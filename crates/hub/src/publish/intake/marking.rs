@@ -16,7 +16,7 @@ pub(in crate::publish) fn apply_labels(
     parsed: &mut ParsedObject,
 ) -> Result<(), PublishError> {
     engine.label(&mut parsed.object);
-    answers.apply_signs(format, parsed).map_err(PublishError::Parse)
+    answers.apply_text_restrictions(format, parsed).map_err(PublishError::Parse)
 }
 
 /// Runs the detectors, which split units, and warns of units that are restricted because they repeat a restricted

@@ -69,8 +69,11 @@ pub fn prepare_document(
     user: Option<u32>,
 ) -> Result<(Vec<u8>, EventAmendments), PublishError> {
     // An operator may also approve or explain an edition, which must then be the document that a publish would plan.
-    let bytes =
-        if is_imported_edition(&bytes) { identify_edition(service, &bytes, None)?.edition.document } else { bytes };
+    let bytes = if is_imported_edition(&bytes) {
+        screen_and_identify_edition(service, &bytes, None)?.edition.document
+    } else {
+        bytes
+    };
     let (mut document, mut amendments) = normalise_and_amend(service, format, bytes, options, user)?;
     if related::applies_to_format(format) {
         document = related::renumber_resent(service, document, &mut amendments, options.matchable)?;
@@ -86,7 +89,7 @@ pub(in crate::publish) struct ScreenedEdition {
 }
 
 /// Gives an imported edition its UUIDs. Values that any hub erased are left out, because refusing the list would stop the feed for good.
-pub(in crate::publish) fn identify_edition(
+pub(in crate::publish) fn screen_and_identify_edition(
     service: &Publisher,
     document: &[u8],
     owner: Option<ObjectUuid>,
@@ -137,7 +140,7 @@ fn normalise_and_amend(
     let secret = load_uuid_secret(service)?;
     let mut normalised = normalise_with_secret(service, format, bytes, &secret)?;
     if related::applies_to_format(format) {
-        normalised.document = related::separate_reused_ids(service, normalised.document, &secret)?;
+        normalised.document = related::reassign_reused_uuids(service, normalised.document, &secret)?;
     }
 
     if options.label.is_none() && options.distribution.is_none() && !normalised.lacks_timestamp {
@@ -253,7 +256,7 @@ fn assign_version_by_content(
 ) -> Result<ObjectVersion, PublishError> {
     let digest = domain::NATIVE.digest(&[&secret[..], &content_digest[..], &codec::encode(overrides)[..]]);
     let last_assigned = load_assigned_version(service, uuid)?;
-    let (newest_stored, is_outdated) = inspect_newest_version(service, uuid, options)?;
+    let (newest_stored, is_outdated) = newest_version_and_renumber_flag(service, uuid, options)?;
 
     // The same content keeps its version, if that is not stored yet or is still good.
     if let Some((version, assigned_digest)) = &last_assigned {
@@ -273,7 +276,7 @@ fn assign_version_by_content(
 }
 
 /// The number of the newest local version, and whether even unchanged content needs a later one.
-fn inspect_newest_version(
+fn newest_version_and_renumber_flag(
     service: &Publisher,
     uuid: &ObjectUuid,
     options: IntakeOptions,

@@ -57,17 +57,17 @@ impl Publisher {
 
     /// Decodes a plan file, if this hub made it and it has not expired.
     pub fn read_plan(&self, file: &[u8]) -> Result<PlanFile, ServiceError> {
-        let plan = PlanFile::from_bytes(file).map_err(ServiceError::integrity)?;
+        let plan = PlanFile::from_bytes(file).map_err(ServiceError::integrity_error)?;
         if plan.hub != self.me {
-            return Err(ServiceError::usage("that plan was made by another hub"));
+            return Err(ServiceError::usage_error("that plan was made by another hub"));
         }
 
         let now = self.log.now();
         // The date is the plan's own claim; one in the future would never expire.
         if plan.made > now || plan_expiry(&plan) <= now {
             let days = PLAN_SECONDS_MAX / 86_400;
-            return Err(ServiceError::usage(format!("the plan was not made within the last {days} days"))
-                .hint("`cresset publish FILE --dry-run --plan-out PLAN` makes a new one"));
+            return Err(ServiceError::usage_error(format!("the plan was not made within the last {days} days"))
+                .with_hint("`cresset publish FILE --dry-run --plan-out PLAN` makes a new one"));
         }
         Ok(plan)
     }

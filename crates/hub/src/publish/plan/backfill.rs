@@ -36,7 +36,7 @@ pub(crate) fn plan_history(
     let planner = Planner::new(service, snapshot, &engine, &PublishParameters::default())?;
 
     let mut plans = Vec::with_capacity(candidates.len());
-    for planned in parallel::PUBLISH.map(candidates, |candidate| plan_candidate(&planner, candidate)) {
+    for planned in parallel::PUBLISH.map(candidates, |candidate| plan_history_candidate(&planner, candidate)) {
         match planned {
             Ok(planned) => plans.extend(planned),
             Err(error) if error.is_transient() => return Err(error),
@@ -45,11 +45,14 @@ pub(crate) fn plan_history(
     }
 
     derived::attach_inputs(service, &mut plans, None)?;
-    suppressed::screen_plans(service, &mut plans, None)?;
+    suppressed::flag_suppressed_plans(service, &mut plans, None)?;
     Ok(plans)
 }
 
-fn plan_candidate(planner: &Planner<'_>, candidate: &HistoryCandidate) -> Result<Option<PlannedPublish>, PublishError> {
+fn plan_history_candidate(
+    planner: &Planner<'_>,
+    candidate: &HistoryCandidate,
+) -> Result<Option<PlannedPublish>, PublishError> {
     let HistoryCandidate { copy, earlier, record, hubs } = candidate;
     let service = planner.service;
     let view = service.catalog.open_if_readable(&copy.object)?;

@@ -8,7 +8,7 @@ use cresset_protocol::object::marking::Tlp;
 
 use crate::order::{PublishParameters, describe_misp_distribution};
 use crate::publish::{PlannedPublish, ReleaseObstacle};
-use crate::review::unresolved_signs;
+use crate::review::unresolved_restriction_fingerprints;
 
 /// Baseline rules that follow from the event's own label, distribution and addressing.
 const HANDLING_RULES: [&str; 7] = [
@@ -67,7 +67,8 @@ fn find_general_obstacle(planned: &PlannedPublish) -> Option<ReleaseObstacle> {
         return Some(new_obstacle(&explanation, Some(WHY_NOT_COMMAND)));
     }
 
-    if planned.parsed.object.marking.held.is_some() && !unresolved_signs(&planned.parsed).is_empty() {
+    if planned.parsed.object.marking.held.is_some() && !unresolved_restriction_fingerprints(&planned.parsed).is_empty()
+    {
         let reason = "its text hints at a restriction that its label does not cover";
         return Some(new_obstacle(reason, Some(REVIEW_COMMAND)));
     }
@@ -94,7 +95,7 @@ struct Remedies {
 }
 
 impl Remedies {
-    fn push(&mut self, reason: &str, option: &str) {
+    fn add_remedy(&mut self, reason: &str, option: &str) {
         self.reasons.push(reason.to_owned());
         self.options.push(option.to_owned());
     }
@@ -111,14 +112,14 @@ impl Remedies {
     fn suggest_label(&mut self, event: &IntakeSummary, needs_label: bool, assumed: Tlp) -> Option<Tlp> {
         match event.label {
             // No colour is suggested: the label may well mean TLP:RED.
-            StatedLabel::Unreadable => self.push("it has a label that cannot be read", "--label COLOUR"),
+            StatedLabel::Unreadable => self.add_remedy("it has a label that cannot be read", "--label COLOUR"),
             StatedLabel::InText(tlp) if needs_label => {
                 let option = format!("--label {}", tlp.label().trim_start_matches("TLP:").to_lowercase());
-                self.push(&format!("it has no TLP tag, but its text says {tlp}"), &option);
+                self.add_remedy(&format!("it has no TLP tag, but its text says {tlp}"), &option);
                 return Some(tlp);
             }
             StatedLabel::Absent if needs_label && assumed > Tlp::Green => {
-                self.push("it has no TLP label", "--label green")
+                self.add_remedy("it has no TLP label", "--label green")
             }
             _ => {}
         }
@@ -146,7 +147,7 @@ fn explain_handling(
     // Would a wider distribution?
     let blocking_distribution = find_blocking_distribution(event, stated, is_addressed);
     if let Some(level) = blocking_distribution {
-        remedies.push(&describe_misp_distribution(level), "--distribution connected");
+        remedies.add_remedy(&describe_misp_distribution(level), "--distribution connected");
     } else if marking.groups.is_some() {
         let reason = "it is limited to a sharing group that has none of the recipients in it; choose another group or \
                       distribution in MISP and export it again";
@@ -158,7 +159,7 @@ fn explain_handling(
         && label > Tlp::Green
         && !is_addressed
     {
-        remedies.push(&format!("{label} goes only to hubs that you name"), "--to HUB");
+        remedies.add_remedy(&format!("{label} goes only to hubs that you name"), "--to HUB");
     }
 
     // If no option would help, quote the rules that withheld it.

@@ -60,15 +60,15 @@ fn build_saved_object(planned: &PlannedPublish) -> Result<PlannedObject, Publish
 
 /// Plans a document again, and fails if the result differs. Approvals are valid only under the roster that the
 /// approvers saw.
-pub fn plan_again(
+pub fn replan_and_require_unchanged(
     service: &Publisher,
     native: &[u8],
     approved: &ApprovedPlan,
 ) -> Result<(Vec<PlannedPublish>, PublishParameters), PublishError> {
-    replan(service, native, approved, Markings::AsSaved)
+    replan_and_attach_approvals(service, native, approved, Markings::AsSaved)
 }
 
-/// Like [`plan_again`], at the end of a hold window. A STIX document without approvals may inherit changed markings.
+/// Like [`replan_and_require_unchanged`], at the end of a hold window. A STIX document without approvals may inherit changed markings.
 pub(in crate::publish) fn replan_after_hold(
     service: &Publisher,
     native: &[u8],
@@ -76,7 +76,7 @@ pub(in crate::publish) fn replan_after_hold(
 ) -> Result<(Vec<PlannedPublish>, PublishParameters), PublishError> {
     let is_related = related::applies_to_format(service.find_format(approved.file.media_type.as_deref()));
     let markings = if is_related && approved.approvers.is_empty() { Markings::MayChange } else { Markings::AsSaved };
-    replan(service, native, approved, markings)
+    replan_and_attach_approvals(service, native, approved, markings)
 }
 
 /// Whether a document may be marked differently from when its plan was saved.
@@ -101,7 +101,7 @@ fn restore_parameters(file: &PlanFile) -> Result<PublishParameters, StalePlanErr
 }
 
 /// Plans a document again, checks the result against the saved plan, and attaches that plan's approvals.
-fn replan(
+fn replan_and_attach_approvals(
     service: &Publisher,
     native: &[u8],
     approved: &ApprovedPlan,

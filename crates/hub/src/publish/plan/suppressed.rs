@@ -19,12 +19,12 @@ use crate::suppression::{ScreeningContext, SuppressionMatch};
 pub(crate) const OUTDATED: &str = "suppression/outdated/";
 
 /// Notes in each plan whether its object is on the suppression list. `user` is the operator who publishes, if any.
-pub(in crate::publish) fn screen_plans(
+pub(in crate::publish) fn flag_suppressed_plans(
     service: &Publisher,
     plans: &mut [PlannedPublish],
     user: Option<u32>,
 ) -> Result<(), PublishError> {
-    screen_with_exemptions(service, plans, user, &|_, _| Ok(false))
+    flag_suppressed_unless_exempt(service, plans, user, &|_, _| Ok(false))
 }
 
 /// Says whether the content of a withdrawn version may be published again.
@@ -32,7 +32,7 @@ pub(crate) type SuppressionExemption<'a> = &'a dyn Fn(&ObjectUuid, ObjectVersion
 
 /// Records in each plan whether its object has erased or withdrawn content. An imported object may repeat the
 /// withdrawn versions that `is_exempt` accepts.
-pub(in crate::publish) fn screen_with_exemptions(
+pub(in crate::publish) fn flag_suppressed_unless_exempt(
     service: &Publisher,
     plans: &mut [PlannedPublish],
     user: Option<u32>,
@@ -59,18 +59,18 @@ pub(in crate::publish) fn screen_with_exemptions(
         let by_operator = user.is_some();
         let context =
             ScreeningContext { by_operator, has_stated_version: &has_stated_version, may_return: &may_return };
-        planned.suppressed = screening.check_object(object, context)?;
+        planned.suppressed = screening.find_suppression_match(object, context)?;
     }
     Ok(())
 }
 
-/// [`screen_plans`] for a release. If a rejected version has a stricter label, the served version is withdrawn to honour it.
-pub(in crate::publish) fn screen_release(
+/// [`flag_suppressed_plans`] for a release. If a rejected version has a stricter label, the served version is withdrawn to honour it.
+pub(in crate::publish) fn screen_and_withdraw_outdated(
     service: &Publisher,
     plans: &mut [PlannedPublish],
     user: Option<u32>,
 ) -> Result<(), PublishError> {
-    screen_plans(service, plans, user)?;
+    flag_suppressed_plans(service, plans, user)?;
     schedule_outdated_withdrawals(service, plans)
 }
 
@@ -89,7 +89,7 @@ pub(in crate::publish) fn schedule_outdated_withdrawals(
     Ok(())
 }
 
-/// Fails if [`screen_plans`] found suppressed content, or an input is invalid.
+/// Fails if [`flag_suppressed_plans`] found suppressed content, or an input is invalid.
 pub(in crate::publish) fn check_content_and_inputs(planned: &PlannedPublish) -> Result<(), PublishError> {
     planned.derivation.check_not_refused()?;
     let Some(SuppressionMatch { cause, unit }) = &planned.suppressed else { return Ok(()) };
@@ -99,7 +99,7 @@ pub(in crate::publish) fn check_content_and_inputs(planned: &PlannedPublish) -> 
 
 /// The served version of a local object, if `later` states a stricter TLP for any of its elements.
 fn find_less_restricted_version(service: &Publisher, later: &CtiObject) -> Result<Option<u64>, StoreError> {
-    let Some(served) = service.catalog.current(&later.uuid)?.live() else { return Ok(None) };
+    let Some(served) = service.catalog.current_version(&later.uuid)?.live() else { return Ok(None) };
     if served.origin != service.me || served.object.version >= later.version {
         return Ok(None);
     }

@@ -108,7 +108,7 @@ fn duplicate_copy(service: &Publisher, source: &ObjectRecord, target: &ObjectRef
     let payload = writer.finish(view.units(), None)?;
 
     let record = ObjectRecord { object: *target, header: None, stored: service.log.now(), ..source.clone() };
-    let copy = service.catalog.new_object(record, view.units(), payload, None)?;
+    let copy = service.catalog.index_and_prepare_object(record, view.units(), payload, None)?;
     let leaf = ProcessedLeaf { object: Some(copy), ..ProcessedLeaf::nothing(target.log, target.index) };
     service.store.receive(vec![leaf])
 }

@@ -6,7 +6,7 @@ use cresset_protocol::object::publish_share::PublishShare;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 
-use crate::catalog::ownership::{UNKNOWN_ROOT, release_table};
+use crate::catalog::ownership::{UNKNOWN_ROOT, load_release_table};
 use crate::catalog::views::ReleasedView;
 use crate::publish::Publisher;
 
@@ -85,7 +85,7 @@ impl LoggedRelease {
             return Ok(other.object_root != self.root());
         }
 
-        let table = release_table(&service.catalog, other)?;
+        let table = load_release_table(&service.catalog, other)?;
         Ok(table.is_some_and(|table| table.units != self.table.units || table.classes != self.table.classes))
     }
 }

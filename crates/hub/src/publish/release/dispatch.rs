@@ -115,10 +115,12 @@ impl DocumentPlans {
             PublishMode::Order(parameters) => {
                 (publish::parse_and_plan(service, &request.native.bytes(), parameters)?, parameters.clone())
             }
-            PublishMode::Plan(approved) => publish::plan_again(service, &request.native.bytes(), approved)?,
+            PublishMode::Plan(approved) => {
+                publish::replan_and_require_unchanged(service, &request.native.bytes(), approved)?
+            }
         };
 
-        suppressed::screen_release(service, &mut plans, request.publisher)?;
+        suppressed::screen_and_withdraw_outdated(service, &mut plans, request.publisher)?;
         Ok(Self { membership, plans, parameters })
     }
 }
@@ -223,7 +225,10 @@ fn hold_or_commit_with_retries(
 
 pub(in crate::publish) fn check_hold_time(seconds: u64) -> Result<(), ServiceError> {
     if seconds > HOLD_SECONDS_MAX {
-        return Err(ServiceError::usage(format!("the hold time must not exceed {} days", HOLD_SECONDS_MAX / 86_400)));
+        return Err(ServiceError::usage_error(format!(
+            "the hold time must not exceed {} days",
+            HOLD_SECONDS_MAX / 86_400
+        )));
     }
     Ok(())
 }
@@ -287,7 +292,7 @@ fn check_before_hold(
     planned: &mut PlannedPublish,
     parameters: &PublishParameters,
 ) -> Result<(), ServiceError> {
-    publish::preview_supersession(service, planned, parameters)?;
+    publish::attach_supersession_preview(service, planned, parameters)?;
     suppressed::check_content_and_inputs(planned)?;
     repeat::check_destroy_by(service, planned)?;
     publish::check_second_person(service, planned)?;

@@ -90,7 +90,7 @@ fn simulate_changes(
         Simulation { lookup, queue, contents, clock: 0, marked_at: HashMap::new(), changes: BTreeMap::new() };
     while let Some(task) = simulation.queue.pop_front() {
         if !requested.contains(&task.document) && simulation.is_due(&task) {
-            simulation.remark_document(&task)?;
+            simulation.recompute_document_markings(&task)?;
         }
     }
     Ok(simulation.changes)
@@ -119,10 +119,10 @@ impl Simulation<'_> {
     }
 
     /// Plans the next version of a document, and applies it if its markings differ.
-    fn remark_document(&mut self, task: &Task) -> Result<(), ServiceError> {
+    fn recompute_document_markings(&mut self, task: &Task) -> Result<(), ServiceError> {
         self.marked_at.insert(task.document, self.clock);
         let mut next = match NextVersion::plan(&mut self.lookup, &task.document, Some(&task.cause)) {
-            Ok(Some(next)) if next.is_due() => next,
+            Ok(Some(next)) if next.should_publish_automatically() => next,
             Err(error) if !next_version::is_permanent(&error) => return Err(error),
             _ => return Ok(()),
         };

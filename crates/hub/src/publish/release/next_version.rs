@@ -15,7 +15,7 @@ use crate::publish::plan::planner::plan_objects;
 use crate::publish::response::{AffectedObject, RepublishEffect};
 use crate::publish::versions::affected;
 use crate::publish::versions::history::{self, PublishedVersion};
-use crate::publish::{PlannedPublish, PublishError, Publisher, plan_as_marked, preview_supersession};
+use crate::publish::{PlannedPublish, PublishError, Publisher, attach_supersession_preview, plan_as_marked};
 use crate::review;
 
 /// A version that is planned, and not published.
@@ -38,7 +38,7 @@ impl NextVersion {
         cause: Option<&ObjectUuid>,
     ) -> Result<Option<Self>, ServiceError> {
         let service = lookup.service;
-        let Some(record) = service.catalog.current(uuid)?.live().filter(is_own_stix) else { return Ok(None) };
+        let Some(record) = service.catalog.current_version(uuid)?.live().filter(is_own_stix) else { return Ok(None) };
         if service.catalog.is_imported(uuid)? {
             return Ok(None);
         }
@@ -46,7 +46,7 @@ impl NextVersion {
         let (Some(stored), Some((_, Some(view)))) =
             (open_stored_document(service, &record)?, service.open_local_version(uuid)?)
         else {
-            return Err(ServiceError::integrity("cannot read the stored document"));
+            return Err(ServiceError::integrity_error("cannot read the stored document"));
         };
 
         // Write the stored content as a document with the next version number.
@@ -56,7 +56,7 @@ impl NextVersion {
             Some(cause) => graph::restated(&view, &stored.graph, version, cause),
             None => graph::reassessed(&view, &stored.graph, version),
         };
-        let native = native.map_err(ServiceError::integrity)?;
+        let native = native.map_err(ServiceError::integrity_error)?;
         drop(view);
 
         // Mark and plan it like a new document, addressed like the stored one.
@@ -69,12 +69,12 @@ impl NextVersion {
     }
 
     /// Whether the hub should publish this version automatically.
-    pub(crate) fn is_due(&self) -> bool {
+    pub(crate) fn should_publish_automatically(&self) -> bool {
         self.change >= MarkingChange::Stricter || (self.change == MarkingChange::Wider && !self.is_kept)
     }
 
     pub(crate) fn describe_effects(&mut self, service: &Publisher) -> Result<AffectedObject, ServiceError> {
-        let is_blocked = self.planned.plan.audit.needs_second_person() || service.log.may_log_release().is_err();
+        let is_blocked = self.planned.plan.audit.needs_second_person() || service.log.check_may_log_release().is_err();
         let effect = match self.change {
             MarkingChange::None | MarkingChange::Wider => RepublishEffect::Released,
             _ if is_blocked => RepublishEffect::Recalled,
@@ -89,7 +89,7 @@ impl NextVersion {
             _ => None,
         };
         let planned = recalled.as_mut().unwrap_or(&mut self.planned);
-        preview_supersession(service, planned, &self.parameters)?;
+        attach_supersession_preview(service, planned, &self.parameters)?;
 
         let objects = Graph::of(&planned.parsed.object.units).changed_ids(&self.stored.graph).into_iter().collect();
         Ok(AffectedObject { objects, ..affected::describe_effects(service, planned, effect)? })
@@ -107,7 +107,7 @@ fn mark_and_plan(
     let engine = service.policy.engine_for_release(&snapshot).map_err(PublishError::from)?;
     let objects = crate::publish::intake::related::parse_and_mark_with_lookup(lookup, &engine, native)?;
     let planned = plan_objects(service, &snapshot, &engine, native, objects, parameters)?.pop();
-    planned.ok_or_else(|| ServiceError::integrity("planning the document produced no result"))
+    planned.ok_or_else(|| ServiceError::integrity_error("planning the document produced no result"))
 }
 
 /// Whether an error is caused by the document itself, so that retrying would not help.
@@ -121,7 +121,7 @@ fn build_next_parameters(
     (current, next): (ObjectVersion, ObjectVersion),
 ) -> Result<PublishParameters, ServiceError> {
     let (_, mut parameters) = history::load_current_version(service, uuid)?;
-    let before = PublishedVersion::find(service, uuid)?.releases.iter().find_map(|release| release.overrides);
+    let before = PublishedVersion::load_newest(service, uuid)?.releases.iter().find_map(|release| release.overrides);
     let overrides =
         before.map(|before| Overrides { stated_version: before.stated_version.or(Some(current)), ..before });
     parameters.amendments.insert((*uuid, next), EventAmendment { overrides, ..EventAmendment::default() });

@@ -94,7 +94,7 @@ pub fn describe_plan_with_engine(engine: &Engine, planned: &PlannedPublish) -> P
         second_person: describe_second_person_rules(&plan.audit, engine),
         quality: planned.quality.clone(),
         warnings: collect_warnings(planned),
-        overridden: planned.interventions().map(|interventions| interventions.to_string()),
+        overridden: planned.collect_interventions().map(|interventions| interventions.to_string()),
         not_released: describe_obstacle(planned),
         earlier: describe_earlier_versions(planned),
         superseded_at: list_countries_with_superseded_views(planned),
@@ -291,14 +291,14 @@ fn check_append_response(service: &Publisher, response: &AppendResponse) -> Resu
 
         AppendResponse::Busy => return Err(ServiceError::busy()),
         AppendResponse::TooLarge => {
-            return Err(ServiceError::usage("the document needs more log entries than fit in one write")
-                .hint("publish it in parts"));
+            return Err(ServiceError::usage_error("the document needs more log entries than fit in one write")
+                .with_hint("publish it in parts"));
         }
         AppendResponse::Unavailable => {
             // The writer timed out; the disk may show why.
             service.store.try_writing()?;
             return Err(ServiceError::internal("the log is not accepting entries")
-                .hint("check the disk; the hub's log file has the cause"));
+                .with_hint("check the disk; the hub's log file has the cause"));
         }
         AppendResponse::Refused(ref error) => return Err(ServiceError::from(&**error)),
     };

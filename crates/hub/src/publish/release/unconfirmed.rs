@@ -81,7 +81,7 @@ impl Publisher {
         for name in self.store.cursors.cursor_names(ROWS)? {
             if let Ok(uuid) = ObjectUuid::parse_hyphenated(&name)
                 && UnconfirmedWithdrawal::load(self, &uuid)?.is_some()
-                && self.catalog.current(&uuid)?.live().is_some()
+                && self.catalog.current_version(&uuid)?.live().is_some()
             {
                 objects.push(uuid);
             }

@@ -16,7 +16,7 @@ use crate::catalog::superseded::SupersededScope;
 use crate::log::is_append_accepted;
 use crate::membership::MembershipSnapshot;
 use crate::order::PublishParameters;
-use crate::publish::commit::execute::execute_notices;
+use crate::publish::commit::execute::log_supersession_notices;
 use crate::publish::plan::suppressed;
 use crate::publish::supersede::notices::{SupersessionPlan, notice_version};
 use crate::publish::supersede::outdated_hubs::HubsBehind;
@@ -38,7 +38,7 @@ pub(crate) fn record_upgrade_point(service: &Publisher) -> Result<(), StoreError
     }
 
     let mut sizes = BTreeMap::new();
-    if service.catalog.head()? != Cursor::START {
+    if service.catalog.feed_head()? != Cursor::START {
         for log in store.logs.logs()? {
             sizes.insert(log.id, store.logs.log_size(&log.id)?.0);
         }
@@ -53,7 +53,7 @@ fn predates_upgrade(service: &Publisher, copy: &ObjectRef) -> Result<bool, Store
 }
 
 /// Releases the newest version of each object again, if that reaches a holder that was left out. Fails only for passing causes.
-pub(crate) fn send_versions(service: &Publisher, objects: &BTreeSet<ObjectUuid>) -> Result<(), PublishError> {
+pub(crate) fn resend_newest_versions(service: &Publisher, objects: &BTreeSet<ObjectUuid>) -> Result<(), PublishError> {
     let mut batch = Vec::new();
     let mut bytes = 0;
     for uuid in objects {
@@ -75,7 +75,7 @@ pub(crate) fn send_versions(service: &Publisher, objects: &BTreeSet<ObjectUuid>)
 }
 
 fn release_batch(service: &Publisher, mut plans: Vec<PlannedPublish>) -> Result<(), PublishError> {
-    suppressed::screen_plans(service, &mut plans, None)?;
+    suppressed::flag_suppressed_plans(service, &mut plans, None)?;
     collect_refused_objects(execute_plans(service, plans, &PublishParameters::default())).map(drop)
 }
 
@@ -181,7 +181,7 @@ pub(crate) fn send_notices(service: &Publisher, objects: &BTreeSet<ObjectUuid>) 
         notices.extend(plan.notices);
         holders.extend(plan.holders.into_iter().map(|holders| (*uuid, holders)));
     }
-    let refused = collect_refused_objects(execute_notices(service, notices))?;
+    let refused = collect_refused_objects(log_supersession_notices(service, notices))?;
 
     // Hubs that got no notice learn it from this hub's log instead.
     let snapshot = service.membership.snapshot();

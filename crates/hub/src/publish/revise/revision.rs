@@ -47,7 +47,7 @@ struct AppliedEdits {
 
 impl AppliedEdits {
     /// Records the edit of the unit with this number, and gives it its new fields.
-    fn apply(&mut self, number: usize, unit: &mut Unit, edit: &UnitEdit) {
+    fn apply_and_record_edit(&mut self, number: usize, unit: &mut Unit, edit: &UnitEdit) {
         match edit {
             UnitEdit::Keep => return,
             UnitEdit::Remove => {
@@ -111,16 +111,17 @@ pub(crate) fn prepare_revision(
 
     // Try STIX without inherited markings first. If that fails (say, their report was removed), keep them explicit.
     if let Some(inheriting) = related::strip_inherited_markings(service, uuid, &document)?
-        && let Ok(revised) = validate_revision(service, uuid, version, inheriting, parameters.clone(), &floors)
+        && let Ok(revised) =
+            normalise_and_validate_revision(service, uuid, version, inheriting, parameters.clone(), &floors)
     {
         return Ok(revised);
     }
-    validate_revision(service, uuid, version, document, parameters, &floors)
+    normalise_and_validate_revision(service, uuid, version, document, parameters, &floors)
 }
 
 /// Runs the revision of an object's `version` through intake, and plans it. Fails if it is not newer, is marked
 /// more weakly than `floors`, or needs a second person.
-fn validate_revision(
+fn normalise_and_validate_revision(
     service: &Publisher,
     uuid: &ObjectUuid,
     version: ObjectVersion,
@@ -133,7 +134,7 @@ fn validate_revision(
     for planned in crate::publish::parse_and_plan(service, &document, &parameters)? {
         let next = &planned.parsed.object;
         if next.uuid == *uuid && next.version <= version {
-            return Err(ServiceError::usage("this hub cannot number a new version of this format"));
+            return Err(ServiceError::usage_error("this hub cannot number a new version of this format"));
         }
         floors.check_not_weakened(next)?;
         crate::publish::check_second_person(service, &planned)?;
@@ -213,7 +214,7 @@ fn rebuild_document(
         let is_gone = |step: &PathStep| matches!(step, PathStep::Uuid(uuid) if edited.elements.contains(uuid));
         !edited.removed.contains(&number) && !field.path.iter().any(is_gone)
     });
-    Ok((format.rebuild(&view).map_err(ServiceError::usage)?, floors))
+    Ok((format.rebuild(&view).map_err(ServiceError::usage_error)?, floors))
 }
 
 impl MinimumMarkings {
@@ -229,7 +230,7 @@ impl MinimumMarkings {
             before.any(|before| !unit.marking.at_least_as_strict_as(before))
         };
         if next.units.iter().any(|unit| is_weaker(&unit)) {
-            return Err(ServiceError::usage("the edit would release other parts more widely than before"));
+            return Err(ServiceError::usage_error("the edit would release other parts more widely than before"));
         }
         Ok(())
     }
@@ -240,9 +241,9 @@ impl RevisedDocument {
     pub(crate) fn publish(self, service: &Publisher, user: Option<u32>) -> Result<PublishedObject, ServiceError> {
         let request = ReleaseRequest::for_revision(self.document.into(), self.parameters, user);
         let published = dispatch::publish_as_service(service, &request)?.objects.into_iter().next();
-        let mut published = published.ok_or_else(|| ServiceError::usage("nothing is left of it"))?;
+        let mut published = published.ok_or_else(|| ServiceError::usage_error("nothing is left of it"))?;
         match published.refused.take() {
-            Some(reason) => Err(ServiceError::usage(reason)),
+            Some(reason) => Err(ServiceError::usage_error(reason)),
             None => Ok(published),
         }
     }
@@ -268,20 +269,20 @@ fn apply_edits(
 
     object.units.change(|unit| {
         let unit_edit = edit(schema, unit);
-        edited.apply(number, unit, &unit_edit);
+        edited.apply_and_record_edit(number, unit, &unit_edit);
         if let Some(next) = next
             && next.applies_to(unit, &unit_edit, has_advanced_time)
         {
-            has_advanced_time |= advance_times(schema, unit, version, next.now);
+            has_advanced_time |= advance_modification_times(schema, unit, version, next.now);
         }
         number += 1;
     });
 
-    if edited.is_container_removed { Err(ServiceError::usage("nothing is left of it")) } else { Ok(edited) }
+    if edited.is_container_removed { Err(ServiceError::usage_error("nothing is left of it")) } else { Ok(edited) }
 }
 
 /// Moves the modification times of a unit past the version; returns whether it has any.
-fn advance_times(schema: &dyn Schema, unit: &mut Unit, version: ObjectVersion, now: UnixSeconds) -> bool {
+fn advance_modification_times(schema: &dyn Schema, unit: &mut Unit, version: ObjectVersion, now: UnixSeconds) -> bool {
     let times: Vec<_> =
         unit.attributes.iter().map(|field| next_modification_time(schema, unit, field, version, now)).collect();
     let has_any = times.iter().any(Option::is_some);

@@ -17,7 +17,7 @@ use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::own_log::PublishKey;
 
 use crate::catalog::has_purpose;
-use crate::catalog::ownership::{has_unknown_recipients, own_versions, release_table};
+use crate::catalog::ownership::{has_unknown_recipients, load_release_table, own_versions};
 use crate::order::PublishParameters;
 use crate::publish::plan::repeat;
 use crate::publish::versions::holders::{VersionHolders, group_by_newest_version};
@@ -43,7 +43,7 @@ pub(in crate::publish) struct SupersessionNotice {
 }
 
 /// Records in a plan which hubs would be left with an earlier version, without executing it.
-pub(crate) fn preview_holders(
+pub(crate) fn record_outdated_holders(
     service: &Publisher,
     planned: &mut PlannedPublish,
     parameters: &PublishParameters,
@@ -237,7 +237,7 @@ impl SupersessionPlan {
         let is_sent = was_sent_to_all(service, &notice)?;
 
         // Notices are sent unattended, so they cannot be approved. An emergency stop blocks them like any release.
-        let may_send = !plan.audit.needs_second_person() && service.log.may_log_release().is_ok();
+        let may_send = !plan.audit.needs_second_person() && service.log.check_may_log_release().is_ok();
         let is_reached = |hub: &HubId| (is_sent || may_send) && plan.views.iter().any(|view| view.hubs.contains(hub));
         let (reached, missed): (Vec<HubId>, Vec<HubId>) = hubs.into_iter().partition(is_reached);
 
@@ -273,7 +273,7 @@ fn refuse_stricter_label(
     let stated = planned.obstacle.as_ref().and_then(|obstacle| obstacle.stated);
     let (Some(stated), Some(record)) = (stated, records.last()) else { return Ok(()) };
 
-    let table = release_table(&service.catalog, record)?;
+    let table = load_release_table(&service.catalog, record)?;
     let stored = table.and_then(|table| Some(table.classes.get(table.container_class()? as usize)?.tlp));
     if stored.is_some_and(|stored| stored < stated) {
         return Err(PublishError::OtherContent {

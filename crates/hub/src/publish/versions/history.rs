@@ -51,7 +51,7 @@ impl PublishedVersion {
         copies.sort_by_key(|copy| Reverse((copy.object.version, copy.units, copy.header.is_none(), copy.object.index)));
         let newest = copies.first().cloned().ok_or_else(|| {
             ServiceError::not_found("an object of this hub with that UUID")
-                .hint("name the document itself if it is not published yet")
+                .with_hint("name the document itself if it is not published yet")
         })?;
 
         let mut releases = Vec::new();
@@ -64,17 +64,17 @@ impl PublishedVersion {
     }
 
     /// Loads the newest version and its release decisions.
-    pub fn find(service: &Publisher, uuid: &ObjectUuid) -> Result<Self, ServiceError> {
+    pub fn load_newest(service: &Publisher, uuid: &ObjectUuid) -> Result<Self, ServiceError> {
         let (newest, releases) = Self::find_releases(service, uuid)?;
         if newest.is_content_lost() {
-            let lost = ServiceError::not_found_text("the content of its newest version was lost in a restore");
-            return Err(lost.hint("publish the file again"));
+            let lost = ServiceError::not_found_with_message("the content of its newest version was lost in a restore");
+            return Err(lost.with_hint("publish the file again"));
         }
 
         let view = stored_view::open(&service.catalog, &newest.object)?
             .ok_or_else(|| ServiceError::not_found("the object's content"))?;
 
-        let incomplete = || ServiceError::integrity("the stored object is incomplete");
+        let incomplete = || ServiceError::integrity_error("the stored object is incomplete");
         let is_imported = view.share().origin_proof.is_some();
         let native_digest = if is_imported { None } else { Some(*view.native_digest().ok_or_else(incomplete)?) };
         let media_type = view.share().media_type.clone();
@@ -125,7 +125,7 @@ impl PublishedVersion {
 }
 
 pub(crate) fn missing_record_error() -> ServiceError {
-    ServiceError::not_found("the record of its release").hint("run `cresset recover`; if that has not brought it back, publish the next version as a file, and name its recipients")
+    ServiceError::not_found("the record of its release").with_hint("run `cresset recover`; if that has not brought it back, publish the next version as a file, and name its recipients")
 }
 
 impl ReleaseRecord {
@@ -160,12 +160,12 @@ pub(in crate::publish) fn load_current_version(
     service: &Publisher,
     uuid: &ObjectUuid,
 ) -> Result<(CtiObject, PublishParameters), ServiceError> {
-    let Some(record) = service.catalog.current(uuid)?.live() else {
-        return Err(ServiceError::usage("the object is withdrawn"));
+    let Some(record) = service.catalog.current_version(uuid)?.live() else {
+        return Err(ServiceError::usage_error("the object is withdrawn"));
     };
 
     // If a restore has lost the record of its release, only the hubs that are known to have it can be addressed.
-    let published = PublishedVersion::find(service, uuid)?;
+    let published = PublishedVersion::load_newest(service, uuid)?;
     let (parsed, PublishParameters { mut addressing, urgent, .. }) = match load_recipients(&service.catalog, &record)? {
         Recipients::Unknown(hubs) if published.releases.is_empty() => {
             published.address_to_holders(service, &record.object, hubs)?

@@ -42,7 +42,7 @@ pub(in crate::publish) fn group_by_newest_version(
     // Go from newest to oldest, and take each hub out of `hubs` at the first version that it was given.
     let mut by_version = BTreeMap::new();
     for record in records.iter().rev().filter(|record| pruned.may_be_held(record.object.version)) {
-        add_recipients(service, record, &mut hubs, &mut by_version)?;
+        group_recipients_by_version(service, record, &mut hubs, &mut by_version)?;
         if hubs.is_empty() {
             break;
         }
@@ -51,7 +51,7 @@ pub(in crate::publish) fn group_by_newest_version(
 }
 
 /// Moves those of `hubs` that were given a copy into the group of its version.
-fn add_recipients(
+fn group_recipients_by_version(
     service: &Publisher,
     record: &ObjectRecord,
     hubs: &mut BTreeSet<HubId>,

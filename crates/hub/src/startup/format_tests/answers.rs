@@ -38,7 +38,7 @@ async fn publish_and_answer(
     let request =
         ReleaseRequest { native, mode: terms, publisher: Some(1_001), hold_s: Some(0), store_unreleased: false };
     let published =
-        publisher.release(request).await.unwrap_or_else(|error| panic!("{format}: {error}")).objects.remove(0);
+        publisher.release_or_hold(request).await.unwrap_or_else(|error| panic!("{format}: {error}")).objects.remove(0);
     assert_eq!((published.version, review::load_cases(queue).unwrap()), (answered.version.0, vec![]), "{format}");
     (uuid, published)
 }

@@ -107,7 +107,7 @@ async fn publish_all(
 
 /// All that a hub stores of an object, whoever may read it.
 pub(super) fn stored(hub: &HubServices, uuid: &ObjectUuid) -> Option<VerifiedView> {
-    hub.catalog.open(&hub.catalog.current(uuid).unwrap().live()?.object).unwrap()
+    hub.catalog.open(&hub.catalog.current_version(uuid).unwrap().live()?.object).unwrap()
 }
 
 pub(super) fn has(view: &VerifiedView, text: &str) -> bool {

@@ -21,7 +21,7 @@ async fn publish(hub: &TestHub, format: &str, text: &str, matchable: bool) -> Re
 
 /// `None` if it is not stored.
 fn is_matchable(hub: &TestHub, object: &PublishedObject) -> Option<bool> {
-    let current = hub.services.catalog.current(&ObjectUuid::parse_hyphenated(&object.uuid).unwrap()).unwrap();
+    let current = hub.services.catalog.current_version(&ObjectUuid::parse_hyphenated(&object.uuid).unwrap()).unwrap();
     current.live().map(|record| has_purpose(&record, MATCHABLE_PURPOSE))
 }
 

@@ -66,7 +66,7 @@ impl JournalDirectory {
     }
 
     /// Records whether this journal has every change.
-    pub(super) fn set_live(&self, is_live: bool) -> Result<(), DataDirError> {
+    pub(super) fn set_has_all_changes(&self, is_live: bool) -> Result<(), DataDirError> {
         match (self.0.has_file(LIVE)?, is_live) {
             (false, true) => create_private_directory(self.0.directory()).and_then(|()| self.0.write(LIVE, b"")),
             (true, false) => self.0.remove(LIVE),
@@ -75,7 +75,7 @@ impl JournalDirectory {
     }
 
     /// Copies the entries that are newer than the target's. One that fails does not stop the others.
-    fn copy_to(&self, target: &Self, skipped: &[String]) -> Result<(), DataDirError> {
+    fn copy_newer_entries_to(&self, target: &Self, skipped: &[String]) -> Result<(), DataDirError> {
         let copy = |id: &String| {
             let entry = self.read(id)?;
             let is_known = target.read(id).is_ok_and(|known| known.revision >= entry.revision);
@@ -107,16 +107,16 @@ pub fn is_live_and_intact(fence_dir: &Path) -> bool {
 
 /// Notes that the journal misses changes from now on, because another machine is the writer. A restore here then warns of it.
 pub fn mark_outdated(fence_dir: &Path) -> Result<(), DataDirError> {
-    JournalDirectory::from_parent(fence_dir).set_live(false)
+    JournalDirectory::from_parent(fence_dir).set_has_all_changes(false)
 }
 
 /// Updates the journal's copy in a backup directory. All backups there share it, so restoring an older one undoes no restriction.
 pub fn back_up(fence_dir: &Path, backups: &Path) -> Result<(), DataDirError> {
-    JournalDirectory::from_parent(fence_dir).copy_to(&JournalDirectory::from_parent(backups), &[])
+    JournalDirectory::from_parent(fence_dir).copy_newer_entries_to(&JournalDirectory::from_parent(backups), &[])
 }
 
 /// Merges the backup's copy into the journal before a restore. Skips files that are still in the data directory: they may be newer.
-pub fn restore(backups: &Path, fence_dir: &Path, data_dir: &Path) -> Result<(), DataDirError> {
+pub fn merge_from_backup(backups: &Path, fence_dir: &Path, data_dir: &Path) -> Result<(), DataDirError> {
     let kept: Vec<_> = FILES.into_iter().filter(|path| data_dir.join(path).exists()).map(id_of_file).collect();
-    JournalDirectory::from_parent(backups).copy_to(&JournalDirectory::from_parent(fence_dir), &kept)
+    JournalDirectory::from_parent(backups).copy_newer_entries_to(&JournalDirectory::from_parent(fence_dir), &kept)
 }

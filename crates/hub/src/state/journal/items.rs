@@ -28,6 +28,6 @@ pub(super) const FILES: [&str; 5] = [
     "roster/revocations.cbor",
 ];
 
-pub(super) fn is_covered(item: &str) -> bool {
+pub(super) fn is_journaled_item(item: &str) -> bool {
     ROWS.iter().any(|prefix| item.starts_with(prefix)) || FILES.contains(&item)
 }

@@ -24,11 +24,11 @@ use parking_lot::Mutex;
 use thiserror::Error;
 
 use self::directory::{JournalDirectory, SealedEntry, id_of_file};
-use self::items::{FILES, ROWS, is_covered};
+use self::items::{FILES, ROWS, is_journaled_item};
 use super::error::DataDirError;
 use super::folder::{StateDirectory, create_private_directory};
 
-pub use directory::{back_up, is_live_and_intact, mark_outdated, restore};
+pub use directory::{back_up, is_live_and_intact, mark_outdated, merge_from_backup};
 
 /// Prefix of the rows with each item's revision.
 const REVISION: &str = "journal/";
@@ -84,12 +84,12 @@ impl Journal {
 
     /// Writes back what a restore has undone, adds what the journal lacks, and records every change from now on. Returns whether
     /// anything was written back.
-    pub(crate) fn attach(self, store: &Arc<Store>) -> Result<bool, JournalError> {
+    pub(crate) fn reconcile_and_observe_store(self, store: &Arc<Store>) -> Result<bool, JournalError> {
         let ReplayOutcome { current, is_changed } = self.replay(store)?;
 
         // A hub must start on a full disk.
         if let Err(error) = self.add_missing_entries(store, &current) {
-            self.report_gap(&error);
+            self.mark_incomplete_and_log(&error);
         }
 
         self.observe_writes(store);
@@ -103,7 +103,7 @@ impl Journal {
         for (&name, folder) in &journal.folders {
             let journal = Arc::downgrade(&journal);
             let store = Arc::downgrade(store);
-            folder.on_write(move |file| {
+            folder.register_write_observer(move |file| {
                 if let Some(journal) = journal.upgrade()
                     && let Some(store) = store.upgrade()
                 {
@@ -208,15 +208,15 @@ impl Journal {
         }
 
         items.difference(current).try_for_each(|item| self.write_entry(store, item))?;
-        Ok(self.directory.set_live(true)?)
+        Ok(self.directory.set_has_all_changes(true)?)
     }
 
     /// Journals a write. An error does not fail that write, because a restriction must not depend on a second disk.
     fn record_change(&self, store: &Store, item: &str) {
-        if is_covered(item)
+        if is_journaled_item(item)
             && let Err(error) = self.write_entry(store, item)
         {
-            self.report_gap(&error);
+            self.mark_incomplete_and_log(&error);
         }
     }
 
@@ -238,8 +238,8 @@ impl Journal {
         Ok(store.cursors.set_cursor(&format!("{REVISION}{item}"), &revision.to_be_bytes())?)
     }
 
-    fn report_gap(&self, error: &JournalError) {
-        let is_marked = self.directory.set_live(false).is_ok();
+    fn mark_incomplete_and_log(&self, error: &JournalError) {
+        let is_marked = self.directory.set_has_all_changes(false).is_ok();
         tracing::error!(%error, is_marked, "cannot update the journal; until the next start, a restore may undo the latest operator actions");
     }
 

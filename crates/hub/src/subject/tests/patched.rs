@@ -8,7 +8,7 @@ use cresset_tasks::block_in_place;
 use serde_json::Value;
 
 use super::{NAME, erase, event, find, publish, served, until};
-use crate::access::{AccessService, Extract, ExtractKind, Extractor, RowWriter, stored_layers};
+use crate::access::{AccessService, Extract, ExtractKind, Extractor, RowWriter, load_decryptable_layer_rows};
 use crate::startup::HubServices;
 use crate::withdrawal::tests::{replicate, two_hubs};
 
@@ -42,12 +42,12 @@ fn update_extracts(hub: &HubServices) {
     let HubServices { log, policy, catalog, .. } = hub;
     let access =
         AccessService::new(log.clone(), policy.clone(), catalog.clone(), Default::default(), Default::default());
-    block_in_place(|| access.update_extracts(&[Extractor::new::<Comments>()])).unwrap();
+    block_in_place(|| access.store_missing_extracts(&[Extractor::new::<Comments>()])).unwrap();
 }
 
 /// The number of stored extracts, whole or patch, whose own rows have `text`.
 fn extracts_with(hub: &HubServices, text: &str) -> usize {
-    let layers = stored_layers(&hub.log.store, Extractor::new::<Comments>());
+    let layers = load_decryptable_layer_rows(&hub.log.store, Extractor::new::<Comments>());
     layers.iter().filter(|rows| String::from_utf8_lossy(rows).contains(text)).count()
 }
 

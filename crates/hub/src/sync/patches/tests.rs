@@ -45,7 +45,11 @@ impl Pair {
         next.version.0 += 1;
         let file = self.at.signed_roster(&next);
         self.at.adopt_roster(&file).unwrap();
-        self.ee.log.membership.accept(&RosterFile::from_bytes(&file).unwrap().rosters, self.ee.log.now()).unwrap();
+        self.ee
+            .log
+            .membership
+            .verify_and_apply_rosters(&RosterFile::from_bytes(&file).unwrap().rosters, self.ee.log.now())
+            .unwrap();
     }
 
     /// Publishes an event that gains a first attribute with each version. `last` labels its last attribute.
@@ -96,7 +100,7 @@ impl Pair {
 }
 
 fn served(hub: &HubServices) -> Option<ObjectRecord> {
-    hub.catalog.current(&id(1)).unwrap().live()
+    hub.catalog.current_version(&id(1)).unwrap().live()
 }
 
 async fn until(is_done: impl Fn() -> bool) {
@@ -133,7 +137,7 @@ async fn a_view_is_a_patch_only_on_wire_3_and_while_its_chain_is_unbroken() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hub_that_erased_the_base_fetches_its_redacted_view_and_continues_the_chain() {
-    let address = SocketAddr::from(([127, 0, 0, 1], cresset_test_support::ports::take().unwrap()));
+    let address = SocketAddr::from(([127, 0, 0, 1], cresset_test_support::ports::reserve_free_port().unwrap()));
     let pair = Pair::start(3, vec![address]).await;
     assert!(!pair.is_patch(1, "tlp:red").await);
     until_served(&pair.ee, 1).await;

@@ -57,7 +57,7 @@ fn cascade(hub: &HubServices) {
 
 /// The numbers of the inputs that a hub knows of an object's current version.
 fn inputs(hub: &HubServices, number: u8) -> Vec<u8> {
-    let record = hub.catalog.current(&id(number)).unwrap().live().unwrap();
+    let record = hub.catalog.current_version(&id(number)).unwrap().live().unwrap();
     let named = hub.catalog.load_inputs(record.origin, &record.object).unwrap();
     named.iter().map(|(uuid, _)| (0..=u8::MAX).find(|number| id(*number) == *uuid).unwrap()).collect()
 }
@@ -68,7 +68,7 @@ fn parents(hub: &HubServices, number: u8) -> usize {
 }
 
 fn class(hub: &HubServices, number: u8) -> Option<Class> {
-    hub.withdrawals.class_of(&id(number)).unwrap()
+    hub.withdrawals.latest_withdrawal_class(&id(number)).unwrap()
 }
 
 async fn three_hubs() -> (TestHub, HubServices, HubServices) {
@@ -214,7 +214,7 @@ async fn what_waits_keeps_its_inputs_and_does_not_go_out_after_one_is_withdrawn(
     let terms = PublishMode::Order(case.order);
     let answered =
         ReleaseRequest { native, mode: terms, publisher: Some(1_001), hold_s: Some(0), store_unreleased: false };
-    refusals.extend(at.publisher.release(answered).await.err());
+    refusals.extend(at.publisher.release_or_hold(answered).await.err());
 
     assert_eq!(refusals.iter().filter(|error| error.message.contains("was withdrawn")).count(), 2, "{refusals:?}");
     assert_eq!([10, 20, 30].map(|number| is_served(at, number)), [false; 3]);
@@ -272,7 +272,7 @@ async fn a_new_version_keeps_its_inputs_until_others_are_named() {
 async fn a_stricter_version_of_an_input_withdraws_and_an_ordinary_edit_does_not() {
     let (hub, ee) = two_hubs().await;
     let at = &hub.services;
-    let examine = || while block_in_place(|| at.withdrawals.examine_new_versions()).unwrap() {};
+    let examine = || while block_in_place(|| at.withdrawals.withdraw_overshared_in_next_page()).unwrap() {};
     examine();
     share(&ee, 1, GREEN, None, &[]).await;
     replicate(&ee, at);
@@ -370,7 +370,7 @@ async fn a_note_that_names_no_input_follows_its_subject() {
     replicate(&ee, at);
     let serves_note = |hub: &HubServices| {
         cascade(hub);
-        hub.catalog.current(&note).unwrap().live().is_some()
+        hub.catalog.current_version(&note).unwrap().live().is_some()
     };
     assert!(serves_note(at) && serves_note(&ee));
 
@@ -378,7 +378,7 @@ async fn a_note_that_names_no_input_follows_its_subject() {
     assert!(!serves_note(at));
     replicate(at, &ee);
     assert!(!serves_note(&ee));
-    assert_eq!(ee.withdrawals.class_of(&note).unwrap(), Some(Class::PersonalData));
+    assert_eq!(ee.withdrawals.latest_withdrawal_class(&note).unwrap(), Some(Class::PersonalData));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -413,7 +413,7 @@ async fn a_mass_withdrawal_is_passed_on_as_an_error_until_a_person_confirms_it()
     replicate(&ee, at);
     cascade(at);
     assert_eq!((is_served(at, 20), class(at, 20)), (false, Some(Class::Error)));
-    block_in_place(|| at.withdrawals.confirm_destruction(DestructionScope::From(ee.log.me))).unwrap();
+    block_in_place(|| at.withdrawals.confirm_and_destroy(DestructionScope::From(ee.log.me))).unwrap();
     cascade(at);
     assert_eq!(class(at, 20), Some(Class::PersonalData));
 }

@@ -78,7 +78,7 @@ fn restrict_rebuilt(hub: &HubServices) {
 }
 
 fn examine(hub: &HubServices) {
-    block_in_place(|| while hub.withdrawals.examine_new_versions().unwrap() {});
+    block_in_place(|| while hub.withdrawals.withdraw_overshared_in_next_page().unwrap() {});
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -120,7 +120,7 @@ async fn the_records_and_keys_are_those_of_the_publishes() {
     recover(&hub.services, &openings);
 
     assert_eq!(rows(&hub), before);
-    assert_eq!(PublishedVersion::find(&hub.services.publisher, &id(1)).unwrap().releases.len(), 1);
+    assert_eq!(PublishedVersion::load_newest(&hub.services.publisher, &id(1)).unwrap().releases.len(), 1);
     assert!(publish(&hub, two_views, Some("EE")).await.contains("repeated"));
     assert!(publish(&hub, event(2, 200, "tlp:amber", "tlp:amber"), Some("EE")).await.contains("repeated"));
 }
@@ -133,7 +133,7 @@ async fn a_large_copy_can_be_read_after_its_move() {
     let attributes = large["Event"]["Attribute"].as_array_mut().unwrap();
     attributes.extend((0..1_100).map(|n| json!({ "type": "domain", "value": format!("many-{n}.example") })));
     publish(&hub, large.to_string().into_bytes(), Some("EE")).await;
-    let before = hub.services.catalog.current(&id(1)).unwrap().live().unwrap();
+    let before = hub.services.catalog.current_version(&id(1)).unwrap().live().unwrap();
 
     let (hub, openings) = lose_disk(hub).await;
     recover(&hub.services, &openings);
@@ -159,7 +159,10 @@ async fn a_lost_version_hides_its_predecessor_and_is_withdrawn_with_all_its_copi
     // The same file has the same root, so the recipient sees no conflict.
     publish(&hub, red(1, 200), Some("EE")).await;
     replicate(&hub.services, &peer);
-    assert_eq!(hub.services.catalog.current(&id(1)).unwrap().live().unwrap().object.version, ObjectVersion(200));
+    assert_eq!(
+        hub.services.catalog.current_version(&id(1)).unwrap().live().unwrap().object.version,
+        ObjectVersion(200)
+    );
     let copies = peer.store.version_records(&id(1), ObjectVersion(200)).unwrap();
     assert_eq!(Vec::from_iter(copies.iter().map(|copy| copy.standing)), [ObjectStatus::Admitted; 2]);
 
@@ -252,14 +255,15 @@ async fn the_start_repairs_a_store_that_was_recovered_without_rebuilding() {
     replicate(&hub.services, &peer);
     assert!(is_served(&peer, 1));
 
-    rebuild_queue::repeat_backfill(&hub.services.log).unwrap();
+    rebuild_queue::reset_backfill_marker(&hub.services.log).unwrap();
     let hub = hub.restart().await;
     block_in_place(|| restrict_rebuilt(&hub.services));
     replicate(&hub.services, &peer);
-    assert_eq!(peer.withdrawals.class_of(&id(1)).unwrap(), Some(Class::Error));
+    assert_eq!(peer.withdrawals.latest_withdrawal_class(&id(1)).unwrap(), Some(Class::Error));
 
     // The peer has missed version 200, so the hub may also have sent it the empty version below that.
-    let served = peer.catalog.current(&id(1)).unwrap().live().map(|record| (record.object.version.0, record.units));
+    let served =
+        peer.catalog.current_version(&id(1)).unwrap().live().map(|record| (record.object.version.0, record.units));
     assert!(matches!(served, None | Some((199, 1))), "{served:?}");
 }
 
@@ -285,7 +289,10 @@ async fn a_derived_object_follows_an_input_whether_or_not_that_comes_back() {
         withdraw(&peer, number, Class::PersonalData);
         replicate(&peer, &hub.services);
         block_in_place(|| while hub.services.withdrawals.run_cascade_round().unwrap() {});
-        assert_eq!(hub.services.withdrawals.class_of(&id(number + 10)).unwrap(), Some(Class::PersonalData));
+        assert_eq!(
+            hub.services.withdrawals.latest_withdrawal_class(&id(number + 10)).unwrap(),
+            Some(Class::PersonalData)
+        );
     }
 }
 
@@ -294,7 +301,7 @@ async fn no_receipt_denies_a_copy_that_is_served() {
     let (hub, peer) = two_hubs().await;
     green(&hub, 1, 100).await;
     replicate(&hub.services, &peer);
-    let copy = peer.catalog.current(&id(1)).unwrap().live().unwrap();
+    let copy = peer.catalog.current_version(&id(1)).unwrap().live().unwrap();
     withdraw(&hub.services, 1, Class::Error);
     replicate(&hub.services, &peer);
     assert_eq!(receipt(&hub.services, &peer, 1), Receipt::Revoked);
@@ -348,7 +355,7 @@ async fn an_erasure_keeps_the_rest_and_reaches_a_lost_version() {
         };
         block_in_place(|| hub.services.subjects.erase(&request, 1_001)).unwrap();
         replicate(&hub.services, &peer);
-        peer.catalog.current(&id(number)).unwrap().live().map(|record| record.object.version)
+        peer.catalog.current_version(&id(number)).unwrap().live().map(|record| record.object.version)
     };
 
     // The recipients are still unknown here.

@@ -36,11 +36,11 @@ pub(super) async fn restore(hub: TestHub, damage: impl FnOnce(&Path)) -> TestHub
 
 fn guard(hub: &HubServices, value: &str) {
     let terms = BenignEntryOptions { by: "a test".to_owned(), reason: "a resolver".to_owned(), lifetime_s: None };
-    hub.publisher.benign().add(&[value.to_owned()], false, &terms).unwrap();
+    hub.publisher.benign().mark_benign_or_allowed(&[value.to_owned()], false, &terms).unwrap();
 }
 
 fn guarded(hub: &TestHub) -> Vec<String> {
-    hub.services.publisher.benign().entries().into_iter().map(|entry| entry.value).collect()
+    hub.services.publisher.benign().entries_in_force().into_iter().map(|entry| entry.value).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -52,7 +52,7 @@ async fn a_withdrawal_that_no_peer_has_seen_is_applied_and_logged_again() {
     back_up(&hub);
     withdraw(&hub.services, 1, Class::LegalOrder);
     publish(&hub, event(2, 5, "tlp:amber+strict", "tlp:amber+strict"), None).await;
-    block_in_place(|| hub.services.withdrawals.examine_new_versions()).unwrap();
+    block_in_place(|| hub.services.withdrawals.withdraw_overshared_in_next_page()).unwrap();
 
     let hub = restore(hub, |_| ()).await;
     assert_eq!([1, 2, 3].map(|number| is_served(&hub.services, number)), [false, false, true]);
@@ -91,7 +91,7 @@ async fn a_later_backup_replaces_a_damaged_journal_and_keeps_deletions() {
             fs::write(path, [0xff; 64]).unwrap();
         }
         assert!(!journal::is_live_and_intact(fence_dir));
-        journal::restore(backups.path(), fence_dir, &data_dir).unwrap();
+        journal::merge_from_backup(backups.path(), fence_dir, &data_dir).unwrap();
     })
     .await;
     assert_eq!(guarded(&hub), ["resolver.example"]);
@@ -122,7 +122,7 @@ async fn a_view_without_its_release_names_the_holders_of_its_key() {
     let hub = TestHub::start(|_| ()).await;
     publish(&hub, event(1, 1, "tlp:green", "tlp:amber"), Some("EE")).await;
     let catalog = &hub.services.catalog;
-    let mut record = catalog.current(&id(1)).unwrap().live().unwrap();
+    let mut record = catalog.current_version(&id(1)).unwrap().live().unwrap();
     let views = catalog.views_of_copy(&record).unwrap();
     let release = record.object;
     record.object.index = views[1].leaf.index;

@@ -3,7 +3,7 @@
 use cresset_suffixes::PublicSuffixes;
 use psl::Psl;
 
-use crate::formats::benign::suffix_len;
+use crate::formats::benign::public_suffix_len;
 use crate::values::observable::{DomainName, Observable};
 
 /// The domain in A-labels. It may be written as `*.grid.example`, as `@grid.example`, or as the URL of its home page.
@@ -12,17 +12,17 @@ pub(super) fn parse_domain(text: &str) -> Result<String, String> {
     let Observable::Domain(name) = Observable::read(bare.unwrap_or(text).trim_end_matches('/')) else {
         return Err("is not a domain: write it like grid.example, which covers its subdomains".to_owned());
     };
-    if !is_public(&name) {
+    if !has_public_tld(&name) {
         return Err("has no public top-level domain, so others may use the same name".to_owned());
     }
-    if suffix_len(name.as_str()) >= name.as_str().len() {
+    if public_suffix_len(name.as_str()) >= name.as_str().len() {
         return Err("is a public suffix: give the organisation's own domain below it".to_owned());
     }
     Ok(name.to_string())
 }
 
 /// Whether a name has a public top-level domain, unlike `pc7.corp.local`. `.example` and `.test` count as public.
-pub(super) fn is_public(name: &DomainName) -> bool {
+pub(super) fn has_public_tld(name: &DomainName) -> bool {
     let name = name.as_str();
     name.ends_with(".example")
         || name.ends_with(".test")

@@ -115,7 +115,8 @@ impl Asset {
     /// Fails at the first entry that [`Self::read`] rejects.
     pub fn read_list(kind: AssetKind, cell: &str) -> Result<Vec<Self>, AssetError> {
         let mut assets = Vec::new();
-        let cell = if kind == AssetKind::Product { product::join_legal_forms(cell) } else { cell.to_owned() };
+        let cell =
+            if kind == AssetKind::Product { product::strip_commas_before_legal_forms(cell) } else { cell.to_owned() };
         let items = list_items(&cell).flat_map(|item| item.split(move |c| c == ',' && kind != AssetKind::Product));
 
         for item in items.map(str::trim).filter(|item| !item.is_empty()) {

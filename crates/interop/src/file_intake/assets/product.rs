@@ -121,7 +121,7 @@ pub(super) fn canonicalise(text: &str) -> Result<String, String> {
 }
 
 /// Removes the comma in `Example, Inc.`, which would split a list there. A list with other separators keeps its commas.
-pub(super) fn join_legal_forms(list: &str) -> String {
+pub(super) fn strip_commas_before_legal_forms(list: &str) -> String {
     if list.contains([';', '|', '\n']) {
         return list.to_owned();
     }

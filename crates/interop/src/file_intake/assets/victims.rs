@@ -220,7 +220,7 @@ struct VictimScope {
 impl VictimScope {
     fn from_view(view: &VerifiedView) -> Self {
         let container = view.units().of_kind(UnitKind::Container).next();
-        let is_all_protected = container.as_deref().is_some_and(is_protected);
+        let is_all_protected = container.as_deref().is_some_and(has_protected_identifier_role);
         let is_batch = view.share().media_type == INTELMQ_MEDIA_TYPE;
         let is_notification = is_batch && container.as_deref().is_some_and(intelmq::is_notification);
         Self { is_all_protected, is_batch, is_notification }
@@ -229,7 +229,9 @@ impl VictimScope {
     fn is_victim_unit(&self, unit: &Unit) -> bool {
         // Events in a victim notification are not marked with the victim role, which would block delivery to the
         // victims' country.
-        self.is_all_protected || is_protected(unit) || (self.is_notification && intelmq::belongs_to_event(unit))
+        self.is_all_protected
+            || has_protected_identifier_role(unit)
+            || (self.is_notification && intelmq::belongs_to_event(unit))
     }
 
     /// Lists the elements around a unit, outermost first. `None` stands for the whole object.
@@ -255,7 +257,7 @@ fn is_structural_field(schema: &dyn Schema, unit: &Unit, field: &Attribute) -> b
     schema.roles(unit, field).has(FieldRoles::STRUCTURE | FieldRoles::VOCABULARY)
 }
 
-fn is_protected(unit: &Unit) -> bool {
+fn has_protected_identifier_role(unit: &Unit) -> bool {
     unit.marking.identifier_role > Some(IdentifierRole::Attacker)
 }
 
@@ -289,7 +291,7 @@ fn collect_public_identifiers(schema: &dyn Schema, unit: &Unit, is_batch: bool) 
         values.extend(intelmq::read_endpoint_identifiers(unit));
     }
     let has_holder = |value: &Observable| match value {
-        Observable::Domain(name) => domain::is_public(name),
+        Observable::Domain(name) => domain::has_public_tld(name),
         Observable::AutonomousSystem(_) => true,
         other => other.to_network().is_some_and(|network| AddressRange::from(network).is_public()),
     };

@@ -36,7 +36,7 @@ fn host_role_from_words(words: &[String]) -> Option<HostRole> {
 }
 
 /// Whether a heading says that its values are the attacker's. "Malware" does not: it also heads lists of infected hosts.
-pub(super) fn names_attackers(words: &[String]) -> bool {
+pub(super) fn is_attacker_heading(words: &[String]) -> bool {
     host_role_from_words(words) == Some(HostRole::Infrastructure)
 }
 

@@ -17,7 +17,7 @@ pub(super) struct LeadingValues<'t> {
 }
 
 /// Whether a cell is empty or a placeholder such as `n/a`.
-pub(super) fn is_blank(cell: &str) -> bool {
+pub(super) fn is_blank_or_placeholder(cell: &str) -> bool {
     ["", "-", "--", "–", "—", "n/a", "na", "null", "none"].iter().any(|blank| cell.eq_ignore_ascii_case(blank))
 }
 
@@ -27,7 +27,7 @@ pub(super) fn has_only_values(cell: &str) -> bool {
 }
 
 /// Whether a cell begins with an IP address or a network.
-pub(super) fn is_address(cell: &str) -> bool {
+pub(super) fn starts_with_address_or_network(cell: &str) -> bool {
     parse_leading_values(cell, TypeHint::Any).entries.first().is_some_and(ListValue::is_address)
 }
 

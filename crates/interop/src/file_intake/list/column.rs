@@ -8,7 +8,7 @@ use std::str::FromStr;
 pub(super) use feeds::is_abuse_report;
 pub(super) use inference::infer_columns;
 
-use super::cell::{is_blank, shorten_name};
+use super::cell::{is_blank_or_placeholder, shorten_name};
 use super::handling;
 use super::hint::{self, TypeHint, has_any_word, has_word, split_words};
 use super::layout::ColumnUse;
@@ -230,7 +230,7 @@ impl Column {
         Self {
             header: header.to_owned(),
             meaning: meaning.unwrap_or(ColumnMeaning::Ignore),
-            is_hostile: hint::is_hostile(&words)
+            is_hostile: hint::has_hostile_word(&words)
                 && !is_dotted_field(header)
                 && !has_any_word(&words, "indicator indicators ioc iocs"),
             is_label_field: matches!(meaning, Some(ColumnMeaning::Label | ColumnMeaning::Distribution)),
@@ -247,19 +247,19 @@ impl Column {
     }
 
     fn is_network(&self) -> bool {
-        matches!(self.meaning, ColumnMeaning::Values(hint) if hint.is_network())
+        matches!(self.meaning, ColumnMeaning::Values(hint) if hint.names_machine_or_mailbox())
     }
 
     /// Whether its header or the operator calls its values indicators.
     pub(super) fn is_declared_indicator(&self) -> bool {
-        self.decided_by == "option" || hint::is_hostile(&self.words)
+        self.decided_by == "option" || hint::has_hostile_word(&self.words)
     }
 
     pub(super) fn is_destination(&self) -> bool {
         !self.is_hostile && has_any_word(&self.words, DESTINATIONS)
     }
 
-    fn is_as_number(&self) -> bool {
+    fn has_asn_header(&self) -> bool {
         has_any_word(&self.words, "asn") || !self.words.is_empty() && has_word(AS_HEADERS, &self.words.concat())
     }
 
@@ -278,5 +278,5 @@ fn most_cells_match(sample: &[Vec<String>], at: usize, is: &dyn Fn(&str) -> bool
 }
 
 fn non_blank_cells(sample: &[Vec<String>], at: usize) -> impl Iterator<Item = &String> {
-    sample.iter().filter_map(move |row| row.get(at)).filter(|cell| !is_blank(cell))
+    sample.iter().filter_map(move |row| row.get(at)).filter(|cell| !is_blank_or_placeholder(cell))
 }

@@ -167,7 +167,7 @@ impl ListValue {
     }
 
     /// Whether the value is an indicator in any context: a hash, or a value that its author defanged.
-    pub(super) fn is_evident(&self) -> bool {
+    pub(super) fn is_hash_or_defanged(&self) -> bool {
         self.is_defanged || self.is_digest()
     }
 
@@ -184,7 +184,7 @@ impl ListValue {
     }
 
     /// Whether it names a machine, a page or a mailbox.
-    pub(super) fn is_network(&self) -> bool {
+    pub(super) fn is_host_url_or_mailbox(&self) -> bool {
         self.is_host() || self.is_address() || matches!(self.type_name, "url" | "email-src")
     }
 

@@ -139,15 +139,17 @@ impl ListEventBuilder {
     }
 
     /// Whether any value is clearly an indicator, unlike a link or name, which ordinary prose can also have on its own line.
-    pub(super) fn has_evident_value(&self) -> bool {
+    pub(super) fn has_unambiguous_indicator(&self) -> bool {
         let is_evident = |entry: &ListValue| {
-            entry.is_evident() || entry.type_name.starts_with("ip-") || entry.is_announced && entry.type_name != "link"
+            entry.is_hash_or_defanged()
+                || entry.type_name.starts_with("ip-")
+                || entry.is_announced && entry.type_name != "link"
         };
         self.attributes.iter().any(|attribute| is_evident(&attribute.entry))
     }
 
     /// Applies labels to the whole list, such as those of a page footer.
-    pub(super) fn label_all(&mut self, labels: ListLabels) {
+    pub(super) fn apply_list_wide_labels(&mut self, labels: ListLabels) {
         self.list_labels.add(labels);
     }
 
@@ -172,7 +174,7 @@ impl ListEventBuilder {
     /// Applies the labels of a line without values.
     pub(super) fn apply_heading_labels(&mut self, labels: ListLabels, scope: LabelScope) {
         if self.is_empty() {
-            self.begins_with_label |= labels.label().is_some();
+            self.begins_with_label |= labels.labelled_tlp().is_some();
             return self.list_labels.add(labels);
         }
         if labels.is_empty() {
@@ -230,7 +232,7 @@ impl ListEventBuilder {
 
     fn report_review_reasons(&mut self, line: LineLocation, row: &ParsedRow, labels: ListLabels) {
         for text in &row.unread {
-            self.report.record_unread_cell(line, text);
+            self.report.record_cell_and_warn(line, text);
         }
         if let Some(entry) = row.entries.iter().find(|entry| entry.has_unknown_role) {
             let what = "does not say whether its host is an attacker or a victim, so it waits for review";
@@ -336,7 +338,8 @@ impl ListEventBuilder {
 
     pub(super) fn end_paragraph(&mut self) {
         let Paragraph { positions, restrictions } = take(&mut self.paragraph);
-        let are_files = neighbours::are_files(positions.iter().filter_map(|at| Some(&self.attributes.get(*at)?.entry)));
+        let are_files =
+            neighbours::is_file_listing(positions.iter().filter_map(|at| Some(&self.attributes.get(*at)?.entry)));
         for at in positions {
             let Some(attribute) = self.attributes.get_mut(at) else { continue };
             attribute.labels.add(restrictions);
@@ -365,8 +368,8 @@ impl ListEventBuilder {
     /// Serialises the event, without UUID or timestamp: the hub derives both from its content.
     pub(super) fn finish(mut self, title: &str) -> (Vec<u8>, ListReport) {
         self.apply_hidden_labels();
-        self.mark_ambiguous_values();
-        self.finish_dates();
+        self.mark_and_report_ambiguous_values();
+        self.drop_sightings_or_count_undated();
         let labels = self.resolve_list_labels();
         self.add_summary_notes(labels);
 
@@ -381,7 +384,7 @@ impl ListEventBuilder {
     }
 
     /// Drops the last sightings of a feed's values, or counts the undated indicators of any other list.
-    fn finish_dates(&mut self) {
+    fn drop_sightings_or_count_undated(&mut self) {
         if self.feed.is_some() {
             // A feed vouches for a value for as long as it lists it, so the value ages from the edition. A last sighting would
             // also change the unit in every edition.
@@ -396,14 +399,14 @@ impl ListEventBuilder {
 
     /// Returns the labels of the whole list. If every value has a label, the list gets the least restrictive one.
     fn resolve_list_labels(&mut self) -> ListLabels {
-        let widest = self.attributes.iter().map(|attribute| attribute.labels.label()).min().flatten();
+        let widest = self.attributes.iter().map(|attribute| attribute.labels.labelled_tlp()).min().flatten();
         self.list_labels.add(RestrictionSigns { label: widest, tlp: widest, ..RestrictionSigns::default() });
         self.list_labels.with_default_pap(self.default_pap)
     }
 
     /// Tells the publisher of restrictions on the whole list, and of repeated values.
     fn add_summary_notes(&mut self, labels: ListLabels) {
-        if labels.is_strict()
+        if labels.is_amber_or_stricter()
             && let Some(summary) = labels.describe()
         {
             self.report.notes.push(format!("the whole list is restricted: {summary}"));
@@ -425,18 +428,18 @@ impl ListEventBuilder {
     }
 
     /// Separates links and contacts from indicators, and reports every ambiguous value.
-    fn mark_ambiguous_values(&mut self) {
+    fn mark_and_report_ambiguous_values(&mut self) {
         let links = LinkStatistics::from_values(self.attributes.iter().map(|attribute| &attribute.entry));
         for (position, PendingAttribute { entry, .. }) in self.attributes.iter_mut().enumerate() {
             entry.ambiguity = entry.ambiguity.or_else(|| links.find_ambiguity(position, entry));
         }
 
-        self.mark_plain_values();
-        self.report_ambiguous_values();
+        self.mark_undefanged_values();
+        self.retype_and_report_ambiguous_values();
     }
 
     /// Marks the values that are not defanged although their author defangs indicators. They may be harmless.
-    fn mark_plain_values(&mut self) {
+    fn mark_undefanged_values(&mut self) {
         for (sheet, kind) in take(&mut self.sheets) {
             let attributes = self.attributes.get_mut(sheet).unwrap_or_default();
             let defanging = DefangStatistics::from_values(attributes.iter().map(|attribute| &attribute.entry));
@@ -449,7 +452,7 @@ impl ListEventBuilder {
     }
 
     /// Gives each ambiguous value its harmless type, and tells the publisher how to correct that.
-    fn report_ambiguous_values(&mut self) {
+    fn retype_and_report_ambiguous_values(&mut self) {
         for PendingAttribute { entry, report_index, .. } in &mut self.attributes {
             let Some(doubt) = entry.ambiguity else { continue };
             match doubt {

@@ -18,7 +18,7 @@ use crate::values::labelling::escape_for_display;
 const VICTIMS: &str = "victims";
 
 /// Reads a document and its nested files, and returns all their text.
-pub(super) fn read(
+pub(super) fn read_document_tree(
     document: &DecodedFile,
     file_name: &str,
     reader: &mut ListReader<'_>,
@@ -88,7 +88,7 @@ impl DecodedFileWalker<'_, '_> {
     /// Restricts the whole list by the labels in the components of a path.
     fn apply_path_labels(&mut self, path: &str) {
         for component in path.replace('_', " ").split('/') {
-            self.reader.event.label_all(ListLabels::from(signs::in_cell(component)).restrictions());
+            self.reader.event.apply_list_wide_labels(ListLabels::from(signs::in_cell(component)).restrictions());
         }
     }
 
@@ -124,7 +124,7 @@ impl DecodedFileWalker<'_, '_> {
         // A list of victims is read under a heading that says so. The restrictions in its real title still apply.
         let mut title = if document.kind == ListFileKind::Workbook { sheet.name.as_str() } else { file_name };
         if is_of_victims {
-            event.label_all(ListLabels::from(signs::in_cell(&title.replace('_', " "))).restrictions());
+            event.apply_list_wide_labels(ListLabels::from(signs::in_cell(&title.replace('_', " "))).restrictions());
             title = VICTIMS;
         }
 
@@ -148,7 +148,7 @@ impl DecodedFileWalker<'_, '_> {
         // A PDF draws its page headers and footers anywhere among the lines, and a mail may speak of its attachments
         // anywhere.
         if document.kind == ListFileKind::Pdf || (is_mail && !is_alone) {
-            self.reader.event.label_all(ListLabels::from(signs::in_text(&sheet.text)).restrictions());
+            self.reader.event.apply_list_wide_labels(ListLabels::from(signs::in_text(&sheet.text)).restrictions());
         }
         if is_mail {
             self.reader.event.kind = TextKind::Mail;
@@ -174,19 +174,19 @@ impl DecodedFileWalker<'_, '_> {
                 _ => {}
             }
 
-            self.label_list(find_metadata_labels(place, text, document.kind), location, text);
+            self.apply_and_report_list_labels(find_metadata_labels(place, text, document.kind), location, text);
             self.text.extend([text.as_str(), "\n"]);
         }
     }
 
     /// Applies the labels found in `text` to the whole list. The publisher is told of the first strict label only.
-    fn label_list(&mut self, labels: ListLabels, location: &str, text: &str) {
+    fn apply_and_report_list_labels(&mut self, labels: ListLabels, location: &str, text: &str) {
         let event = &mut self.reader.event;
-        if labels.is_strict() && !self.has_named_restriction {
+        if labels.is_amber_or_stricter() && !self.has_named_restriction {
             self.has_named_restriction = true;
             event.report.notes.push(format!("{location} restricts the list: `{}`", escape_for_display(text.trim())));
         }
-        event.label_all(labels);
+        event.apply_list_wide_labels(labels);
     }
 }
 

@@ -34,12 +34,12 @@ pub(super) fn may_classify_threats(header: &[String]) -> bool {
 }
 
 /// Whether a cell names a kind of threat. `C2` is also a level of confidentiality.
-pub(super) fn is_threat(cell: &str) -> bool {
+pub(super) fn names_threat_kind(cell: &str) -> bool {
     let words = split_words(cell);
-    let is_verdict = || has_any_word(&words, VERDICTS) || hint::is_hostile(&words) || hint::is_benign(&words);
+    let is_verdict = || has_any_word(&words, VERDICTS) || hint::has_hostile_word(&words) || hint::is_benign(&words);
     let is_category =
         || category::parse_host_role(cell).is_some_and(|it| it != crate::values::classification::HostRole::Unknown);
-    words.len() <= 3 && words != ["c2"] && !super::prose::may_restrict(cell) && (is_category() || is_verdict())
+    words.len() <= 3 && words != ["c2"] && !super::prose::has_restriction_word(cell) && (is_category() || is_verdict())
 }
 
 /// The restrictions in a cell of a column such as `Sharing`. Unrecognised text is suspected to mean TLP:RED.
@@ -64,7 +64,7 @@ fn is_unrestricted(header: &[String], cell: &str) -> bool {
     let allowing =
         if has_any_word(header, LIMITS) { "false keine nein no non none" } else { "allowed ja ok oui true y yes" };
     !joined.is_empty() && (has_word(UNLIMITED, &joined) || has_word(allowing, &joined))
-        || may_classify_threats(header) && is_threat(cell)
+        || may_classify_threats(header) && names_threat_kind(cell)
 }
 
 /// The restriction hints in a line such as `Sharing: members only`; `None` if it is about something else.

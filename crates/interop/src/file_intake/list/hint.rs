@@ -166,12 +166,12 @@ pub(super) fn has_any_word(words: &[String], list: &str) -> bool {
     words.iter().any(|word| has_word(list, word))
 }
 
-pub(super) fn is_hostile(words: &[String]) -> bool {
+pub(super) fn has_hostile_word(words: &[String]) -> bool {
     has_any_word(words, HOSTILE)
 }
 
 /// Whether a word indicates the type or owner of values.
-pub(super) fn is_topic(word: &str) -> bool {
+pub(super) fn indicates_type_or_owner(word: &str) -> bool {
     [HOSTILE, BENIGN, MACHINES].into_iter().chain(TYPES.map(|(_, list)| list)).any(|list| has_word(list, word))
 }
 
@@ -179,7 +179,7 @@ pub(super) fn is_neutral(word: &str) -> bool {
     has_word(NEUTRAL, word)
 }
 
-pub(super) fn is_third_party(words: &[String]) -> bool {
+pub(super) fn has_third_party_word(words: &[String]) -> bool {
     has_any_word(words, THIRD_PARTY)
 }
 
@@ -189,7 +189,7 @@ pub(super) fn mentions_victim_machines(words: &[String]) -> bool {
     let is_state = words.first().is_some_and(|first| has_word(STATES, first)) && has_any_word(words, MACHINES);
     let is_owned = has_any_word(words, OWNERS)
         && (has_any_word(words, MACHINES) || has_any_word(words, "ip ips addresses servers"));
-    (is_state || is_owned) && !is_hostile(words)
+    (is_state || is_owned) && !has_hostile_word(words)
 }
 
 /// Whether a verdict, a remark or a heading calls its values harmless.
@@ -198,7 +198,7 @@ pub(super) fn is_benign(words: &[String]) -> bool {
         words.iter().position(|word| has_word(BENIGN, word) || words.len() == 1 && has_word(BENIGN_ALONE, word));
     verdict.is_some_and(|at| {
         let before = words.get(..at).unwrap_or_default();
-        let is_short = words.len() <= VERDICT_WORDS_MAX && !is_hostile(words);
+        let is_short = words.len() <= VERDICT_WORDS_MAX && !has_hostile_word(words);
         (at == 0 || is_short) && !has_any_word(before, DECEPTIVE)
     })
 }
@@ -210,7 +210,7 @@ impl TypeHint {
         let fits = |hint: Self| match hint {
             // "Samples signed with a stolen certificate" lists files, not certificates.
             Self::Certificate => !has("file files sample samples signed"),
-            Self::Reference | Self::Name => !is_hostile(words),
+            Self::Reference | Self::Name => !has_hostile_word(words),
             _ => true,
         };
         Some(match TYPES.iter().find(|(hint, list)| has(list) && fits(*hint)) {
@@ -220,7 +220,7 @@ impl TypeHint {
             Some((Self::Mailbox, _)) if has("subject") => Self::Type("email-subject"),
             Some((hint, _)) => *hint,
             None if has("malware") && has("name names") => Self::Name,
-            None => return is_hostile(words).then_some(Self::Any),
+            None => return has_hostile_word(words).then_some(Self::Any),
         })
     }
 
@@ -228,13 +228,13 @@ impl TypeHint {
     pub(super) fn from_header_words(words: &[String]) -> Option<Self> {
         let is_known = |word: &String| has_word(NEUTRAL, word) || TYPES.iter().any(|(_, list)| has_word(list, word));
         let hint = Self::from_keywords(words)?;
-        if is_third_party(words) {
+        if has_third_party_word(words) {
             return None;
         }
 
         // `Emotet C2` and `C2 domain (old)` name values; `Attacker country` does not.
         let is_attackers =
-            is_hostile(words) && (hint != Self::Any || words.last().is_some_and(|it| has_word(HOSTILE, it)));
+            has_hostile_word(words) && (hint != Self::Any || words.last().is_some_and(|it| has_word(HOSTILE, it)));
         let is_plain = words.iter().all(|word| is_known(word) || has_word(HOSTILE, word));
         (is_attackers || is_plain).then_some(hint)
     }
@@ -258,7 +258,7 @@ impl TypeHint {
     }
 
     /// Whether its values name a machine or a mailbox, which can be a victim's.
-    pub(super) fn is_network(self) -> bool {
+    pub(super) fn names_machine_or_mailbox(self) -> bool {
         matches!(self, Self::Address | Self::Host | Self::Url | Self::Mailbox | Self::Type("ip-src" | "ip-dst"))
     }
 

@@ -41,7 +41,7 @@ impl ListLabels {
     }
 
     /// The TLP that is stated as a label. TLP:RED always counts as one, since nothing is stricter.
-    pub(super) fn label(self) -> Option<Tlp> {
+    pub(super) fn labelled_tlp(self) -> Option<Tlp> {
         self.signs.tlp.filter(|tlp| self.signs.label.is_some() || *tlp == Tlp::Red)
     }
 
@@ -59,12 +59,17 @@ impl ListLabels {
 
     /// Keeps only the explicit TLP and PAP labels, which permit sharing and use.
     pub(super) fn permissions(self) -> Self {
-        RestrictionSigns { label: self.label(), tlp: self.label(), pap: self.signs.pap, ..RestrictionSigns::default() }
-            .into()
+        RestrictionSigns {
+            label: self.labelled_tlp(),
+            tlp: self.labelled_tlp(),
+            pap: self.signs.pap,
+            ..RestrictionSigns::default()
+        }
+        .into()
     }
 
     /// Whether the stated or suspected level is TLP:AMBER or stricter.
-    pub(super) fn is_strict(self) -> bool {
+    pub(super) fn is_amber_or_stricter(self) -> bool {
         self.signs.tlp.max(self.signs.suspected) >= Some(Tlp::Amber)
     }
 
@@ -77,13 +82,13 @@ impl ListLabels {
     pub(super) fn to_misp_tags(self, outer: Option<Self>) -> Vec<Tag> {
         let around = outer.unwrap_or_default();
         let is_strict_row = outer.is_some() && self.signs.tlp >= Some(Tlp::Amber);
-        let label = if is_strict_row { self.signs.tlp } else { self.label() };
+        let label = if is_strict_row { self.signs.tlp } else { self.labelled_tlp() };
         let floor = self.signs.tlp.max(self.signs.suspected.filter(|tlp| *tlp == Tlp::Green));
         let floor = floor.filter(|tlp| *tlp > Tlp::Clear && Some(*tlp) > label.max(around.signs.tlp));
 
         let name = |tlp: Tlp| tlp.label().to_lowercase();
         let names = [
-            label.filter(|tlp| Some(*tlp) > around.label()).map(name),
+            label.filter(|tlp| Some(*tlp) > around.labelled_tlp()).map(name),
             floor.map(|tlp| format!("source:{}\"", name(tlp).replace(':', "=\""))),
             self.signs.pap.map(|pap| pap.label().to_owned()),
             self.signs.chatham_house.then(|| "tlp:ex:chr".to_owned()),

@@ -97,7 +97,7 @@ fn extract_further_values(text: &str, hint: TypeHint, values: &mut Vec<ListValue
     let mut remarks = Vec::new();
     for part in text.trim_start_matches(['-', '–', '—', ':', ' ']).split(" - ") {
         match cell::parse_leading_values(part, hint) {
-            LeadingValues { entries, rest: "" } if entries.first().is_some_and(ListValue::is_evident) => {
+            LeadingValues { entries, rest: "" } if entries.first().is_some_and(ListValue::is_hash_or_defanged) => {
                 values.extend(entries)
             }
             _ => remarks.push(part),
@@ -124,7 +124,7 @@ fn add_shared_remark(row: &mut ParsedRow, remark: &str) {
 
 fn add_unshared_remark(row: &mut ParsedRow, remark: &str) {
     row.signs = row.signs.and(find_signs_in_remark(remark));
-    if prose::is_unread_remark(remark) {
+    if prose::remark_needs_review(remark) {
         row.unread.push(remark.to_owned());
     }
 }
@@ -195,7 +195,7 @@ fn parse_unprefixed_values(text: &str, hint: TypeHint) -> Option<LeadingValues<'
     let mut values = cell::parse_leading_values(text, hint);
     let first = values.entries.first()?;
     let is_sentence = values.rest.split_whitespace().nth(REMARK_WORDS_MAX).is_some();
-    if is_sentence && !first.is_evident() && !first.type_name.starts_with("ip-") {
+    if is_sentence && !first.is_hash_or_defanged() && !first.type_name.starts_with("ip-") {
         return None;
     }
 
@@ -241,8 +241,8 @@ impl Prefix<'_> {
     /// After a prefix that names no type of indicator, the value itself must show that it is one.
     fn can_introduce(self, value: &ListValue, named_type: Option<TypeHint>) -> bool {
         match named_type {
-            Some(TypeHint::Reference) => value.type_name == "link" || value.is_evident(),
-            Some(TypeHint::Name) | None => self.has_colon && value.is_evident(),
+            Some(TypeHint::Reference) => value.type_name == "link" || value.is_hash_or_defanged(),
+            Some(TypeHint::Name) | None => self.has_colon && value.is_hash_or_defanged(),
             Some(_) => true,
         }
     }
@@ -250,7 +250,7 @@ impl Prefix<'_> {
     /// Records the restrictions and the verdict that the prefix states.
     fn annotate_row(self, words: &[String], row: &mut ParsedRow) {
         row.signs = signs::find_in_list_cell(self.text);
-        if prose::is_unread_remark(self.text) {
+        if prose::remark_needs_review(self.text) {
             row.unread.push(self.text.to_owned());
         }
         row.is_benign = hint::is_benign(words);
@@ -269,7 +269,7 @@ fn parse_after_prefix<'t>(
     // The address of a reporter or a contact is no indicator.
     let words = split_words(prefix.text);
     let is_victim = signs::names_victim(prefix.text);
-    if hint::is_third_party(&words) && !is_victim {
+    if hint::has_third_party_word(&words) && !is_victim {
         return None;
     }
 

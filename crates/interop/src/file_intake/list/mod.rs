@@ -37,7 +37,7 @@ use cresset_protocol::object::marking::Tlp;
 
 pub use amend::{ListDate, date_list, hold_list};
 pub use column::ColumnChoice;
-pub(crate) use decode::{ListFileKind, has_records, is_container};
+pub(crate) use decode::{ListFileKind, is_archive_document_or_mail, is_n6_stix1_or_openioc};
 pub(crate) use labels::find_sign_in_other_code_page;
 pub use layout::{ColumnUse, LineOutcome, LineRun, ListLayout, UnreadLine};
 pub use rows::{Row, TableRows, read_rows};
@@ -82,7 +82,7 @@ pub(crate) struct ImportedList {
 ///
 /// # Errors
 /// Fails for an oversized, damaged or encrypted file, a stray quotation mark, an unclear encoding or an invalid column choice.
-pub(crate) fn read(file: &[u8], options: ListReadOptions<'_>) -> Result<ImportedList, IntakeError> {
+pub(crate) fn import_list_file(file: &[u8], options: ListReadOptions<'_>) -> Result<ImportedList, IntakeError> {
     if file.len() > LIST_BYTES_MAX {
         return Err(IntakeError::limit_error(LIST_BYTES_MAX >> 20, "MiB"));
     }
@@ -90,9 +90,9 @@ pub(crate) fn read(file: &[u8], options: ListReadOptions<'_>) -> Result<Imported
     let mut reader = create_reader(file, options);
     let mut decoder = Decoder::new(options.encoding);
     let document = decoder.decode_file(file, None)?;
-    let text = file_walker::read(&document, options.file_name, &mut reader)?;
-    report_decoding(&mut decoder, document.kind, &mut reader)?;
-    reader.check_choices()?;
+    let text = file_walker::read_document_tree(&document, options.file_name, &mut reader)?;
+    hold_or_reject_undecodable(&mut decoder, document.kind, &mut reader)?;
+    reader.reject_unmatched_column_choices()?;
     refuse_unknown_columns(&reader)?;
 
     finish_list(reader, decoder, document.kind, options.title, text)
@@ -102,7 +102,7 @@ pub(crate) fn read(file: &[u8], options: ListReadOptions<'_>) -> Result<Imported
 fn create_reader<'a>(file: &[u8], options: ListReadOptions<'a>) -> ListReader<'a> {
     let mut reader = ListReader::new(options.columns);
     if let Some(feed) = options.feed {
-        let ends_mid_line = !matches!(file.last(), Some(b'\n' | b'\r')) && !is_container(file);
+        let ends_mid_line = !matches!(file.last(), Some(b'\n' | b'\r')) && !is_archive_document_or_mail(file);
         reader.event.feed = Some(FeedHeader { name: feed.name.clone(), ends_mid_line });
         reader.event.default_pap = feed.pap;
     }
@@ -129,7 +129,7 @@ fn finish_list(
     text: String,
 ) -> Result<ImportedList, IntakeError> {
     let ListReader { event, other_lines, .. } = reader;
-    let has_evident_value = event.has_evident_value();
+    let has_evident_value = event.has_unambiguous_indicator();
     let (event, report) = event.finish(title);
 
     // The encoding matters only for text that is shared. The title is not from the file.
@@ -146,7 +146,11 @@ fn finish_list(
 }
 
 /// Holds the list for review if a part was undecodable, or fails if no value was found either.
-fn report_decoding(decoder: &mut Decoder, kind: ListFileKind, reader: &mut ListReader<'_>) -> Result<(), IntakeError> {
+fn hold_or_reject_undecodable(
+    decoder: &mut Decoder,
+    kind: ListFileKind,
+    reader: &mut ListReader<'_>,
+) -> Result<(), IntakeError> {
     let event = &mut reader.event;
     if event.is_empty() && kind == ListFileKind::Records {
         let cause = "it has no plain indicators: patterns, observations, and negated or combined terms are not read";
@@ -160,7 +164,9 @@ fn report_decoding(decoder: &mut Decoder, kind: ListFileKind, reader: &mut ListR
         }
 
         // The unread part could have any label, so suspect the strictest.
-        event.label_all(RestrictionSigns { suspected: Some(Tlp::Red), ..RestrictionSigns::default() }.into());
+        event.apply_list_wide_labels(
+            RestrictionSigns { suspected: Some(Tlp::Red), ..RestrictionSigns::default() }.into(),
+        );
     }
 
     add_decoding_notes(decoder, &mut event.report);

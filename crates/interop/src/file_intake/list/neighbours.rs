@@ -32,10 +32,10 @@ pub(super) struct DefangStatistics {
 impl DefangStatistics {
     pub(super) fn from_values<'e>(entries: impl Iterator<Item = &'e ListValue>) -> Self {
         let mut all = Self::default();
-        for entry in entries.filter(|entry| entry.is_network()) {
+        for entry in entries.filter(|entry| entry.is_host_url_or_mailbox()) {
             let counts = if entry.is_address() { &mut all.addresses } else { &mut all.names };
             counts.defanged += usize::from(entry.is_defanged);
-            counts.plain += usize::from(is_plain(entry));
+            counts.plain += usize::from(is_left_undefanged(entry));
         }
         all
     }
@@ -45,7 +45,7 @@ impl DefangStatistics {
         let alike = if entry.is_address() { self.addresses } else { self.names };
         let is_exception = alike.plain <= alike.defanged;
         let defanged = self.names.defanged + self.addresses.defanged;
-        is_plain(entry)
+        is_left_undefanged(entry)
             && match kind {
                 TextKind::List => is_exception && entry.is_host() && could_be_contact(entry),
                 TextKind::Prose => is_exception,
@@ -55,15 +55,19 @@ impl DefangStatistics {
 }
 
 /// Whether a value could have been defanged but is not. Networks and IPv6 addresses are exempt: few authors defang them.
-fn is_plain(entry: &ListValue) -> bool {
+fn is_left_undefanged(entry: &ListValue) -> bool {
     let is_exempt = entry.has_hostile_heading || entry.is_address() && entry.value.contains([':', '/']);
-    entry.is_network() && entry.ambiguity.is_none() && !entry.is_defanged && !entry.is_announced && !is_exempt
+    entry.is_host_url_or_mailbox()
+        && entry.ambiguity.is_none()
+        && !entry.is_defanged
+        && !entry.is_announced
+        && !is_exempt
 }
 
 /// Whether a paragraph lists files, so that `dropper.pl` is one too.
-pub(super) fn are_files<'e>(entries: impl Iterator<Item = &'e ListValue> + Clone) -> bool {
+pub(super) fn is_file_listing<'e>(entries: impl Iterator<Item = &'e ListValue> + Clone) -> bool {
     let count = |is: fn(&ListValue) -> bool| entries.clone().filter(|entry| is(entry)).count();
     let files = count(|entry| entry.type_name == "filename");
-    let hosts = count(|entry| entry.is_network() && !entry.could_be_file);
+    let hosts = count(|entry| entry.is_host_url_or_mailbox() && !entry.could_be_file);
     files >= 2 && files > 2 * hosts && 2 * files >= count(|entry| entry.could_be_file)
 }

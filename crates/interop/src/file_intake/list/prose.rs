@@ -67,7 +67,7 @@ pub(super) fn is_closing(line: &str) -> bool {
 }
 
 /// Whether a text has a word that is typical of a restriction.
-pub(super) fn may_restrict(text: &str) -> bool {
+pub(super) fn has_restriction_word(text: &str) -> bool {
     let plain = text.split_whitespace().filter(|token| !token.trim_end_matches('.').contains(['.', '/', '\\', '@']));
     plain
         .flat_map(|token| token.split(|c: char| !c.is_alphanumeric()))
@@ -81,20 +81,20 @@ pub(super) fn is_sentence(text: &str) -> bool {
 }
 
 /// Whether an unshared cell or remark needs review. Most are only names and codes, which would swamp the reviewer.
-pub(super) fn is_unread_remark(text: &str) -> bool {
+pub(super) fn remark_needs_review(text: &str) -> bool {
     text.contains(' ')
         && text.contains(char::is_lowercase)
-        && (may_restrict(text) || is_sentence(text))
+        && (has_restriction_word(text) || is_sentence(text))
         && !hint::is_benign(&split_words(text))
 }
 
 /// Whether a line without indicators needs no review: a title, heading, label or greeting. `name` is the file's name.
-pub(super) fn is_understood(line: &str, name: &str) -> bool {
+pub(super) fn needs_no_review(line: &str, name: &str) -> bool {
     if line.len() > HEADING_BYTES_MAX {
         return false;
     }
     if is_greeting(line)
-        || is_closing(line) && !line.trim_end_matches(',').contains([',', '/', '|']) && !may_restrict(line)
+        || is_closing(line) && !line.trim_end_matches(',').contains([',', '/', '|']) && !has_restriction_word(line)
     {
         return true;
     }
@@ -108,18 +108,18 @@ pub(super) fn is_understood(line: &str, name: &str) -> bool {
 
     // The name of the malware is often all of a title.
     let is_name = |part: &str| matches!(split_words(part).as_slice(), [word] if split_words(name).contains(word));
-    is_heading(key, true)
-        && parts.next().is_none_or(|first| is_heading(first, !key.is_empty() || is_name(first)))
-        && parts.all(|part| is_heading(part, false))
+    is_harmless_heading(key, true)
+        && parts.next().is_none_or(|first| is_harmless_heading(first, !key.is_empty() || is_name(first)))
+        && parts.all(|part| is_harmless_heading(part, false))
 }
 
 /// Whether a phrase is a harmless heading: all words are known ("C2 domains"), apart from a short name ("Emotet C2 domains").
-fn is_heading(phrase: &str, has_topic: bool) -> bool {
+fn is_harmless_heading(phrase: &str, has_topic: bool) -> bool {
     // Strip words such as "secret" only if they were recognised as a restriction hint.
     let has_sign = !signs::in_cell(phrase).is_empty();
     let has_other_script = phrase.chars().any(|c| c > '\u{52f}' && c.is_alphabetic() || c == '\u{fffd}');
     let text = if has_sign { signs::remove_sign_words(phrase) } else { phrase.to_owned() };
-    if has_other_script || may_restrict(&text) {
+    if has_other_script || has_restriction_word(&text) {
         return false;
     }
 
@@ -140,7 +140,7 @@ fn is_heading(phrase: &str, has_topic: bool) -> bool {
 }
 
 fn is_topic_word(word: &str) -> bool {
-    has_word(TOPICS, word) || hint::is_topic(word) || signs::names_victim(word)
+    has_word(TOPICS, word) || hint::indicates_type_or_owner(word) || signs::names_victim(word)
 }
 
 fn is_known_token(token: &str) -> bool {

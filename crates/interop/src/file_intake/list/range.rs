@@ -44,7 +44,7 @@ pub(super) fn parse_cells(from: &str, to: &str, hint: TypeHint) -> Option<Vec<Li
 }
 
 /// Whether two cells without a header are one network.
-pub(super) fn is_network(from: &str, to: &str) -> bool {
+pub(super) fn cells_form_one_network(from: &str, to: &str) -> bool {
     parse_address(from).zip(parse_address(to)).and_then(|(from, to)| network_from_pair(from, to)).is_some()
 }
 

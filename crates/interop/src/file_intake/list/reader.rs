@@ -113,7 +113,7 @@ impl<'c> ListReader<'c> {
     }
 
     /// Fails if a `--column` option matched no column, so that it is not silently ignored.
-    pub(super) fn check_choices(&self) -> Result<(), IntakeError> {
+    pub(super) fn reject_unmatched_column_choices(&self) -> Result<(), IntakeError> {
         let Some(choice) = self.unused_choices.first().and_then(|at| self.choices.get(*at)) else { return Ok(()) };
         let hint = "a dry run without `--column` shows the columns with their numbers";
         Err(IntakeError::new(format!("it has no column `{}`", escape_for_display(&choice.name)), hint))
@@ -135,7 +135,7 @@ impl<'c> ListReader<'c> {
             return self.read_hidden_row(cursor).map(|()| 1);
         }
 
-        if self.is_row(cursor) && !is_comment(cursor.line) {
+        if self.is_current_table_row(cursor) && !is_comment(cursor.line) {
             return self.read_table_row(cursor);
         }
         self.read_line_outside_table(cursor)
@@ -149,7 +149,7 @@ impl<'c> ListReader<'c> {
         let may_be_table = !line::is_ad_block_rule(cursor.line);
         // IntelMQ's `feed.name` looks like a domain.
         let may_be_header = row.is_none() || self.event.is_empty() || cursor.line.contains("classification.type");
-        if may_be_table && may_be_header && self.begin_table(cursor, true)? {
+        if may_be_table && may_be_header && self.begin_table_if_header(cursor, true)? {
             return Ok(1);
         }
         if may_be_table && !is_comment && self.begin_table_without_header(cursor)? {
@@ -208,7 +208,7 @@ impl<'c> ListReader<'c> {
             Some((key, _)) if !cell::has_only_values(cursor.line) => Some(key),
             _ => None,
         };
-        if self.section.is_of_victims() && !key.is_some_and(|key| hint::is_hostile(&split_words(key))) {
+        if self.section.is_victim_section() && !key.is_some_and(|key| hint::has_hostile_word(&split_words(key))) {
             row.mark_as_victims();
         }
         row.is_benign |= self.section.is_benign;
@@ -237,7 +237,7 @@ impl<'c> ListReader<'c> {
 
         self.is_interrupted |= self.is_table_interrupted_by(cursor, &line);
         self.previous = if follows_value && line.field.is_some() { PreviousLine::Field } else { PreviousLine::Text };
-        self.apply_field(&line, follows_value)
+        self.apply_key_value_line(&line, follows_value)
     }
 
     /// A title interrupts a table if a blank line or markup sets it apart.
@@ -249,7 +249,7 @@ impl<'c> ListReader<'c> {
     }
 
     /// Applies a `Key: value` line, which can name a victim, or call the file above it harmless.
-    fn apply_field(&mut self, line: &TextLine<'_>, follows_value: bool) -> Result<(), IntakeError> {
+    fn apply_key_value_line(&mut self, line: &TextLine<'_>, follows_value: bool) -> Result<(), IntakeError> {
         let Some((key, value)) = line.field else { return Ok(()) };
         if line.signs.victim && signs::names_victim(key) {
             self.section.begin_victim_section();
@@ -296,8 +296,12 @@ impl<'c> ListReader<'c> {
 
     fn classify_text(&self, line: &str, signs: RestrictionSigns) -> LineOutcome {
         // A line such as "CONFIDENTIAL" has already restricted the list, so it counts as understood.
-        let is_stamp = signs.suspected.is_some() && signs::is_only_signs(line);
-        if is_stamp || prose::is_understood(line, &self.name) { LineOutcome::Text } else { LineOutcome::NotUnderstood }
+        let is_stamp = signs.suspected.is_some() && signs::has_only_restriction_words(line);
+        if is_stamp || prose::needs_no_review(line, &self.name) {
+            LineOutcome::Text
+        } else {
+            LineOutcome::NotUnderstood
+        }
     }
 
     fn infer_label_scope(&self, cursor: LineCursor<'_>, line: &str, signs: RestrictionSigns) -> LabelScope {
@@ -324,7 +328,7 @@ impl<'c> ListReader<'c> {
 
     /// Reads a hidden row, which is not shared. Its labels apply to visible copies of its values or, without values, to all.
     fn read_hidden_row(&mut self, cursor: LineCursor<'_>) -> Result<(), IntakeError> {
-        if self.table.is_none() && self.begin_table(cursor, true)? {
+        if self.table.is_none() && self.begin_table_if_header(cursor, true)? {
             return Ok(());
         }
         let cells = Separator::Character('\t').split(cursor.lines.first().unwrap_or(&""));
@@ -341,7 +345,7 @@ impl<'c> ListReader<'c> {
         let signs = cells.iter().map(|cell| signs::in_cell(cell)).fold(cursor.signs, RestrictionSigns::and);
         self.section.apply_heading(cursor.line);
         if self.classify_text(cursor.line, signs) == LineOutcome::NotUnderstood {
-            self.event.report.record_unread_cell(self.event.report.line_location(cursor.number), cursor.line);
+            self.event.report.record_cell_and_warn(self.event.report.line_location(cursor.number), cursor.line);
         }
         self.apply_line_labels(cursor, keep_only_restrictions(signs), LabelScope::List, LineOutcome::Hidden);
         Ok(())
@@ -374,7 +378,7 @@ impl<'c> ListReader<'c> {
             if cursor.line.contains(|c: char| c.is_alphabetic() && !c.is_ascii_hexdigit() || c == '\u{fffd}')
                 || cursor.line.contains("??")
             {
-                report.record_unread_line(line, cursor.line);
+                report.record_line_for_review(line, cursor.line);
             }
         }
     }

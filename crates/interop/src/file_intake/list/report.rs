@@ -99,28 +99,28 @@ impl ListReport {
     }
 
     /// Records a line that a person has to read.
-    pub(super) fn record_unread_line(&mut self, line: LineLocation, text: &str) {
-        self.add_unread(self.format_location(line), text);
+    pub(super) fn record_line_for_review(&mut self, line: LineLocation, text: &str) {
+        self.add_unread_text_if_new(self.format_location(line), text);
     }
 
     /// Records a part of a line that a person has to read, and warns about it.
-    pub(super) fn record_unread_cell(&mut self, line: LineLocation, text: &str) {
-        if self.add_unread(self.format_location(line), text) {
+    pub(super) fn record_cell_and_warn(&mut self, line: LineLocation, text: &str) {
+        if self.add_unread_text_if_new(self.format_location(line), text) {
             self.add_line_note(NoteKind::UnreadCell, line, "has text that is not understood and not shared", text);
         }
     }
 
     /// Records the unrecognised lines of text such as a page footer.
     pub(super) fn record_unread_metadata(&mut self, place: &str, text: &str) {
-        for line in text.split(['\n', '\t']).filter(|line| !prose::is_understood(line, "")) {
-            if self.add_unread(place.to_owned(), line) {
+        for line in text.split(['\n', '\t']).filter(|line| !prose::needs_no_review(line, "")) {
+            if self.add_unread_text_if_new(place.to_owned(), line) {
                 self.add_quoting_note(NoteKind::UnreadCell, place, "is not understood and not shared", line);
             }
         }
     }
 
     /// Returns whether the text is new.
-    fn add_unread(&mut self, place: String, text: &str) -> bool {
+    fn add_unread_text_if_new(&mut self, place: String, text: &str) -> bool {
         if self.known_unread.contains(text) {
             return false;
         }

@@ -54,7 +54,10 @@ fn may_name_malware(category: &str, columns: &[Column], cells: &[String]) -> boo
 }
 
 fn has_address(columns: &[Column], cells: &[String]) -> bool {
-    columns.iter().zip(cells).any(|(column, cell)| column.meaning.has_values() && super::cell::is_address(cell))
+    columns
+        .iter()
+        .zip(cells)
+        .any(|(column, cell)| column.meaning.has_values() && super::cell::starts_with_address_or_network(cell))
 }
 
 pub(super) fn apply_host_role(role: HostRole, column: &Column, entry: ListValue, is_abuse_report: bool) -> ListValue {
@@ -67,7 +70,7 @@ pub(super) fn apply_host_role(role: HostRole, column: &Column, entry: ListValue,
             ListValue { type_name: "ip-src", ..entry }
         }
         HostRole::Unknown => {
-            ListValue { has_unknown_role: !entry.is_evident() && !column.is_declared_indicator(), ..entry }
+            ListValue { has_unknown_role: !entry.is_hash_or_defanged() && !column.is_declared_indicator(), ..entry }
         }
         _ => entry,
     }

@@ -2,7 +2,7 @@
 
 use cresset_protocol::object::marking::Tlp;
 
-use super::cell::{self, is_blank};
+use super::cell::{self, is_blank_or_placeholder};
 use super::column::{Column, ColumnMeaning};
 use super::entry::ListValue;
 use super::event::ParsedRow;
@@ -32,7 +32,7 @@ pub(super) fn filled_cells<'r>(columns: &'r [Column], cells: &'r [String]) -> im
     cells.iter().map(String::as_str).enumerate().filter(|(index, cell)| {
         // In a label column such as `Sharing`, "None" is an instruction and not a blank.
         let is_label = columns.get(*index).is_some_and(|column| column.is_label_field);
-        !is_blank(cell) || (is_label && cell.eq_ignore_ascii_case("none"))
+        !is_blank_or_placeholder(cell) || (is_label && cell.eq_ignore_ascii_case("none"))
     })
 }
 
@@ -90,7 +90,7 @@ impl<'r> RowReader<'r> {
     /// Reads each cell for restrictions and for its content, and then applies what the row says about its values.
     pub(super) fn read_cells(mut self) -> TableRow {
         for (index, cell) in filled_cells(self.columns, self.cells) {
-            self.read_restrictions(index, cell);
+            self.apply_cell_restrictions(index, cell);
             self.read_content(index, cell);
             if cell.contains("misp:should-not-sync") {
                 self.row.distribution = Some(0);
@@ -129,7 +129,7 @@ impl<'r> RowReader<'r> {
     }
 
     /// Applies a cell's labels and distribution to the row, and records text that a person has to read.
-    fn read_restrictions(&mut self, index: usize, cell: &str) {
+    fn apply_cell_restrictions(&mut self, index: usize, cell: &str) {
         let column = self.columns.get(index);
         let meaning = column_meaning(self.columns, index);
         let mut signs = find_cell_signs(column, cell);
@@ -137,14 +137,14 @@ impl<'r> RowReader<'r> {
         if column.is_some_and(|column| column.is_quotation) {
             // "Confidential" in a lure is the attacker's word. A classification mark still needs review.
             signs.suspected = signs.suspected.filter(|tlp| *tlp == Tlp::Red);
-        } else if meaning == ColumnMeaning::Ignore && signs.is_empty() && prose::is_unread_remark(cell) {
+        } else if meaning == ColumnMeaning::Ignore && signs.is_empty() && prose::remark_needs_review(cell) {
             self.row.unread.push(cell.to_owned());
         }
 
         if let Some(column) = column
             && is_distribution_column(column)
         {
-            signs = self.read_distribution(column, cell, signs);
+            signs = self.narrow_row_distribution(column, cell, signs);
         }
 
         if is_label_with_remark(column, cell, signs) {
@@ -154,8 +154,8 @@ impl<'r> RowReader<'r> {
     }
 
     /// Narrows the row's distribution to the cell's, and returns those of the cell's `signs` that still apply.
-    fn read_distribution(&mut self, column: &Column, cell: &str, signs: RestrictionSigns) -> RestrictionSigns {
-        let level = parse_distribution(cell, is_group_id(&column.header));
+    fn narrow_row_distribution(&mut self, column: &Column, cell: &str, signs: RestrictionSigns) -> RestrictionSigns {
+        let level = parse_distribution(cell, is_sharing_group_id_header(&column.header));
         self.row.distribution = self.row.distribution.into_iter().chain(level).min();
 
         // A cell that is understood as a distribution level is not also an unclear restriction.
@@ -184,7 +184,7 @@ impl<'r> RowReader<'r> {
     /// Adds the values in a cell to the row, as victims if the row's category or the section's heading says so.
     fn read_values(&mut self, index: usize, column: &Column, cell: &str, hint: TypeHint) {
         let range_end = match column_meaning(self.columns, index + 1) {
-            ColumnMeaning::RangeEnd => self.cells.get(index + 1).filter(|end| !is_blank(end)),
+            ColumnMeaning::RangeEnd => self.cells.get(index + 1).filter(|end| !is_blank_or_placeholder(end)),
             _ => None,
         };
         let (entries, remark) = parse_values(cell, range_end, hint, self.stated_type, self.section.hint());
@@ -204,7 +204,7 @@ impl<'r> RowReader<'r> {
         } else {
             self.add_signs(find_signs_in_remark(&remark));
         }
-        if !entries.is_empty() && prose::is_unread_remark(&remark) {
+        if !entries.is_empty() && prose::remark_needs_review(&remark) {
             self.row.unread.push(remark.clone());
         }
         self.remarks.push(remark);
@@ -216,7 +216,7 @@ impl<'r> RowReader<'r> {
             if let Some(role) = self.host_role {
                 entry = row_category::apply_host_role(role, column, entry, self.is_abuse_report);
             }
-            if self.section.is_of_victims() && !column.is_hostile {
+            if self.section.is_victim_section() && !column.is_hostile {
                 entry = entry.into_victim();
             }
             self.row.entries.push(entry);
@@ -278,7 +278,7 @@ impl<'r> RowReader<'r> {
 /// Whether a label cell, such as `Amber (Austria only)`, may restrict more than its TLP level does.
 fn is_label_with_remark(column: Option<&Column>, cell: &str, signs: RestrictionSigns) -> bool {
     let is_label = column.is_some_and(|column| column.is_label_field);
-    is_label && signs.tlp >= Some(Tlp::Amber) && prose::is_unread_remark(cell)
+    is_label && signs.tlp >= Some(Tlp::Amber) && prose::remark_needs_review(cell)
 }
 
 /// Reads the first filled cell in a column of types.
@@ -299,7 +299,10 @@ fn find_cell_signs(column: Option<&Column>, cell: &str) -> RestrictionSigns {
     match column {
         // `C2` is also a level of confidentiality.
         Some(column) if column.is_category && cell.eq_ignore_ascii_case("c2") => RestrictionSigns::default(),
-        Some(column) if column.is_label_field && !(is_group_id(&column.header) && is_blank(cell)) => {
+        Some(column)
+            if column.is_label_field
+                && !(is_sharing_group_id_header(&column.header) && is_blank_or_placeholder(cell)) =>
+        {
             handling::find_signs_in_cell(&column.header, cell)
         }
         // These are searched when their content is read.
@@ -310,7 +313,7 @@ fn find_cell_signs(column: Option<&Column>, cell: &str) -> RestrictionSigns {
 
 fn is_distribution_column(column: &Column) -> bool {
     (column.is_label_field && column.header.to_lowercase().contains("distrib"))
-        || is_group_id(&column.header)
+        || is_sharing_group_id_header(&column.header)
         || column.meaning == ColumnMeaning::Distribution
 }
 
@@ -332,7 +335,7 @@ impl StatedRowType {
         Self {
             exact,
             topic: exact.or_else(|| TypeHint::from_keywords(&words)),
-            is_third_party: hint::is_third_party(&words),
+            is_third_party: hint::has_third_party_word(&words),
         }
     }
 }
@@ -398,7 +401,7 @@ fn parse_flag(cell: &str) -> Option<bool> {
     if has_word(YES, &word) { Some(true) } else { has_word(NO, &word).then_some(false) }
 }
 
-fn is_group_id(header: &str) -> bool {
+fn is_sharing_group_id_header(header: &str) -> bool {
     header.eq_ignore_ascii_case("sharing_group_id")
 }
 

@@ -55,7 +55,7 @@ impl SectionContext {
         if self.expects_link { TypeHint::Reference } else { self.hint }
     }
 
-    pub(super) const fn is_of_victims(&self) -> bool {
+    pub(super) const fn is_victim_section(&self) -> bool {
         self.victims.is_some()
     }
 
@@ -92,11 +92,11 @@ impl SectionContext {
         // `MD5` below `JA3` or `Benign files` only adds to that heading, so it inherits what that says.
         let named_type = TypeHint::from_header_words(words);
         let is_subheading = !self.has_content || (named_type == Some(TypeHint::Digest) && words.len() == 1);
-        let stays_benign = self.is_benign && is_subheading && !hint::is_hostile(words);
+        let stays_benign = self.is_benign && is_subheading && !hint::has_hostile_word(words);
         let stays_of_attackers = self.is_of_attackers && is_subheading && named_type.is_some();
 
         self.is_benign = stays_benign || hint::is_benign(words);
-        self.is_of_attackers = stays_of_attackers || category::names_attackers(words);
+        self.is_of_attackers = stays_of_attackers || category::is_attacker_heading(words);
     }
 
     /// Ends a section of victims at a heading about the attacker, or at one that is not its subheading.
@@ -105,7 +105,7 @@ impl SectionContext {
         let has_subheadings = *victims.has_subheadings.get_or_insert(true);
         let is_peer = depth > 1 && depth <= victims.depth;
         let is_new_topic = topic.is_some() && !has_subheadings && depth <= victims.depth;
-        if hint::is_hostile(words) || is_peer || is_new_topic {
+        if hint::has_hostile_word(words) || is_peer || is_new_topic {
             self.victims = None;
         }
     }
@@ -138,7 +138,8 @@ impl SectionContext {
     pub(super) fn apply_prose_line(&mut self, line: &str) {
         self.mark_content_seen();
         let words = split_words(line);
-        self.expects_link = has_any_word(&words, REPORT_WORDS) && !line.ends_with('.') && !hint::is_hostile(&words);
+        self.expects_link =
+            has_any_word(&words, REPORT_WORDS) && !line.ends_with('.') && !hint::has_hostile_word(&words);
         self.announces_urls =
             TypeHint::from_keywords(&words) == Some(TypeHint::Url) && line.ends_with(char::is_alphabetic);
     }
@@ -149,7 +150,11 @@ impl SectionContext {
         let Some(last) = words.last() else { return };
         if words.len() <= ROLE_WORDS_MAX && signs::names_victim(name) {
             self.apply_heading(name);
-        } else if signs::names_victim(last) && last.ends_with('s') && !hint::is_hostile(&words) && words.len() <= 3 {
+        } else if signs::names_victim(last)
+            && last.ends_with('s')
+            && !hint::has_hostile_word(&words)
+            && words.len() <= 3
+        {
             self.apply_heading(last);
         } else if TypeHint::from_header_words(std::slice::from_ref(last)) == Some(TypeHint::Certificate) {
             self.hint =
@@ -170,6 +175,6 @@ impl SectionContext {
 /// Whether a line has both the words and the markup of a heading above indicators.
 fn is_list_heading(line: &str, words: &[String], topic: Option<TypeHint>) -> bool {
     let is_plural = words.last().is_some_and(|last| last.ends_with('s') && last != "address");
-    let announces_list = hint::is_hostile(words) || (topic.is_some() && is_plural);
+    let announces_list = hint::has_hostile_word(words) || (topic.is_some() && is_plural);
     announces_list && (line.ends_with(':') || heading_depth(line) > 0)
 }

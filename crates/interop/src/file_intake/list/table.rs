@@ -82,7 +82,7 @@ fn can_be_column_name(text: &str, line: &str) -> bool {
     }
 
     let words = split_words(text);
-    TypeHint::from_header_words(&words).is_some() && !text.contains(['/', '[']) && !hint::is_hostile(&words)
+    TypeHint::from_header_words(&words).is_some() && !text.contains(['/', '[']) && !hint::has_hostile_word(&words)
 }
 
 impl Header {
@@ -117,8 +117,8 @@ impl Header {
     pub(super) fn cells_needing_review(&self) -> impl Iterator<Item = &String> {
         let words_max = if self.known == 0 { 2 } else { ROLE_WORDS_MAX };
         let is_prose =
-            move |cell: &str| prose::is_unread_remark(cell) || cell.split_whitespace().nth(words_max).is_some();
-        self.cells.iter().filter(move |cell| is_prose(cell) && !prose::is_understood(cell, ""))
+            move |cell: &str| prose::remark_needs_review(cell) || cell.split_whitespace().nth(words_max).is_some();
+        self.cells.iter().filter(move |cell| is_prose(cell) && !prose::needs_no_review(cell, ""))
     }
 
     /// Restriction hints for the whole table, as in `Notes (TLP:AMBER)`. The names of label columns are ignored.

@@ -39,7 +39,7 @@ impl Geometry {
     }
 
     /// Returns the reason if the geometry is invalid.
-    pub(crate) fn find_fault(&self) -> Option<String> {
+    pub(crate) fn first_validation_error(&self) -> Option<String> {
         let positions: Vec<&Vec<f64>> = match self {
             Self::Point(position) => vec![position],
             Self::LineString(line) if line.len() < 2 => return Some("a line needs two positions".to_owned()),

@@ -55,7 +55,7 @@ impl FieldErrors {
         if self.0.is_empty() { Ok(()) } else { Err(self) }
     }
 
-    pub(crate) fn require(&mut self, field: &str, holds: bool, reason: &str) {
+    pub(crate) fn add_error_unless(&mut self, field: &str, holds: bool, reason: &str) {
         if !holds {
             self.add(field, reason);
         }
@@ -67,12 +67,12 @@ impl FieldErrors {
             self.add(field, format!("has {chars} characters; at most {chars_max} are allowed"));
         }
         let is_control = |letter: char| letter.is_control() && !matches!(letter, '\n' | '\r' | '\t');
-        self.require(field, !text.contains(is_control), "must not contain control characters");
+        self.add_error_unless(field, !text.contains(is_control), "must not contain control characters");
     }
 
-    pub(crate) fn check_line(&mut self, field: &str, text: &str, chars_max: usize) {
+    pub(crate) fn check_single_line_text(&mut self, field: &str, text: &str, chars_max: usize) {
         self.check_text(field, text, chars_max);
-        self.require(field, !text.contains(['\n', '\r']), "must be one line");
+        self.add_error_unless(field, !text.contains(['\n', '\r']), "must be one line");
     }
 
     fn check_list(&mut self, field: &str, members: &[String], is_valid: impl Fn(&str) -> bool, expected: &str) {
@@ -86,7 +86,7 @@ impl FieldErrors {
     }
 
     pub(crate) fn check_uuid(&mut self, field: &str, text: Option<&str>) {
-        self.require(field, text.is_none_or(is_uuid), "must be a UUID");
+        self.add_error_unless(field, text.is_none_or(is_uuid), "must be a UUID");
     }
 }
 
@@ -101,14 +101,14 @@ impl Alert {
     /// Validates an outgoing alert.
     pub fn faults(&self) -> FieldErrors {
         let mut faults = self.validate_received();
-        faults.require("title", !self.title.trim().is_empty(), "must not be empty");
-        faults.require("aware_at", self.aware_at.is_some(), "is required");
+        faults.add_error_unless("title", !self.title.trim().is_empty(), "must not be empty");
+        faults.add_error_unless("aware_at", self.aware_at.is_some(), "is required");
 
         let expected = format!("one of {}", SECTORS.join(", "));
         faults.check_list("sectors", &self.sectors, |sector| SECTORS.contains(&sector), &expected);
 
         let is_early_warning = self.kind == AlertKind::EarlyWarning;
-        faults.require(
+        faults.add_error_unless(
             "kind",
             is_early_warning == self.warns_of.is_some(),
             "early warnings must have `warns_of`; other alerts must not",
@@ -116,10 +116,10 @@ impl Alert {
 
         match &self.sensor {
             Some(sensor) => {
-                faults.require("sensor.kind", !sensor.kind.trim().is_empty(), "must not be empty");
-                faults.require("sensor.geometry", sensor.geometry.is_some(), "is required");
+                faults.add_error_unless("sensor.kind", !sensor.kind.trim().is_empty(), "must not be empty");
+                faults.add_error_unless("sensor.geometry", sensor.geometry.is_some(), "is required");
             }
-            None => faults.require("sensor", self.kind != AlertKind::Sensor, "is required in a sensor report"),
+            None => faults.add_error_unless("sensor", self.kind != AlertKind::Sensor, "is required in a sensor report"),
         }
         faults
     }
@@ -128,9 +128,9 @@ impl Alert {
     pub(super) fn validate_received(&self) -> FieldErrors {
         let mut faults = FieldErrors::default();
         faults.check_uuid("id", Some(&self.id));
-        faults.require("version", self.version > 0, "starts at 1");
+        faults.add_error_unless("version", self.version > 0, "starts at 1");
 
-        faults.check_line("title", &self.title, TITLE_CHARS_MAX);
+        faults.check_single_line_text("title", &self.title, TITLE_CHARS_MAX);
         faults.check_text("description", &self.description, TEXT_CHARS_MAX);
         faults.check_text("note", &self.note, TEXT_CHARS_MAX);
 
@@ -141,8 +141,8 @@ impl Alert {
         faults.check_uuid("warns_of", self.warns_of.as_deref());
 
         // An absent time passes, because `None` sorts before every `Some`.
-        faults.require("aware_at", self.aware_at <= Some(TIME_MAX), "must be in POSIX seconds");
-        faults.require("acknowledge_by", self.acknowledge_by <= Some(TIME_MAX), "must be in POSIX seconds");
+        faults.add_error_unless("aware_at", self.aware_at <= Some(TIME_MAX), "must be in POSIX seconds");
+        faults.add_error_unless("acknowledge_by", self.acknowledge_by <= Some(TIME_MAX), "must be in POSIX seconds");
 
         if let Some(sensor) = &self.sensor {
             check_sensor_report(sensor, &mut faults);
@@ -153,9 +153,9 @@ impl Alert {
 
 fn check_sensor_report(sensor: &SensorReport, faults: &mut FieldErrors) {
     let SensorReport { kind, asset, geometry, imagery } = sensor;
-    faults.check_line("sensor.kind", kind, TITLE_CHARS_MAX);
-    faults.check_line("sensor.asset", asset, TITLE_CHARS_MAX);
-    if let Some(reason) = geometry.as_ref().and_then(|geometry| geometry.find_fault()) {
+    faults.check_single_line_text("sensor.kind", kind, TITLE_CHARS_MAX);
+    faults.check_single_line_text("sensor.asset", asset, TITLE_CHARS_MAX);
+    if let Some(reason) = geometry.as_ref().and_then(|geometry| geometry.first_validation_error()) {
         faults.add("sensor.geometry", reason);
     }
 
@@ -167,7 +167,7 @@ impl Message {
     /// Validates an outgoing message.
     pub fn faults(&self) -> FieldErrors {
         let mut faults = self.validate_received();
-        faults.require("text", self.is_receipt() || !self.text.trim().is_empty(), "must not be empty");
+        faults.add_error_unless("text", self.is_receipt() || !self.text.trim().is_empty(), "must not be empty");
         faults
     }
 
@@ -181,11 +181,15 @@ impl Message {
         faults.check_uuid("id", Some(&self.id));
         faults.check_uuid("about", self.about.as_deref());
         faults.check_uuid("unit", self.unit.as_deref());
-        faults.require("about", self.about.is_some() || self.kind == MessageKind::Request, "is required");
-        faults.require("unit", self.unit.is_none() || self.about.is_some(), "requires the field `about`");
-        faults.require("at", self.at <= TIME_MAX, "must be in POSIX seconds");
+        faults.add_error_unless("about", self.about.is_some() || self.kind == MessageKind::Request, "is required");
+        faults.add_error_unless("unit", self.unit.is_none() || self.about.is_some(), "requires the field `about`");
+        faults.add_error_unless("at", self.at <= TIME_MAX, "must be in POSIX seconds");
         faults.check_text("text", &self.text, TEXT_CHARS_MAX);
-        faults.require("text", !self.is_receipt() || self.text.is_empty(), "must be empty in an acknowledgement");
+        faults.add_error_unless(
+            "text",
+            !self.is_receipt() || self.text.is_empty(),
+            "must be empty in an acknowledgement",
+        );
         faults
     }
 }

@@ -22,7 +22,7 @@ impl ContentKey {
             return None;
         }
         view.units().iter().find_map(|unit| {
-            let field = unit.attributes.iter().find(|field| field.path.len() == 1 && is_key(field))?;
+            let field = unit.attributes.iter().find(|field| field.path.len() == 1 && is_content_key_field(field))?;
             digest::parse(&fields::text(field)?).map(Self)
         })
     }
@@ -51,9 +51,13 @@ impl Manifest {
 
 /// Removes the key from a manifest's view. Views of other formats are unchanged.
 pub fn without_key(view: VerifiedView) -> VerifiedView {
-    if view.share().media_type == ATTACHMENT_MEDIA_TYPE { view.only(|_, _, field| !is_key(field)) } else { view }
+    if view.share().media_type == ATTACHMENT_MEDIA_TYPE {
+        view.only(|_, _, field| !is_content_key_field(field))
+    } else {
+        view
+    }
 }
 
-pub(super) fn is_key(field: &Attribute) -> bool {
+pub(super) fn is_content_key_field(field: &Attribute) -> bool {
     matches!(field.path.first(), Some(PathStep::Key(key)) if key == KEY)
 }

@@ -70,28 +70,28 @@ impl AttachmentDescription {
     /// Validates a description before publishing.
     pub fn faults(&self) -> FieldErrors {
         let mut faults = self.validate_received();
-        faults.require("title", !self.title.trim().is_empty(), "must not be empty");
-        faults.require("name", !self.name.trim().is_empty(), "must not be empty");
+        faults.add_error_unless("title", !self.title.trim().is_empty(), "must not be empty");
+        faults.add_error_unless("name", !self.name.trim().is_empty(), "must not be empty");
         faults
     }
 
     /// Validates a received description. Its title and name may be empty, because policy can remove them.
     fn validate_received(&self) -> FieldErrors {
         let mut faults = FieldErrors::default();
-        faults.check_line("title", &self.title, TITLE_CHARS_MAX);
+        faults.check_single_line_text("title", &self.title, TITLE_CHARS_MAX);
 
         self.validate_name(&mut faults);
 
-        faults.require(
+        faults.add_error_unless(
             "media_type",
             is_media_type(&self.media_type),
             "must be a media type without parameters, such as image/tiff",
         );
 
         faults.check_uuid("about", self.about.as_deref());
-        faults.require("recorded_at", self.recorded_at <= Some(TIME_MAX), "must be in POSIX seconds");
-        faults.check_line("licence", self.licence.as_deref().unwrap_or_default(), TITLE_CHARS_MAX);
-        if let Some(reason) = self.geometry.as_ref().and_then(Geometry::find_fault) {
+        faults.add_error_unless("recorded_at", self.recorded_at <= Some(TIME_MAX), "must be in POSIX seconds");
+        faults.check_single_line_text("licence", self.licence.as_deref().unwrap_or_default(), TITLE_CHARS_MAX);
+        if let Some(reason) = self.geometry.as_ref().and_then(Geometry::first_validation_error) {
             faults.add("geometry", reason);
         }
         faults
@@ -99,13 +99,13 @@ impl AttachmentDescription {
 
     /// Checks that the name is a file name of limited length, and not a path.
     fn validate_name(&self, faults: &mut FieldErrors) {
-        faults.check_line("name", &self.name, NAME_BYTES_MAX);
+        faults.check_single_line_text("name", &self.name, NAME_BYTES_MAX);
         if self.name.len() > NAME_BYTES_MAX {
             faults.add("name", format!("has {} bytes; at most {NAME_BYTES_MAX} are allowed", self.name.len()));
         }
 
         let is_path = self.name.contains(['/', '\\']) || matches!(self.name.as_str(), "." | "..");
-        faults.require("name", !is_path, "must be a file name without a directory");
+        faults.add_error_unless("name", !is_path, "must be a file name without a directory");
     }
 }
 
@@ -146,7 +146,7 @@ impl Manifest {
     pub fn faults(&self) -> FieldErrors {
         let mut faults = self.description.faults();
         faults.0.extend(self.validate_size_and_hash().0);
-        faults.require("sha256", !self.sha256.is_empty(), "is required");
+        faults.add_error_unless("sha256", !self.sha256.is_empty(), "is required");
         faults
     }
 
@@ -157,13 +157,13 @@ impl Manifest {
 
     fn validate_size_and_hash(&self) -> FieldErrors {
         let mut faults = FieldErrors::default();
-        faults.require("size", self.size > 0, "the file is empty");
+        faults.add_error_unless("size", self.size > 0, "the file is empty");
         if self.size > ATTACHMENT_BYTES_MAX {
             let max = ATTACHMENT_BYTES_MAX >> 30;
             faults.add("size", format!("the file has {} bytes; at most {max} GiB are allowed", self.size));
         }
         let is_digest = self.sha256.is_empty() || digest::parse(&self.sha256).is_some();
-        faults.require("sha256", is_digest, "must be 64 lower-case hexadecimal digits");
+        faults.add_error_unless("sha256", is_digest, "must be 64 lower-case hexadecimal digits");
         faults
     }
 }

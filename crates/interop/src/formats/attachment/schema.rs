@@ -3,7 +3,7 @@
 use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
 use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole, ValueKind, ValueType};
 
-use super::key::is_key;
+use super::key::is_content_key_field;
 use crate::values::json::keys;
 
 /// Type of the unit with the file's name.
@@ -47,7 +47,7 @@ impl Schema for AttachmentSchema {
 
     /// The same file gets another key each time that it is attached.
     fn is_random(&self, field: &Attribute) -> bool {
-        is_key(field)
+        is_content_key_field(field)
     }
 
     /// The name and digest are only for search; the file is not necessarily malicious.

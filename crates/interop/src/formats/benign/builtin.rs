@@ -57,7 +57,7 @@ fn build_index(files: &[&str]) -> GuardIndex {
         add_entries(&mut index, line, scope, is_shared);
     }
 
-    index.finish()
+    index.sort_and_prune_networks()
 }
 
 /// Indexes the networks, names and other values in one line.

@@ -6,8 +6,8 @@ use thiserror::Error;
 
 use super::builtin::{BUILT_IN, MEMBER_STATES};
 use super::index::{GuardIndex, GuardScope, NameMatches};
+use super::public_suffix_len;
 use super::reason::BenignCategory;
-use super::suffix_len;
 use crate::values::observable::Observable;
 
 /// Maximum number of sites that one hub can declare.
@@ -88,7 +88,10 @@ impl SiteChecker {
         if network.prefix_len() < shortest {
             return Err(SiteError::TooWide(shortest));
         }
-        if BUILT_IN.find_network(network).is_some_and(|reason| reason.category == BenignCategory::SpecialPurpose) {
+        if BUILT_IN
+            .find_overlapping_network(network)
+            .is_some_and(|reason| reason.category == BenignCategory::SpecialPurpose)
+        {
             return Err(SiteError::Shared(BenignCategory::SpecialPurpose));
         }
         count_against_limit(&mut self.networks, NETWORKS_MAX, "addresses and networks")
@@ -97,14 +100,14 @@ impl SiteChecker {
 
 /// Refuses a domain that many parties use, such as a public suffix or a hosting service.
 fn refuse_shared_domain(name: &str) -> Result<(), SiteError> {
-    if suffix_len(name) >= name.len() {
+    if public_suffix_len(name) >= name.len() {
         return Err(SiteError::Shared(BenignCategory::PublicSuffix));
     }
 
     // Look up a dummy subdomain, because the index reports shared hosting only for subdomains of the hosting domain.
     let subdomain = format!("_.{name}");
     let mut matches = NameMatches::default();
-    BUILT_IN.match_name(&subdomain, &mut matches);
+    BUILT_IN.collect_name_matches(&subdomain, &mut matches);
     if matches.shared_len == name.len() {
         return Err(SiteError::Shared(BenignCategory::SharedHosting));
     }
@@ -129,7 +132,7 @@ impl RefusedSites {
         let mut index = GuardIndex::default();
         index.begin_category(BenignCategory::Operator);
         sites.into_iter().for_each(|site| index.add(&site, GuardScope::Tree));
-        Self(index.finish())
+        Self(index.sort_and_prune_networks())
     }
 
     /// Whether `site` equals, is inside or contains a refused site, so that accepting it would keep that one off block lists.
@@ -137,10 +140,10 @@ impl RefusedSites {
         match site {
             Observable::Domain(name) => {
                 let mut matches = NameMatches::default();
-                self.0.match_name(name.as_str(), &mut matches);
+                self.0.collect_name_matches(name.as_str(), &mut matches);
                 matches.exact.is_some() || matches.parent.is_some()
             }
-            other => other.to_network().is_some_and(|network| self.0.find_network(network).is_some()),
+            other => other.to_network().is_some_and(|network| self.0.find_overlapping_network(network).is_some()),
         }
     }
 }

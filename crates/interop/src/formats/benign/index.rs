@@ -39,7 +39,7 @@ struct GuardedNetwork {
     category: u32,
 }
 
-/// The entries of one source. Call [`Self::finish`] after the last one is added.
+/// The entries of one source. Call [`Self::sort_and_prune_networks`] after the last one is added.
 #[derive(Debug, Default)]
 pub(super) struct GuardIndex {
     categories: Vec<BenignCategory>,
@@ -138,7 +138,7 @@ impl GuardIndex {
     }
 
     /// Sorts the networks, and drops those inside others. Two CIDR blocks are either disjoint or nested.
-    pub(super) fn finish(mut self) -> Self {
+    pub(super) fn sort_and_prune_networks(mut self) -> Self {
         self.networks.sort_by_key(|network| (network.first, network.prefix_len));
         self.networks.dedup_by(|later, earlier| later.last <= earlier.last);
         self.networks.shrink_to_fit();
@@ -146,7 +146,7 @@ impl GuardIndex {
     }
 
     /// Finds an entry that overlaps a network.
-    pub(super) fn find_network(&self, network: IpNet) -> Option<BenignReason> {
+    pub(super) fn find_overlapping_network(&self, network: IpNet) -> Option<BenignReason> {
         let first = network.network();
         let last = network.broadcast();
         let before = self.networks.partition_point(|entry| entry.first <= last).checked_sub(1)?;
@@ -162,7 +162,7 @@ impl GuardIndex {
     }
 
     /// Adds the entries for a name and its parents to `matches`. Among equals, an earlier index wins.
-    pub(super) fn match_name<'a>(&'a self, name: &'a str, matches: &mut NameMatches<'a>) {
+    pub(super) fn collect_name_matches<'a>(&'a self, name: &'a str, matches: &mut NameMatches<'a>) {
         // Walk down from the top-level domain. The index holds all parents of its names, so the first miss is
         // final.
         for suffix in suffixes(name) {

@@ -85,7 +85,7 @@ impl IndexedLists {
             lists.shared().iter().filter(needs_direct_search).cloned().collect::<Vec<_>>()
         });
 
-        Self { lists, index: index.finish(), unindexed, digest: digest.finalize().into() }
+        Self { lists, index: index.sort_and_prune_networks(), unindexed, digest: digest.finalize().into() }
     }
 
     /// The lists.
@@ -94,7 +94,7 @@ impl IndexedLists {
     }
 
     /// Finds a value among the entries that are not in the index.
-    pub(super) fn find(&self, value: &Observable) -> Option<BenignReason> {
+    pub(super) fn find_in_unindexed_entries(&self, value: &Observable) -> Option<BenignReason> {
         let lists =
             self.unindexed.get(ListedValueKind::from_observable(value)? as usize).filter(|lists| !lists.is_empty())?;
         WarningList::first_with_text(lists, value.to_string()).map(reason_for_list)

@@ -82,7 +82,7 @@ impl Guard {
         let as_network =
             |value: &Observable| if let Observable::Network(network) = value { Some(*network) } else { None };
         let allowed_networks: Vec<IpNet> = values.allowed.iter().filter_map(as_network).collect();
-        let generation = compute_generation(&lists, values);
+        let generation = hash_guard_inputs(&lists, values);
 
         Self {
             local: Self::index_local_values(values),
@@ -110,7 +110,7 @@ impl Guard {
                 local.add(entry, scope);
             }
         }
-        local.finish()
+        local.sort_and_prune_networks()
     }
 
     /// Indexes the sites that each hub has declared benign.
@@ -122,7 +122,7 @@ impl Guard {
                 declared.add(site, GuardScope::Site);
             }
         }
-        declared.finish()
+        declared.sort_and_prune_networks()
     }
 
     /// A digest of everything that the guard is built from, for caches. It is the same in every process.
@@ -137,20 +137,20 @@ impl Guard {
 
     /// Why a value must be kept off block lists; `None` if it may be blocked.
     pub fn check(&self, value: &Observable) -> Option<BenignReason> {
-        let reason = self.check_indexes(value).or_else(|| self.check_unindexed_lists(value))?;
+        let reason = self.find_reason_in_indexes(value).or_else(|| self.check_unindexed_lists(value))?;
 
         // An operator's exception overrides every source.
         if self.allowed.contains(value) { None } else { Some(reason) }
     }
 
     /// Looks a value up in the indexes for its kind.
-    fn check_indexes(&self, value: &Observable) -> Option<BenignReason> {
+    fn find_reason_in_indexes(&self, value: &Observable) -> Option<BenignReason> {
         match value {
-            Observable::Address(address) => self.check_network((*address).into()),
-            Observable::Network(network) => self.check_network(*network),
-            Observable::Domain(name) => self.check_name(name.as_str()),
-            Observable::Service(host, _) => self.check_host(host),
-            Observable::Url(url) => self.check_other_value(value).or_else(|| self.check_url(url)),
+            Observable::Address(address) => self.benign_reason_for_network((*address).into()),
+            Observable::Network(network) => self.benign_reason_for_network(*network),
+            Observable::Domain(name) => self.benign_reason_for_domain(name.as_str()),
+            Observable::Service(host, _) => self.benign_reason_for_host(host),
+            Observable::Url(url) => self.check_other_value(value).or_else(|| self.benign_reason_for_url(url)),
             Observable::Mailbox(mailbox) => {
                 self.check_other_value(value).or_else(|| self.check_mail_domain(mailbox.domain().as_str()))
             }
@@ -161,17 +161,22 @@ impl Guard {
 
     /// Looks a value up in the remaining warning lists, unless the operator allows blocking its network.
     fn check_unindexed_lists(&self, value: &Observable) -> Option<BenignReason> {
-        let reason = self.lists.find(value)?;
+        let reason = self.lists.find_in_unindexed_entries(value)?;
         if self.is_in_allowed_network(value) { None } else { Some(reason) }
     }
 
     /// Returns a reason if any of the indicator's values is known to be benign. Detection rules are not checked.
     pub fn check_indicator(&self, indicator: &Indicator) -> Option<BenignReason> {
-        self.check_typed(&indicator.type_name, &indicator.value, &indicator.observables)
+        self.benign_reason_for_typed_value(&indicator.type_name, &indicator.value, &indicator.observables)
     }
 
     /// [`Self::check_indicator`] for a value of a MISP type, with its observables.
-    pub(crate) fn check_typed(&self, type_name: &str, value: &str, observables: &[Observable]) -> Option<BenignReason> {
+    pub(crate) fn benign_reason_for_typed_value(
+        &self,
+        type_name: &str,
+        value: &str,
+        observables: &[Observable],
+    ) -> Option<BenignReason> {
         if let Some(reason) = wildcard_parent(type_name, value).and_then(|parent| self.check(&parent)) {
             return Some(reason);
         }
@@ -207,17 +212,17 @@ impl Guard {
         self.indexes().into_iter().find_map(|index| index.find_other_value(value))
     }
 
-    fn check_host(&self, host: &Host) -> Option<BenignReason> {
+    fn benign_reason_for_host(&self, host: &Host) -> Option<BenignReason> {
         self.check(&Observable::from(host.clone())).map(|reason| reason.inherit_from_host(host))
     }
 
-    fn check_network(&self, network: IpNet) -> Option<BenignReason> {
+    fn benign_reason_for_network(&self, network: IpNet) -> Option<BenignReason> {
         let shortest = if matches!(network, IpNet::V4(_)) { IPV4_PREFIX_MIN } else { IPV6_PREFIX_MIN };
         let reason = match network.prefix_len() < shortest {
             true => BenignReason::from_equal_entry(BenignCategory::WideNetwork),
-            false => self.indexes().into_iter().find_map(|index| index.find_network(network))?,
+            false => self.indexes().into_iter().find_map(|index| index.find_overlapping_network(network))?,
         };
-        if self.is_network_allowed(network) { self.local.find_network(network) } else { Some(reason) }
+        if self.is_network_allowed(network) { self.local.find_overlapping_network(network) } else { Some(reason) }
     }
 
     fn is_network_allowed(&self, network: IpNet) -> bool {
@@ -230,12 +235,12 @@ impl Guard {
 
     fn find_name_matches<'a>(&'a self, name: &'a str) -> NameMatches<'a> {
         let mut matches = NameMatches::default();
-        self.indexes().into_iter().for_each(|index| index.match_name(name, &mut matches));
+        self.indexes().into_iter().for_each(|index| index.collect_name_matches(name, &mut matches));
         matches
     }
 
-    fn check_name(&self, name: &str) -> Option<BenignReason> {
-        let suffix_len = suffix_len(name);
+    fn benign_reason_for_domain(&self, name: &str) -> Option<BenignReason> {
+        let suffix_len = public_suffix_len(name);
         if suffix_len >= name.len() {
             return Some(BenignReason::from_equal_entry(BenignCategory::PublicSuffix));
         }
@@ -259,23 +264,23 @@ impl Guard {
     /// Protects mailboxes only at the consortium's and the operator's domains, since anybody can have one at `gmail.com`.
     fn check_mail_domain(&self, name: &str) -> Option<BenignReason> {
         let mut matches = NameMatches::default();
-        self.local.match_name(name, &mut matches);
+        self.local.collect_name_matches(name, &mut matches);
         let exact = matches.exact.filter(|(scope, _)| *scope >= GuardScope::Tree).map(|(_, category)| (name, category));
         exact.or(matches.parent).map(|(entry, category)| BenignReason::from_enclosing_entry(category, entry))
     }
 
     /// Why a URL must be kept off block lists. A root URL is as benign as its host; one with a path can usually be
     /// blocked.
-    fn check_url(&self, url: &WebAddress) -> Option<BenignReason> {
+    fn benign_reason_for_url(&self, url: &WebAddress) -> Option<BenignReason> {
         let (host, path) = split_host_and_path(url)?;
         let is_root = matches!(path, "" | "/" | "/?");
 
         let reason = match builtin::parse_network(host) {
-            Some(address) if is_root => self.check_network(address)?,
-            Some(address) => {
-                self.check_network(address).filter(|reason| reason.category == BenignCategory::SpecialPurpose)?
-            }
-            None if is_root => self.check_name(host)?,
+            Some(address) if is_root => self.benign_reason_for_network(address)?,
+            Some(address) => self
+                .benign_reason_for_network(address)
+                .filter(|reason| reason.category == BenignCategory::SpecialPurpose)?,
+            None if is_root => self.benign_reason_for_domain(host)?,
             None => self.check_pages_of_host(host)?,
         };
 
@@ -299,7 +304,7 @@ impl Guard {
 }
 
 /// Hashes everything that a guard is built from, so that caches notice any change.
-fn compute_generation(lists: &IndexedLists, values: &LocalValues) -> u64 {
+fn hash_guard_inputs(lists: &IndexedLists, values: &LocalValues) -> u64 {
     let LocalValues { own, constituents, benign, allowed, declared } = values;
     let mut hasher = Sha256::new().chain_update(*BUILT_IN_DIGEST).chain_update(lists.digest);
 
@@ -335,7 +340,7 @@ fn split_host_and_path(url: &WebAddress) -> Option<(&str, &str)> {
 /// Whether the built-in data lists the host, or a site that it belongs to.
 fn is_popular_host(host: &str) -> bool {
     let mut matches = NameMatches::default();
-    BUILT_IN.match_name(host, &mut matches);
+    BUILT_IN.collect_name_matches(host, &mut matches);
     matches.site.is_some() || matches.exact.is_some_and(|(scope, _)| scope > GuardScope::Parent)
 }
 
@@ -357,7 +362,7 @@ fn wildcard_parent(type_name: &str, value: &str) -> Option<Observable> {
 }
 
 /// The length of a name's public suffix; more than that of the name if all its subdomains are public suffixes.
-pub(crate) fn suffix_len(name: &str) -> usize {
+pub(crate) fn public_suffix_len(name: &str) -> usize {
     // Amazon's machines in one region are directly below a wildcard rule, and each is one tenant's.
     if name.starts_with("ec2-") && name.ends_with(".compute-1.amazonaws.com") {
         return "compute-1.amazonaws.com".len();

@@ -25,7 +25,7 @@ pub fn is_converted_copy(event: &ObjectUuid, document: &[u8]) -> bool {
 }
 
 /// Derives an element's UUID. It can confirm a guess of `name`, so only readers who may see `name` may get it.
-pub(super) fn element_uuid(event: &ObjectUuid, name: &str) -> ObjectUuid {
+pub(super) fn derive_element_uuid(event: &ObjectUuid, name: &str) -> ObjectUuid {
     let mut bytes = derived_uuid(event, name).0;
     bytes.iter_mut().rev().zip(derive_uuid_suffix(event).iter().rev()).for_each(|(byte, own)| *byte = *own);
     ObjectUuid(Builder::from_random_bytes(bytes).into_uuid().into_bytes())

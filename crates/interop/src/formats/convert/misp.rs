@@ -12,7 +12,7 @@ use cresset_protocol::object::view::VerifiedView;
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::for_server::{element_uuid, origin_tag};
+use super::for_server::{derive_element_uuid, origin_tag};
 use super::texts::ReportTexts;
 use crate::formats::format::{Loss, RebuildError, new_object, new_unit};
 use crate::formats::indicator::{self, Indicator, derived_uuid};
@@ -63,7 +63,7 @@ fn convert_to_event(
     let format = formats.get(&view.share().media_type)?.name();
     let uuid = match target {
         ConversionTarget::Reading => derived_uuid(&share.uuid, "losses"),
-        ConversionTarget::Server => element_uuid(&share.uuid, "losses"),
+        ConversionTarget::Server => derive_element_uuid(&share.uuid, "losses"),
     };
 
     let lines: String = losses.iter().map(|loss| format!("\n* {}", loss.what)).collect();
@@ -85,7 +85,7 @@ impl ConversionTarget {
     fn attribute_uuid(self, event: &ObjectUuid, indicator: &Indicator) -> ObjectUuid {
         match self {
             Self::Reading => indicator.uuid,
-            Self::Server => element_uuid(event, &format!("{} {}", indicator.type_name, indicator.value)),
+            Self::Server => derive_element_uuid(event, &format!("{} {}", indicator.type_name, indicator.value)),
         }
     }
 
@@ -167,7 +167,7 @@ impl EventBuilder<'_> {
         let mut added_uuids = HashSet::new();
         for source in view.units().iter() {
             let Some(mut indicator) = indicator::read_unit_indicator(self.schema, view, &source) else {
-                self.losses.add(self.schema, &source);
+                self.losses.count_unit_losses(self.schema, &source);
                 continue;
             };
             self.losses.has_expiry |= indicator.valid_until.is_some();
@@ -233,7 +233,7 @@ impl EventBuilder<'_> {
         for (number, (marking, content)) in by_marking.into_iter().enumerate() {
             // MISP has no tags on reports, so the name states the TLP.
             let name = format!("Texts ({})", marking.tlp.label());
-            let uuid = element_uuid(&self.view.share().uuid, &format!("texts {number}"));
+            let uuid = derive_element_uuid(&self.view.share().uuid, &format!("texts {number}"));
             self.units.push(build_event_report(self.view, uuid, name, content, &marking));
         }
         self.losses.omitted_texts = omitted;
@@ -415,7 +415,7 @@ struct LossCounter {
 }
 
 impl LossCounter {
-    fn add(&mut self, schema: &dyn Schema, unit: &Unit) {
+    fn count_unit_losses(&mut self, schema: &dyn Schema, unit: &Unit) {
         match unit.kind {
             UnitKind::Attribute => self.skipped_values += 1,
             UnitKind::Container | UnitKind::Tag => {}

@@ -10,7 +10,7 @@ use cresset_protocol::object::view::VerifiedView;
 use serde_json::json;
 
 use super::labels::applies_to_whole_advisory;
-use super::repair::{fill_defaults, repair};
+use super::repair::{fill_defaults, repair_redacted_advisory};
 use super::units::{self, CSAF_MEDIA_TYPE};
 use super::{Advisory, CsafVersion, Violation, is_csaf, validate, write_labels};
 use crate::formats::format::{Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope};
@@ -112,7 +112,11 @@ impl Format for CsafFormat {
         // The notice that an advisory is superseded has no fields.
         let is_advisory = document.contains(&["document", "csaf_version"].map(|key| PathStep::Key(key.into())));
         let text = document.finish().unwrap_or_else(|| b"{}".to_vec());
-        Ok(if is_advisory && !view.is_full() && text.len() <= DOCUMENT_BYTES_MAX { repair(text, view) } else { text })
+        Ok(if is_advisory && !view.is_full() && text.len() <= DOCUMENT_BYTES_MAX {
+            repair_redacted_advisory(text, view)
+        } else {
+            text
+        })
     }
 
     fn check(&self, view: &VerifiedView) -> Result<(), RebuildError> {

@@ -7,12 +7,12 @@ use cresset_protocol::ids::{GroupId, ObjectUuid};
 use cresset_protocol::object::marking::{Marking, Tlp};
 
 use crate::formats::format::{ParseError, Warning};
-use crate::formats::misp::tags_beside_tlp;
+use crate::formats::misp::non_tlp_marking_tags;
 use crate::formats::signs;
 use crate::values::json::{self, Kind, Value};
 use crate::values::labelling::{
-    Label, LabelCollector, MarkedDocument, MarkingPart, StatedHandling, WrittenLabels, escape_for_display,
-    four_level_tlp_loss, list_marking_losses, narrowest_tlp, to_four_level_tlp,
+    Label, LabelCollector, MarkedDocument, MarkingPart, StatedHandling, WrittenLabels, choose_tlp_to_write,
+    escape_for_display, four_level_tlp_loss, list_marking_losses, to_four_level_tlp,
 };
 
 /// Reads the labels of an advisory.
@@ -76,8 +76,8 @@ fn read_distribution_text(text: &str, collector: &mut LabelCollector<'_>) {
     let terms_of_use = other_lines.join("\n");
     if !terms_of_use.trim().is_empty() {
         let mut handling = StatedHandling::default();
-        handling.add_term(terms_of_use.trim());
-        collector.add(&handling);
+        handling.add_terms_of_use(terms_of_use.trim());
+        collector.merge_handling(&handling);
     }
 
     // A TLP level that the terms mention can only restrict.
@@ -98,7 +98,7 @@ fn read_sharing_group(group: &Value<'_>, collector: &mut LabelCollector<'_>) {
             Some(BTreeSet::new())
         }
     };
-    collector.add(&StatedHandling { groups, ..StatedHandling::default() });
+    collector.merge_handling(&StatedHandling { groups, ..StatedHandling::default() });
 }
 
 /// Whether a line is a machine tag such as `cresset:not-before="2027-01-15"`.
@@ -137,7 +137,7 @@ pub(super) fn read_labels_in_texts(
 /// Whether a note applies to the whole advisory: it is a legal disclaimer, or says only something like "TLP:AMBER".
 pub(super) fn applies_to_whole_advisory<'t>(member: impl Fn(&str) -> Option<Cow<'t, str>>) -> bool {
     member("category").is_some_and(|category| {
-        category == "legal_disclaimer" || member("text").is_some_and(|text| signs::is_only_signs(&text))
+        category == "legal_disclaimer" || member("text").is_some_and(|text| signs::has_only_restriction_words(&text))
     })
 }
 
@@ -195,7 +195,7 @@ pub struct CsafLabels {
 
 /// Writes a marking for an advisory.
 pub fn write_labels(marking: &Marking, version: CsafVersion) -> WrittenLabels<CsafLabels> {
-    let tlp = narrowest_tlp(marking, version.sayable());
+    let tlp = choose_tlp_to_write(marking, version.sayable());
     let mut losses = list_marking_losses(marking, version.sayable());
     let (label, sharing_group) = match version {
         CsafVersion::V2_0 => {
@@ -207,7 +207,7 @@ pub fn write_labels(marking: &Marking, version: CsafVersion) -> WrittenLabels<Cs
             (format_tlp_2_label(tlp), group.copied())
         }
     };
-    let text = [tags_beside_tlp(marking), marking.licences.iter().cloned().collect()].concat().join("\n");
+    let text = [non_tlp_marking_tags(marking), marking.licences.iter().cloned().collect()].concat().join("\n");
     WrittenLabels { labels: CsafLabels { tlp: label, sharing_group, text }, losses }
 }
 

@@ -14,7 +14,7 @@ const ROUNDS_MAX: usize = 80;
 
 /// Leaves a valid document unchanged, so that a withheld note leaves no trace. Otherwise fills mandatory metadata with
 /// placeholders, removes references to withheld parts, and falls back to the base profile if necessary.
-pub(super) fn repair(text: Vec<u8>, view: &VerifiedView) -> Vec<u8> {
+pub(super) fn repair_redacted_advisory(text: Vec<u8>, view: &VerifiedView) -> Vec<u8> {
     let violations = |text: &[u8]| parse(text).map(|parsed| validate(&parsed)).unwrap_or_default();
     if violations(&text).is_empty() {
         return text;
@@ -37,7 +37,7 @@ pub(super) fn repair(text: Vec<u8>, view: &VerifiedView) -> Vec<u8> {
     text.into_bytes()
 }
 
-fn is_in_head(pointer: &str) -> bool {
+fn is_root_document_or_tracking(pointer: &str) -> bool {
     matches!(pointer, "" | "/document") || pointer.starts_with("/document/tracking")
 }
 
@@ -99,8 +99,9 @@ pub(super) fn fill_defaults(value: &mut Value, defaults: Value) {
 
 /// Removes the values that `violations` point to. If none can be removed, falls back to the base profile.
 fn remove_invalid_parts(document: &mut Value, violations: &[Violation]) {
-    let faults =
-        violations.iter().filter(|violation| !violation.test.starts_with("6.1.27.") && !is_in_head(&violation.pointer));
+    let faults = violations.iter().filter(|violation| {
+        !violation.test.starts_with("6.1.27.") && !is_root_document_or_tracking(&violation.pointer)
+    });
     // Remove the whole statement, because without `product_ids` it would apply to all products.
     let mut pointers: Vec<&str> = faults.map(|violation| violation.pointer.trim_end_matches("/product_ids")).collect();
     if pointers.is_empty()

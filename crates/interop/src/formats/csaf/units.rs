@@ -19,7 +19,7 @@ const WARNED_PARTS_MAX: usize = 50;
 pub const CSAF_MEDIA_TYPE: &str = "application/csaf+json";
 
 /// The unit type of a list's items, if they can be withheld individually.
-fn item_type(list: &str) -> Option<&'static str> {
+fn withholdable_item_type(list: &str) -> Option<&'static str> {
     Some(match list {
         "acknowledgments" => "acknowledgment",
         "first_known_exploitation_dates" => "exploitation",
@@ -37,7 +37,7 @@ fn item_type(list: &str) -> Option<&'static str> {
 
 /// Whether labels in this member are excluded from its parent's marking.
 fn is_labelled_separately(key: &str) -> bool {
-    item_type(key).is_some() || matches!(key, "vulnerabilities" | "distribution" | "revision_history")
+    withholdable_item_type(key).is_some() || matches!(key, "vulnerabilities" | "distribution" | "revision_history")
 }
 
 /// Cuts an advisory into units, each with its own marking, and returns them as one object.
@@ -83,7 +83,7 @@ impl UnitRules<'_> {
                 UnitSpec::new(UnitKind::Other, "revision", self.read_part_marking(path, value)?)
             }
             [Key("document"), Key(list), Index(_)] | [Key("vulnerabilities"), Index(_), Key(list), Index(_)] => {
-                let Some(type_name) = item_type(list) else { return Ok(None) };
+                let Some(type_name) = withholdable_item_type(list) else { return Ok(None) };
                 UnitSpec::new(UnitKind::Other, type_name, self.read_part_marking(path, value)?)
             }
             [Key("vulnerabilities"), Index(_)] => {

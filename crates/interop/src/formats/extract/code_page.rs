@@ -177,7 +177,10 @@ impl<'b> LegacyText<'b> {
                 ["TLP", "tlp", "PAP"].iter().fold(page.decode(fragment), |text, scheme| text.replace(scheme, ""))
             };
             let text = read(chosen);
-            let others = pages.iter().map(|page| read(*page)).filter(|other| *other != text && has_only_words(other));
+            let others = pages
+                .iter()
+                .map(|page| read(*page))
+                .filter(|other| *other != text && has_no_symbol_beside_letter(other));
             let others = others.collect();
             (text, others)
         })
@@ -203,7 +206,7 @@ fn list_candidates(sample: &[u8], guesses: impl Iterator<Item = CodePage>, gener
 }
 
 /// Whether the text has no symbol next to a letter, which suggests a wrong code page (`Fa³szywa`).
-fn has_only_words(text: &str) -> bool {
+fn has_no_symbol_beside_letter(text: &str) -> bool {
     let is_symbol = |c: char| !c.is_ascii() && !c.is_alphabetic() && !PUNCTUATION.contains(c);
     let mut pairs = text.chars().zip(text.chars().skip(1));
     !pairs.any(|(a, b)| a.is_alphabetic() && is_symbol(b) || is_symbol(a) && b.is_alphabetic() && !"¿¡".contains(a))
@@ -221,7 +224,7 @@ fn is_one_language(text: &str) -> bool {
     let has_inner_capital =
         text.chars().zip(text.chars().skip(1)).any(|(a, b)| a.is_lowercase() && b.is_uppercase() && !b.is_ascii());
 
-    has_only_words(text)
+    has_no_symbol_beside_letter(text)
         && !has_inner_capital
         && !UNLIKELY.iter().any(|letters| lowercase.contains(letters))
         && text.split(|c: char| !c.is_alphabetic()).all(is_word)

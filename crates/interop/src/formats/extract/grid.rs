@@ -58,13 +58,13 @@ pub(crate) struct TableTextWriter {
 
 impl TableTextWriter {
     /// The text of the open cell, or else that around the cells.
-    pub(crate) fn text(&mut self) -> &mut String {
+    pub(crate) fn current_text_mut(&mut self) -> &mut String {
         let Some(table) = self.tables.last_mut() else { return &mut self.text };
         table.open.and_then(|at| table.row.get_mut(at)).map_or(&mut table.text, |cell| &mut cell.text)
     }
 
     pub(crate) fn end_line(&mut self) {
-        let text = self.text();
+        let text = self.current_text_mut();
         if !text.is_empty() && !text.ends_with('\n') {
             text.push('\n');
         }
@@ -121,7 +121,7 @@ impl TableTextWriter {
         self.end_row()?;
         if let Some(table) = self.tables.pop() {
             self.end_line();
-            self.text().extend([&table.text, "\n"]);
+            self.current_text_mut().extend([&table.text, "\n"]);
         }
         Ok(())
     }

@@ -27,11 +27,11 @@ pub(crate) fn extract_text(markup: &str) -> Result<HtmlText> {
     let mut rest = markup;
 
     while let Some((text, after_bracket)) = rest.split_once('<') {
-        append_text(reader.grid.text(), text, reader.is_preformatted);
+        append_text(reader.grid.current_text_mut(), text, reader.is_preformatted);
         rest = reader.read_markup(after_bracket)?;
     }
 
-    append_text(reader.grid.text(), rest, reader.is_preformatted);
+    append_text(reader.grid.current_text_mut(), rest, reader.is_preformatted);
     Ok(HtmlText { text: reader.grid.finish()?, hidden: reader.hidden })
 }
 
@@ -58,7 +58,7 @@ impl HtmlReader {
         }
 
         // A bracket that opens no tag is text, as in `a < b`.
-        self.grid.text().push('<');
+        self.grid.current_text_mut().push('<');
         Ok(after_bracket)
     }
 
@@ -79,7 +79,7 @@ impl HtmlReader {
             "table" => self.grid.begin_table()?,
             "tr" => self.grid.end_row()?,
             "td" | "th" if !is_end => self.grid.begin_cell(parse_cell_span(tag))?,
-            "br" => self.grid.text().push('\n'),
+            "br" => self.grid.current_text_mut().push('\n'),
             "pre" => {
                 self.is_preformatted = !is_end;
                 self.grid.end_line();

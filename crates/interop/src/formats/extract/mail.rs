@@ -51,7 +51,7 @@ pub(crate) enum MimePartRole {
 
 /// Whether a file is a saved mail, or an mbox file.
 pub(crate) fn is_mail(file: &[u8]) -> bool {
-    let (head, body) = split_head(strip_message_prefix(file));
+    let (head, body) = split_headers_and_body(strip_message_prefix(file));
     let has = |name: &str| split_lines(head).filter_map(header_name).any(|it| it.eq_ignore_ascii_case(name.as_bytes()));
     let is_technical = TECHNICAL.into_iter().any(has) || find_bytes(head, b"=?").is_some();
     let is_message =
@@ -88,7 +88,7 @@ pub(super) fn decode_quoted_printable(bytes: &[u8]) -> Option<Vec<u8>> {
 impl Mail {
     /// Reads a message or one of its parts: the headers, and then either the nested parts or the content.
     fn read_entity(&mut self, bytes: &[u8], role: MimePartRole, depth: usize) -> Result<()> {
-        let (head, body) = split_head(bytes);
+        let (head, body) = split_headers_and_body(bytes);
         self.header_bytes += head.len();
         if depth > DEPTH_MAX || self.parts.len() >= PARTS_MAX || self.header_bytes > HEADER_BYTES_MAX {
             return Err(ExtractionError::TooLarge);
@@ -145,7 +145,7 @@ impl Mail {
         }
 
         if media_type.subtype == "alternative" {
-            prefer_html_body(self.parts.get_mut(first..).unwrap_or_default());
+            hide_plain_text_alternatives(self.parts.get_mut(first..).unwrap_or_default());
         }
         Ok(())
     }
@@ -194,7 +194,7 @@ impl Mail {
 }
 
 /// Hides the plain alternatives of an HTML body. They lack the table headings that say whose an address is.
-fn prefer_html_body(parts: &mut [MimePart]) {
+fn hide_plain_text_alternatives(parts: &mut [MimePart]) {
     if !parts.iter().any(|part| part.role == MimePartRole::Body && part.is_html) {
         return;
     }
@@ -360,7 +360,7 @@ fn header_name(line: &[u8]) -> Option<&[u8]> {
 }
 
 /// The body begins with the first line that is not a header, so that a missing blank line hides no text.
-fn split_head(bytes: &[u8]) -> (&[u8], &[u8]) {
+fn split_headers_and_body(bytes: &[u8]) -> (&[u8], &[u8]) {
     let is_folded = |line: &[u8]| matches!(line, [b' ' | b'\t', ..]) && !line.trim_ascii().is_empty();
     let head = split_lines(bytes)
         .enumerate()

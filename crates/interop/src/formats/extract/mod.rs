@@ -75,9 +75,11 @@ pub fn outside_cells(file: &[u8]) -> Result<Vec<TextFragment>, ExtractionError> 
 
 /// As [`outside_cells`], for a file that shares its budget for decompressed bytes with others.
 pub(crate) fn extract_text_outside_cells(file: &[u8], inflated_left: &mut usize) -> Result<Vec<TextFragment>> {
-    Ok(TextCollector::collect_within_budget(inflated_left, |sink| office::read(sink, file, xml::CellHandling::Skip))?
-        .found
-        .pieces)
+    Ok(TextCollector::collect_within_budget(inflated_left, |sink| {
+        office::collect_document_text(sink, file, xml::CellHandling::Skip)
+    })?
+    .found
+    .pieces)
 }
 
 /// The text of a PDF or Word document, split into the visible body and the rest.
@@ -93,7 +95,11 @@ pub(crate) struct DocumentText {
 /// Fails if the file is encrypted, damaged or too large.
 pub(crate) fn extract_document_text(file: &[u8], inflated_left: &mut usize) -> Result<DocumentText> {
     let read = |sink: &mut TextCollector| {
-        if is_zip(file) { office::read(sink, file, xml::CellHandling::Read) } else { pdf::read(sink, file) }
+        if is_zip(file) {
+            office::collect_document_text(sink, file, xml::CellHandling::Read)
+        } else {
+            pdf::collect_document_text(sink, file)
+        }
     };
     let TextCollector { found: ExtractedText { mut pieces, unread }, body, .. } =
         TextCollector::collect_within_budget(inflated_left, read)?;
@@ -107,11 +113,11 @@ pub(crate) fn extract_document_text(file: &[u8], inflated_left: &mut usize) -> R
 fn collect_file_text(sink: &mut TextCollector, file: &[u8]) {
     let begins_with = |signatures: &[&[u8]]| signatures.iter().any(|signature| file.starts_with(signature));
     let outcome = if pdf::is_pdf(file) {
-        pdf::read(sink, file)
+        pdf::collect_document_text(sink, file)
     } else if is_zip(file) {
-        office::read(sink, file, xml::CellHandling::Read)
+        office::collect_document_text(sink, file, xml::CellHandling::Read)
     } else if let Some(text) = decode_text(file) {
-        return text::read(sink, file, &text).unwrap_or_else(|reason| sink.record_unread(reason));
+        return text::collect_text_variants(sink, file, &text).unwrap_or_else(|reason| sink.record_unread(reason));
     } else if begins_with(&ARCHIVES) {
         Err(ExtractionError::Archive)
     } else if begins_with(&IMAGES) {

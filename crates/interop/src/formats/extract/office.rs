@@ -9,7 +9,7 @@ const FONTS: [&str; 4] = ["fntdata", "odttf", "otf", "ttf"];
 const DERIVED: [&str; 5] = ["mimetype", "layout-cache", "printersettings", "thumbnail", "objectreplacements/"];
 
 /// Collects the text of every part of an office document, including embedded files.
-pub(super) fn read(sink: &mut TextCollector, file: &[u8], cells: CellHandling) -> Result<()> {
+pub(super) fn collect_document_text(sink: &mut TextCollector, file: &[u8], cells: CellHandling) -> Result<()> {
     let mut package = Archive::open(file)?;
     if !package.is_office_document() {
         return Err(ExtractionError::Archive);
@@ -65,7 +65,7 @@ fn read_parts(
             "xml" | "rels" | "rdf" | "vml" | "svg" => {
                 let text = decode_text(&bytes).ok_or(ExtractionError::Damaged)?;
                 let first = sink.found.pieces.len();
-                xml::read(sink, &text, location_of_part(name), cells, strings)?;
+                xml::collect_part_text(sink, &text, location_of_part(name), cells, strings)?;
                 if body == Some(*index) {
                     sink.mark_body(first);
                 }

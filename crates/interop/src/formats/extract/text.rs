@@ -44,7 +44,7 @@ fn guess_encoding(bytes: &[u8]) -> &'static Encoding {
 }
 
 /// Adds a file's text as is, and again without transfer encoding, without markup, and in other code pages.
-pub(super) fn read(sink: &mut TextCollector, file: &[u8], text: &str) -> Result<()> {
+pub(super) fn collect_text_variants(sink: &mut TextCollector, file: &[u8], text: &str) -> Result<()> {
     let is_mail = mail::is_mail(file);
     push_decodings(sink, file, text, !is_mail && !is_quoted_printable(text))?;
     if is_mail {

@@ -53,7 +53,7 @@ struct TextScope {
 }
 
 /// Extracts the text of an XML part as `place`. In a properties part, each element becomes a property.
-pub(super) fn read(
+pub(super) fn collect_part_text(
     sink: &mut TextCollector,
     xml: &str,
     place: TextLocation,
@@ -168,7 +168,7 @@ impl XmlTextWalker<'_> {
     fn start_excel_cell(&mut self, element: &BytesStart<'_>) -> Result<Option<TextDestination>> {
         // Excel omits empty cells, so pad the row up to this cell's column.
         let column = find_attribute(element, "r").map_or(0, |reference| parse_column_index(&reference));
-        self.end_cells(column.saturating_sub(self.column))?;
+        self.advance_columns_with_tabs(column.saturating_sub(self.column))?;
 
         match find_attribute(element, "t").as_deref() {
             Some("s") => Ok(Some(TextDestination::StringNumber)),
@@ -181,7 +181,7 @@ impl XmlTextWalker<'_> {
         let own_name = find_attribute(element, "name").map(|name| property_location(&name));
 
         for (key, value) in attributes(element) {
-            if let Some(place) = self.locate_attribute(name, key, &value, own_name.as_ref()) {
+            if let Some(place) = self.choose_attribute_text_location(name, key, &value, own_name.as_ref()) {
                 self.sink.push(place, &value)?;
             }
         }
@@ -189,7 +189,7 @@ impl XmlTextWalker<'_> {
     }
 
     /// Says where an attribute's value is filed, or `None` if it is not text for people.
-    fn locate_attribute(
+    fn choose_attribute_text_location(
         &self,
         name: &str,
         key: &str,
@@ -247,10 +247,10 @@ impl XmlTextWalker<'_> {
             scope.text.pop();
         }
         let count = std::mem::replace(&mut self.repeats, 1);
-        self.end_cells(count)
+        self.advance_columns_with_tabs(count)
     }
 
-    fn end_cells(&mut self, count: usize) -> Result<()> {
+    fn advance_columns_with_tabs(&mut self, count: usize) -> Result<()> {
         self.column = self.column.saturating_add(count);
         self.append_text(&"\t".repeat(count.min(EMPTY_CELLS_MAX)))
     }

@@ -3,7 +3,7 @@
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::units::Units;
 
-use super::document::{FileKind, digest};
+use super::document::{FileKind, hash_length_prefixed_fields};
 use super::part::FilePart;
 use super::{sigma, units, yara};
 
@@ -44,7 +44,12 @@ impl CheckedFile {
             FileKind::File => Ok(ParsedRules::None),
         };
         let tlp = units.markings().map(|marking| marking.tlp).max().unwrap_or(Tlp::Red);
-        Self { digest: digest(&[text.as_bytes()]), text, rules: rules.map_err(|error| error.cause), tlp }
+        Self {
+            digest: hash_length_prefixed_fields(&[text.as_bytes()]),
+            text,
+            rules: rules.map_err(|error| error.cause),
+            tlp,
+        }
     }
 
     /// The strictest label of its units.

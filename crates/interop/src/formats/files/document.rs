@@ -97,11 +97,11 @@ impl WrappedFile {
             let start = stream.byte_offset();
             let document = stream.next()?.map_err(|error| invalid_wrapper_error(&error.to_string()));
             let line = native.get(start..stream.byte_offset()).unwrap_or_default().trim_ascii();
-            Some(document.and_then(|document| document.check(kind).map(|()| (document, line))))
+            Some(document.and_then(|document| document.validate_kind_and_content(kind).map(|()| (document, line))))
         })
     }
 
-    fn check(&self, kind: FileKind) -> Result<(), IntakeError> {
+    fn validate_kind_and_content(&self, kind: FileKind) -> Result<(), IntakeError> {
         match (&self.text, &self.base64) {
             _ if self.kind != kind => Err(invalid_wrapper_error("it is of another format")),
             (Some(text), None) => check_size(text.len()),
@@ -159,7 +159,7 @@ pub(super) fn invalid_wrapper_error(cause: &str) -> IntakeError {
     IntakeError::new(format!("invalid wrapped file: {}", cause.escape_debug()), "publish the file itself")
 }
 
-pub(super) fn digest(fields: &[&[u8]]) -> [u8; 32] {
+pub(super) fn hash_length_prefixed_fields(fields: &[&[u8]]) -> [u8; 32] {
     let add =
         |hasher: Sha256, field: &&[u8]| hasher.chain_update((field.len() as u64).to_be_bytes()).chain_update(field);
     fields.iter().fold(Sha256::new(), add).finalize().into()
@@ -167,6 +167,6 @@ pub(super) fn digest(fields: &[&[u8]]) -> [u8; 32] {
 
 /// Derives a deterministic UUID from `fields`. It is marked as version 4, which all tools accept.
 pub(super) fn derive_uuid(fields: &[&[u8]]) -> ObjectUuid {
-    let bytes = digest(fields).first_chunk().copied().unwrap_or_default();
+    let bytes = hash_length_prefixed_fields(fields).first_chunk().copied().unwrap_or_default();
     ObjectUuid(uuid::Builder::from_random_bytes(bytes).into_uuid().into_bytes())
 }

@@ -10,7 +10,9 @@ use cresset_protocol::object::schema::{FieldRoles, Schema, ValueType};
 use cresset_protocol::object::view::VerifiedView;
 use serde::Deserialize;
 
-use super::document::{FILE_BYTES_MAX, FileKind, KIND_KEY, WrappedFile, derive_uuid, digest, invalid_wrapper_error};
+use super::document::{
+    FILE_BYTES_MAX, FileKind, KIND_KEY, WrappedFile, derive_uuid, hash_length_prefixed_fields, invalid_wrapper_error,
+};
 use super::marked::{self, MarkedFile};
 use super::part::PartKind;
 use super::{dependencies, repair, sigma, units, yara};
@@ -111,7 +113,7 @@ impl Format for FileFormat {
             Ok(IntakeSummary {
                 uuid: parse_document_uuid(&document),
                 timestamp: document.version,
-                digest: Some(digest(&[line])),
+                digest: Some(hash_length_prefixed_fields(&[line])),
                 label: stated_label(&MarkedFile::from_document(&document)?),
                 distribution: None,
             })
@@ -140,7 +142,7 @@ impl Format for FileFormat {
                 media_type: self.media_type().to_owned(),
                 kind: ObjectKind::Intelligence,
                 source: None,
-                marking: marked.marking(&marked.container)?,
+                marking: marked.compute_part_marking(&marked.container)?,
                 units: units::build_units(&document, &marked, uuid)?,
                 native_digest: NATIVE.digest(&[line]),
             };
@@ -235,7 +237,7 @@ fn identity_digest(document: &WrappedFile) -> Result<[u8; 32], IntakeError> {
         _ => parts.iter().find(|part| part.kind == PartKind::Content).map(|first| &first.identity),
     };
     let [title, content] = [document.title.as_ref(), content].map(|text| text.map_or(&[][..], |text| text.as_bytes()));
-    Ok(digest(&[document.kind.name().as_bytes(), title, content]))
+    Ok(hash_length_prefixed_fields(&[document.kind.name().as_bytes(), title, content]))
 }
 
 fn parse_document_uuid(document: &WrappedFile) -> Option<ObjectUuid> {

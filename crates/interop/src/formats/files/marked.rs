@@ -54,17 +54,17 @@ impl MarkedFile {
             marked.container = marked.container.merge(&reading.finish());
         }
         match (&document.text, document.kind) {
-            (Some(text), FileKind::Sigma | FileKind::Yara) => marked.read_rules(text),
+            (Some(text), FileKind::Sigma | FileKind::Yara) => marked.resolve_rule_part_handling(text),
             _ => marked.read_signed_file(document),
         }
 
         marked.restrict_by_dependencies();
-        marked.mark_container();
+        marked.derive_container_label_from_rules();
         Ok(marked)
     }
 
     /// Combines a part's labels with the file's into a marking.
-    pub(super) fn marking(&self, stated: &StatedHandling) -> Result<Marking, MarkingError> {
+    pub(super) fn compute_part_marking(&self, stated: &StatedHandling) -> Result<Marking, MarkingError> {
         let held = self.needs_review.then_some(HeldReason::UnknownLabel);
         stated.merge(&self.container).merge(&StatedHandling { held, ..StatedHandling::default() }).to_marking()
     }
@@ -84,7 +84,7 @@ impl MarkedFile {
     }
 
     /// Works out the handling of each part of a rule file, from its own fields and from the comments around it.
-    fn read_rules(&mut self, text: &str) {
+    fn resolve_rule_part_handling(&mut self, text: &str) {
         let signs_in = |range: Range<usize>| signs::in_text(text.get(range).unwrap_or_default());
         // A restriction in a comment applies to all later rules, or to all rules if it ends the file. Labelled rules are exempt.
         let footer = self.parts.last().map(|last| signs_in(last.body.end..last.range.end)).unwrap_or_default();
@@ -168,7 +168,7 @@ impl MarkedFile {
     }
 
     /// Gives the container the level of its least restricted valid rule. It counts as labelled only if all valid rules are.
-    fn mark_container(&mut self) {
+    fn derive_container_label_from_rules(&mut self) {
         let is_rule = |part: &FilePart| part.kind == PartKind::Content && part.fault.is_none();
         let rules = || self.parts.iter().zip(&self.stated).filter(|(part, _)| is_rule(part)).map(|(_, stated)| stated);
 

@@ -71,7 +71,7 @@ impl FilePart {
     }
 
     /// Reads a field of its metadata, if the field's name is about handling.
-    pub(super) fn add_field(&mut self, name: &str, value: &str) {
+    pub(super) fn read_handling_field(&mut self, name: &str, value: &str) {
         let Some(kind) = signs::field_kind(name) else { return };
         let found = signs::in_field(name, value);
         if kind == FieldKind::Tlp && found.tlp.is_none() && found.suspected.is_some() {
@@ -194,7 +194,7 @@ pub(super) fn find_header_end(text: &str, gaps: impl Iterator<Item = Range<usize
 }
 
 /// Rejects text that is too large, or has characters that only some tools treat as the end of a comment.
-pub(super) fn check_text(text: &str, is_refused: fn(char) -> bool) -> Result<(), IntakeError> {
+pub(super) fn check_size_and_characters(text: &str, is_refused: fn(char) -> bool) -> Result<(), IntakeError> {
     // Check the size again: files from other hubs have not passed this hub's import limits.
     if text.len() > FILE_BYTES_MAX {
         return Err(too_many_error("MiB", FILE_BYTES_MAX >> 20));

@@ -70,6 +70,6 @@ pub(crate) fn guess_rule_kind(text: &[u8], file_name: Option<&str>) -> Option<Fi
         Some("yar" | "yara") => Some(FileKind::Yara),
         Some("yml" | "yaml") => Some(FileKind::Sigma),
         _ if yara::has_rule(&text) => Some(FileKind::Yara),
-        _ => sigma::has_rule(&text).then_some(FileKind::Sigma),
+        _ => sigma::has_rule_keys(&text).then_some(FileKind::Sigma),
     }
 }

@@ -351,7 +351,7 @@ fn omit_dependents(parts: &[&FilePart], mut reasons: Vec<Option<String>>) -> Vec
 }
 
 fn strip_separator(line: &str) -> &str {
-    if sigma::is_separator(line) { line.trim_start_matches(['-', ' ']) } else { line }
+    if sigma::is_document_separator(line) { line.trim_start_matches(['-', ' ']) } else { line }
 }
 
 /// Appends the comments and empty lines among some lines of YAML.

@@ -11,15 +11,15 @@ mod require;
 use std::ops::Range;
 
 use super::part::{
-    FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleError, UnmetRequirement, check_text, find_header_end,
-    propagate_rule_errors, too_many_error,
+    FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleError, UnmetRequirement, check_size_and_characters,
+    find_header_end, propagate_rule_errors, too_many_error,
 };
 use super::yaml::{self, CopyBudget, YamlNode, YamlValue};
 use crate::formats::intake::IntakeError;
 pub(super) use item::SigmaItem;
 use item::SigmaRuleName;
 pub(super) use references::resembles_id;
-use references::{mark_cycles, resolve_references};
+use references::{mark_circular_correlations_unloadable, resolve_references};
 use require::invalid_rule_error;
 
 /// Typical top-level keys, used to recognise a rule.
@@ -32,7 +32,7 @@ pub(super) fn is_sigma(text: &str) -> bool {
 }
 
 /// Whether a text has some keys of a Sigma rule, however they are indented.
-pub(super) fn has_rule(text: &str) -> bool {
+pub(super) fn has_rule_keys(text: &str) -> bool {
     KEYS.iter().filter(|key| find_raw_value(text, key).is_some()).count() > 1
 }
 
@@ -44,8 +44,8 @@ fn find_raw_value<'t>(text: &'t str, key: &str) -> Option<&'t str> {
 
 /// Splits a file into parts, including invalid rules.
 pub(super) fn parse_items(text: &str) -> Result<Vec<SigmaItem>, IntakeError> {
-    check_text(text, is_forbidden_character)?;
-    if text.lines().filter(|line| is_separator(line)).count() > PARTS_MAX {
+    check_size_and_characters(text, is_forbidden_character)?;
+    if text.lines().filter(|line| is_document_separator(line)).count() > PARTS_MAX {
         return Err(too_many_error("rules", PARTS_MAX));
     }
 
@@ -56,7 +56,7 @@ pub(super) fn parse_items(text: &str) -> Result<Vec<SigmaItem>, IntakeError> {
     }
 
     resolve_references(&mut items);
-    mark_cycles(&mut items);
+    mark_circular_correlations_unloadable(&mut items);
     propagate_rule_errors(items.iter_mut().map(|item| &mut item.part).collect(), "it holds no Sigma rule")?;
     Ok(items)
 }
@@ -100,8 +100,8 @@ fn is_forbidden_character(c: char) -> bool {
 
 /// Where a document's leading comments and separator end. The document need not be valid YAML.
 fn find_code_start(text: &str, document: &Range<usize>) -> Option<usize> {
-    let (offset, _) =
-        lines_with_offsets(text, document.start).find(|(_, line)| !is_comment(line) && !is_separator(line))?;
+    let (offset, _) = lines_with_offsets(text, document.start)
+        .find(|(_, line)| !is_comment_or_blank(line) && !is_document_separator(line))?;
     Some(offset.min(document.end))
 }
 
@@ -125,7 +125,7 @@ impl SigmaFileParser<'_> {
         let source = self.text.get(item.part.range.clone()).unwrap_or_default();
         let is_parsed = root.is_ok();
 
-        if let Err(fault) = root.and_then(|root| self.read_document(&mut item, root)) {
+        if let Err(fault) = root.and_then(|root| self.lint_document_into_item(&mut item, root)) {
             if may_affect_other_rules(&item.part, source) {
                 return Err(fault);
             }
@@ -145,7 +145,7 @@ impl SigmaFileParser<'_> {
     }
 
     /// Lints a YAML document and fills in its item. It is a template, a correlation, a filter or a detection rule.
-    fn read_document(&mut self, item: &mut SigmaItem, mut root: YamlNode) -> Result<(), RuleError> {
+    fn lint_document_into_item(&mut self, item: &mut SigmaItem, mut root: YamlNode) -> Result<(), RuleError> {
         read_metadata(&mut item.part, &root);
         lint::check_document(&root)?;
 
@@ -162,7 +162,7 @@ impl SigmaFileParser<'_> {
         }
 
         self.apply_template(item, &mut root)?;
-        self.read_detection_rule(item, root)
+        self.lint_and_remember_rule(item, root)
     }
 
     /// Reads a document with an `action`, which sets or clears the template, or repeats the previous rule.
@@ -176,7 +176,7 @@ impl SigmaFileParser<'_> {
             "reset" => None,
             "repeat" => {
                 let rule = self.repeat_previous_rule(item, root, offset)?;
-                return self.read_detection_rule(item, rule);
+                return self.lint_and_remember_rule(item, rule);
             }
             _ => return Err(invalid_rule_error(offset, "`action` must be one of global, reset, repeat")),
         };
@@ -188,7 +188,7 @@ impl SigmaFileParser<'_> {
     }
 
     /// Lints a rule whose inherited keys are merged in, and keeps it for a later `repeat`.
-    fn read_detection_rule(&mut self, item: &mut SigmaItem, root: YamlNode) -> Result<(), RuleError> {
+    fn lint_and_remember_rule(&mut self, item: &mut SigmaItem, root: YamlNode) -> Result<(), RuleError> {
         // pySigma always treats the merged document as a detection rule.
         let is_plain = !is_correlation_or_filter(&root);
         require::ensure(is_plain, &root, "`correlation` and `filter` do not work with `action`")?;
@@ -239,7 +239,7 @@ impl SigmaFileParser<'_> {
 /// Whether an invalid document is a template, or no rule at all.
 fn may_affect_other_rules(part: &FilePart, source: &str) -> bool {
     let is_template = source.lines().any(|line| line.starts_with("action:") && !line.contains("repeat"));
-    is_template || part.kind == PartKind::Template || !has_rule(source)
+    is_template || part.kind == PartKind::Template || !has_rule_keys(source)
 }
 
 /// Marks a rule as unloadable if one of its lines begins with a byte order mark.
@@ -270,17 +270,17 @@ fn lines_with_offsets(text: &str, start: usize) -> impl Iterator<Item = (usize, 
     })
 }
 
-pub(super) fn is_separator(line: &str) -> bool {
+pub(super) fn is_document_separator(line: &str) -> bool {
     line.strip_prefix("---").is_some_and(|rest| rest.chars().next().is_none_or(char::is_whitespace))
 }
 
-fn is_comment(line: &str) -> bool {
+fn is_comment_or_blank(line: &str) -> bool {
     line.starts_with('#') || line.trim().is_empty()
 }
 
 fn header_length(text: &str) -> usize {
-    match lines_with_offsets(text, 0).find(|(_, line)| !is_comment(line)) {
-        Some((at, line)) if is_separator(line) => at,
+    match lines_with_offsets(text, 0).find(|(_, line)| !is_comment_or_blank(line)) {
+        Some((at, line)) if is_document_separator(line) => at,
         first => {
             let comments = lines_with_offsets(text, 0).take_while(|(at, _)| first.is_some_and(|(end, _)| *at < end));
             let blank = comments.filter(|(_, line)| line.trim().is_empty());
@@ -295,13 +295,13 @@ fn split_documents(text: &str, start: usize) -> Vec<Range<usize>> {
     let mut begin = start;
     let mut comments = None;
     for (at, line) in lines_with_offsets(text, start) {
-        if is_separator(line) {
+        if is_document_separator(line) {
             let end = comments.take().unwrap_or(at);
             documents.push(begin..end);
             begin = end;
         } else if line.starts_with('#') {
             comments.get_or_insert(at);
-        } else if !is_comment(line) {
+        } else if !is_comment_or_blank(line) {
             comments = None;
         }
     }
@@ -315,9 +315,11 @@ fn read_metadata(part: &mut FilePart, root: &YamlNode) {
     for (key, value) in root.members() {
         let texts = value.items().iter().filter_map(YamlNode::text);
         match key.text().unwrap_or_default() {
-            "tags" => texts.filter_map(|tag| tag.split_once('.')).for_each(|(name, tag)| part.add_field(name, tag)),
+            "tags" => {
+                texts.filter_map(|tag| tag.split_once('.')).for_each(|(name, tag)| part.read_handling_field(name, tag))
+            }
             "id" | "detection" => add_values(part, value),
-            key => texts.for_each(|text| part.add_field(key, text)),
+            key => texts.for_each(|text| part.read_handling_field(key, text)),
         }
     }
 }

@@ -41,7 +41,7 @@ pub(super) fn build_units(document: &WrappedFile, marked: &MarkedFile, uuid: Obj
         ];
         let attributes = build_filled_attributes(&place, &fields);
 
-        let marking = marked.marking(stated)?;
+        let marking = marked.compute_part_marking(stated)?;
         let unit = Unit { kind, type_name: type_name.to_owned(), uuid: Some(*id), marking, attributes };
         push_with_role_tag(&mut units, document, unit, &place, text);
     }
@@ -55,7 +55,7 @@ fn build_container(document: &WrappedFile, marked: &MarkedFile, uuid: ObjectUuid
         kind: UnitKind::Container,
         type_name: document.kind.name().to_owned() + "-file",
         uuid: Some(uuid),
-        marking: marked.marking(&marked.container)?,
+        marking: marked.compute_part_marking(&marked.container)?,
         attributes: std::iter::once(build_text_attribute(&[], KIND_KEY, document.kind.name())).chain(title).collect(),
     })
 }

@@ -294,7 +294,7 @@ impl<'t> YamlReader<'t> {
             }
             Event::SequenceStart(anchor, None) => {
                 let items = self.read_children(depth)?;
-                items.iter().try_for_each(check_value)?;
+                items.iter().try_for_each(reject_unquoted_merge_marker)?;
                 (YamlValue::List(items), anchor)
             }
             Event::MappingStart(anchor, None) => (YamlValue::Map(self.read_members(depth)?), anchor),
@@ -362,7 +362,7 @@ impl<'t> YamlReader<'t> {
         let mut merged = Vec::new();
         let mut members = Vec::new();
         while let (Some(key), Some(value)) = (children.next(), children.next()) {
-            check_value(&value)?;
+            reject_unquoted_merge_marker(&value)?;
             let name = key.text().filter(|name| name.len() <= KEY_BYTES_MAX);
             match name.ok_or_else(|| invalid_yaml_error(key.at, "a key must be a name"))? {
                 "<<" if !key.has_type(ScalarType::Merge) => members.push((key, value)),
@@ -394,6 +394,6 @@ fn check_depth(depth: usize, at: usize) -> Result<(), RuleError> {
     Ok(())
 }
 
-fn check_value(value: &YamlNode) -> Result<(), RuleError> {
+fn reject_unquoted_merge_marker(value: &YamlNode) -> Result<(), RuleError> {
     if value.has_type(ScalarType::Merge) { Err(invalid_yaml_error(value.at, "`<<` needs quotes")) } else { Ok(()) }
 }

@@ -20,7 +20,7 @@ use boreal_parser::rule::{MetadataValue, Rule, VariableDeclarationValue};
 
 use super::part::{
     FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleError, UnmetRequirement, append_with_edits, check_rule_size,
-    check_text, find_header_end, propagate_rule_errors, too_many_error,
+    check_size_and_characters, find_header_end, propagate_rule_errors, too_many_error,
 };
 use crate::formats::intake::IntakeError;
 use crate::values::labelling::escape_for_display;
@@ -54,7 +54,7 @@ pub(super) struct YaraItem {
 }
 
 impl YaraItem {
-    fn add_external(&mut self, name: &str) {
+    fn record_external_variable(&mut self, name: &str) {
         self.part.unmet_requirement.get_or_insert_with(|| UnmetRequirement::Name(name.to_owned()));
         self.externals.insert(name.to_owned());
     }
@@ -105,13 +105,14 @@ pub(super) fn has_rule(text: &str) -> bool {
 
 /// The text before and after the first rule of a text.
 pub(super) fn comments_around_rule(text: &str) -> String {
-    let code = extent::next_item(text, 0).filter(|extent| extent.is_closed).map_or(0..0, |extent| extent.code);
+    let code =
+        extent::find_next_item_extent(text, 0).filter(|extent| extent.is_closed).map_or(0..0, |extent| extent.code);
     [text.get(..code.start), text.get(code.end..)].map(Option::unwrap_or_default).join("\n")
 }
 
 /// Splits a file into parts, including invalid rules.
 pub(super) fn parse_items(text: &str) -> Result<Vec<YaraItem>, IntakeError> {
-    check_text(text, |c| c == '\0')?;
+    check_size_and_characters(text, |c| c == '\0')?;
 
     // The comments at the top of the file become a part of their own.
     let mut start = measure_header(text);
@@ -121,7 +122,7 @@ pub(super) fn parse_items(text: &str) -> Result<Vec<YaraItem>, IntakeError> {
         file.items.push(YaraItem { part: FilePart::new_header(0..start), ..YaraItem::default() });
     }
 
-    while let Some(extent) = extent::next_item(text, start) {
+    while let Some(extent) = extent::find_next_item_extent(text, start) {
         // A comment on the line of the closing brace is about this rule.
         let end = find_line_end(text, extent.code.end).unwrap_or(extent.code.end);
         let part = FilePart { range: start..end, body: extent.code.start..end, ..FilePart::default() };
@@ -134,7 +135,7 @@ pub(super) fn parse_items(text: &str) -> Result<Vec<YaraItem>, IntakeError> {
     if let Some(last) = file.items.last_mut() {
         last.part.range.end = text.len();
     }
-    file.finish()
+    file.link_globals_and_propagate_errors()
 }
 
 /// Returns the length of the comments that are about the whole file.
@@ -189,8 +190,8 @@ impl<'t> YaraFileParser<'t> {
 
         let part = FilePart { name: name.text.to_owned(), identity: name.text.to_owned(), ..part };
         let mut item = YaraItem { part, name: name.range(), global: extent.global.clone(), ..YaraItem::default() };
-        if let Err(fault) = self.read_rule(&mut item, extent) {
-            self.mark_invalid(&mut item.part, extent, fault);
+        if let Err(fault) = self.parse_and_lint_rule(&mut item, extent) {
+            self.record_error_and_raw_values(&mut item.part, extent, fault);
         }
 
         self.rules.entry(name.text.to_owned()).or_insert(self.items.len());
@@ -199,7 +200,7 @@ impl<'t> YaraFileParser<'t> {
     }
 
     /// Records a rule's error, and takes its values from the raw text.
-    fn mark_invalid(&self, part: &mut FilePart, extent: &ItemExtent<'t>, fault: RuleError) {
+    fn record_error_and_raw_values(&self, part: &mut FilePart, extent: &ItemExtent<'t>, fault: RuleError) {
         part.fault = Some(find_stray_character(self.text, &extent.code).unwrap_or(fault));
         part.unmet_requirement = None;
         add_literals(part, self.text, &extent.code);
@@ -275,14 +276,14 @@ impl<'t> YaraFileParser<'t> {
     }
 
     /// Parses and lints one YARA rule, and fills in its item.
-    fn read_rule(&mut self, item: &mut YaraItem, extent: &ItemExtent<'t>) -> Result<(), RuleError> {
+    fn parse_and_lint_rule(&mut self, item: &mut YaraItem, extent: &ItemExtent<'t>) -> Result<(), RuleError> {
         check_rule_size(&extent.code)?;
         let code: Vec<Token<'_>> = code_tokens(self.text, &extent.code).collect();
         refuse_unclosed_strings(&code)?;
 
         // Bound the condition's complexity before the recursive parser sees it.
         let condition = tokens_after_condition_keyword(&code);
-        extent::check_condition(condition)?;
+        extent::check_condition_depth(condition)?;
         let YaraFileComponent::Rule(rule) = self.parse(&extent.code, condition)? else {
             return Err(syntax_error(extent.code.start));
         };
@@ -333,8 +334,8 @@ impl<'t> YaraFileParser<'t> {
         within: &Range<usize>,
     ) -> Result<(), RuleError> {
         let source = self.text.get(within.clone()).unwrap_or_default();
-        lexical::check(rule, code, within.start)?;
-        strings::check(&rule.variables, source)?;
+        lexical::check_names_and_literals(rule, code, within.start)?;
+        strings::check_string_declarations(&rule.variables, source)?;
 
         // A name in the condition is an earlier rule, an external variable or an imported module.
         let needs: BTreeSet<usize> = item.part.needs.iter().copied().collect();
@@ -348,7 +349,7 @@ impl<'t> YaraFileParser<'t> {
                 is_module.then(|| YaraType::Member(name.to_owned()))
             }
         };
-        types::check(&rule.condition, source, &resolve)
+        types::type_check_condition(&rule.condition, source, &resolve)
     }
 
     /// Finds what each name in a condition stands for: a loop variable, a module, earlier rules, or else an external variable.
@@ -394,7 +395,7 @@ impl<'t> YaraFileParser<'t> {
             self.references += 1;
         }
         if !MODULES.contains(&name) {
-            item.add_external(name);
+            item.record_external_variable(name);
         }
     }
 
@@ -407,7 +408,7 @@ impl<'t> YaraFileParser<'t> {
     }
 
     /// Makes every other rule depend on the file's global rules, then marks the rules that depend on an invalid one.
-    fn finish(mut self) -> Result<Vec<YaraItem>, IntakeError> {
+    fn link_globals_and_propagate_errors(mut self) -> Result<Vec<YaraItem>, IntakeError> {
         let globals = self.items.iter().enumerate().filter(|(_, item)| item.global.is_some());
         let globals: Vec<usize> = globals.map(|(position, _)| position).collect();
         if globals.len().saturating_mul(self.items.len()) > REFERENCES_MAX {
@@ -468,7 +469,7 @@ impl ConditionToken<'_> {
             let cause = format!("module `{}` is not imported", escape_for_display(token.text));
             return Err(RuleError::new(token.start, cause, "import it above the rule"));
         } else {
-            item.add_external(token.text);
+            item.record_external_variable(token.text);
         }
         Ok(())
     }
@@ -516,14 +517,14 @@ fn read_labels_and_values(part: &mut FilePart, rule: &Rule) {
             MetadataValue::Integer(number) => number.to_string(),
             MetadataValue::Boolean(flag) => flag.to_string(),
         };
-        part.add_field(&field.name, &value);
+        part.read_handling_field(&field.name, &value);
         if matches!(field.value, MetadataValue::Bytes(_)) && value.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             part.add_value(&value);
         }
     }
 
     for tag in rule.tags.iter().filter(|tag| tag.tag.get(..3).is_some_and(|start| start.eq_ignore_ascii_case("tlp"))) {
-        part.add_field("tlp", &tag.tag);
+        part.read_handling_field("tlp", &tag.tag);
     }
 
     for variable in &rule.variables {

@@ -50,7 +50,7 @@ pub fn plain_matches(criteria: &SearchCriteria, view: &VerifiedView) -> Option<V
             Some(step) => objects.get(step)?,
             None => &no_object,
         };
-        if fields.is_match(criteria, object_fields)? {
+        if fields.matches_criteria(criteria, object_fields)? {
             matches.push((*rank, fields.into_indicator(&unit, object_fields, view, &marking)?));
         }
     }
@@ -92,14 +92,14 @@ impl ListedFields {
             }
 
             if let Some([PathStep::Key(key)]) = field.path.get(depth..) {
-                fields.read_field(key, field)?;
+                fields.store_field_if_listed(key, field)?;
             }
         }
         Some(fields)
     }
 
     /// Stores a field if its key is a listed one. Returns `None` if the type or value is not a string.
-    fn read_field(&mut self, key: &str, field: &Attribute) -> Option<()> {
+    fn store_field_if_listed(&mut self, key: &str, field: &Attribute) -> Option<()> {
         let json = || serde_json::from_str::<Value>(&field.value).unwrap_or_default();
         let string = || if field.value.starts_with('"') { text(field) } else { None };
         match key {
@@ -117,7 +117,7 @@ impl ListedFields {
     }
 
     /// Whether the attribute matches. `None` if it lacks a value, or serving would rewrite it because of its type.
-    fn is_match(&self, criteria: &SearchCriteria, object: &Self) -> Option<bool> {
+    fn matches_criteria(&self, criteria: &SearchCriteria, object: &Self) -> Option<bool> {
         let type_name = self.type_name.as_deref()?;
         if self.value.is_none() || default_category(type_name).is_none() || type_name == "datetime" {
             return None;

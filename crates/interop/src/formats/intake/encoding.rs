@@ -42,8 +42,8 @@ fn convert_to_utf8(mut bytes: Vec<u8>, bytes_max: usize) -> Result<Vec<u8>, Inta
         [0xff, 0xfe, 0, 0, ..] | [0, 0, ..] | [_, 0, 0, 0, ..] => {
             return Err(IntakeError::new("it is UTF-32 or binary data", "save the event as UTF-8"));
         }
-        [0xff, 0xfe, ..] | [_, 0, ..] => bytes = from_utf16(&bytes, u16::from_le_bytes, bytes_max)?,
-        [0xfe, 0xff, ..] | [0, _, ..] => bytes = from_utf16(&bytes, u16::from_be_bytes, bytes_max)?,
+        [0xff, 0xfe, ..] | [_, 0, ..] => bytes = transcode_utf16_to_utf8(&bytes, u16::from_le_bytes, bytes_max)?,
+        [0xfe, 0xff, ..] | [0, _, ..] => bytes = transcode_utf16_to_utf8(&bytes, u16::from_be_bytes, bytes_max)?,
         _ => {}
     }
 
@@ -71,7 +71,7 @@ fn gunzip(packed: &[u8], bytes_max: usize) -> Result<Vec<u8>, IntakeError> {
     }
 }
 
-fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16, bytes_max: usize) -> Result<Vec<u8>, IntakeError> {
+fn transcode_utf16_to_utf8(bytes: &[u8], unit: fn([u8; 2]) -> u16, bytes_max: usize) -> Result<Vec<u8>, IntakeError> {
     let invalid = |text: &str| {
         IntakeError::new("invalid UTF-16", "save the file again, best as UTF-8")
             .with_position(text.as_bytes(), text.len())

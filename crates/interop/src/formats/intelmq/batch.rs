@@ -57,29 +57,29 @@ impl Batch {
     /// events.
     pub(super) fn write_with_skipped(&self, events: &str, skipped: Option<&str>) -> String {
         let mut document = ObjectWriter::default();
-        document.put_text("__type", "Batch");
-        document.put_text("uuid", &self.uuid.hyphenated());
+        document.write_string_field("__type", "Batch");
+        document.write_string_field("uuid", &self.uuid.hyphenated());
         if let Some(seconds) = self.timestamp {
-            document.put("timestamp", &seconds.to_string());
+            document.write_raw_field("timestamp", &seconds.to_string());
         }
-        document.put_text("title", &self.title());
+        document.write_string_field("title", &self.title());
         if let Some(feed) = &self.feed {
-            document.put_text("feed", feed);
+            document.write_string_field("feed", feed);
         }
 
         if let Some(tlp) = self.default_tlp {
-            document.put_text("default_tlp", tlp.label().trim_start_matches("TLP:"));
+            document.write_string_field("default_tlp", tlp.label().trim_start_matches("TLP:"));
         }
         if let Some(country) = self.notify {
-            document.put_text("notify", country.as_str());
+            document.write_string_field("notify", country.as_str());
             // Recipients derive an object's kind from its tags.
-            document.put("tags", r#"["cresset:information=\"victim-notification\""]"#);
+            document.write_raw_field("tags", r#"["cresset:information=\"victim-notification\""]"#);
         }
 
         if let Some(skipped) = skipped {
-            document.put(SKIPPED, skipped);
+            document.write_raw_field(SKIPPED, skipped);
         }
-        document.put(EVENTS, &format!("[{events}]"));
+        document.write_raw_field(EVENTS, &format!("[{events}]"));
         document.finish()
     }
 
@@ -128,10 +128,10 @@ pub(super) fn group_into_batches(text: &[u8], secret: &[u8; 32]) -> Result<Strin
     let mut events = GroupedEvents::default();
     read_events(text, |line, event| match event {
         Ok(event) if event.is_served => {
-            events.skip_event(line, "this event was exported from a hub, so it is already shared".to_owned())
+            events.record_skipped_event(line, "this event was exported from a hub, so it is already shared".to_owned())
         }
         Ok(event) => events.add_event(event),
-        Err(cause) => events.skip_event(line, cause),
+        Err(cause) => events.record_skipped_event(line, cause),
     })?;
 
     if events.feeds.is_empty() || events.skipped.len() > SKIPPED_MAX {
@@ -173,7 +173,7 @@ impl GroupedEvents {
         }
     }
 
-    fn skip_event(&mut self, line: usize, cause: String) {
+    fn record_skipped_event(&mut self, line: usize, cause: String) {
         // One entry beyond the limit shows that it was exceeded.
         if self.skipped.len() <= SKIPPED_MAX {
             self.skipped.push((line, cause));

@@ -109,7 +109,7 @@ impl Event {
             return Err("no IntelMQ event field found".to_owned());
         }
 
-        if !fields.iter().any(|(key, member)| is_group(key, member)) {
+        if !fields.iter().any(|(key, member)| holds_nested_fields(key, member)) {
             return Self::from_flat_object(value);
         }
 
@@ -154,12 +154,12 @@ pub(super) fn check_event(event: &Value<'_>) -> Result<(), String> {
 /// Checks one field of an event. The error says what the field must be.
 fn check_field(key: &str, value: &Value<'_>) -> Result<(), &'static str> {
     // A nested victim address or label would not be recognised.
-    if is_group(key, value) {
+    if holds_nested_fields(key, value) {
         return Err("written with flat keys");
     }
 
     match FieldType::from_key(key) {
-        Some(field_type) => field_type.check(value),
+        Some(field_type) => field_type.validate_value(value),
         None => Ok(()),
     }
 }
@@ -179,7 +179,7 @@ pub(super) fn victim_country(event: &Value<'_>) -> Option<Country> {
 }
 
 /// Whether a member holds fields: `"source": {"ip": ...}`, or all of `extra` in one string.
-fn is_group(key: &str, member: &Value<'_>) -> bool {
+fn holds_nested_fields(key: &str, member: &Value<'_>) -> bool {
     const GROUPS: [&str; 9] =
         ["classification", "destination", "event_description", "feed", "malware", "misp", "protocol", "source", "time"];
     let is_object = member.is_object();
@@ -191,8 +191,8 @@ fn is_group(key: &str, member: &Value<'_>) -> bool {
 fn flatten(prefix: &str, group: &Value<'_>, flat: &mut ObjectWriter) -> Result<(), String> {
     for (key, member) in group.fields() {
         let key = format!("{prefix}{key}");
-        match (is_group(&key, member), member.text()) {
-            (false, _) => flat.put(&key, member.raw),
+        match (holds_nested_fields(&key, member), member.text()) {
+            (false, _) => flat.write_raw_field(&key, member.raw),
             (true, None) => flatten(&format!("{key}."), member, flat)?,
             (true, Some(text)) => {
                 let extra = json::parse(text.as_bytes()).map_err(|error| format!("`extra`: {}", error.fault))?;
@@ -213,14 +213,14 @@ pub(super) struct ObjectWriter {
 }
 
 impl ObjectWriter {
-    pub(super) fn put(&mut self, key: &str, json: &str) {
+    pub(super) fn write_raw_field(&mut self, key: &str, json: &str) {
         self.text.push(if self.text.is_empty() { '{' } else { ',' });
         write_key(key, &mut self.text);
         self.text.extend([":", json]);
     }
 
-    pub(super) fn put_text(&mut self, key: &str, text: &str) {
-        self.put(key, &quote_json_string(text));
+    pub(super) fn write_string_field(&mut self, key: &str, text: &str) {
+        self.write_raw_field(key, &quote_json_string(text));
     }
 
     pub(super) fn finish(self) -> String {

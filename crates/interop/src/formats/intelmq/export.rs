@@ -48,9 +48,9 @@ pub fn export_identified(
     mut emit: impl FnMut(Option<ObjectUuid>, String),
 ) -> Result<usize, RebuildError> {
     let mut emit_with_origin = |indicator: Option<ObjectUuid>, mut event: EventLineWriter| {
-        event.put_text(OBJECT, &view.share().uuid.hyphenated());
+        event.add_string_field(OBJECT, &view.share().uuid.hyphenated());
         if let Some(hub) = hub {
-            event.put_text(HUB, hub);
+            event.add_string_field(HUB, hub);
         }
         emit(indicator, event.finish());
     };
@@ -93,10 +93,10 @@ fn export_indicators(schema: &dyn Schema, view: &VerifiedView, emit: EmitEvent<'
             continue;
         };
         if let Some(title) = &title {
-            event.put_text("event_description.text", title);
+            event.add_string_field("event_description.text", title);
         }
         if let Some(creator) = &creator {
-            event.put_text(FEED, creator);
+            event.add_string_field(FEED, creator);
         }
         emit(Some(indicator.uuid), event);
     }
@@ -114,16 +114,16 @@ fn write_stored_event(member: &RebuiltMember, is_notification: bool) -> Result<E
     for (key, value) in stored.fields() {
         // The hub sets these fields itself.
         if key != "tlp" && ![OBJECT, HUB].contains(&to_extra_key(key).as_str()) {
-            event.put(key, value.raw);
+            event.add_json_field(key, value.raw);
         }
     }
 
     for (path, form, token) in &member.generalised {
         let Some(PathStep::Key(key)) = path.first() else { continue };
         let (key, token) = convert_generalised_field(key, *form, token);
-        event.put(&key, &token);
+        event.add_json_field(&key, &token);
     }
-    event.put_text("tlp", choose_tlp_colour(&member.marking, is_notification));
+    event.add_string_field("tlp", choose_tlp_colour(&member.marking, is_notification));
     Ok(event)
 }
 
@@ -152,10 +152,10 @@ fn write_indicator_event(indicator: &Indicator) -> Option<EventLineWriter> {
     }
 
     let mut event = EventLineWriter::default();
-    event.put_text("__type", "Event");
-    event.put_text(TYPE, choose_classification(&indicator.marking, &fields));
+    event.add_string_field("__type", "Event");
+    event.add_string_field(TYPE, choose_classification(&indicator.marking, &fields));
     for (key, json) in fields {
-        event.put(key, &json);
+        event.add_json_field(key, &json);
     }
     write_times_and_comment(&mut event, indicator);
     write_marking(&mut event, &indicator.marking);
@@ -177,21 +177,21 @@ fn choose_classification(marking: &Marking, fields: &[(&str, String)]) -> &'stat
 fn write_times_and_comment(event: &mut EventLineWriter, indicator: &Indicator) {
     let first_seen = indicator.first_seen.unwrap_or(indicator.modified);
     if let Some(time) = format_utc_time(first_seen) {
-        event.put_text("time.source", &time);
+        event.add_string_field("time.source", &time);
     }
     if let Some(time) = indicator.valid_until.and_then(format_utc_time) {
-        event.put_text("extra.valid_until", &time);
+        event.add_string_field("extra.valid_until", &time);
     }
     if let Some(comment) = &indicator.comment {
-        event.put_text("comment", comment);
+        event.add_string_field("comment", comment);
     }
 }
 
 /// IntelMQ has a field for TLP only, so PAP and other conditions become tags.
 fn write_marking(event: &mut EventLineWriter, marking: &Marking) {
-    event.put_text("tlp", write_labels(marking).labels);
+    event.add_string_field("tlp", write_labels(marking).labels);
     let tags = [marking.pap.label().to_owned()].into_iter().chain(condition_tags(marking));
-    event.put(TAGS, &serde_json::Value::from_iter(tags).to_string());
+    event.add_json_field(TAGS, &serde_json::Value::from_iter(tags).to_string());
 }
 
 fn format_utc_time(seconds: u64) -> Option<String> {

@@ -170,7 +170,7 @@ fn tag_events(
     // Events do not store their UUIDs, so derive them again as parsing did.
     let mut labeller = EventLabeller::new(batch).map_err(|_| CorrectionError::Unsupported)?;
     let corrected = rewrite_events(events, |event| {
-        let (uuid, _) = labeller.label_next_event(event).map_err(|_| CorrectionError::Unsupported)?;
+        let (uuid, _) = labeller.derive_next_uuid_and_marking(event).map_err(|_| CorrectionError::Unsupported)?;
         Ok(if uuids.contains(&uuid) { Some((TAGS, append_to_tag_list(event, tag))) } else { None })
     })?;
     corrected.ok_or(CorrectionError::NoElement)
@@ -227,8 +227,8 @@ fn rewrite_events(
 
         let mut writer = ObjectWriter::default();
         let other_fields = event.fields().filter(|(key, _)| *key != changed_key);
-        other_fields.for_each(|(key, value)| writer.put(key, value.raw));
-        writer.put(changed_key, &json);
+        other_fields.for_each(|(key, value)| writer.write_raw_field(key, value.raw));
+        writer.write_raw_field(changed_key, &json);
         written.push(writer.finish().into());
         is_changed = true;
     }

@@ -76,7 +76,7 @@ impl FieldType {
     }
 
     /// Checks a value, returning the expected type on error. Like IntelMQ, accepts quoted numbers and ignores empty values.
-    pub(super) fn check(self, value: &Value<'_>) -> Result<(), &'static str> {
+    pub(super) fn validate_value(self, value: &Value<'_>) -> Result<(), &'static str> {
         if self == Self::Any || is_empty(value) {
             return Ok(());
         }

@@ -9,7 +9,7 @@ use crate::formats::signs;
 use crate::values::json::{self, JsonError, JsonErrorKind, Value};
 use crate::values::labelling::{
     Label, LabelCollector, MarkedDocument, MarkedElement, MarkingPart, StatedHandling, WrittenLabels,
-    fold_case_and_spaces, four_level_tlp_loss, list_marking_losses, narrowest_tlp, to_four_level_tlp,
+    choose_tlp_to_write, fold_case_and_spaces, four_level_tlp_loss, list_marking_losses, to_four_level_tlp,
 };
 
 /// Reads the labels of one event, of a list of events, or of events in lines (ND-JSON).
@@ -17,7 +17,7 @@ use crate::values::labelling::{
 /// # Errors
 /// The input is not strict JSON, or contains a value that is not an event.
 pub fn read_labels(native: &[u8]) -> Result<MarkedDocument, ParseError> {
-    if has_event_per_line(native) { read_lines(native) } else { read_document(&json::parse(native)?) }
+    if has_event_per_line(native) { read_ndjson_markings(native) } else { read_document(&json::parse(native)?) }
 }
 
 /// Whether a document looks like several events, one per line.
@@ -50,7 +50,7 @@ pub(crate) fn read_document(document: &Value<'_>) -> Result<MarkedDocument, Pars
     Ok(MarkedDocument { format: FORMAT, name: "event".to_owned(), marking, elements: Vec::new(), warnings })
 }
 
-pub(crate) fn read_lines(native: &[u8]) -> Result<MarkedDocument, ParseError> {
+pub(crate) fn read_ndjson_markings(native: &[u8]) -> Result<MarkedDocument, ParseError> {
     let mut markings = Vec::new();
     let mut warnings = Vec::new();
     let mut offset = 0;
@@ -96,7 +96,7 @@ pub(super) fn read_event_labels(event: &Value<'_>, warnings: &mut Vec<Warning>) 
     for (key, field) in event.fields() {
         let is_free_text = key.starts_with("extra.") || matches!(key, "comment" | "event_description.text");
         if is_free_text && key != TAGS {
-            read_free_text(&mut collector, key, field);
+            collect_free_text_restrictions(&mut collector, key, field);
         }
     }
     collector.finish()
@@ -123,7 +123,7 @@ fn read_tag_list(collector: &mut LabelCollector<'_>, event: &Value<'_>) {
 }
 
 /// Reads the restrictions in a field that holds a text or a list of texts.
-fn read_free_text(collector: &mut LabelCollector<'_>, key: &str, field: &Value<'_>) {
+fn collect_free_text_restrictions(collector: &mut LabelCollector<'_>, key: &str, field: &Value<'_>) {
     let texts = field.text().into_iter().chain(field.members().filter_map(|member| member.text()));
     for text in texts {
         // Only clear labels for this event are read here. `signs::restrict` handles unclear and batch-wide ones later.
@@ -141,7 +141,7 @@ fn read_tag(reading: &mut LabelCollector<'_>, tag: &Value<'_>) {
     let Some(name) = tag.text() else { return reading.hold_as_malformed(TAGS) };
     reading.add_tag(&name);
     let role = IdentifierRole::of_tag(&fold_case_and_spaces(&name));
-    reading.add(&StatedHandling { role, ..StatedHandling::default() });
+    reading.merge_handling(&StatedHandling { role, ..StatedHandling::default() });
 }
 
 /// Whether an event may be routed to a hub automatically. For TLP:RED, a person must name the recipient.
@@ -155,7 +155,7 @@ pub const SAYABLE: [MarkingPart; 0] = [];
 
 /// Writes a marking for an event's `tlp`.
 pub fn write_labels(marking: &Marking) -> WrittenLabels<&'static str> {
-    let tlp = narrowest_tlp(marking, &SAYABLE);
+    let tlp = choose_tlp_to_write(marking, &SAYABLE);
     let mut losses = list_marking_losses(marking, &SAYABLE);
     losses.extend(four_level_tlp_loss(tlp));
     WrittenLabels { labels: to_four_level_tlp(tlp), losses }

@@ -1,6 +1,6 @@
 //! One served event, written so that IntelMQ 3.5 parses it.
 //!
-//! IntelMQ's JSON parser aborts a whole download at the first invalid key or value. [`EventLineWriter::put`] therefore moves such fields to
+//! IntelMQ's JSON parser aborts a whole download at the first invalid key or value. [`EventLineWriter::add_json_field`] therefore moves such fields to
 //! `extra`, where IntelMQ accepts anything.
 
 use std::borrow::Cow;
@@ -43,7 +43,7 @@ pub(super) struct EventLineWriter {
 
 impl EventLineWriter {
     /// Adds a field, given as a JSON text.
-    pub(super) fn put(&mut self, key: &str, json: &str) {
+    pub(super) fn add_json_field(&mut self, key: &str, json: &str) {
         let has_long_number = !json.starts_with('"')
             && json.as_bytes().split(|byte| !byte.is_ascii_digit()).any(|digits| digits.len() > DIGITS_MAX);
         let json = if has_long_number { Cow::Owned(quote_json_string(json)) } else { Cow::Borrowed(json) };
@@ -52,13 +52,13 @@ impl EventLineWriter {
             None => (to_extra_key(key), Cow::Borrowed(&*json)),
         };
         if !self.keys.contains(&key) {
-            self.fields.put(&key, &json);
+            self.fields.write_raw_field(&key, &json);
             self.keys.insert(key);
         }
     }
 
-    pub(super) fn put_text(&mut self, key: &str, text: &str) {
-        self.put(key, &quote_json_string(text));
+    pub(super) fn add_string_field(&mut self, key: &str, text: &str) {
+        self.add_json_field(key, &quote_json_string(text));
     }
 
     /// The text, without any character at which Python's `splitlines` splits.
@@ -102,7 +102,7 @@ fn harmonise_field<'j>(key: &str, json: &'j str) -> Option<Cow<'j, str>> {
         return Some(Cow::Borrowed(json));
     }
 
-    field_type.check(&value).ok()?;
+    field_type.validate_value(&value).ok()?;
     let text = value.text_or_number().unwrap_or_default();
     harmonise_scalar(field_type, key, &text, json)
 }
@@ -234,7 +234,7 @@ mod tests {
             let case = serde_json::from_str::<Value>(case).unwrap();
             let mut line = EventLineWriter::default();
             for (key, value) in case["given"].as_object().unwrap() {
-                line.put(key, &value.to_string());
+                line.add_json_field(key, &value.to_string());
             }
             let line = line.finish();
             assert!(!line.contains(['\n', '\u{85}', '\u{2028}', '\u{2029}']), "{line}");
@@ -246,9 +246,9 @@ mod tests {
     fn a_line_has_no_repeated_key_line_break_or_endless_number() {
         let mut line = EventLineWriter::default();
         let digits = "1".repeat(DIGITS_MAX + 1);
-        line.put("extra.a", "[1,\n2]");
-        line.put("extra.A", "3");
-        line.put("extra.b", &digits);
+        line.add_json_field("extra.a", "[1,\n2]");
+        line.add_json_field("extra.A", "3");
+        line.add_json_field("extra.b", &digits);
         assert_eq!(line.finish(), format!(r#"{{"extra.a":[1, 2],"extra.b":"{digits}"}}"#));
     }
 }

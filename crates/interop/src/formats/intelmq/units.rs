@@ -19,7 +19,7 @@ use super::labels::{not_intelmq_error, read_event_labels};
 use super::schema::{INTELMQ_MEDIA_TYPE, NATIONAL, TARGET, hash_type};
 use crate::formats::format::{ParseError, ParsedObject, Warning, new_object, new_unit};
 use crate::values::json::{Kind, Value};
-use crate::values::labelling::{escape_for_display, no_limits};
+use crate::values::labelling::{escape_for_display, unrestricted_handling_rules};
 
 const WARNINGS_MAX: usize = 20;
 /// Maximum total size of an event's keys, counting a key once for each value below it.
@@ -54,7 +54,10 @@ impl<'b> EventLabeller<'b> {
     }
 
     /// Derives the UUID and the marking of the batch's next event.
-    pub(super) fn label_next_event(&mut self, event: &Value<'_>) -> Result<(ObjectUuid, Marking), ParseError> {
+    pub(super) fn derive_next_uuid_and_marking(
+        &mut self,
+        event: &Value<'_>,
+    ) -> Result<(ObjectUuid, Marking), ParseError> {
         let mut handling = read_event_labels(event, &mut self.warnings);
         self.warnings.dedup();
         self.warnings.truncate(WARNINGS_MAX);
@@ -123,8 +126,10 @@ pub(super) fn parse_batch(document: &Value<'_>) -> Result<ParsedObject, ParseErr
 /// Checks and labels each event of a batch, and splits it into units.
 fn build_event_units(events: &Value<'_>, labeller: &mut EventLabeller<'_>) -> Result<Units, ParseError> {
     let mut units = Units::default();
-    let victim_marking =
-        Marking::stated(HandlingRules { identifier_role: Some(IdentifierRole::Victim), ..no_limits() })?;
+    let victim_marking = Marking::stated(HandlingRules {
+        identifier_role: Some(IdentifierRole::Victim),
+        ..unrestricted_handling_rules()
+    })?;
 
     for event in events.members() {
         check_event(&event).map_err(|_| not_intelmq_error("an event is invalid"))?;
@@ -133,7 +138,7 @@ fn build_event_units(events: &Value<'_>, labeller: &mut EventLabeller<'_>) -> Re
             return Err(not_intelmq_error("an event's feed differs from the batch's `feed`"));
         }
 
-        let (uuid, marking) = labeller.label_next_event(&event)?;
+        let (uuid, marking) = labeller.derive_next_uuid_and_marking(&event)?;
         units.extend(split_event(&event, uuid, &marking, &victim_marking)?);
     }
     Ok(units)
@@ -222,7 +227,7 @@ impl<'m> EventSplitter<'m> {
             self.others.push(indicator);
         } else if key == TAGS && value.members().next().is_some() {
             self.others.extend(build_tag_units(path, value, self.marking)?);
-        } else if !is_victim_data && is_national(key, self.source) {
+        } else if !is_victim_data && must_stay_in_country(key, self.source) {
             if key == "destination.ip" && !is_empty(value) {
                 self.national.kind = UnitKind::Attribute;
                 self.national.type_name = TARGET.to_owned();
@@ -255,7 +260,7 @@ impl<'m> EventSplitter<'m> {
 /// Whether a field stays in the country even if its event is shared: attack targets, internal hosts, the raw record and its hash,
 /// the feed URL (which may contain a key), and unknown fields. A victim event leaves only as a notification, which needs its
 /// details.
-fn is_national(key: &str, source: HostRole) -> bool {
+fn must_stay_in_country(key: &str, source: HostRole) -> bool {
     let is_unknown_extra = key.starts_with("extra.") && !SHARED_EXTRAS.contains(&key);
     let may_name_target = key.starts_with("destination.") || key == "event_description.target" || is_unknown_extra;
     matches!(key, "raw" | "output" | "event_hash" | "feed.url")
@@ -268,7 +273,7 @@ fn is_national(key: &str, source: HostRole) -> bool {
 /// The MISP type of a field that names the source or a file.
 fn misp_type_of_field(key: &str, source: HostRole) -> Option<&'static str> {
     match key {
-        "source.ip" if source.is_machine() => Some("ip-src"),
+        "source.ip" if source.concerns_source_ip_host() => Some("ip-src"),
         "source.ip" => Some("ip-dst"),
         "source.fqdn" => Some("domain"),
         "source.url" => Some("url"),
@@ -279,7 +284,7 @@ fn misp_type_of_field(key: &str, source: HostRole) -> Option<&'static str> {
 /// The type of an event's main value. A URL's host and address are only context, because others may share them.
 fn find_main_value_type(event: &Value<'_>, source: HostRole) -> &'static str {
     const HASHES: [&str; 3] = ["malware.hash.sha256", "malware.hash.sha1", "malware.hash.md5"];
-    let keys = source.is_machine().then_some("source.ip").into_iter();
+    let keys = source.concerns_source_ip_host().then_some("source.ip").into_iter();
     let mut keys =
         keys.chain(["source.url", "source.fqdn", "source.ip", "source.network", "source.account"]).chain(HASHES);
     match keys.find(|key| event.get(key).is_some_and(|value| !is_empty(value))) {

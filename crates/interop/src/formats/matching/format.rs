@@ -140,7 +140,7 @@ fn parse_message(unit: &Unit) -> Result<MatchMessage, &'static str> {
     }
 
     let message = MatchMessage::new(id, UnixSeconds(at), body);
-    match message.find_fault() {
+    match message.first_validation_error() {
         Some(reason) => Err(reason),
         None => Ok(message),
     }

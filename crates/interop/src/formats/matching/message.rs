@@ -155,7 +155,7 @@ impl MatchMessage {
     }
 
     /// The first validation error, if any.
-    pub(super) fn find_fault(&self) -> Option<&'static str> {
+    pub(super) fn first_validation_error(&self) -> Option<&'static str> {
         match &self.body {
             MatchBody::Offer { tags, .. }
                 if !tags.len().is_power_of_two() || !(TAGS_MIN..=TAGS_MAX).contains(&tags.len()) =>

@@ -40,7 +40,9 @@ impl TokenEdits<'_> {
     fn correct_label(&mut self, event: &Value<'_>, tlp: Tlp) -> Result<String, CorrectionError> {
         let label = tlp.label().to_lowercase();
         let mut unclear = Vec::new();
-        for_each_element(event, &mut |element| unclear.extend(tag_names(element).filter(|name| is_unclear(name))));
+        for_each_element(event, &mut |element| {
+            unclear.extend(tag_names(element).filter(|name| is_unclear_label_tag(name)))
+        });
         let names: BTreeSet<String> =
             unclear.iter().filter_map(|name| name.text()).map(|name| escape_for_display(&name)).collect();
 
@@ -86,10 +88,10 @@ impl TokenEdits<'_> {
         match (element.get("Tag"), &element.kind) {
             (Some(Value { kind: Kind::Array(tags), raw }), _) => {
                 let separator = if tags.is_empty() { "" } else { "," };
-                self.insert_into(raw, format!("{tag}{separator}"));
+                self.insert_at_container_start(raw, format!("{tag}{separator}"));
             }
             (None, Kind::Object(members)) if !members.is_empty() => {
-                self.insert_into(element.raw, format!("\"Tag\":[{tag}],"));
+                self.insert_at_container_start(element.raw, format!("\"Tag\":[{tag}],"));
             }
             _ => return Err(CorrectionError::NoTags),
         }
@@ -109,7 +111,7 @@ impl TokenEdits<'_> {
         self.edits.push((start, start + token.raw.len(), text));
     }
 
-    fn insert_into(&mut self, container: &str, text: String) {
+    fn insert_at_container_start(&mut self, container: &str, text: String) {
         let at = json::offset_in(self.native, container) + 1;
         self.edits.push((at, at, text));
     }
@@ -193,7 +195,7 @@ fn tag_names<'d, 'a>(element: &'d Value<'a>) -> impl Iterator<Item = &'d Value<'
     tags.map(|tag| tag.get("Tag").unwrap_or(tag)).map(|tag| tag.get("name").unwrap_or(tag))
 }
 
-fn is_unclear(name: &Value<'_>) -> bool {
+fn is_unclear_label_tag(name: &Value<'_>) -> bool {
     match read_tag_handling(name).held {
         Some(HeldReason::LookAlikeLabel) => true,
         // IEP policies and mistyped conditions are also held, but a TLP label cannot replace them.

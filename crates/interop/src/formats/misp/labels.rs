@@ -9,7 +9,7 @@ use crate::formats::format::{ParseError, Warning};
 use crate::formats::misp::distribution::Distribution;
 use crate::values::json::{Kind, Value};
 use crate::values::labelling::{
-    LabelCollector, MarkingPart, StatedHandling, WrittenLabels, list_marking_losses, narrowest_tlp,
+    LabelCollector, MarkingPart, StatedHandling, WrittenLabels, choose_tlp_to_write, list_marking_losses,
 };
 
 /// Reads an element's labels and combines them with the inherited labels `outer`.
@@ -44,7 +44,7 @@ fn read_tags(element: &Value<'_>, place: &str, warnings: &mut Vec<Warning>) -> R
     }
 
     // Scripts also write labels under other keys, such as `tags`.
-    read_stray_labels(element, &|key| !TAG_KEYS.contains(&key), &mut collector);
+    read_nonstandard_label_keys(element, &|key| !TAG_KEYS.contains(&key), &mut collector);
     Ok(collector.finish())
 }
 
@@ -61,12 +61,12 @@ fn warn_if_narrowed(floor: Tlp, label: Option<Tlp>, place: &str, warnings: &mut 
 /// Reads restrictions from labels next to the `Event` wrapper.
 pub(super) fn read_labels_beside_event(document: &Value<'_>, warnings: &mut Vec<Warning>) -> StatedHandling {
     let mut reading = LabelCollector::new("document", warnings);
-    read_stray_labels(document, &|_| true, &mut reading);
+    read_nonstandard_label_keys(document, &|_| true, &mut reading);
     reading.finish()
 }
 
 /// Reads labels under non-standard keys that scripts write, such as `"tags": ["tlp:red"]`. They can only restrict.
-fn read_stray_labels(element: &Value<'_>, is_stray: &dyn Fn(&str) -> bool, reading: &mut LabelCollector<'_>) {
+fn read_nonstandard_label_keys(element: &Value<'_>, is_stray: &dyn Fn(&str) -> bool, reading: &mut LabelCollector<'_>) {
     const KEYS: [&str; 7] = ["tag", "tags", "eventtag", "attributetag", "labels", "marking", "tlp"];
     for (key, field) in element.fields() {
         if !KEYS.iter().any(|known| key.eq_ignore_ascii_case(known)) || !is_stray(key) || is_empty_value(field) {
@@ -74,7 +74,7 @@ fn read_stray_labels(element: &Value<'_>, is_stray: &dyn Fn(&str) -> bool, readi
         }
         let single = matches!(field.kind, Kind::Scalar | Kind::Object(_)).then_some(Cow::Borrowed(field));
         for name in single.into_iter().chain(field.members()).filter_map(|label| tag_name(&label)) {
-            reading.add_mentions(&format!("{key}: {name}"));
+            reading.add_mentioned_restrictions(&format!("{key}: {name}"));
         }
     }
 }
@@ -209,9 +209,9 @@ pub enum MispReceiver {
 
 /// Converts a marking to MISP labels. The tags and the distribution each enforce the marking independently.
 pub fn write_labels(marking: &Marking, receiver: MispReceiver) -> WrittenLabels<MispLabels> {
-    let tlp = narrowest_tlp(marking, &SAYABLE);
+    let tlp = choose_tlp_to_write(marking, &SAYABLE);
     let mut tags = vec![tlp.label().to_lowercase()];
-    tags.extend(tags_beside_tlp(marking));
+    tags.extend(non_tlp_marking_tags(marking));
 
     let group = marking.groups.as_ref().filter(|groups| groups.len() == 1).and_then(|groups| groups.first());
     let distribution = match (tlp, group, receiver) {
@@ -232,7 +232,7 @@ pub const SAYABLE: [MarkingPart; 4] =
     [MarkingPart::Pap, MarkingPart::Group, MarkingPart::Exercise, MarkingPart::Attribution];
 
 /// Tags for the parts of a marking other than TLP. Other formats use the same tags.
-pub(crate) fn tags_beside_tlp(marking: &Marking) -> Vec<String> {
+pub(crate) fn non_tlp_marking_tags(marking: &Marking) -> Vec<String> {
     let mut tags = vec![marking.pap.label().to_owned()];
     if marking.strip_attribution {
         tags.push("tlp:ex:chr".to_owned());

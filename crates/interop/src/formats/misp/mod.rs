@@ -50,7 +50,7 @@ pub use crate::values::labelling::states_pap_amber;
 pub use correct::correct;
 pub use distribution::Distribution;
 pub use group_ids::resolve_groups;
-pub(crate) use labels::tags_beside_tlp;
+pub(crate) use labels::non_tlp_marking_tags;
 pub use labels::{MispLabels, MispReceiver, SAYABLE, write_labels};
 pub(crate) use roles::UNKNOWN_ROLE_TAG;
 pub use types::default_category;
@@ -93,7 +93,7 @@ impl Format for MispFormat {
     }
 
     fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
-        check_format(view)?;
+        require_misp_media_type(view)?;
         let document = build_event_document(view, is_wrapped(view.units()), view.units().iter())?;
         Ok(document.finish().unwrap_or_else(|| b"{}".to_vec()))
     }
@@ -114,7 +114,7 @@ impl Format for MispFormat {
     }
 
     fn check(&self, view: &VerifiedView) -> Result<(), RebuildError> {
-        check_format(view)?;
+        require_misp_media_type(view)?;
         let plan = PortionPlan::from_view(view)?;
         (0..plan.len()).try_for_each(|portion| plan.build_document(view, portion).map(drop))
     }
@@ -161,7 +161,7 @@ pub fn superseded(uuid: ObjectUuid, version: ObjectVersion, marking: &Marking) -
     Ok(CtiObject { marking: marking.clone(), ..object })
 }
 
-fn check_format(view: &VerifiedView) -> Result<(), RebuildError> {
+fn require_misp_media_type(view: &VerifiedView) -> Result<(), RebuildError> {
     check_media_type(view, MISP_MEDIA_TYPE)
 }
 

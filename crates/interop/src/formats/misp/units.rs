@@ -99,7 +99,7 @@ impl EventSplitter {
 
         // An element's marking can depend on other elements, so find attack targets and referenced elements first.
         self.identity = identity;
-        self.index_references(event, &labels)?;
+        self.index_targets_and_referenced_labels(event, &labels)?;
 
         // The container unit takes the event's own fields.
         let marking = labels.to_marking()?;
@@ -115,7 +115,11 @@ impl EventSplitter {
     }
 
     /// Finds the event's attack targets, and the labels of the elements that others refer to.
-    fn index_references(&mut self, event: &Value<'_>, labels: &StatedHandling) -> Result<(), ParseError> {
+    fn index_targets_and_referenced_labels(
+        &mut self,
+        event: &Value<'_>,
+        labels: &StatedHandling,
+    ) -> Result<(), ParseError> {
         self.attack_targets = AttackTargets::from_event(event);
         let context =
             ListContext { element: event, labels, attack_targets: &self.attack_targets, event: Some(&self.identity) };
@@ -160,7 +164,7 @@ impl EventSplitter {
         let list_model = MispModel::from_list_key(key);
         let is_group = key == "SharingGroup";
 
-        if is_user_address(parent.model, key, value) {
+        if is_creator_email_or_login(parent.model, key, value) {
             return self.add_local_field(value, key, parent);
         }
 
@@ -181,7 +185,9 @@ impl EventSplitter {
             (Kind::Object(_), Some(MispFieldKind::Record(model)), _) => {
                 self.add_record(value, key, model, None, parent)
             }
-            (Kind::Object(_), Some(MispFieldKind::Copy(model)), _) => self.add_copy(value, key, model, parent),
+            (Kind::Object(_), Some(MispFieldKind::Copy(model)), _) => {
+                self.add_embedded_element_copy(value, key, model, parent)
+            }
             (Kind::Array(_) | Kind::Long(_), Some(MispFieldKind::Record(model)), None) => {
                 self.add_records(value, key, model, parent)
             }
@@ -191,7 +197,7 @@ impl EventSplitter {
     }
 
     /// Adds the embedded copy of another element, under its own labels.
-    fn add_copy(
+    fn add_embedded_element_copy(
         &mut self,
         value: &Value<'_>,
         key: &str,
@@ -484,7 +490,7 @@ impl EventSplitter {
 }
 
 /// Whether a field is the creator's address, or the equally private login that MISP fills in as `authors`.
-fn is_user_address(model: MispModel, key: &str, value: &Value<'_>) -> bool {
+fn is_creator_email_or_login(model: MispModel, key: &str, value: &Value<'_>) -> bool {
     key == CREATOR_EMAIL || (model == MispModel::AnalystData && key == "authors" && value.raw.contains('@'))
 }
 

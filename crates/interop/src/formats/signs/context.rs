@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::vocabulary::{ContextWord, is_in_class};
-use super::words::{has_identifier, is_letter, slice, split_words};
+use super::words::{has_identifier, is_alphanumeric_or_non_ascii, slice, split_words};
 
 /// Bytes of context read on each side of a keyword.
 const REACH: usize = 160;
@@ -50,13 +50,13 @@ impl<'t> TermContext<'t> {
     }
 
     pub(super) fn begins_clause(self) -> bool {
-        !self.clause_before().contains(is_letter)
+        !self.clause_before().contains(is_alphanumeric_or_non_ascii)
     }
 
     /// The word that follows with only spaces between.
     pub(super) fn next_word(self) -> Option<&'t str> {
         let rest = self.after.trim_start_matches(' ');
-        if rest.starts_with(is_letter) { split_words(rest).next() } else { None }
+        if rest.starts_with(is_alphanumeric_or_non_ascii) { split_words(rest).next() } else { None }
     }
 
     pub(super) fn ends_clause(self) -> bool {
@@ -66,7 +66,7 @@ impl<'t> TermContext<'t> {
     /// Whether the term is alone on its line or next to an indicator, which rules out that it is being defined.
     pub(super) fn is_alone_or_beside_identifier(self) -> bool {
         let sides = [self.before, self.after];
-        !sides.iter().any(|side| side.contains(is_letter)) || sides.into_iter().any(has_identifier)
+        !sides.iter().any(|side| side.contains(is_alphanumeric_or_non_ascii)) || sides.into_iter().any(has_identifier)
     }
 
     /// Whether it is part of a longer name or path, as in `confidential.doc`.
@@ -74,7 +74,7 @@ impl<'t> TermContext<'t> {
         let mut before = self.before.chars().rev();
         let mut after = self.after.chars();
         let joins = |mark: Option<char>, next: Option<char>| {
-            mark.is_some_and(|mark| "./\\@_-".contains(mark)) && next.is_some_and(is_letter)
+            mark.is_some_and(|mark| "./\\@_-".contains(mark)) && next.is_some_and(is_alphanumeric_or_non_ascii)
         };
         joins(before.next(), before.next()) || joins(after.next(), after.next())
     }

@@ -10,7 +10,7 @@ use data_encoding::BASE64_MIME;
 
 use super::RestrictionSigns;
 use super::names::{FieldKind, field_kind, find_signs_in_flag, find_signs_in_value};
-use super::text::{in_text, is_only_signs};
+use super::text::{has_only_restriction_words, in_text};
 use super::vocabulary::{ContextWord, is_in_class};
 use super::words::fold_text;
 use crate::formats::extract::AttachmentExtractor;
@@ -98,7 +98,7 @@ impl<'u> FieldSigns<'u> {
         by_content: RestrictionSigns,
     ) -> Self {
         // A comment or note that says only "TLP:RED" is meant to label the element that contains it.
-        let is_bare = !by_sibling.is_empty() || is_only_signs(value);
+        let is_bare = !by_sibling.is_empty() || has_only_restriction_words(value);
         let is_for_parent = is_bare && roles.has(FieldRoles::VALUE | FieldRoles::BODY);
         let is_label = !is_for_parent && (is_bare || by_content.tlp.is_none());
         Self { key, signs, is_label, is_for_parent }
@@ -156,7 +156,7 @@ impl<'f> RestrictionScanner<'f> {
                 || *speaks_for_document.get_or_insert_with(|| self.format.speaks_for_document(unit));
             let governed = match element {
                 _ if is_for_document => &[],
-                [outer @ .., _] if is_for_parent || unit.kind == UnitKind::Tag => innermost_member(outer),
+                [outer @ .., _] if is_for_parent || unit.kind == UnitKind::Tag => innermost_list_member_path(outer),
                 _ => element,
             };
             findings.push(RestrictionFinding {
@@ -184,7 +184,7 @@ impl<'f> RestrictionScanner<'f> {
             return ScannedField::default();
         }
         let roles = self.schema.roles(unit, field);
-        if self.is_about_others(unit, roles) {
+        if self.describes_marking_group_or_background(unit, roles) {
             return ScannedField::default();
         }
 
@@ -233,7 +233,7 @@ impl<'f> RestrictionScanner<'f> {
     }
 
     /// Whether a field describes a marking, a sharing group or public knowledge, and so says nothing about this object.
-    fn is_about_others(&self, unit: &Unit, roles: FieldRoles) -> bool {
+    fn describes_marking_group_or_background(&self, unit: &Unit, roles: FieldRoles) -> bool {
         let is_of_group = unit.kind == UnitKind::Other && unit.marking.groups.as_ref().is_some_and(|it| !it.is_empty());
         let is_public = roles.has(FieldRoles::PUBLIC) && !roles.has(FieldRoles::ATTRIBUTION);
         unit.kind != UnitKind::Container
@@ -337,15 +337,17 @@ fn find_element_path(unit: &Unit) -> &[PathStep] {
 
     let shared = |other: &Attribute| first.path.iter().zip(&other.path).take_while(|(one, other)| one == other).count();
     let shared = others.iter().map(shared).min().unwrap_or(first.path.len());
-    let element = innermost_member(first.path.get(..shared).unwrap_or_default());
+    let element = innermost_list_member_path(first.path.get(..shared).unwrap_or_default());
     match element {
         // A bare value in a list belongs to the list's parent. The caller handles tags.
-        [outer @ .., _] if element.len() == first.path.len() && unit.kind != UnitKind::Tag => innermost_member(outer),
+        [outer @ .., _] if element.len() == first.path.len() && unit.kind != UnitKind::Tag => {
+            innermost_list_member_path(outer)
+        }
         _ => element,
     }
 }
 
-fn innermost_member(path: &[PathStep]) -> &[PathStep] {
+fn innermost_list_member_path(path: &[PathStep]) -> &[PathStep] {
     let end = path.iter().rposition(|step| !matches!(step, PathStep::Key(_))).map_or(0, |member| member + 1);
     path.get(..end).unwrap_or_default()
 }

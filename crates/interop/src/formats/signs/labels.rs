@@ -8,7 +8,7 @@ use cresset_protocol::object::marking::Tlp;
 use super::RestrictionSigns;
 use super::context::{StatementSubject, TermContext};
 use super::vocabulary::{ContextWord, HintKeyword, find_colour_at, find_keyword, is_in_class};
-use super::words::{has_identifier, is_letter, next_word, slice, split_words};
+use super::words::{has_identifier, is_alphanumeric_or_non_ascii, next_word, slice, split_words};
 
 /// Maximum filler words between a scheme's name and its colour.
 const FILLERS_MAX: usize = 4;
@@ -47,14 +47,14 @@ pub(super) fn read_label(text: &str, scheme: Range<usize>, is_pap: bool, is_in_l
         RestrictionSigns::from_pap_colour(colour)
     } else if is_alone {
         RestrictionSigns::from_label(colour)
-    } else if is_marking || ends_line(context) || context.begins_clause() {
+    } else if is_marking || ends_title_or_row(context) || context.begins_clause() {
         RestrictionSigns::from_stated_tlp(colour)
     } else {
         RestrictionSigns::from_suspected_tlp(colour)
     };
 
     let is_about_document = subject == Some(StatementSubject::Document) && colour > Tlp::Clear && !signs.is_empty();
-    let defined = (subject.is_none() && is_defined(text, context, colour, end)).then_some(colour);
+    let defined = (subject.is_none() && is_followed_by_definition(text, context, colour, end)).then_some(colour);
     Some(LabelMatch { signs: RestrictionSigns { is_about_document, ..signs }, end, defined, is_marking })
 }
 
@@ -70,8 +70,8 @@ fn read_tlp_without_colour(text: &str, scheme: Range<usize>, is_in_list: bool) -
 }
 
 /// Whether a label ends a title or row, unlike a sentence.
-fn ends_line(context: TermContext<'_>) -> bool {
-    !context.after.contains(|c| is_letter(c) || ".?".contains(c))
+fn ends_title_or_row(context: TermContext<'_>) -> bool {
+    !context.after.contains(|c| is_alphanumeric_or_non_ascii(c) || ".?".contains(c))
 }
 
 /// Whether the text speaks about a label, instead of applying it.
@@ -79,7 +79,7 @@ fn is_only_mentioned(context: TermContext<'_>, colour: Tlp, is_marking: bool) ->
     context.is_in_url()
         || is_negated(context)
         || is_enumerated(context, colour)
-        || (!is_marking && !ends_line(context) && is_discussed(context))
+        || (!is_marking && !ends_title_or_row(context) && is_only_explained(context))
         || context.next_word().is_some_and(|word| is_in_class(word, ContextWord::Name))
 }
 
@@ -134,7 +134,8 @@ fn is_unreadable(context: TermContext<'_>, is_in_list: bool) -> bool {
         return false;
     };
     let is_blank = first == "-"
-        || value.contains(is_letter) && split_words(value).all(|word| is_in_class(word, ContextWord::Nothing));
+        || value.contains(is_alphanumeric_or_non_ascii)
+            && split_words(value).all(|word| is_in_class(word, ContextWord::Nothing));
     let is_explained = first.contains("://") || first.eq_ignore_ascii_case("traffic");
     // Folding turns symbols and other scripts into asterisks.
     let is_garbled = context.term == "TLP" && (!first.is_ascii() || first.contains(['?', '*']));
@@ -163,7 +164,7 @@ fn is_enumerated(context: TermContext<'_>, colour: Tlp) -> bool {
 }
 
 /// Whether a sentence only explains a label ("TLP:RED means ...") and does not apply it to this text or to an indicator.
-fn is_discussed(context: TermContext<'_>) -> bool {
+fn is_only_explained(context: TermContext<'_>) -> bool {
     let before = context.sentence_before();
     let after = context.sentence_after();
     let points_here =
@@ -181,7 +182,7 @@ fn is_discussed(context: TermContext<'_>) -> bool {
 }
 
 /// Whether a definition follows. A label that has indicators beside or below it heads a section instead.
-fn is_defined(text: &str, context: TermContext<'_>, colour: Tlp, end: usize) -> bool {
+fn is_followed_by_definition(text: &str, context: TermContext<'_>, colour: Tlp, end: usize) -> bool {
     if !context.begins_clause() || has_identifier(context.before) {
         return false;
     }

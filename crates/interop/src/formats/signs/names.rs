@@ -5,7 +5,7 @@ use cresset_protocol::object::marking::Tlp;
 use super::RestrictionSigns;
 use super::context::TermContext;
 use super::vocabulary::{ContextWord, HintKeyword, find_colour_at, find_keyword, find_term_at, is_in_class};
-use super::words::{fold_text, is_letter, next_word, slice, split_words};
+use super::words::{fold_text, is_alphanumeric_or_non_ascii, next_word, slice, split_words};
 
 /// Longer texts are not names.
 const NAME_BYTES_MAX: usize = 200;
@@ -122,7 +122,7 @@ fn read_leading_stamp(value: &str) -> RestrictionSigns {
 
 /// The restriction hints in a boolean field: `confidential = true`, `x_do_not_share: yes`, `shareable: false`.
 pub(super) fn find_signs_in_flag(name: &str, value: &str) -> RestrictionSigns {
-    let value = value.trim_matches(|c| !is_letter(c));
+    let value = value.trim_matches(|c| !is_alphanumeric_or_non_ascii(c));
     let is_set = is_in_class(value, ContextWord::Yes);
     let is_cleared = is_in_class(value, ContextWord::No);
     if !is_set && !is_cleared {
@@ -139,14 +139,14 @@ pub(super) fn find_signs_in_flag(name: &str, value: &str) -> RestrictionSigns {
         Some(((HintKeyword::Request(tlp) | HintKeyword::Stamp(tlp), _), _)) if is_set => {
             RestrictionSigns::from_suspected_tlp(tlp)
         }
-        Some(((HintKeyword::Handling, _), word)) if is_cleared && is_permission(slice(&spaced, word.clone())) => {
+        Some(((HintKeyword::Handling, _), word)) if is_cleared && is_sharing_word(slice(&spaced, word.clone())) => {
             RestrictionSigns::from_suspected_tlp(Tlp::Amber)
         }
         _ => RestrictionSigns::default(),
     }
 }
 
-fn is_permission(word: &str) -> bool {
+fn is_sharing_word(word: &str) -> bool {
     ["share", "sharing", "shareable", "sharable", "weitergabe", "partage"]
         .iter()
         .any(|it| it.eq_ignore_ascii_case(word))

@@ -13,7 +13,7 @@ use super::RestrictionSigns;
 use super::findings::{RestrictionFinding, RestrictionScanner};
 use crate::formats::format::{Format, ParseError, ParsedObject, Warning};
 use crate::values::json::keys;
-use crate::values::labelling::{escape_for_display, no_limits};
+use crate::values::labelling::{escape_for_display, unrestricted_handling_rules};
 pub use crate::values::warning::Fingerprint;
 
 /// Maximum number of individual warnings about restriction hints and withheld fields.
@@ -47,7 +47,7 @@ pub fn fingerprint(schema: &dyn Schema, unit: &Unit) -> Fingerprint {
 }
 
 /// The id under which a reviewer's verdict is stored. It includes the element, so the same text elsewhere is reviewed anew.
-fn sign_id(unit_fingerprint: Fingerprint, element: &[PathStep], text: &str) -> Fingerprint {
+fn compute_verdict_key(unit_fingerprint: Fingerprint, element: &[PathStep], text: &str) -> Fingerprint {
     let mut digest = Sha256::new_with_prefix(unit_fingerprint);
     for step in element {
         if let PathStep::Uuid(uuid) = step {
@@ -82,7 +82,7 @@ pub fn restrict(
 
     // A hint can apply to units before its own, so markings change only once all are scanned.
     let object = &mut parsed.object;
-    pass.bind_to_content(schema, &object.units);
+    pass.hash_content_into_sign_ids(schema, &object.units);
     object.units = pass.restrict_units(std::mem::take(&mut object.units))?;
     if let Some(container) = object.units.first() {
         object.marking = object.marking.merge(&container.marking);
@@ -178,7 +178,7 @@ impl<'v> RestrictionPass<'v> {
         for mut finding in findings {
             finding.signs.victim &= !is_known_victim;
             let text = unit.attributes.get(finding.field).map_or("", |field| field.value.as_str());
-            let id = sign_id(unit_fingerprint, &finding.element, text);
+            let id = compute_verdict_key(unit_fingerprint, &finding.element, text);
             let place = Self::describe_field(&finding.key, unit);
             let element = std::mem::take(&mut finding.element);
             self.findings_by_element.entry(element).or_default().findings.push((finding, id, place));
@@ -191,7 +191,7 @@ impl<'v> RestrictionPass<'v> {
     }
 
     /// Hashes the content of elements without a UUID into their sign ids, so that a verdict cannot apply to another element.
-    fn bind_to_content(&mut self, schema: &dyn Schema, units: &Units) {
+    fn hash_content_into_sign_ids(&mut self, schema: &dyn Schema, units: &Units) {
         let elements = self.findings_by_element.keys().filter_map(|element| find_element_without_uuid(element));
         let mut contents: HashMap<Vec<PathStep>, Sha256> =
             elements.map(|element| (element.to_vec(), Sha256::new())).collect();
@@ -253,7 +253,7 @@ impl<'v> RestrictionPass<'v> {
             let sign = describe(finding.signs);
             let is_whole = element.is_empty();
             let is_held = own.held.is_some();
-            self.warn(Warning::Sign { place, sign, is_whole, is_held });
+            self.add_unique_warning(Warning::Sign { place, sign, is_whole, is_held });
             limit = Some(limit.map_or(own.clone(), |limit| limit.merge(&own)));
         }
 
@@ -283,7 +283,7 @@ impl<'v> RestrictionPass<'v> {
             ..HandlingRules::new(signs.tlp.unwrap_or(Tlp::Clear))
         };
         if needs_review {
-            self.apply_verdict(id, signs, contradicts, &mut limit);
+            self.apply_verdict_or_hold(id, signs, contradicts, &mut limit);
         }
 
         Self::adds_restriction(&limit, stated).then_some(limit)
@@ -297,7 +297,7 @@ impl<'v> RestrictionPass<'v> {
     }
 
     /// Corrects a limit by the reviewer's verdict. Until there is one, the element is held at the strictest level.
-    fn apply_verdict(
+    fn apply_verdict_or_hold(
         &mut self,
         id: Fingerprint,
         signs: RestrictionSigns,
@@ -339,7 +339,7 @@ impl<'v> RestrictionPass<'v> {
             let custom = keys(&field).find(|key| key.starts_with("x_"));
             let name = escape_for_display(custom.or(keys(&field).next_back()).unwrap_or_default());
             let is_victim = *reason == SplitReason::Victim;
-            self.warn(Warning::FieldStaysHome { field: name, is_victim });
+            self.add_unique_warning(Warning::FieldStaysHome { field: name, is_victim });
             if is_victim { victims.push(field) } else { unknown.push(field) }
         }
         Self::build_field_units(unit, victims, unknown)
@@ -352,8 +352,9 @@ impl<'v> RestrictionPass<'v> {
         unknown: Vec<Attribute>,
     ) -> Result<Vec<Unit>, MarkingError> {
         // With an empty set of sharing groups, the unknown fields reach no other hub.
-        let victim_limit = HandlingRules { identifier_role: Some(IdentifierRole::Victim), ..no_limits() };
-        let unknown_limit = HandlingRules { groups: Some(BTreeSet::new()), ..no_limits() };
+        let victim_limit =
+            HandlingRules { identifier_role: Some(IdentifierRole::Victim), ..unrestricted_handling_rules() };
+        let unknown_limit = HandlingRules { groups: Some(BTreeSet::new()), ..unrestricted_handling_rules() };
         let mut units = Vec::new();
         for (attributes, limit) in [(victims, victim_limit), (unknown, unknown_limit)] {
             if !attributes.is_empty() {
@@ -370,7 +371,7 @@ impl<'v> RestrictionPass<'v> {
         Ok(units)
     }
 
-    fn warn(&mut self, warning: Warning) {
+    fn add_unique_warning(&mut self, warning: Warning) {
         if self.warnings.len() < WARNINGS_MAX && !self.warnings.contains(&warning) {
             self.warnings.push(warning);
         }

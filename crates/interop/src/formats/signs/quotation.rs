@@ -36,8 +36,8 @@ fn introduces_quotation(key: &str, is_field: bool) -> bool {
     let Some(last) = backwards.next() else { return false };
     let is_qualified = backwards.next().is_some_and(|word| is_in_any_class(word, &[Lure, Fake, Medium]));
     is_in_class(last, Lure)
-        || is_in_class(last, MailSubject) && (is_field || split_words(key).any(is_deceptive))
-        || is_in_class(last, Wording) && is_qualified && (is_field || split_words(key).any(is_deceptive))
+        || is_in_class(last, MailSubject) && (is_field || split_words(key).any(is_lure_or_fake_word))
+        || is_in_class(last, Wording) && is_qualified && (is_field || split_words(key).any(is_lure_or_fake_word))
         || is_reported_speech(key)
 }
 
@@ -46,10 +46,10 @@ fn is_reported_speech(clause: &str) -> bool {
     let mut backwards = split_words(clause).rev();
     backwards.next().is_some_and(|verb| is_in_class(verb, Says))
         && backwards.next().is_some_and(|noun| is_in_any_class(noun, &[Lure, Medium, Wording]))
-        && split_words(clause).any(is_deceptive)
+        && split_words(clause).any(is_lure_or_fake_word)
 }
 
-fn is_deceptive(word: &str) -> bool {
+fn is_lure_or_fake_word(word: &str) -> bool {
     is_in_class(word, Lure) || is_in_class(word, Fake)
 }
 

@@ -6,7 +6,7 @@ use super::RestrictionSigns;
 use super::context::{StatementSubject, TermContext};
 use super::names::names_victim;
 use super::vocabulary::{ContextWord, HintKeyword, is_in_class};
-use super::words::{has_identifier, is_in_capitals, is_letter, split_words};
+use super::words::{has_identifier, is_alphanumeric_or_non_ascii, is_in_capitals, split_words};
 
 /// Maximum words after a request such as "do not share" that are searched for its audience.
 const AUDIENCE_WORDS_MAX: usize = 5;
@@ -40,7 +40,7 @@ pub(super) fn read_request_or_stamp(
 
     // "Do not share publicly" still allows sharing within the community.
     let takes_audience = continues || (is_mid_sentence && !ends && tlp < Tlp::Red);
-    let level = if takes_audience && names_public(context) { Tlp::Green } else { tlp };
+    let level = if takes_audience && names_public_audience(context) { Tlp::Green } else { tlp };
 
     let is_about_document = subject == Some(StatementSubject::Document) || context.is_followed_by_document();
     Some(RestrictionSigns { is_about_document, ..RestrictionSigns::from_suspected_tlp(level) })
@@ -61,13 +61,13 @@ fn classify_term(term: HintKeyword, context: TermContext<'_>, is_phrase: bool, i
         }
         HintKeyword::Stamp(tlp) if is_phrase => Some((tlp, is_phrase_stamp(context))),
         HintKeyword::Stamp(tlp) => Some((tlp, (is_whole && context.ends_clause()) || is_word_stamp(context))),
-        HintKeyword::WeakStamp(tlp) if is_weak_stamp(context, context.find_subject()) => Some((tlp, true)),
+        HintKeyword::WeakStamp(tlp) if is_common_word_marking(context, context.find_subject()) => Some((tlp, true)),
         _ => None,
     }
 }
 
 /// Whether the words after a term name the public as its audience.
-fn names_public(context: TermContext<'_>) -> bool {
+fn names_public_audience(context: TermContext<'_>) -> bool {
     split_words(context.sentence_after()).take(AUDIENCE_WORDS_MAX).any(|word| is_in_class(word, ContextWord::Public))
 }
 
@@ -103,7 +103,7 @@ fn is_word_stamp(context: TermContext<'_>) -> bool {
 }
 
 /// Whether a common word is used as a stamp: `INTERNAL` alone or in brackets, or "this report is internal".
-fn is_weak_stamp(context: TermContext<'_>, subject: Option<StatementSubject>) -> bool {
+fn is_common_word_marking(context: TermContext<'_>, subject: Option<StatementSubject>) -> bool {
     let is_alone = context.before.chars().chain(context.after.chars()).all(|c| " \t#*/=!".contains(c));
     let is_tag = context.before.ends_with('[') && context.after.starts_with(']');
     let describes_document = subject == Some(StatementSubject::Document) && context.ends_clause();
@@ -133,7 +133,8 @@ fn restricts_in_sentence(term: HintKeyword, context: TermContext<'_>, is_phrase:
 /// Whether it is in a string that a YARA rule searches for, such as a line of a ransom note.
 fn is_in_yara_string(context: TermContext<'_>) -> bool {
     let Some((_, string)) = context.before.rsplit_once('$') else { return false };
-    let value = string.trim_start_matches(|c| is_letter(c) || c == '_').trim_start().strip_prefix('=');
+    let value =
+        string.trim_start_matches(|c| is_alphanumeric_or_non_ascii(c) || c == '_').trim_start().strip_prefix('=');
     value.and_then(|value| value.trim_start().strip_prefix('"')).is_some_and(|inside| !inside.contains('"'))
 }
 
@@ -144,7 +145,7 @@ pub(super) fn is_bracketed(context: TermContext<'_>) -> bool {
 }
 
 /// Whether a colour restricts without the word TLP. Orange is also a network operator.
-pub(super) fn restricts_alone(colour: Tlp, written: &str) -> bool {
+pub(super) fn restricts_without_tlp_prefix(colour: Tlp, written: &str) -> bool {
     colour >= Tlp::Amber && !written.eq_ignore_ascii_case("orange")
 }
 
@@ -162,7 +163,7 @@ pub(super) fn introduces_victim(context: TermContext<'_>, below: &str) -> bool {
 
     // Otherwise it must be a heading, with its value after the colon or in the next line.
     let Some((name, value)) = context.sentence_after().split_once([':', '=']) else { return false };
-    let value = if value.contains(is_letter) { value } else { below };
+    let value = if value.contains(is_alphanumeric_or_non_ascii) { value } else { below };
 
     let is_heading =
         split_words(name.split('(').next().unwrap_or_default()).all(|word| is_in_class(word, ContextWord::Subject));

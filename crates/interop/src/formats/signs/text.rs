@@ -10,7 +10,7 @@ use super::labels::{self, LEGEND_COLOURS_MIN, LabelMatch};
 use super::names::{FieldKind, colour, field_kind, find_signs_in_flag, find_signs_in_value};
 use super::vocabulary::ContextWord::{Conjunction, Document, Filler, Lead, This};
 use super::vocabulary::{HintKeyword, find_colour_at, find_term_at, is_in_any_class, is_in_class};
-use super::words::{fold_text, has_identifier, is_in_capitals, is_letter, next_word, slice};
+use super::words::{fold_text, has_identifier, is_alphanumeric_or_non_ascii, is_in_capitals, next_word, slice};
 use super::{RestrictionSigns, quotation, stamps};
 
 /// Maximum length of the explanation after a label in a TLP legend.
@@ -31,7 +31,7 @@ struct ScanOptions {
 /// The restriction hints in a text of any length.
 pub fn in_text(text: &str) -> RestrictionSigns {
     let mut all = RestrictionSigns::default();
-    scan(&fold_text(text), ScanOptions::default(), &mut |_, signs| all = all.and(signs));
+    report_restriction_hints(&fold_text(text), ScanOptions::default(), &mut |_, signs| all = all.and(signs));
     all
 }
 
@@ -50,7 +50,7 @@ fn find_signs_by_line(text: &str, options: ScanOptions) -> BTreeMap<usize, Restr
     let mut lines = BTreeMap::<usize, RestrictionSigns>::new();
     let mut position = 0;
     let mut line = 0;
-    scan(&text, options, &mut |at, signs| {
+    report_restriction_hints(&text, options, &mut |at, signs| {
         // Hints deferred as a possible TLP legend are reported last, so restart the line count.
         if at < position {
             position = 0;
@@ -74,9 +74,11 @@ pub(crate) fn find_in_list_cell(text: &str) -> RestrictionSigns {
 }
 
 fn find_signs_in_cell(text: &str, is_in_list: bool) -> RestrictionSigns {
-    let alone = colour(text).filter(|colour| stamps::restricts_alone(*colour, text.trim()));
+    let alone = colour(text).filter(|colour| stamps::restricts_without_tlp_prefix(*colour, text.trim()));
     let mut all = alone.map(RestrictionSigns::from_stated_tlp).unwrap_or_default();
-    scan(&fold_text(text), ScanOptions { is_cell: true, is_in_list }, &mut |_, signs| all = all.and(signs));
+    report_restriction_hints(&fold_text(text), ScanOptions { is_cell: true, is_in_list }, &mut |_, signs| {
+        all = all.and(signs)
+    });
     all
 }
 
@@ -87,7 +89,7 @@ pub fn in_field(name: &str, value: &str) -> RestrictionSigns {
 }
 
 /// Whether a text has no word that could be content: "TLP:RED", "Classification: confidential, do not share".
-pub(crate) fn is_only_signs(text: &str) -> bool {
+pub(crate) fn has_only_restriction_words(text: &str) -> bool {
     let text = fold_text(text);
     let mut at = 0;
     while let Some(word) = next_word(&text, at) {
@@ -131,7 +133,7 @@ struct TlpLegendBuffer {
 
 impl TlpLegendBuffer {
     /// Reports the deferred labels unless they form a TLP legend. A level that occurs more often than the others still counts.
-    fn finish(self, report: &mut dyn FnMut(usize, RestrictionSigns)) {
+    fn report_labels_unless_legend(self, report: &mut dyn FnMut(usize, RestrictionSigns)) {
         let mut counts = BTreeMap::<Tlp, usize>::new();
         self.signs.iter().filter_map(|(.., defined)| *defined).for_each(|tlp| *counts.entry(tlp).or_default() += 1);
         let mut sorted: Vec<usize> = counts.values().copied().collect();
@@ -167,7 +169,7 @@ impl TlpLegendBuffer {
 }
 
 /// Reports each restriction hint in a folded text with its position.
-fn scan(text: &str, options: ScanOptions, report: &mut dyn FnMut(usize, RestrictionSigns)) {
+fn report_restriction_hints(text: &str, options: ScanOptions, report: &mut dyn FnMut(usize, RestrictionSigns)) {
     let mut legend = TlpLegendBuffer::default();
     let mut position = 0;
 
@@ -185,7 +187,7 @@ fn scan(text: &str, options: ScanOptions, report: &mut dyn FnMut(usize, Restrict
     }
 
     if !legend.signs.is_empty() {
-        legend.finish(report);
+        legend.report_labels_unless_legend(report);
     }
 }
 
@@ -224,13 +226,14 @@ fn read_hint(
 fn read_bracketed_colour(text: &str, range: Range<usize>, options: ScanOptions) -> Option<RestrictionSigns> {
     let (colour, end) = find_colour_at(text, &range)?;
     let context = TermContext::new(text, range.start..end);
-    if !stamps::is_bracketed(context) || !stamps::restricts_alone(colour, context.term) {
+    if !stamps::is_bracketed(context) || !stamps::restricts_without_tlp_prefix(colour, context.term) {
         return None;
     }
 
     // "Fake invoice (red)" may only describe the invoice.
-    let may_describe =
-        !is_in_capitals(context.term) && context.before.contains(is_letter) && !has_identifier(context.before);
+    let may_describe = !is_in_capitals(context.term)
+        && context.before.contains(is_alphanumeric_or_non_ascii)
+        && !has_identifier(context.before);
     if options.is_cell && !may_describe {
         Some(RestrictionSigns::from_stated_tlp(colour))
     } else if options.is_cell || is_in_capitals(context.term) {
@@ -242,7 +245,7 @@ fn read_bracketed_colour(text: &str, range: Range<usize>, options: ScanOptions) 
 
 fn read_victim_mention(text: &str, range: Range<usize>) -> RestrictionSigns {
     let following = slice(text, range.end..text.floor_char_boundary(range.end + BELOW_BYTES_MAX));
-    let below = following.lines().skip(1).find(|line| line.contains(is_letter)).unwrap_or_default();
+    let below = following.lines().skip(1).find(|line| line.contains(is_alphanumeric_or_non_ascii)).unwrap_or_default();
     let victim = stamps::introduces_victim(TermContext::new(text, range), below);
     RestrictionSigns { victim, ..RestrictionSigns::default() }
 }

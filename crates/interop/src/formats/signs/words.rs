@@ -51,7 +51,7 @@ fn fold_letter(c: char) -> Option<char> {
     })
 }
 
-pub(super) const fn is_letter(c: char) -> bool {
+pub(super) const fn is_alphanumeric_or_non_ascii(c: char) -> bool {
     c.is_ascii_alphanumeric() || !c.is_ascii()
 }
 
@@ -72,7 +72,7 @@ pub(super) fn next_word(text: &str, from: usize) -> Option<Range<usize>> {
 }
 
 pub(super) fn split_words(text: &str) -> impl DoubleEndedIterator<Item = &str> {
-    text.split(|c| !is_letter(c)).filter(|word| !word.is_empty())
+    text.split(|c| !is_alphanumeric_or_non_ascii(c)).filter(|word| !word.is_empty())
 }
 
 pub(super) fn slice(text: &str, range: Range<usize>) -> &str {
@@ -86,8 +86,8 @@ pub(super) fn is_in_capitals(text: &str) -> bool {
 /// Whether a text has something like a host name, an address, a mailbox or a hash.
 pub(super) fn has_identifier(text: &str) -> bool {
     const HASH_DIGITS_MIN: usize = 32;
-    text.split(|c: char| !is_letter(c) && !".-@[]:".contains(c)).any(|token| {
-        let token = token.trim_matches(|c| !is_letter(c));
+    text.split(|c: char| !is_alphanumeric_or_non_ascii(c) && !".-@[]:".contains(c)).any(|token| {
+        let token = token.trim_matches(|c| !is_alphanumeric_or_non_ascii(c));
         let is_dotted = token.contains(['.', '@']) && token.len() > "e.g.,".len();
         is_dotted
             || token.matches(':').count() > 1 && token.contains(|c: char| c.is_ascii_digit())

@@ -44,7 +44,7 @@ const OF_OBSERVABLES: &[&str] = &[
 
 /// Returns the positions of a unit's unknown fields. They stay at this hub, because platforms export private data
 /// in them.
-pub(super) fn unknown_fields(unit: &Unit) -> Vec<usize> {
+pub(super) fn unknown_field_positions(unit: &Unit) -> Vec<usize> {
     let type_name = unit.type_name.as_str();
     let is_standard = is_standard_type(type_name);
 
@@ -73,7 +73,7 @@ fn is_unknown_field(unit: &Unit, field: &Attribute, has_standard_type: bool) -> 
         (Some(OBJECTS), Some(property)) => {
             let is_marked_apart = matches!(unit.type_name.as_str(), PROPERTY | CREATOR_PROPERTY);
             (!is_marked_apart && has_unknown_custom_key(field))
-                || (has_standard_type && !is_known(unit, property, field))
+                || (has_standard_type && !is_known_property(unit, property, field))
         }
         // Members of the bundle.
         (Some("object_marking_refs" | "granular_markings"), _) => false,
@@ -97,7 +97,7 @@ fn has_known_prefix(key: &str) -> bool {
 }
 
 /// Whether a property of a standard STIX type is known.
-fn is_known(unit: &Unit, property: &str, field: &Attribute) -> bool {
+fn is_known_property(unit: &Unit, property: &str, field: &Attribute) -> bool {
     if property == EXTENSIONS || has_known_prefix(property) {
         true
     } else if is_observable(&unit.type_name) {

@@ -9,9 +9,9 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::well_known::{TLP_DEFINITIONS, TlpVersion, tlp_for_definition_id};
-use crate::formats::misp::tags_beside_tlp;
+use crate::formats::misp::non_tlp_marking_tags;
 use crate::values::labelling::{
-    MarkingPart, WrittenLabels, four_level_tlp_loss, list_marking_losses, narrowest_tlp, to_four_level_tlp,
+    MarkingPart, WrittenLabels, choose_tlp_to_write, four_level_tlp_loss, list_marking_losses, to_four_level_tlp,
 };
 
 pub(super) const TLP_2_EXTENSION: &str = "extension-definition--60a3c5c5-0d10-413e-aab3-9e08dde9e88d";
@@ -31,7 +31,7 @@ pub const SAYABLE: [MarkingPart; 4] =
 
 /// Writes a marking as marking definitions.
 pub fn write_labels(marking: &Marking, version: TlpVersion) -> WrittenLabels<StixLabels> {
-    let tlp = narrowest_tlp(marking, &SAYABLE);
+    let tlp = choose_tlp_to_write(marking, &SAYABLE);
     let mut losses = list_marking_losses(marking, &SAYABLE);
     let mut definitions = vec![match version {
         TlpVersion::Two => build_tlp_2_definition(tlp),
@@ -40,8 +40,9 @@ pub fn write_labels(marking: &Marking, version: TlpVersion) -> WrittenLabels<Sti
             build_tlp_1_definition(if tlp == Tlp::AmberStrict { Tlp::Red } else { tlp })
         }
     }];
-    definitions
-        .extend(tags_beside_tlp(marking).iter().chain(&marking.licences).map(|text| build_statement_marking(text)));
+    definitions.extend(
+        non_tlp_marking_tags(marking).iter().chain(&marking.licences).map(|text| build_statement_marking(text)),
+    );
     let ids = definitions.iter().filter_map(|definition| definition.get("id")?.as_str().map(str::to_owned)).collect();
     WrittenLabels { labels: StixLabels { object_marking_refs: ids, definitions }, losses }
 }

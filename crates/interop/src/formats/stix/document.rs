@@ -79,7 +79,7 @@ impl<'v, 'a> StixDocument<'v, 'a> {
     }
 
     /// The document's own UUID, or one derived from its object ids. The secret prevents using it to confirm a guessed hidden id.
-    pub(super) fn uuid(&self, secret: &[u8; 32]) -> ObjectUuid {
+    pub(super) fn read_or_derive_uuid(&self, secret: &[u8; 32]) -> ObjectUuid {
         let stated = self.header.and_then(|header| ObjectUuid::parse_hyphenated(&read_text(header, "uuid")?).ok());
         let own = || split_id(&read_text(self.content, "id")?).map(|(_, uuid)| uuid);
         stated.or_else(own).unwrap_or_else(|| {
@@ -110,7 +110,7 @@ impl<'v, 'a> StixDocument<'v, 'a> {
             labelled: self.publisher_labelled_ids().map(Cow::into_owned).collect(),
             answers: self.reviewer_answers(),
             other: other.map(|(key, value)| (key.to_owned(), value.raw.to_owned())).collect(),
-            ..DocumentHeader::new(self.uuid(secret), self.version())
+            ..DocumentHeader::new(self.read_or_derive_uuid(secret), self.version())
         }
     }
 
@@ -179,7 +179,7 @@ impl<'v, 'a> StixDocument<'v, 'a> {
     }
 }
 
-/// Parses a document's header. If [`DocumentHeader::write`] wrote it, the content after it is not parsed, and may be invalid.
+/// Parses a document's header. If [`DocumentHeader::append_document_with_header`] wrote it, the content after it is not parsed, and may be invalid.
 pub(super) fn parse_header(document: &[u8]) -> Option<Value<'_>> {
     if let Some(header) = parse_leading_header(document) {
         return Some(header);
@@ -189,7 +189,7 @@ pub(super) fn parse_header(document: &[u8]) -> Option<Value<'_>> {
     StixDocument::from_json(&value).ok()?.header.cloned()
 }
 
-/// Parses only the header of a document that begins exactly as [`DocumentHeader::write`] writes it.
+/// Parses only the header of a document that begins exactly as [`DocumentHeader::append_document_with_header`] writes it.
 fn parse_leading_header(document: &[u8]) -> Option<Value<'_>> {
     let rest = document.strip_prefix(format!("{{\"{HEADER}\":").as_bytes())?;
 
@@ -220,7 +220,7 @@ impl DocumentHeader {
     }
 
     /// Appends a document with this header to a sequence of them.
-    pub(super) fn write(&self, out: &mut Vec<u8>, content: &str) {
+    pub(super) fn append_document_with_header(&self, out: &mut Vec<u8>, content: &str) {
         let mut header = ObjectEditor(vec![("uuid", quote_json_string(&self.uuid.hyphenated()).into())]);
         self.version.iter().for_each(|version| header.set("version", version.to_string()));
         if !self.labelled.is_empty() {

@@ -54,7 +54,7 @@ impl Format for StixFormat {
     }
 
     fn unknown_fields(&self, unit: &Unit) -> Vec<usize> {
-        custom::unknown_fields(unit)
+        custom::unknown_field_positions(unit)
     }
 
     fn takes_sequence(&self) -> bool {
@@ -66,7 +66,7 @@ impl Format for StixFormat {
     }
 
     fn restrict_dependents(&self, object: &mut CtiObject) -> Result<(), ParseError> {
-        references::restrict_referrers(&mut object.units)
+        references::restrict_dependent_units(&mut object.units)
     }
 
     fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
@@ -134,7 +134,7 @@ impl StixFormat {
 
             // With nothing restricted and no related object, there is nothing to inherit, so skip the analysis.
             if outside.objects.is_empty() && object.units.markings().all(|marking| restricting_tlp(marking).is_none()) {
-                references::restrict_referrers(&mut object.units)?;
+                references::restrict_dependent_units(&mut object.units)?;
                 continue;
             }
 
@@ -175,7 +175,7 @@ fn apply_inherited_tlp(units: &mut Units, analysis: &MarkingAnalysis<'_>) {
 fn parse_document(value: &Value<'_>, stored: &StoredDependencies) -> Result<ParsedObject, ParseError> {
     let document = StixDocument::from_json(value)?;
     let outside = OutsideObjects::from_header_and_stored(&document, stored)?;
-    let uuid = document.uuid(intake::NO_SECRET);
+    let uuid = document.read_or_derive_uuid(intake::NO_SECRET);
 
     let analysis = MarkingAnalysis::from_document(&document, &outside, &[])?;
     let (mut units, source) = units::split_document(&document, uuid, &analysis)?;
@@ -190,7 +190,7 @@ fn parse_document(value: &Value<'_>, stored: &StoredDependencies) -> Result<Pars
         ObjectVersion(document.version().or_else(|| Some(document.latest_modified_ms()? / 1_000)).unwrap_or_default());
     let mut object = new_object(STIX_MEDIA_TYPE, uuid, version, marking, units, value.raw.as_bytes());
     object.source = source;
-    Ok(ParsedObject { object, warnings: [skipped::collect_warnings(&document), analysis.warnings].concat() })
+    Ok(ParsedObject { object, warnings: [skipped::skipped_object_warnings(&document), analysis.warnings].concat() })
 }
 
 /// Passes restrictions along the references of a document's units, and of the objects outside it.
@@ -200,14 +200,14 @@ fn propagate_restrictions(
     analysis: &MarkingAnalysis<'_>,
 ) -> Result<(), ParseError> {
     if outside.objects.is_empty() {
-        return references::restrict_referrers(units);
+        return references::restrict_dependent_units(units);
     }
     let own_count = units.len();
     units.extend(units::split_outside_objects(
         outside.objects.into_iter().map(|object| object.value).collect(),
         analysis,
     )?);
-    references::restrict_referrers(units)?;
+    references::restrict_dependent_units(units)?;
     *units = std::mem::take(units).into_iter().take(own_count).collect();
     Ok(())
 }

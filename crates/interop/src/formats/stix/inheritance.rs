@@ -157,9 +157,12 @@ impl InheritanceGraph {
     }
 
     /// The outcome for each vertex. `intern` returns a shared copy, or refuses too many distinct markings.
-    pub(super) fn solve(mut self, intern: Intern<'_>) -> Result<Vec<InheritanceResult>, ParseError> {
+    pub(super) fn compute_inheritance_results(
+        mut self,
+        intern: Intern<'_>,
+    ) -> Result<Vec<InheritanceResult>, ParseError> {
         self.finalise_edges();
-        let mut states = RestrictionPropagation::run(&self);
+        let mut states = RestrictionPropagation::compute_vertex_restrictions(&self);
 
         // Treat an imposed restriction that references do not explain as the object's own, and propagate it.
         let mut is_changed = false;
@@ -170,7 +173,7 @@ impl InheritanceGraph {
             }
         }
         if is_changed {
-            states = RestrictionPropagation::run(&self);
+            states = RestrictionPropagation::compute_vertex_restrictions(&self);
         }
 
         let outcome = |(state, inherited): (VertexState, _)| InheritanceResult {
@@ -318,7 +321,7 @@ struct RestrictionPropagation<'g> {
 impl<'g> RestrictionPropagation<'g> {
     /// Computes how strictly each vertex is restricted, by its own labels and through the references to and from
     /// it.
-    fn run(graph: &'g InheritanceGraph) -> Vec<VertexState> {
+    fn compute_vertex_restrictions(graph: &'g InheritanceGraph) -> Vec<VertexState> {
         // Count each vertex's incoming edges. The counts fall as edges turn out to be restricted.
         let mut states = vec![VertexState::default(); graph.vertices.len()];
         for edge in &graph.edges {

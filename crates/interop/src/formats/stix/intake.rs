@@ -30,9 +30,9 @@ pub(super) fn normalise(file: &[u8], secret: &[u8; 32]) -> Result<NormalisedDocu
         let mut header = DocumentHeader { answers: BTreeMap::new(), ..document.read_header(secret) };
         header.other.retain(|(key, _)| key == skipped::MEMBER);
         normalised.lacks_timestamp |= header.version.is_none();
-        let valid = skipped::skip_invalid_objects(document, &mut header, &mut lines)
+        let valid = skipped::repair_or_skip_invalid_objects(document, &mut header, &mut lines)
             .map_err(|(offset, cause)| IntakeError::new(cause, HINT).with_position(file, offset))?;
-        header.write(&mut normalised.document, valid.as_deref().unwrap_or(document.content.raw));
+        header.append_document_with_header(&mut normalised.document, valid.as_deref().unwrap_or(document.content.raw));
         Ok(())
     })?;
     if normalised.document.is_empty() { Err(IntakeError::new("the file is empty", HINT)) } else { Ok(normalised) }
@@ -46,7 +46,8 @@ pub fn normalise_validated<E>(
     version: impl FnOnce([u8; 32]) -> Result<u64, E>,
 ) -> Result<Vec<u8>, E> {
     let mut document = Vec::with_capacity(bundle.len() + 128);
-    DocumentHeader::new(uuid, Some(version(NATIVE.digest(&[bundle.as_bytes(), b""]))?)).write(&mut document, bundle);
+    DocumentHeader::new(uuid, Some(version(NATIVE.digest(&[bundle.as_bytes(), b""]))?))
+        .append_document_with_header(&mut document, bundle);
     Ok(document)
 }
 
@@ -58,7 +59,7 @@ pub(super) fn summarise(file: &[u8]) -> Result<Vec<IntakeSummary>, IntakeError> 
         let skipped_objects = document.header_member(skipped::MEMBER).map_or("", |list| list.raw);
 
         summaries.push(IntakeSummary {
-            uuid: Some(document.uuid(NO_SECRET)),
+            uuid: Some(document.read_or_derive_uuid(NO_SECRET)),
             timestamp: document.version(),
             digest: Some(NATIVE.digest(&[document.content.raw.as_bytes(), skipped_objects.as_bytes()])),
             label: summarise_label(&analysis),
@@ -89,7 +90,7 @@ pub(super) fn amend(file: &[u8], amendments: &[Amendment]) -> Result<Vec<u8>, In
         let mut header = document.read_header(NO_SECRET);
         header.version = timestamp.or(header.version);
         let content = match label {
-            Some(label) => apply_label(
+            Some(label) => label_and_record_eligible_objects(
                 document,
                 &analyse_for_labelling(document, &header).map_err(to_intake_error)?,
                 label,
@@ -97,7 +98,7 @@ pub(super) fn amend(file: &[u8], amendments: &[Amendment]) -> Result<Vec<u8>, In
             ),
             None => None,
         };
-        header.write(&mut amended, content.as_deref().unwrap_or(document.content.raw));
+        header.append_document_with_header(&mut amended, content.as_deref().unwrap_or(document.content.raw));
         Ok(())
     })?;
     Ok(amended)
@@ -115,7 +116,7 @@ pub(super) fn apply_correction(native: &[u8], correction: &Correction) -> Result
     let original = MarkingAnalysis::from_document(&document, &OutsideObjects::from_header(&document), &[])
         .map_err(|_| CorrectionError::Unsupported)?;
     let (content, at_the_source) = match correction {
-        Correction::Label(label) => correct_label(&document, &original, *label, &mut header)?,
+        Correction::Label(label) => apply_reviewer_label(&document, &original, *label, &mut header)?,
         Correction::Role { elements, role } => {
             let tag = role.tag().ok_or(CorrectionError::NoRole)?;
             let content = tag_objects(&document, &original, elements, tag)?;
@@ -124,12 +125,12 @@ pub(super) fn apply_correction(native: &[u8], correction: &Correction) -> Result
     };
 
     let mut native = Vec::new();
-    header.write(&mut native, &content);
+    header.append_document_with_header(&mut native, &content);
     Ok(CorrectedDocument { native, at_the_source })
 }
 
 /// Applies a reviewer's label. Returns the new content, and advice for the source.
-fn correct_label(
+fn apply_reviewer_label(
     document: &StixDocument<'_, '_>,
     original: &MarkingAnalysis<'_>,
     label: Tlp,
@@ -138,7 +139,7 @@ fn correct_label(
     // The label stands in for unreadable marking definitions, and goes on the objects that have none.
     header.answers.extend(original.unreadable.iter().map(|id| (id.clone(), label)));
     let analysis = analyse_for_labelling(document, header).map_err(|_| CorrectionError::Unsupported)?;
-    let content = apply_label(document, &analysis, label, header);
+    let content = label_and_record_eligible_objects(document, &analysis, label, header);
 
     let advice = if !original.unreadable.is_empty() {
         format!("use the standard definition of {} in place of the unknown ones", label.label())
@@ -180,7 +181,7 @@ fn analyse_for_labelling<'a>(
 }
 
 /// Labels every eligible object and lists it in `header`. Returns the new content, or `None` if nothing changed.
-fn apply_label(
+fn label_and_record_eligible_objects(
     document: &StixDocument<'_, '_>,
     analysis: &MarkingAnalysis<'_>,
     label: Tlp,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::marking::{HandlingRules, Marking, Pap, Tlp};
 
-use crate::values::labelling::no_limits;
+use crate::values::labelling::unrestricted_handling_rules;
 
 /// The strictest combination of two markings. A source's default label, applied later, cannot relax an explicit TLP:AMBER.
 pub(super) fn merge_strictest(one: &Marking, other: &Marking) -> Marking {
@@ -24,13 +24,13 @@ pub(super) fn add_limits(marking: &Marking, limits: HandlingRules) -> Marking {
 }
 
 /// For comparisons that ignore the destroy-by time, which a retention period makes different in every document.
-pub(super) fn with_fixed_deadline(marking: &Marking) -> Marking {
+pub(super) fn with_normalised_destroy_by(marking: &Marking) -> Marking {
     add_limits(marking, HandlingRules { destroy_by: Some(UnixSeconds(0)), ..HandlingRules::new(Tlp::Clear) })
 }
 
 /// The neutral marking, which restricts nothing when merged.
 pub(super) fn unrestricted_marking() -> Marking {
-    Marking::stated(no_limits()).unwrap_or_else(|_| Marking::new(Tlp::Clear))
+    Marking::stated(unrestricted_handling_rules()).unwrap_or_else(|_| Marking::new(Tlp::Clear))
 }
 
 /// The marking's TLP if it is AMBER or stricter. The default for unlabelled objects does not count.

@@ -52,7 +52,7 @@ impl<'a> MarkingAnalysis<'a> {
         let bundle_labels = analyser.read_bundle_labels(document);
         analyser.add_document_objects(document, &bundle_labels, imposed)?;
         let own = analyser.objects.len();
-        let unreadable = analyser.definitions.take_unreadable();
+        let unreadable = analyser.definitions.take_unreadable_definition_ids();
         let mut warnings = std::mem::take(&mut analyser.warnings);
         analyser.add_outside_objects(outside, &bundle_labels)?;
 
@@ -64,8 +64,8 @@ impl<'a> MarkingAnalysis<'a> {
         // Then work out what follows from the references between the objects.
         let mut analysis = Self::from_objects(analyser.objects, own, unreadable, warnings);
         analysis.propagate_markings(outside, &mut analyser.markings)?;
-        analysis.find_creators();
-        analysis.mark_definitions(&analyser.mentions);
+        analysis.record_creators();
+        analysis.derive_unlabelled_definition_markings(&analyser.mentions);
         analysis.assign_roles(&analyser.mentions);
         Ok(analysis)
     }
@@ -110,7 +110,7 @@ impl<'a> MarkingAnalysis<'a> {
         }
 
         self.apply_imposed_markings();
-        self.unrestrict_unlabelled_skipped(outside);
+        self.relax_unlabelled_skipped_objects(outside);
         versions.propagate_markings(&mut self.objects, |object| &mut object.marking);
         Ok(())
     }
@@ -166,7 +166,7 @@ impl<'a> MarkingAnalysis<'a> {
         markings: &mut StatedMarkingCache,
     ) -> Result<(), ParseError> {
         let graph = self.build_inheritance_graph(versions, markings)?;
-        let outcomes = graph.solve(&mut |stated| Ok(markings.intern(stated)?.0))?;
+        let outcomes = graph.compute_inheritance_results(&mut |stated| Ok(markings.intern(stated)?.0))?;
 
         for (position, object) in self.objects.iter_mut().enumerate() {
             let Some(outcome) = outcomes.get(versions.vertex_index(position)) else { continue };
@@ -256,7 +256,7 @@ impl<'a> MarkingAnalysis<'a> {
     }
 
     /// A skipped object cannot get the publisher's label, so its missing label must not restrict objects that refer to it.
-    fn unrestrict_unlabelled_skipped(&mut self, outside: &OutsideObjects<'_>) {
+    fn relax_unlabelled_skipped_objects(&mut self, outside: &OutsideObjects<'_>) {
         for (facts, object) in self.objects.iter_mut().skip(self.own).zip(&outside.objects) {
             if object.is_skipped && facts.marking.tlp_is_default && restricting_tlp(&facts.marking).is_none() {
                 facts.marking = unrestricted_marking();
@@ -264,7 +264,7 @@ impl<'a> MarkingAnalysis<'a> {
         }
     }
 
-    fn find_creators(&mut self) {
+    fn record_creators(&mut self) {
         let property = [Step::Key("created_by_ref".to_owned())];
         for facts in self.objects.iter().take(self.own) {
             if let Some(creator) = &facts.creator {
@@ -278,7 +278,7 @@ impl<'a> MarkingAnalysis<'a> {
     }
 
     /// Gives each unlabelled definition the least restrictive marking of the objects that use it.
-    fn mark_definitions(&mut self, mentions: &ObjectMentions<'_>) {
+    fn derive_unlabelled_definition_markings(&mut self, mentions: &ObjectMentions<'_>) {
         let content = self.own_objects().iter().filter(|facts| !facts.is_unlabelled_definition());
         let markings: BTreeSet<Marking> = content.map(|facts| facts.marking.clone()).collect();
         let all = |combine: fn(&Marking, &Marking) -> Marking| {

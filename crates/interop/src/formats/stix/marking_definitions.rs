@@ -39,7 +39,7 @@ impl MarkingDefinitions {
     }
 
     /// Reads an object if it is a marking definition. All of them must be added before the first is resolved.
-    pub(super) fn add(&mut self, object: &Value<'_>, warnings: &mut Vec<Warning>) {
+    pub(super) fn add_if_marking_definition(&mut self, object: &Value<'_>, warnings: &mut Vec<Warning>) {
         if read_text(object, "type").as_deref() != Some("marking-definition") {
             return;
         }
@@ -48,7 +48,7 @@ impl MarkingDefinitions {
         let mut own_warnings = Vec::new();
         let mut stated = read_definition(object, &id, &mut own_warnings);
         if let Some(answer) = self.answers.get(&*id)
-            && is_unreadable(&stated)
+            && is_hold_resolvable_by_review(&stated)
         {
             // A reviewer has said what the definition means.
             stated.held = None;
@@ -73,7 +73,7 @@ impl MarkingDefinitions {
             }
         };
 
-        if is_unreadable(&stated) {
+        if is_hold_resolvable_by_review(&stated) {
             self.unreadable.insert(id.to_owned());
         }
         stated
@@ -96,13 +96,13 @@ impl MarkingDefinitions {
     }
 
     /// The ids of the definitions that have held an object for review since the last call.
-    pub(super) fn take_unreadable(&mut self) -> BTreeSet<String> {
+    pub(super) fn take_unreadable_definition_ids(&mut self) -> BTreeSet<String> {
         std::mem::take(&mut self.unreadable)
     }
 }
 
 /// Whether a review can resolve the hold. Classified content can never be released.
-fn is_unreadable(stated: &StatedHandling) -> bool {
+fn is_hold_resolvable_by_review(stated: &StatedHandling) -> bool {
     stated.held.is_some_and(|reason| reason != HeldReason::Classified) && stated.classifications.is_empty()
 }
 
@@ -114,7 +114,7 @@ fn read_definition(definition: &Value<'_>, id: &str, warnings: &mut Vec<Warning>
     let meaning = well_known::handling_for_id(id);
     // Skip the built-in terms of use, because the definition has the exact wording.
     if let Some(stated) = &meaning {
-        labels.add(&StatedHandling { tlp: stated.tlp, pap: stated.pap, ..StatedHandling::default() });
+        labels.merge_handling(&StatedHandling { tlp: stated.tlp, pap: stated.pap, ..StatedHandling::default() });
     }
 
     // The name, the content and the extensions can each state labels.
@@ -130,7 +130,7 @@ fn read_definition(definition: &Value<'_>, id: &str, warnings: &mut Vec<Warning>
     // An unknown definition could mean anything, so it holds its objects for review.
     let is_understood = are_extensions_understood.unwrap_or(is_content_understood || meaning.is_some());
     if !is_understood {
-        labels.add(&StatedHandling::held_for_review());
+        labels.merge_handling(&StatedHandling::held_for_review());
         labels.warn(Warning::UnknownDefinition { id: escape_for_display(id) });
     }
     labels.finish()
@@ -150,7 +150,7 @@ fn read_name_label(definition: &Value<'_>, name: &str, labels: &mut LabelCollect
 fn read_opencti_label(definition: &Value<'_>, labels: &mut LabelCollector<'_>) {
     let Some(property) = definition.get(OPENCTI_LABEL) else { return };
     match property.text() {
-        Some(label) => labels.add_text(&label),
+        Some(label) => labels.add_label_or_terms(&label),
         None => labels.hold_as_malformed(OPENCTI_LABEL),
     }
 }
@@ -176,7 +176,7 @@ fn read_content(definition: &Value<'_>, kind: &str, name: &str, labels: &mut Lab
 
     match (kind.to_ascii_lowercase().as_str(), content) {
         ("tlp", Some(colour)) => labels.add_label(Label::from_colour(strip_scheme(&colour, "tlp:")), &colour),
-        ("pap", Some(colour)) => read_pap(&colour, labels),
+        ("pap", Some(colour)) => add_pap_label(&colour, labels),
         ("statement", Some(text)) if text == OPENCTI_PLACEHOLDER && definition.get(OPENCTI_LABEL).is_some() => {}
         ("statement", Some(text)) => read_statement(&text, labels),
         _ => return false,
@@ -197,7 +197,7 @@ fn read_statement(text: &str, labels: &mut LabelCollector<'_>) {
         _ => false,
     };
     if !is_prose {
-        return labels.add_text(text);
+        return labels.add_label_or_terms(text);
     }
     add_terms_of_use(text, signs, labels);
 }
@@ -207,8 +207,8 @@ fn add_terms_of_use(text: &str, signs: RestrictionSigns, labels: &mut LabelColle
     let is_unclear = needs_review(signs);
     let floor = if is_unclear { None } else { signs.suspected };
     let mut handling = StatedHandling { floor, ..StatedHandling::default() };
-    handling.add_term(text);
-    labels.add(&handling);
+    handling.add_terms_of_use(text);
+    labels.merge_handling(&handling);
 
     // Terms of use can also state a restriction in words, or hint at one that a person has to judge.
     for label in signs.to_restricting_labels() {
@@ -230,7 +230,7 @@ fn read_extension(key: &str, extension: &Value<'_>, labels: &mut LabelCollector<
         TLP_2_EXTENSION => read_text(extension, "tlp_2_0")
             .map(|colour_name| labels.add_label(Label::from_colour(&colour_name), &colour_name))
             .is_some(),
-        PAP_EXTENSION => read_text(extension, "pap").map(|colour| read_pap(&colour, labels)).is_some(),
+        PAP_EXTENSION => read_text(extension, "pap").map(|colour| add_pap_label(&colour, labels)).is_some(),
         IEP_2_EXTENSION => {
             iep::read_policy(extension, labels);
             true
@@ -240,7 +240,7 @@ fn read_extension(key: &str, extension: &Value<'_>, labels: &mut LabelCollector<
     }
 }
 
-fn read_pap(colour: &str, labels: &mut LabelCollector<'_>) {
+fn add_pap_label(colour: &str, labels: &mut LabelCollector<'_>) {
     labels.add_label(Label::from_tag(&format!("PAP:{}", strip_scheme(colour, "pap:"))), colour);
 }
 

@@ -84,21 +84,21 @@ pub(crate) fn read_document(document: &Value<'_>) -> Result<MarkedDocument, Pars
     // Read all definitions first, because an object may refer to one that comes after it.
     let mut definitions = MarkingDefinitions::default();
     for object in objects {
-        definitions.add(object, &mut warnings);
+        definitions.add_if_marking_definition(object, &mut warnings);
     }
 
     // A single object's marking is that of its document. A bundle has none of its own.
     let is_single_object = matches!(objects, [object] if std::ptr::eq(object, document));
     let mut result = MarkedDocument {
         format: "STIX",
-        name: if is_single_object { object_name(document) } else { format!("bundle of {}", objects.len()) },
+        name: if is_single_object { escaped_id_or_type(document) } else { format!("bundle of {}", objects.len()) },
         marking: None,
         elements: Vec::new(),
         warnings: Vec::new(),
     };
 
     for object in objects {
-        let name = object_name(object);
+        let name = escaped_id_or_type(object);
         let markings = ObjectMarkings::from_object(object, &name, &mut definitions, &mut warnings);
         let whole = markings.marking_at(&[])?;
         if is_single_object {
@@ -146,7 +146,7 @@ fn read_envelope_objects<'d, 'a>(document: &'d Value<'a>) -> Option<&'d [Value<'
     document.get("objects")?.as_slice()
 }
 
-fn object_name(object: &Value<'_>) -> String {
+fn escaped_id_or_type(object: &Value<'_>) -> String {
     escape_for_display(&object.text_at("id").or_else(|| object.text_at("type")).unwrap_or_default())
 }
 

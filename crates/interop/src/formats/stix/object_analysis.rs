@@ -17,7 +17,7 @@ use super::marking_definitions::MarkingDefinitions;
 use super::object_markings::{ObjectMarkings, keep_only_restrictions};
 use super::selector::{Selector, Step};
 use super::stored::OutsideObjects;
-use super::validate::{is_essential, is_observable, read_text, read_timestamp, split_id};
+use super::validate::{is_essential_property, is_observable, read_text, read_timestamp, split_id};
 use super::values::iter_properties;
 use crate::formats::format::{ParseError, Warning};
 use crate::formats::signs;
@@ -150,7 +150,7 @@ impl<'a> ObjectAnalyser<'a> {
         let mut warnings = Vec::new();
         let outside_values = outside.objects.iter().map(|object| Cow::Borrowed(&object.value));
         for object in document.objects().chain(outside_values) {
-            definitions.add(&object, &mut warnings);
+            definitions.add_if_marking_definition(&object, &mut warnings);
             warnings.truncate(WARNINGS_MAX);
         }
 
@@ -264,7 +264,7 @@ impl<'a> ObjectAnalyser<'a> {
             type_name,
         };
 
-        self.mentions.add(object, &facts, self.objects.len());
+        self.mentions.record_object_mentions(object, &facts, self.objects.len());
         self.objects.push(facts);
         Ok(())
     }
@@ -324,14 +324,14 @@ fn is_removable(type_name: &str, selector: &[Step]) -> bool {
     match selector {
         [Step::Key(key)] if key == "name" || key == "content" => true,
         [Step::Key(key), _] if key == "object_refs" => true,
-        [Step::Key(key), ..] => !is_essential(type_name, key),
+        [Step::Key(key), ..] => !is_essential_property(type_name, key),
         _ => false,
     }
 }
 
 impl<'a> ObjectMentions<'a> {
     /// Records the victims, definitions, campaigns and senders that the object at `position` mentions.
-    fn add(&mut self, object: &Value<'a>, facts: &ObjectAnalysis<'a>, position: usize) {
+    fn record_object_mentions(&mut self, object: &Value<'a>, facts: &ObjectAnalysis<'a>, position: usize) {
         if facts.type_name() == "relationship"
             && let Some(relation) = read_text(object, "relationship_type")
             && VICTIM_RELATIONS.contains(&&*relation)
@@ -363,7 +363,7 @@ impl<'a> ObjectMentions<'a> {
         let Some(entries) = object.get("granular_markings") else { return };
         for entry in entries.members() {
             if let Some(id) = read_text(&entry, "marking_ref") {
-                self.used.push((id, position, Some(selected_limits(&facts.parts, &entry))));
+                self.used.push((id, position, Some(combine_selected_part_limits(&facts.parts, &entry))));
             }
         }
     }
@@ -372,7 +372,7 @@ impl<'a> ObjectMentions<'a> {
 const VICTIM_RELATIONS: [&str; 2] = ["targets", "compromises"];
 
 /// The combined limits of everything that a granular marking selects. They also apply to the entry, which names those parts.
-pub(super) fn selected_limits(parts: &BTreeMap<Selector, Marking>, entry: &Value<'_>) -> Marking {
+pub(super) fn combine_selected_part_limits(parts: &BTreeMap<Selector, Marking>, entry: &Value<'_>) -> Marking {
     let selectors =
         Vec::from_iter(read_string_list(entry, "selectors").iter().filter_map(|text| super::selector::parse(text)));
     let paths =

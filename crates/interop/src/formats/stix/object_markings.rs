@@ -33,13 +33,13 @@ impl ObjectMarkings {
 
         // Some producers also put markings into extensions and custom properties.
         let mut nested_reader = NestedMarkingReader { definitions, warnings, name, found: BTreeMap::new() };
-        nested_reader.read(object);
+        nested_reader.collect_nested_markings(object);
         let nested_for_object = nested_reader.merge_into_parts(&mut parts);
 
         // The marking of the whole object comes from its marking references, and from tags in `labels`.
         let mut collector = LabelCollector::new(name, warnings);
         for stated in referenced.as_deref().unwrap_or_default() {
-            collector.add(stated);
+            collector.merge_handling(stated);
         }
         read_label_tags(object, &mut collector);
 
@@ -163,7 +163,7 @@ struct NestedMarkingReader<'n> {
 }
 
 impl NestedMarkingReader<'_> {
-    fn read(&mut self, object: &Value<'_>) {
+    fn collect_nested_markings(&mut self, object: &Value<'_>) {
         let is_bundle = read_text(object, "type").as_deref() == Some("bundle");
         for (key, value) in object.fields() {
             if !(matches!(key, "object_marking_refs" | "granular_markings") || is_bundle && key == OBJECTS) {
@@ -174,10 +174,10 @@ impl NestedMarkingReader<'_> {
 
     /// `path` leads to the property's owner. A member of a list has the empty key.
     fn read_property<'v>(&mut self, key: &'v str, value: &'v Value<'_>, path: &mut Vec<&'v str>, scope: &[Step]) {
-        if ACCESS_LISTS.iter().any(|list| key.ends_with(list)) && is_filled(value) {
+        if ACCESS_LISTS.iter().any(|list| key.ends_with(list)) && is_non_empty_value(value) {
             self.warnings
                 .push(Warning::LimitedAtSource { field: escape_for_display(key), place: self.name.to_owned() });
-            self.add(scope, &StatedHandling::default().limit_to_own_organisation());
+            self.merge_handling_at_scope(scope, &StatedHandling::default().limit_to_own_organisation());
         } else if key.as_bytes().windows(7).any(|word| word.eq_ignore_ascii_case(b"marking")) {
             self.apply_marking_refs(value, scope);
         } else if value.kind != Kind::Scalar {
@@ -201,13 +201,13 @@ impl NestedMarkingReader<'_> {
     fn apply_marking_refs(&mut self, value: &Value<'_>, scope: &[Step]) {
         if let Some(id) = value.text().filter(|text| text.starts_with("marking-definition--")) {
             let stated = self.definitions.resolve(&id, self.warnings);
-            self.add(scope, &keep_only_restrictions(&stated));
+            self.merge_handling_at_scope(scope, &keep_only_restrictions(&stated));
         }
         value.fields().for_each(|(_, inside)| self.apply_marking_refs(inside, scope));
         value.members().for_each(|member| self.apply_marking_refs(&member, scope));
     }
 
-    fn add(&mut self, scope: &[Step], stated: &StatedHandling) {
+    fn merge_handling_at_scope(&mut self, scope: &[Step], stated: &StatedHandling) {
         let known = self.found.entry(scope.to_vec()).or_default();
         *known = known.merge(stated);
     }
@@ -223,7 +223,7 @@ impl NestedMarkingReader<'_> {
     }
 }
 
-fn is_filled(list: &Value<'_>) -> bool {
+fn is_non_empty_value(list: &Value<'_>) -> bool {
     if list.is_array() { list.members().next().is_some() } else { !matches!(list.raw, "null" | "\"\"") }
 }
 

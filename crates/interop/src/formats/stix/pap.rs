@@ -32,7 +32,7 @@ impl RedPapLabeller {
         json::each_member(view.units(), &[OBJECTS], |member| {
             let object = json::parse(member.json.as_bytes()).map_err(RebuildError::Value)?;
             if is_definition(&object) {
-                known.add(&object, &mut Vec::new());
+                known.add_if_marking_definition(&object, &mut Vec::new());
                 ids.extend(object.text_at("id").map(String::from));
             }
             Ok(())

@@ -12,12 +12,12 @@ use super::lattice::add_limits;
 use super::pap::RedPapLabeller;
 use super::selector::{self, Step};
 use super::units::{CREATOR, REFERENCE};
-use super::validate::{InvalidStixObject, is_essential, is_observable, read_text, validate};
+use super::validate::{InvalidStixObject, is_essential_property, is_observable, read_text, validate};
 use super::well_known::tlp_for_definition_id;
 use crate::formats::format::{Loss, RebuildError};
 use crate::formats::signs::FIELD;
 use crate::values::json::{self, DocumentBuilder, Value, is_derived, keys, quote_json_string};
-use crate::values::labelling::narrowest_tlp;
+use crate::values::labelling::choose_tlp_to_write;
 
 const WITHHELD: &str = "(withheld)";
 
@@ -48,7 +48,7 @@ pub(crate) fn for_each_valid_object(
         let marking = object_markings.get(&member.step).unwrap_or(&member.marking);
 
         // Redaction may have removed required properties, and the marking may be stricter than the object says.
-        let repaired = repair_object(&object, marking, view.is_full(), defaults);
+        let repaired = repair_and_relabel_object(&object, marking, view.is_full(), defaults);
         if let Some(text) = &repaired {
             object = json::parse(text.as_bytes()).map_err(RebuildError::Value)?;
         }
@@ -171,7 +171,12 @@ fn collect_object_markings(view: &VerifiedView) -> HashMap<PathStep, Marking> {
 }
 
 /// Adds placeholders, fixes selectors and tightens the label as needed. `None` if the object is unchanged.
-fn repair_object(object: &Value<'_>, marking: &Marking, is_full: bool, defaults: DefaultTlpMode) -> Option<String> {
+fn repair_and_relabel_object(
+    object: &Value<'_>,
+    marking: &Marking,
+    is_full: bool,
+    defaults: DefaultTlpMode,
+) -> Option<String> {
     let type_name = read_text(object, "type")?;
     let mut changes = Vec::new();
     let mut granular = granular_marking_refs(object);
@@ -240,7 +245,7 @@ fn apply_changes(object: &Value<'_>, changes: Vec<PropertyChange>) -> Option<Str
 /// Whether an object lacks the property `key`, although STIX requires it. Malware needs a name only if it is a family.
 fn needs_placeholder(object: &Value<'_>, type_name: &str, key: &str) -> bool {
     let is_family = type_name == "malware" && object.get("is_family").is_none_or(|flag| flag.raw == "true");
-    object.get(key).is_none() && (is_essential(type_name, key) || (key == "name" && is_family))
+    object.get(key).is_none() && (is_essential_property(type_name, key) || (key == "name" && is_family))
 }
 
 fn granular_marking_refs(object: &Value<'_>) -> Vec<String> {
@@ -266,7 +271,7 @@ fn adjust_selectors(object: &Value<'_>, entry: &Value<'_>) -> Option<(Option<Str
 
 /// New `object_marking_refs` with the effective TLP, if the object's own markings are less strict.
 fn tighten_marking_refs(object: &Value<'_>, type_name: &str, marking: &Marking, granular: &[String]) -> Option<String> {
-    let tlp = narrowest_tlp(marking, &super::SAYABLE);
+    let tlp = choose_tlp_to_write(marking, &super::SAYABLE);
     let mut ids = read_string_list(object, "object_marking_refs");
     let whole = ids.iter().filter_map(|id| tlp_for_definition_id(id)).max();
     if whole.is_some() && whole.max(granular.iter().filter_map(|id| tlp_for_definition_id(id)).max()) >= Some(tlp) {

@@ -29,7 +29,7 @@ pub(super) type IdSuffix = ([u8; 3], ObjectUuid);
 ///
 /// # Errors
 /// Fails if a merged marking exceeds its size limits, or if there are too many distinct markings.
-pub(super) fn restrict_referrers(units: &mut Units) -> Result<(), ParseError> {
+pub(super) fn restrict_dependent_units(units: &mut Units) -> Result<(), ParseError> {
     let distinct = BTreeSet::from_iter(units.markings());
     if distinct.len() <= 1 {
         return Ok(());
@@ -38,8 +38,8 @@ pub(super) fn restrict_referrers(units: &mut Units) -> Result<(), ParseError> {
     let mut graph = MarkingGraph { markings: Vec::with_capacity(units.len()), edges: Vec::new() };
     let mut translations = Translations::default();
     let versions = graph.add_units(units, &mut translations);
-    let id_nodes = graph.add_ids(versions);
-    graph.add_references(units, &id_nodes);
+    let id_nodes = graph.add_id_nodes(versions);
+    graph.add_reference_edges(units, &id_nodes);
     translations.add_to_graph(&mut graph.markings, &mut graph.edges);
 
     let MarkingGraph { mut markings, mut edges } = graph;
@@ -79,7 +79,7 @@ impl MarkingGraph {
             if let Some(id) = own_id(&unit) {
                 let modified = read_property_text(&unit, "modified").and_then(|time| time.parse::<Timestamp>().ok());
                 versions.entry(id).or_default().push(VersionNode { modified, node });
-                translations.add(&unit, node);
+                translations.record_if_translation(&unit, node);
                 current_object = path.map(|path| (path.to_vec(), node, id));
             } else if let Some((object_path, object_node, id)) = &current_object
                 && path == Some(object_path.as_slice())
@@ -93,7 +93,7 @@ impl MarkingGraph {
     }
 
     /// Adds a node for each id, with an edge from its newest versions. Returns the node of each id.
-    fn add_ids(&mut self, versions_by_id: HashMap<IdSuffix, Vec<VersionNode>>) -> HashMap<IdSuffix, usize> {
+    fn add_id_nodes(&mut self, versions_by_id: HashMap<IdSuffix, Vec<VersionNode>>) -> HashMap<IdSuffix, usize> {
         let mut id_nodes = HashMap::new();
         for (id, versions) in versions_by_id {
             let id_node = self.markings.len();
@@ -112,7 +112,7 @@ impl MarkingGraph {
     }
 
     /// Adds an edge from each id to every unit that mentions it, except the container.
-    fn add_references(&mut self, units: &Units, id_nodes: &HashMap<IdSuffix, usize>) {
+    fn add_reference_edges(&mut self, units: &Units, id_nodes: &HashMap<IdSuffix, usize>) {
         for (node, unit) in units.iter().enumerate().skip(1) {
             for field in &unit.attributes {
                 for_each_id(field, &mut |id| {
@@ -135,7 +135,7 @@ struct Translations {
 }
 
 impl Translations {
-    fn add(&mut self, unit: &Unit, number: usize) {
+    fn record_if_translation(&mut self, unit: &Unit, number: usize) {
         if unit.type_name != "language-content" {
             return;
         }

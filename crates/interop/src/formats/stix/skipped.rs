@@ -68,12 +68,13 @@ enum SkipVerdict {
 
 /// Moves the invalid objects of a document into its header, and returns the rest; `None` if all are valid. An object whose only fault is
 /// how its times are written is repaired.
-pub(super) fn skip_invalid_objects(
+pub(super) fn repair_or_skip_invalid_objects(
     document: &StixDocument<'_, '_>,
     header: &mut DocumentHeader,
     lines: &mut LineCounter<'_>,
 ) -> Result<Option<String>, InvalidObjectAt> {
-    let ValidationResults { faults, header_entries, mut edits, has_content } = validate_objects(document, lines)?;
+    let ValidationResults { faults, header_entries, mut edits, has_content } =
+        validate_and_repair_objects(document, lines)?;
     if edits.is_empty() {
         return Ok(None);
     }
@@ -99,7 +100,7 @@ pub(super) fn skip_invalid_objects(
 }
 
 /// Sorts a document's objects into valid, repaired and invalid ones. Fails at an object for which the whole file is rejected.
-fn validate_objects(
+fn validate_and_repair_objects(
     document: &StixDocument<'_, '_>,
     lines: &mut LineCounter<'_>,
 ) -> Result<ValidationResults, InvalidObjectAt> {
@@ -176,7 +177,7 @@ fn repair_timestamps(object: &Value<'_>) -> Option<String> {
 /// detectors from finding its values elsewhere. `None` if the document is unreadable.
 fn check_skipped_objects(header: &DocumentHeader, valid: &str) -> Option<SkipVerdict> {
     let mut native = Vec::new();
-    header.write(&mut native, valid);
+    header.append_document_with_header(&mut native, valid);
     let value = json::parse_large(&native).ok()?;
     let document = StixDocument::from_json(&value).ok()?;
     let outside = OutsideObjects::from_header(&document);
@@ -210,7 +211,7 @@ fn find_restriction_signs(key: &str, value: &Value<'_>) -> RestrictionSigns {
 }
 
 /// Warnings that tell the publisher which objects were skipped.
-pub(super) fn collect_warnings(document: &StixDocument<'_, '_>) -> Vec<Warning> {
+pub(super) fn skipped_object_warnings(document: &StixDocument<'_, '_>) -> Vec<Warning> {
     let mut entries = document.header_member(MEMBER).into_iter().flat_map(Value::members);
     let causes = entries.by_ref().take(LISTED_MAX).filter_map(|entry| read_text(&entry, "cause"));
     // Sanitise the text, because the header may have been submitted with the document.

@@ -12,7 +12,7 @@ use super::document::{OBJECTS, StixDocument};
 use super::lattice::{merge_strictest, unrestricted_marking};
 use super::links::is_optional_reference;
 use super::marking_analysis::MarkingAnalysis;
-use super::object_analysis::{ObjectAnalysis, selected_limits, stated_role, with_role};
+use super::object_analysis::{ObjectAnalysis, combine_selected_part_limits, stated_role, with_role};
 use super::selector;
 use super::validate::{read_text, read_timestamp, split_id};
 use super::values::{self, StixValue, TOO_MANY_VALUES, VALUES_MAX};
@@ -282,7 +282,7 @@ impl StixSplitRule<'_, '_> {
 
             // An entry names the properties that it marks, so it is as restricted as they are.
             [Step::Key("granular_markings"), Step::Index(_)] => {
-                Some(property_unit(merge_strictest(&facts.marking, &selected_limits(&facts.parts, value))))
+                Some(property_unit(merge_strictest(&facts.marking, &combine_selected_part_limits(&facts.parts, value))))
             }
 
             _ if granular.is_some() => Some(property_unit(marking())),

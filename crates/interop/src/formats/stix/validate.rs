@@ -213,7 +213,7 @@ fn required_properties(type_name: &str) -> impl Iterator<Item = &'static str> + 
 }
 
 /// Whether an object may be invalid, or mean something else, without a property.
-pub(super) fn is_essential(type_name: &str, key: &str) -> bool {
+pub(super) fn is_essential_property(type_name: &str, key: &str) -> bool {
     matches!(key, "type" | "id" | "spec_version" | "revoked" | "object_marking_refs" | "granular_markings")
         || required_properties(type_name).any(|required| required == key)
         || SINCE_2_1.contains(&(type_name, key))

@@ -125,7 +125,7 @@ fn describes_one_file(pattern: &Pattern, source: &str) -> bool {
 fn match_host_and_port(pattern: &Pattern) -> Option<(&'static str, String)> {
     let [host, port] = pattern.comparisons.as_slice() else { return None };
     let is_plain = pattern.is_conjunction && !pattern.is_disjunction && !pattern.has_other_terms;
-    let type_name = match (host.property.as_str(), port.property.as_str(), is_address(&host.value)) {
+    let type_name = match (host.property.as_str(), port.property.as_str(), is_ip_address_or_network(&host.value)) {
         ("dst_ref.value", "dst_port", true) => "ip-dst|port",
         ("src_ref.value", "src_port", true) => "ip-src|port",
         ("dst_ref.value", "dst_port", false) => "hostname|port",
@@ -174,8 +174,10 @@ fn to_misp_attribute_type(type_name: &str, property: &str, value: &str) -> Optio
         ("ipv4-addr" | "ipv6-addr", "value") => "ip-dst",
 
         // A reference can lead to an address or to a name, so the value decides.
-        ("network-traffic", "src_ref.value") if is_address(value) => "ip-src",
-        ("network-traffic", "dst_ref.value") | ("domain-name", "resolves_to_refs.value") if is_address(value) => {
+        ("network-traffic", "src_ref.value") if is_ip_address_or_network(value) => "ip-src",
+        ("network-traffic", "dst_ref.value") | ("domain-name", "resolves_to_refs.value")
+            if is_ip_address_or_network(value) =>
+        {
             "ip-dst"
         }
         ("network-traffic", "src_ref.value" | "dst_ref.value") | ("hostname", "value") => "hostname",
@@ -235,6 +237,6 @@ fn hash_type(type_name: &str, algorithm: &str) -> Option<&'static str> {
     }
 }
 
-fn is_address(value: &str) -> bool {
+fn is_ip_address_or_network(value: &str) -> bool {
     value.split('/').next().is_some_and(|address| address.parse::<IpAddr>().is_ok())
 }

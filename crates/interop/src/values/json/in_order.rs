@@ -64,11 +64,11 @@ fn begin_member(step: &PathStep, is_object: bool, out: &mut String) -> Option<()
 /// Writes the value at the end of a path, which must be exactly one scalar.
 fn write_scalar(fields: &[Attribute], out: &mut String) -> Option<()> {
     let [field] = fields else { return None };
-    is_token(&field.value).then(|| out.push_str(&field.value))
+    is_single_json_scalar(&field.value).then(|| out.push_str(&field.value))
 }
 
 /// Whether a text is exactly one scalar. Without this check, a peer could inject members that appear in no unit.
-fn is_token(text: &str) -> bool {
+fn is_single_json_scalar(text: &str) -> bool {
     let is_plain = |inside: &str| inside.bytes().all(|byte| !matches!(byte, b'"' | b'\\' | 0..=0x1f));
     text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).is_some_and(is_plain)
         || parse(text.as_bytes()).is_ok_and(|value| value.kind == Kind::Scalar && value.raw.len() == text.len())

@@ -251,14 +251,14 @@ impl<'a> Parser<'a> {
             }
 
             self.skip_space();
-            self.expect(b':')?;
+            self.expect_byte(b':')?;
             members.push((key, self.parse_value(depth + 1)?));
 
             self.skip_space();
             if self.consume_byte(b'}') {
                 return Ok(members);
             }
-            self.expect(b',')?;
+            self.expect_byte(b',')?;
         }
     }
 
@@ -311,7 +311,7 @@ impl<'a> Parser<'a> {
                     Kind::Array(members)
                 });
             }
-            self.expect(b',')?;
+            self.expect_byte(b',')?;
         }
     }
 
@@ -441,7 +441,7 @@ impl<'a> Parser<'a> {
         found
     }
 
-    fn expect(&mut self, byte: u8) -> Result<(), JsonError> {
+    fn expect_byte(&mut self, byte: u8) -> Result<(), JsonError> {
         if self.consume_byte(byte) { Ok(()) } else { Err(self.unexpected_input_error()) }
     }
 

@@ -94,7 +94,7 @@ pub fn cut(
     };
     let marking = container.marking.clone();
     cutter.add_unit(container, document, &[], &marking)?;
-    cutter.flush();
+    cutter.flush_completed_units();
     Ok(match cutter.open.pop() {
         Some(container) => cutter.done.behind(container),
         None => cutter.done,
@@ -186,7 +186,7 @@ impl JsonSplitter<'_> {
                     place.push(Step::Key(key));
                     self.path.push(PathStep::Key(key.as_ref().into()));
                     self.split_member(member, &place, enclosing)?;
-                    self.leave_member(enclosing);
+                    self.leave_member_and_maybe_flush(enclosing);
                     place.pop();
                 }
                 Ok(())
@@ -230,7 +230,7 @@ impl JsonSplitter<'_> {
             let uuid_step = spec.uuid.map(|uuid| PathStep::Uuid(uuid.0));
             self.path.push(steps.allocate(uuid_step, &marking, Some(enclosing.marking)));
             self.add_unit(spec, &member, &place, &marking)?;
-            self.leave_member(enclosing);
+            self.leave_member_and_maybe_flush(enclosing);
             place.pop();
         }
         Ok(())
@@ -308,14 +308,14 @@ impl JsonSplitter<'_> {
     }
 
     /// Leaves a member. On returning to the container, flushes the completed units.
-    fn leave_member(&mut self, enclosing: EnclosingUnit<'_>) {
+    fn leave_member_and_maybe_flush(&mut self, enclosing: EnclosingUnit<'_>) {
         self.path.pop();
         if enclosing.unit == 0 {
-            self.flush();
+            self.flush_completed_units();
         }
     }
 
-    fn flush(&mut self) {
+    fn flush_completed_units(&mut self) {
         self.done.extend(self.open.drain(1..).filter(|unit| !unit.attributes.is_empty()));
         self.flushed = self.total_path_bytes;
     }

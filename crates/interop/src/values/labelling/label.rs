@@ -34,7 +34,7 @@ impl<'t> Label<'t> {
     pub(crate) fn from_tag(name: &'t str) -> Self {
         let known = match fold_case_and_spaces(name).split_once(':') {
             Some(("tlp", "ex:chr")) => Some(Self::ChathamHouse),
-            Some(("tlp", colour)) => tlp(colour).map(Self::Tlp),
+            Some(("tlp", colour)) => parse_tlp_colour(colour).map(Self::Tlp),
             Some(("pap", colour)) => parse_pap(colour).map(Self::Pap),
             Some(("misp", "should-not-sync")) => Some(Self::NoSync),
             Some(("iep2-policy", _)) => name.strip_prefix("iep2-policy:").and_then(parse_iep_term),
@@ -46,22 +46,22 @@ impl<'t> Label<'t> {
     /// Parses free text. It is a label only if it contains nothing else; prose that names a TLP level is held.
     pub(crate) fn from_text(text: &'t str) -> Self {
         match Self::from_tag(text) {
-            Self::Other if names_a_colour(&fold_to_skeleton(text)) => Self::Held(HeldReason::UnknownLabel),
+            Self::Other if contains_tlp_with_colour(&fold_to_skeleton(text)) => Self::Held(HeldReason::UnknownLabel),
             label => label,
         }
     }
 
     /// Parses a field that should contain only a TLP level.
     pub(crate) fn from_colour(value: &str) -> Self {
-        match tlp(&fold_case_and_spaces(value)) {
+        match parse_tlp_colour(&fold_case_and_spaces(value)) {
             Some(tlp) => Self::Tlp(tlp),
-            None if is_plain(value) => Self::Held(HeldReason::UnknownLabel),
+            None if has_no_deceptive_characters(value) => Self::Held(HeldReason::UnknownLabel),
             None => Self::Held(HeldReason::LookAlikeLabel),
         }
     }
 
     /// The restrictions that a tag names anywhere in its text, in any vocabulary: `Threat tlp:Red`, `ais-marking:TLPMarking="AMBER"`.
-    pub(crate) fn find_mentions(text: &str) -> Vec<Self> {
+    pub(crate) fn find_mentioned_restrictions(text: &str) -> Vec<Self> {
         // Compare words by how they look, so that case, look-alike letters and separators hide nothing.
         let words: Vec<String> = text.split(|c: char| !c.is_alphanumeric()).map(fold_to_skeleton).collect();
         let joined = words.concat();
@@ -104,7 +104,7 @@ impl<'t> Label<'t> {
             return Some(vec![Self::AtLeast(Tlp::AmberStrict)]);
         }
         let colour = COLOURS.into_iter().find(|colour| names_colour(colour))?;
-        Some(Vec::from_iter(tlp(colour).map(Self::AtLeast)))
+        Some(Vec::from_iter(parse_tlp_colour(colour).map(Self::AtLeast)))
     }
 
     /// Classifies a tag that is not a well-formed TLP, PAP or IEP label. One that resembles a label still restricts
@@ -117,7 +117,7 @@ impl<'t> Label<'t> {
         // Judge the name by how it looks, because a reader would take a look-alike for the real label.
         let skeleton = fold_to_skeleton(name);
         if looks_like_label(&skeleton, "tlp") || imitates_tlp_with_capital_i(name) {
-            let is_mistyped = skeleton.starts_with("tlp:") && is_plain(name);
+            let is_mistyped = skeleton.starts_with("tlp:") && has_no_deceptive_characters(name);
             return Self::Held(if is_mistyped { HeldReason::UnknownLabel } else { HeldReason::LookAlikeLabel });
         }
         if looks_like_label(&skeleton, "pap") {
@@ -153,7 +153,7 @@ pub(crate) fn fold_case_and_spaces(label: &str) -> String {
     label.chars().filter(|c| !c.is_whitespace()).map(|c| c.to_ascii_lowercase()).collect()
 }
 
-fn tlp(colour: &str) -> Option<Tlp> {
+fn parse_tlp_colour(colour: &str) -> Option<Tlp> {
     match colour {
         "red" => Some(Tlp::Red),
         "amber+strict" => Some(Tlp::AmberStrict),
@@ -189,7 +189,7 @@ fn looks_like_label(skeleton: &str, scheme: &str) -> bool {
 }
 
 /// Whether `tlp` is directly followed by a colour anywhere in the text.
-fn names_a_colour(skeleton: &str) -> bool {
+fn contains_tlp_with_colour(skeleton: &str) -> bool {
     skeleton.split("tlp").skip(1).any(begins_with_colour)
 }
 
@@ -207,7 +207,7 @@ fn begins_with_colour(rest: &str) -> bool {
 const COLOURS: [&str; 6] = ["red", "amber", "green", "clear", "white", "whlte"];
 
 /// Whether a value has no look-alike or invisible characters.
-fn is_plain(value: &str) -> bool {
+fn has_no_deceptive_characters(value: &str) -> bool {
     let value = fold_case_and_spaces(value);
     value.is_ascii() && fold_to_skeleton(&value) == value
 }

@@ -12,15 +12,15 @@ use cresset_protocol::object::marking::{HandlingRules, Marking, Pap, Tlp};
 pub(crate) use conditions::condition_tags;
 pub(crate) use iep_terms::LIMITS;
 pub(crate) use label::{Label, fold_case_and_spaces, fold_look_alike, is_invisible};
-pub(crate) use stated::{LabelCollector, StatedHandling, escape_for_display, is_restriction, read_iep_term};
+pub(crate) use stated::{LabelCollector, StatedHandling, add_iep_term, escape_for_display, is_stricter_than_green};
 pub use stated_pap::states_pap_amber;
 pub use written::{MarkingPart, WrittenLabels};
-pub(crate) use written::{four_level_tlp_loss, list_marking_losses, narrowest_tlp, to_four_level_tlp};
+pub(crate) use written::{choose_tlp_to_write, four_level_tlp_loss, list_marking_losses, to_four_level_tlp};
 
 use crate::values::warning::Warning;
 
 /// Handling rules that restrict nothing, as a base for a single restriction.
-pub(crate) fn no_limits() -> HandlingRules {
+pub(crate) fn unrestricted_handling_rules() -> HandlingRules {
     HandlingRules { pap: Pap::Clear, ..HandlingRules::new(Tlp::Clear) }
 }
 

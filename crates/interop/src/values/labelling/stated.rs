@@ -83,13 +83,13 @@ impl StatedHandling {
 
         // Add the terms one by one, so that their number stays limited.
         for term in &other.terms {
-            merged.add_term(term);
+            merged.add_terms_of_use(term);
         }
         merged
     }
 
     /// Adds terms of use in the source's words.
-    pub(crate) fn add_term(&mut self, text: &str) {
+    pub(crate) fn add_terms_of_use(&mut self, text: &str) {
         let term = truncate_term(text);
         let fits = self.terms.len() < TERMS_MAX || self.terms.contains(&term);
         self.terms.insert(if fits { term } else { FURTHER_TERMS.to_owned() });
@@ -160,29 +160,33 @@ impl<'r> LabelCollector<'r> {
     /// original text.
     pub(crate) fn add_label(&mut self, label: Label<'_>, written: &str) {
         match label {
-            Label::Tlp(tlp) => self.add(&StatedHandling { tlp: Some(tlp), ..StatedHandling::default() }),
+            Label::Tlp(tlp) => self.merge_handling(&StatedHandling { tlp: Some(tlp), ..StatedHandling::default() }),
             Label::AtLeast(floor) => self.raise_floor(floor, written),
-            Label::NoSync => self.add(&StatedHandling::default().limit_to_own_organisation()),
-            Label::Pap(pap) => self.add(&StatedHandling { pap: Some(pap), ..StatedHandling::default() }),
+            Label::NoSync => self.merge_handling(&StatedHandling::default().limit_to_own_organisation()),
+            Label::Pap(pap) => self.merge_handling(&StatedHandling { pap: Some(pap), ..StatedHandling::default() }),
 
             // Fail safe: an unknown PAP counts as RED, and unreadable or classified labels hold the element for
             // review.
             Label::UnknownPap => {
-                self.add(&StatedHandling { pap: Some(Pap::Red), ..StatedHandling::default() });
+                self.merge_handling(&StatedHandling { pap: Some(Pap::Red), ..StatedHandling::default() });
                 self.warn(Warning::UnknownPap { label: escape_for_display(written), place: self.place.to_owned() });
             }
             Label::Held(reason) => {
-                self.add(&StatedHandling { held: Some(reason), ..StatedHandling::default() });
+                self.merge_handling(&StatedHandling { held: Some(reason), ..StatedHandling::default() });
                 self.warn(Warning::HeldLabel { label: escape_for_display(written), place: self.place.to_owned() });
             }
             Label::Classified(scheme) => {
                 let held = Some(HeldReason::Classified);
-                self.add(&StatedHandling { held, classifications: [scheme].into(), ..StatedHandling::default() });
+                self.merge_handling(&StatedHandling {
+                    held,
+                    classifications: [scheme].into(),
+                    ..StatedHandling::default()
+                });
             }
 
             Label::ChathamHouse => self.stated.strip_attribution = true,
             Label::Exercise => self.stated.exercise = true,
-            Label::Iep { field, value } => read_iep_term(self, field, value),
+            Label::Iep { field, value } => add_iep_term(self, field, value),
 
             // Any other tag may still be a condition of use, such as an embargo.
             Label::Other => self.add_condition(written),
@@ -204,7 +208,7 @@ impl<'r> LabelCollector<'r> {
             UsageCondition::Stated(_)
                 if self.stated.conditions.as_ref().is_some_and(|all| all.check_limits().is_err()) => {}
             UsageCondition::Stated(marking) => {
-                self.add(&StatedHandling { conditions: Some(marking), ..StatedHandling::default() })
+                self.merge_handling(&StatedHandling { conditions: Some(marking), ..StatedHandling::default() })
             }
             UsageCondition::Invalid => self.add_label(Label::Held(HeldReason::UnknownLabel), tag),
         }
@@ -219,24 +223,24 @@ impl<'r> LabelCollector<'r> {
             Label::Tlp(_) | Label::Pap(_) | Label::ChathamHouse | Label::Held(_) | Label::Iep { field: "tlp", .. }
         );
         if !is_fully_read {
-            self.add_mentions(name);
+            self.add_mentioned_restrictions(name);
         }
     }
 
     /// Adds the restrictions that a text mentions. This never relaxes the marking.
-    pub(crate) fn add_mentions(&mut self, text: &str) {
-        Label::find_mentions(text).into_iter().for_each(|label| self.add_label(label, text));
+    pub(crate) fn add_mentioned_restrictions(&mut self, text: &str) {
+        Label::find_mentioned_restrictions(text).into_iter().for_each(|label| self.add_label(label, text));
     }
 
     /// Adds a text as a label if it is one, and otherwise as terms of use.
-    pub(crate) fn add_text(&mut self, text: &str) {
+    pub(crate) fn add_label_or_terms(&mut self, text: &str) {
         match Label::from_text(text) {
-            Label::Other => self.stated.add_term(text),
+            Label::Other => self.stated.add_terms_of_use(text),
             label => self.add_label(label, text),
         }
     }
 
-    pub(crate) fn add(&mut self, other: &StatedHandling) {
+    pub(crate) fn merge_handling(&mut self, other: &StatedHandling) {
         self.tlps.extend(other.tlp);
         self.paps.extend(other.pap);
         self.stated = self.stated.merge(other);
@@ -244,7 +248,7 @@ impl<'r> LabelCollector<'r> {
 
     /// Holds the element for review, because a malformed label field could mean anything.
     pub(crate) fn hold_as_malformed(&mut self, field: &'static str) {
-        self.add(&StatedHandling::held_for_review());
+        self.merge_handling(&StatedHandling::held_for_review());
         self.warn(Warning::MalformedLabels { field, place: self.place.to_owned() });
     }
 
@@ -264,7 +268,7 @@ impl<'r> LabelCollector<'r> {
 }
 
 /// Whether a tag is more restrictive than TLP:GREEN.
-pub(crate) fn is_restriction(tag: &str) -> bool {
+pub(crate) fn is_stricter_than_green(tag: &str) -> bool {
     let stated = StatedHandling::from_tag(tag);
     stated.tlp.max(stated.floor) > Some(Tlp::Green)
         || stated.held.is_some()
@@ -278,17 +282,19 @@ pub(crate) fn escape_for_display(text: &str) -> String {
 }
 
 /// Adds one IEP term to `reading`.
-pub(crate) fn read_iep_term(reading: &mut LabelCollector<'_>, field: &str, value: &str) {
+pub(crate) fn add_iep_term(reading: &mut LabelCollector<'_>, field: &str, value: &str) {
     let label = match (field, value) {
         ("tlp", colour) => Label::from_colour(colour),
         ("permitted_actions", actions) => {
             pap_from_permitted_actions(actions).map_or(Label::Held(HeldReason::UnknownLabel), Label::Pap)
         }
         ("attribution" | "provider_attribution", "must-not") => Label::ChathamHouse,
-        ("attribution" | "provider_attribution", "must") => return reading.add_text("name the provider"),
-        ("affected_party_notifications", "must-not") => return reading.add_text("do not notify affected parties"),
-        ("unmodified_resale", "must-not") => return reading.add_text("do not resell unmodified"),
-        ("encrypt_in_transit", "must") => return reading.add_text("encrypt in transit"),
+        ("attribution" | "provider_attribution", "must") => return reading.add_label_or_terms("name the provider"),
+        ("affected_party_notifications", "must-not") => {
+            return reading.add_label_or_terms("do not notify affected parties");
+        }
+        ("unmodified_resale", "must-not") => return reading.add_label_or_terms("do not resell unmodified"),
+        ("encrypt_in_transit", "must") => return reading.add_label_or_terms("encrypt in transit"),
         ("iep_version", "2.0" | "2") => Label::Other,
         ("iep_version", _) => Label::Held(HeldReason::UnknownLabel),
         (limit, "may") if LIMITS.contains(&limit) => Label::Other,

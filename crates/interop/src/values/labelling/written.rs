@@ -103,7 +103,7 @@ pub(crate) fn list_marking_losses(marking: &Marking, sayable: &[MarkingPart]) ->
 /// The TLP to write: the marking's own, or a stricter one if the format cannot express its recipient limits.
 ///
 /// A marking that is held or has no recipients becomes RED. Other limits become AMBER+STRICT, which forbids passing it on.
-pub(crate) fn narrowest_tlp(marking: &Marking, sayable: &[MarkingPart]) -> Tlp {
+pub(crate) fn choose_tlp_to_write(marking: &Marking, sayable: &[MarkingPart]) -> Tlp {
     let nobody = |set: Option<usize>| set == Some(0);
     let withheld = MarkingPart::Review.is_used_by(marking)
         || nobody(marking.groups.as_ref().map(BTreeSet::len))
@@ -152,7 +152,7 @@ mod tests {
         let groups = |numbers: &[u8]| Some(numbers.iter().map(|number| GroupId([*number; 16])).collect());
         let check = |handling: HandlingRules, sayable: &[MarkingPart], tlp, lost: &[MarkingPart]| {
             let marking = Marking::stated(handling).unwrap();
-            assert_eq!(narrowest_tlp(&marking, sayable), tlp, "{marking:?}");
+            assert_eq!(choose_tlp_to_write(&marking, sayable), tlp, "{marking:?}");
             let words: Vec<_> = list_marking_losses(&marking, sayable).into_iter().map(|loss| loss.what).collect();
             assert_eq!(words, lost.iter().map(|part| part.words()).collect::<Vec<_>>(), "{marking:?}");
         };

@@ -123,7 +123,7 @@ impl Observable {
             }
 
             // Any search value may be a file name, so sharing the key saves a second lookup.
-            Self::FileName(name) => Self::read_value(name).index_key(),
+            Self::FileName(name) => Self::parse_possibly_composite(name).index_key(),
             other => IndexKey::new(IndexKind::Value, [other.key().to_lowercase().into_bytes()], &[INDEX_KEY_BYTES]),
         }
     }

@@ -16,7 +16,7 @@ impl Observable {
     /// Addresses are hexadecimal and names are reversed, so that a network, or a domain with its subdomains, is one key range.
     pub fn key(&self) -> String {
         let key = match self {
-            Self::Address(address) => address_prefix(*address, "ip") + &address_to_hex(*address),
+            Self::Address(address) => key_prefix_for_ip_family(*address, "ip") + &address_to_hex(*address),
             Self::Network(network) => network_key(network),
             Self::Service(Host::Address(address), port) => format!("port:{}:{port}", address_to_hex(*address)),
             Self::Service(Host::Domain(name), port) => format!("port:{}:{port}", name.reverse_labels()),
@@ -37,7 +37,12 @@ impl Observable {
 pub(super) const DOMAIN: &str = "domain:";
 
 pub(super) fn network_key(network: &IpNet) -> String {
-    format!("{}{}/{}", address_prefix(network.addr(), "net"), address_to_hex(network.addr()), network.prefix_len())
+    format!(
+        "{}{}/{}",
+        key_prefix_for_ip_family(network.addr(), "net"),
+        address_to_hex(network.addr()),
+        network.prefix_len()
+    )
 }
 
 /// Key prefixes of the addresses and networks in a network: up to eight each if its length is not a multiple of four.
@@ -54,7 +59,7 @@ pub(super) fn key_prefixes_in_network(network: &IpNet) -> impl Iterator<Item = S
         rest => (0..1_u8 << (DIGIT_BITS - rest)).map(|low| format!("{:x}", first | low)).collect(),
     };
 
-    let kinds = [address_prefix(network.addr(), "ip"), address_prefix(network.addr(), "net")];
+    let kinds = [key_prefix_for_ip_family(network.addr(), "ip"), key_prefix_for_ip_family(network.addr(), "net")];
     kinds.into_iter().flat_map(move |kind| {
         let head = head.clone();
         next.clone().into_iter().map(move |digit| format!("{kind}{head}{digit}"))
@@ -63,7 +68,7 @@ pub(super) fn key_prefixes_in_network(network: &IpNet) -> impl Iterator<Item = S
 
 const DIGIT_BITS: usize = 4;
 
-fn address_prefix(address: IpAddr, kind: &str) -> String {
+fn key_prefix_for_ip_family(address: IpAddr, kind: &str) -> String {
     format!("{kind}{}:", if address.is_ipv4() { 4 } else { 6 })
 }
 

@@ -34,7 +34,7 @@ impl Mailbox {
     }
 
     /// Parses a percent-encoded address from a URL query: `a%2Bb%40evil.example`.
-    pub(super) fn read_encoded(text: &str) -> Option<Self> {
+    pub(super) fn parse_percent_encoded(text: &str) -> Option<Self> {
         if !text.contains("%40") {
             return None;
         }

@@ -97,11 +97,13 @@ impl Observable {
         let text = refang::strip_invisible(text);
         let folded = text.to_lowercase();
         // Lower-casing can turn a non-ASCII letter into an ASCII one.
-        recognise(&text).or_else(|| recognise(&folded)).unwrap_or(Self::Text(folded))
+        parse_ignoring_surrounding_marks(&text)
+            .or_else(|| parse_ignoring_surrounding_marks(&folded))
+            .unwrap_or(Self::Text(folded))
     }
 
     /// Like [`Self::read`], but also canonicalises each half of a composite value such as `evil[.]example|198.51.100.7`.
-    pub(crate) fn read_value(text: &str) -> Self {
+    pub(crate) fn parse_possibly_composite(text: &str) -> Self {
         match (Self::read(text), text.rsplit_once('|')) {
             (Self::Text(_), Some((first, second))) => {
                 Self::read(&format!("{}|{}", Self::read(first), Self::read(second)))
@@ -186,29 +188,29 @@ impl Display for Observable {
 }
 
 /// Recognises any kind but plain text, ignoring surrounding quotation marks, brackets and punctuation.
-fn recognise(text: &str) -> Option<Observable> {
+fn parse_ignoring_surrounding_marks(text: &str) -> Option<Observable> {
     if text.len() > RECOGNISED_BYTES_MAX {
         return None;
     }
-    recognise_bare(text).or_else(|| recognise_bare(refang::try_strip_surrounding_marks(text)?))
+    parse_bare_observable(text).or_else(|| parse_bare_observable(refang::try_strip_surrounding_marks(text)?))
 }
 
 /// Tries the most specific forms first.
-fn recognise_bare(text: &str) -> Option<Observable> {
+fn parse_bare_observable(text: &str) -> Option<Observable> {
     let text = refang::refang(text);
-    read_address(&text)
+    parse_address_or_network(&text)
         .or_else(|| Digest::read(&text).map(Observable::Digest))
         .or_else(|| digest::parse_fuzzy_hash(&text).map(Observable::FuzzyHash))
         .or_else(|| CveId::read(&text).map(Observable::Vulnerability))
         .or_else(|| identifier::parse_prefixed_asn(&text).map(Observable::AutonomousSystem))
         .or_else(|| WebAddress::read(&text).map(Observable::Url))
-        .or_else(|| Mailbox::read(&text).or_else(|| Mailbox::read_encoded(&text)).map(Observable::Mailbox))
+        .or_else(|| Mailbox::read(&text).or_else(|| Mailbox::parse_percent_encoded(&text)).map(Observable::Mailbox))
         .or_else(|| name::parse_host_and_port(&text).map(|(host, port)| Observable::Service(host, port)))
         .or_else(|| Host::read(&text).map(Observable::from))
 }
 
 /// Parses an address or network. Leading zeros are rejected, because some programs read them as octal.
-fn read_address(text: &str) -> Option<Observable> {
+fn parse_address_or_network(text: &str) -> Option<Observable> {
     address::parse_address(text).map(Observable::Address).or_else(|| text.parse().ok().map(canonical_network))
 }
 

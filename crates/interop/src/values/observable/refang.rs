@@ -42,7 +42,7 @@ const SCHEMES: [(&str, &str); 8] = [
 /// Undoes defanging: `hxxp://evil[.]example`, `user (at) evil{dot}example`, `evil[.example`.
 pub(super) fn refang(text: &str) -> String {
     let plain = match text.bytes().any(|byte| matches!(byte, b'[' | b']' | b'{' | b'(' | b'\\')) {
-        true => replace_partial_forms(&replace_bracketed_symbols(&join_defanged_value(text))),
+        true => refang_partial_forms(&replace_bracketed_symbols(&join_defanged_value(text))),
         false => text.to_owned(),
     };
     let Some((scheme, rest)) = plain.split_once("://") else { return plain };
@@ -64,7 +64,7 @@ pub(crate) fn join_defanged_value(text: &str) -> Cow<'_, str> {
     if joined.contains("[.] ") { joined.replace("[.] ", "[.]").into() } else { joined }
 }
 
-fn replace_partial_forms(text: &str) -> String {
+fn refang_partial_forms(text: &str) -> String {
     // Keep the backslash in `?file=..\.env`, unless the host shows that the URL is a regular expression.
     let host = text.split_once("://").map_or(text, |(_, rest)| rest).split(['/', '?', '#']).next().unwrap_or_default();
     let is_escaped = host.contains("\\.");

@@ -39,7 +39,7 @@ impl SearchValue {
         if let Some(domain) = parse_wildcard_domain(&refang::strip_invisible(text)) {
             return Self { first: SearchTarget::Below(domain), others: Vec::new() };
         }
-        let value = Observable::read_value(text);
+        let value = Observable::parse_possibly_composite(text);
         let mut others = Vec::from_iter(unusual_spelling_as_text(text, &value));
         if let Observable::Network(network) = value {
             return Self { first: SearchTarget::Network(network), others };

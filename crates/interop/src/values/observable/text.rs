@@ -6,7 +6,7 @@ use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::schema::{FieldRoles, Schema, ValueKind};
 
 use super::{Observable, join_defanged};
-use crate::values::background::{is_background, is_from_attack};
+use crate::values::background::{is_background, is_from_mitre_attack};
 use crate::values::fields::texts;
 
 /// The shortest digest, MD5, in hexadecimal digits.
@@ -39,7 +39,7 @@ fn find_observables_in_words(text: &str) -> impl Iterator<Item = Observable> {
 /// Background mentions none, except for the addresses and hashes in a text that may be the author's own, such as advice to block one.
 pub fn mentioned_in(schema: &dyn Schema, unit: &Unit) -> Vec<Observable> {
     let is_background = is_background(unit);
-    if is_background && is_from_attack(unit) {
+    if is_background && is_from_mitre_attack(unit) {
         return Vec::new();
     }
     let is_text = schema.value_type(unit).is_some_and(|it| it.single() == Some(ValueKind::Text));

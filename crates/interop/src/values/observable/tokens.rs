@@ -90,7 +90,7 @@ impl<'t> Tokens<'t> {
         let mut characters = self.decode_characters_from(start);
         while candidate.len() <= ADDRESS_CHARS_MAX {
             let next = characters.next();
-            if next.is_none_or(|(character, _)| !is_word(character)) {
+            if next.is_none_or(|(character, _)| !is_word_character(character)) {
                 possible_ends.push((candidate.len(), offset));
             }
             match next {
@@ -165,8 +165,8 @@ impl<'t> Tokens<'t> {
 
         // Words and white space run on. A symbol takes only its combining marks.
         let continues: fn(char) -> bool = match first {
-            _ if is_word(first) => is_word,
-            _ if is_space(first) => is_space,
+            _ if is_word_character(first) => is_word_character,
+            _ if is_word_separator(first) => is_word_separator,
             _ => is_combining_mark,
         };
         let mut text = String::from(first);
@@ -190,7 +190,7 @@ impl<'t> Tokens<'t> {
             TokenKind::Separator
         };
 
-        if is_space(first) {
+        if is_word_separator(first) {
             text = " ".to_owned();
         } else if !text.is_ascii() && !self.is_decoded {
             // Unicode normalisation can turn one token into several.
@@ -236,13 +236,13 @@ fn decode_first_character(text: &str) -> Option<(char, usize)> {
     let decoded = match first {
         // The usual case: no encoding begins with these.
         'a'..='z' | 'A'..='Z' | '0'..='9' => return Some((first, 1)),
-        '%' => percent_encoded(text),
+        '%' => decode_leading_percent_escape(text),
         _ => refang::match_symbol_at_start(text).and_then(|(plain, length)| Some((plain.parse().ok()?, length))),
     };
     Some(decoded.unwrap_or((first, first.len_utf8())))
 }
 
-fn percent_encoded(text: &str) -> Option<(char, usize)> {
+fn decode_leading_percent_escape(text: &str) -> Option<(char, usize)> {
     let byte = |[percent, high, low]: &[u8; 3]| {
         if *percent != b'%' {
             return None;
@@ -255,13 +255,13 @@ fn percent_encoded(text: &str) -> Option<(char, usize)> {
     Some((character, 3 * character.len_utf8()))
 }
 
-fn is_word(character: char) -> bool {
+fn is_word_character(character: char) -> bool {
     // Ligatures and full-width forms are Latin letters and digits.
     let is_spaced = character < UNSPACED_SCRIPTS || matches!(character, '\u{fb00}'..='\u{fb06}' | '０'..='ｚ');
     (character.is_alphanumeric() && is_spaced) || (!character.is_ascii() && is_combining_mark(character))
 }
 
-fn is_space(character: char) -> bool {
+fn is_word_separator(character: char) -> bool {
     character.is_whitespace() || character.is_control() || character == '_'
 }
 

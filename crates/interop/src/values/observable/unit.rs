@@ -76,7 +76,7 @@ pub fn spellings(type_name: &str, value: &str) -> Vec<String> {
 /// The inverse of [`spellings`]: a value that is spelled like `text` has one of these observables, whatever its type.
 pub fn readings(text: &str) -> impl Iterator<Item = Observable> + use<> {
     let system = identifier::parse_bare_asn(text.trim()).map(Observable::AutonomousSystem);
-    let value = Observable::read_value(text);
+    let value = Observable::parse_possibly_composite(text);
     let written = unusual_spelling_as_text(text, &value);
     [value, Observable::file_name(text)].into_iter().chain(system).chain(written)
 }
@@ -103,8 +103,8 @@ fn split_pair(first: ValueKind, value: &str) -> Option<(&str, &str)> {
 /// The observables of a value, without their parts, such as the host of a URL.
 pub(crate) fn parse_typed_value(ValueType { kind, second, .. }: ValueType, value: &str) -> Vec<Observable> {
     let Some(second_kind) = second else { return vec![parse_as_kind(kind, value)] };
-    let Some((left, right)) = split_pair(kind, value) else { return vec![Observable::read_value(value)] };
-    vec![parse_as_kind(kind, left), parse_as_kind(second_kind, right), Observable::read_value(value)]
+    let Some((left, right)) = split_pair(kind, value) else { return vec![Observable::parse_possibly_composite(value)] };
+    vec![parse_as_kind(kind, left), parse_as_kind(second_kind, right), Observable::parse_possibly_composite(value)]
 }
 
 pub(super) fn parse_as_misp_type(type_name: &str, value: &str) -> Observable {
@@ -116,7 +116,7 @@ fn parse_as_kind(kind: ValueKind, value: &str) -> Observable {
         ValueKind::FileName => Observable::file_name(value),
         ValueKind::AutonomousSystem => identifier::parse_bare_asn(value.trim())
             .map_or_else(|| Observable::read(value), Observable::AutonomousSystem),
-        _ => Observable::read_value(value),
+        _ => Observable::parse_possibly_composite(value),
     }
 }
 

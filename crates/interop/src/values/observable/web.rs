@@ -72,7 +72,7 @@ fn normalise_escapes(text: &str) -> String {
     for c in text.chars() {
         out.push(c);
         // Matching at the end of the output also catches escapes that decoding creates.
-        while let Some((start, byte)) = escape_at_end(&out) {
+        while let Some((start, byte)) = parse_trailing_percent_escape(&out) {
             out.truncate(start);
             if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'~') {
                 out.push(char::from(byte));
@@ -85,7 +85,7 @@ fn normalise_escapes(text: &str) -> String {
     out
 }
 
-fn escape_at_end(text: &str) -> Option<(usize, u8)> {
+fn parse_trailing_percent_escape(text: &str) -> Option<(usize, u8)> {
     let start = text.len().checked_sub(3)?;
     let digits = text.get(start..)?.strip_prefix('%')?;
     let is_hex = digits.bytes().all(|c| c.is_ascii_hexdigit());

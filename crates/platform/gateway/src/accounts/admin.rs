@@ -42,7 +42,7 @@ impl AccountAdmin {
     /// Adds, changes or removes one account, and logs that the operator with Unix user id `uid` did so.
     ///
     /// Returns the account's summary, and its new API key if one was generated.
-    pub fn apply_request(&self, uid: u32, request: AccountRequest) -> Result<AccountList> {
+    pub fn apply_and_log_account_change(&self, uid: u32, request: AccountRequest) -> Result<AccountList> {
         let accounts = &self.accounts;
         let now = self.hub.now();
         check_requested_rights(&request)?;
@@ -110,7 +110,7 @@ impl AccountAdmin {
 
         // Only the key's digest is stored, so this response is the one chance to read the key.
         let accounts = vec![summarise_account(&account, &self.hub.membership())];
-        Ok(AccountList { accounts, key: key.map(|key| key.reveal().to_owned()), total: None })
+        Ok(AccountList { accounts, key: key.map(|key| key.expose_plaintext().to_owned()), total: None })
     }
 
     /// Sets or removes an account's e-mail address.
@@ -143,7 +143,7 @@ impl AccountAdmin {
         let expires = compute_expiry(now, days, key_days_max(officer))?;
         let (key, entry) = generate_key(now, expires, scope)?;
 
-        let changed = self.accounts.change(&id, |account| replace_keys(account, entry, now, at_once))?;
+        let changed = self.accounts.change(&id, |account| add_key_and_expire_old(account, entry, now, at_once))?;
         Ok((changed, key))
     }
 
@@ -230,14 +230,14 @@ pub(super) const fn to_key_scope(read_only: bool) -> KeyScope {
 }
 
 /// Adds a key; the old ones expire at once or after the overlap.
-pub(super) fn replace_keys(account: &mut Account, key: AccountKey, now: UnixSeconds, at_once: bool) {
+pub(super) fn add_key_and_expire_old(account: &mut Account, key: AccountKey, now: UnixSeconds, at_once: bool) {
     let others_end = if at_once { now } else { UnixSeconds(now.0.saturating_add(OVERLAP_S)) };
     account.keys.iter_mut().for_each(|key| key.expires = key.expires.min(others_end));
     account.keys.retain(|key| now < key.expires);
     account.keys.push(key);
 }
 
-pub(super) fn new_key(now: UnixSeconds, days: u64, scope: KeyScope) -> Result<(ApiKey, AccountKey)> {
+pub(super) fn generate_key_with_lifetime(now: UnixSeconds, days: u64, scope: KeyScope) -> Result<(ApiKey, AccountKey)> {
     generate_key(now, compute_key_expiry(now, days)?, scope)
 }
 

@@ -30,7 +30,7 @@ impl ApiKey {
     }
 
     /// The plaintext key, to be shown to its owner.
-    pub(crate) fn reveal(&self) -> &str {
+    pub(crate) fn expose_plaintext(&self) -> &str {
         &self.0
     }
 
@@ -78,8 +78,8 @@ mod tests {
     fn a_key_has_40_characters_and_is_found_by_its_digest() {
         let one = ApiKey::generate().unwrap();
         let other = ApiKey::generate().unwrap();
-        assert_eq!(one.reveal().len(), 40);
-        assert_eq!(KeyDigest::from_presented_key(one.reveal()), Some(one.digest()));
+        assert_eq!(one.expose_plaintext().len(), 40);
+        assert_eq!(KeyDigest::from_presented_key(one.expose_plaintext()), Some(one.digest()));
         assert_ne!(one.digest(), other.digest());
     }
 

@@ -86,9 +86,9 @@ impl CsvColumn {
 }
 
 impl AccountAdmin {
-    /// Exports the constituents' accounts, without keys, as CSV for [`Self::import`]. An organisation's assets are in its first
+    /// Exports the constituents' accounts, without keys, as CSV for [`Self::import_accounts_file`]. An organisation's assets are in its first
     /// row. `search` works as in [`AccountQuery`].
-    pub fn export(&self, search: Option<String>) -> String {
+    pub fn export_constituents_csv(&self, search: Option<String>) -> String {
         let query = AccountQuery { search, kind: Some(AccountKind::Constituent), ..AccountQuery::default() };
         let snapshot = self.hub.membership();
         let mut organisations = BTreeSet::new();

@@ -9,7 +9,9 @@ use std::sync::Arc;
 use cresset_hub::access::AccountId;
 use cresset_hub::membership::MembershipSnapshot;
 
-use super::admin::{new_key, parse_account_id, replace_keys, summarise_account, to_key_scope};
+use super::admin::{
+    add_key_and_expire_old, generate_key_with_lifetime, parse_account_id, summarise_account, to_key_scope,
+};
 use super::error::Result;
 use super::{
     Account, AccountAdmin, AccountError, AccountIndex, AccountList, AccountPage, AccountSummary, Accounts,
@@ -52,7 +54,7 @@ impl AccountAdmin {
         self.check_colleague_limit(administrator)?;
 
         // The organisation and the kind of account come from the administrator, never from the request.
-        let (key, entry) = new_key(now, request.days, to_key_scope(request.read_only))?;
+        let (key, entry) = generate_key_with_lifetime(now, request.days, to_key_scope(request.read_only))?;
         let organisation = administrator.organisation.clone();
         let account = Account {
             need_to_know: request.need_to_know,
@@ -70,7 +72,7 @@ impl AccountAdmin {
         }
 
         let account = self.accounts.add(account)?;
-        Ok(self.log_and_report_change(administrator, &account, "added", Some(key.reveal().to_owned())))
+        Ok(self.log_and_report_change(administrator, &account, "added", Some(key.expose_plaintext().to_owned())))
     }
 
     /// Fails if the administrator's organisation has no room for another account.
@@ -106,10 +108,16 @@ impl AccountAdmin {
         }
 
         let now = self.hub.now();
-        let (key, entry) = new_key(now, request.days, to_key_scope(request.read_only))?;
-        let changed =
-            self.accounts.change(&colleague.id, |account| replace_keys(account, entry, now, request.at_once))?;
-        Ok(self.log_and_report_change(administrator, &changed, "given a new key", Some(key.reveal().to_owned())))
+        let (key, entry) = generate_key_with_lifetime(now, request.days, to_key_scope(request.read_only))?;
+        let changed = self
+            .accounts
+            .change(&colleague.id, |account| add_key_and_expire_old(account, entry, now, request.at_once))?;
+        Ok(self.log_and_report_change(
+            administrator,
+            &changed,
+            "given a new key",
+            Some(key.expose_plaintext().to_owned()),
+        ))
     }
 
     /// Disables a colleague's account. Only operators can re-enable accounts, so that an administrator cannot overrule them.

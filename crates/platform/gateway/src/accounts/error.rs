@@ -43,12 +43,14 @@ impl From<AccountError> for ServiceError {
             AccountError::File(error) => error.into(),
             AccountError::Randomness(_) => Self::internal(message),
             AccountError::NotFound => {
-                Self::not_found_text(message).hint("`cresset account list` shows the account ids")
+                Self::not_found_with_message(message).with_hint("`cresset account list` shows the account ids")
             }
-            AccountError::UnknownGroup(_) => Self::usage(message).hint("`cresset status` lists this hub's groups"),
-            AccountError::ConstituentPublishes => Self::usage(message)
-                .hint("with --contributes it submits events for you to publish: `cresset contribution list`"),
-            AccountError::Invalid(_) => Self::usage(message),
+            AccountError::UnknownGroup(_) => {
+                Self::usage_error(message).with_hint("`cresset status` lists this hub's groups")
+            }
+            AccountError::ConstituentPublishes => Self::usage_error(message)
+                .with_hint("with --contributes it submits events for you to publish: `cresset contribution list`"),
+            AccountError::Invalid(_) => Self::usage_error(message),
         }
     }
 }

@@ -63,7 +63,7 @@ impl AccountFiles {
     }
 
     /// Loads the accounts; missing files mean none. The snapshot is decoded again only if its digest has changed.
-    pub(super) fn read(&mut self) -> Result<Arc<AccountIndex>, DataDirError> {
+    pub(super) fn load_account_index(&mut self) -> Result<Arc<AccountIndex>, DataDirError> {
         // Read the changes first: if the snapshot is replaced in between, the new one already includes them.
         let changes = self.folder.read_optional(CHANGES, FILE_BYTES_MAX)?;
         let all = self.folder.read_optional(ALL, FILE_BYTES_MAX)?;
@@ -105,7 +105,7 @@ impl AccountFiles {
     }
 
     /// Stores a state that differs by `changed` from the one that was last read or written.
-    pub(super) fn write(&mut self, index: &Arc<AccountIndex>, mut changed: AccountChangeSet) -> Result<()> {
+    pub(super) fn store_changes(&mut self, index: &Arc<AccountIndex>, mut changed: AccountChangeSet) -> Result<()> {
         changed.accounts.extend(&self.changed.accounts);
         changed.organisations.extend(&self.changed.organisations);
         let is_few = !changed.erases && changed.count() * ACCOUNTS_PER_CHANGE <= index.count();

@@ -29,11 +29,11 @@ pub struct AccountQuery {
 impl AccountAdmin {
     /// Every account.
     pub fn list(&self) -> AccountList {
-        self.find(&AccountQuery::default())
+        self.list_matching_accounts(&AccountQuery::default())
     }
 
     /// The accounts that a query selects. If it asks for a page, the list also says how many match.
-    pub fn find(&self, query: &AccountQuery) -> AccountList {
+    pub fn list_matching_accounts(&self, query: &AccountQuery) -> AccountList {
         let snapshot = self.hub.membership();
         let matches = self.find_all_matches(query);
         let page = matches.iter().skip(query.offset).take(query.limit.unwrap_or(usize::MAX));

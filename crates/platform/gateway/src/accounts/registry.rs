@@ -28,7 +28,7 @@ impl Accounts {
         let folder: StateDirectory = folder.into();
         data_dir::create_private_directory(folder.directory())?;
         let mut files = AccountFiles::new(folder);
-        Ok(Self { index: RwLock::new(files.read()?), files: Mutex::new(files), revocations: None })
+        Ok(Self { index: RwLock::new(files.load_account_index()?), files: Mutex::new(files), revocations: None })
     }
 
     /// Like [`Accounts::open`], for the process that changes accounts. It records revoked accounts and keys, with a copy in
@@ -36,30 +36,33 @@ impl Accounts {
     pub fn open_as_writer(folder: impl Into<StateDirectory>, local: impl Into<StateDirectory>) -> Result<Self> {
         let files = RevocationFiles { accounts: folder.into(), local: local.into() };
         let accounts = Self::open(files.accounts.clone())?;
-        let mut revocations = files.read()?;
+        let mut revocations = files.read_merged_lists()?;
 
-        let revived = accounts.find_revived(&mut revocations);
+        let revived = accounts.find_accounts_violating_revocations(&mut revocations);
         if let Err(error) = files.write(&revocations) {
             tracing::warn!(%error, "cannot update the list of revoked accounts");
         }
 
         if !revived.is_empty() {
             tracing::warn!("a restore brought back accounts or keys that were revoked; they are revoked again");
-            accounts.revoke_again(revived)?;
+            accounts.reapply_revocations(revived)?;
         }
 
         Ok(Self { revocations: Some(files), ..accounts })
     }
 
     /// Finds the accounts that differ from what `revocations` allows, each with its allowed state (`None` if removed).
-    fn find_revived(&self, revocations: &mut AccountRevocationList) -> Vec<(AccountId, Option<Account>)> {
+    fn find_accounts_violating_revocations(
+        &self,
+        revocations: &mut AccountRevocationList,
+    ) -> Vec<(AccountId, Option<Account>)> {
         let stored = self.snapshot();
         let mut revived = Vec::new();
         for account in stored.all() {
             let allowed = revocations.apply_to(Account::clone(account));
             if let Some(allowed) = &allowed {
                 // Add disabled accounts that the list does not have yet.
-                revocations.record(allowed, Some(allowed));
+                revocations.record_revocations(allowed, Some(allowed));
             }
             if allowed.as_ref() != Some(&**account) {
                 revived.push((account.id, allowed));
@@ -69,11 +72,11 @@ impl Accounts {
     }
 
     /// Resets each account to its allowed state, or removes it, in one transaction.
-    fn revoke_again(&self, revived: Vec<(AccountId, Option<Account>)>) -> Result<()> {
+    fn reapply_revocations(&self, revived: Vec<(AccountId, Option<Account>)>) -> Result<()> {
         self.run_transaction(|transaction| {
             for (id, allowed) in revived {
                 if let Some(account) = allowed {
-                    transaction.put(account)?;
+                    transaction.validate_and_upsert(account)?;
                 } else {
                     transaction.remove(&id)?;
                 }
@@ -85,7 +88,7 @@ impl Accounts {
     /// Reads the files again, after another process has changed them.
     pub fn reload(&self) -> Result<()> {
         let mut files = self.files.lock();
-        self.replace_snapshot(files.read()?);
+        self.replace_snapshot(files.load_account_index()?);
         Ok(())
     }
 
@@ -123,15 +126,15 @@ impl Accounts {
         }
 
         if let Some(lists) = &self.revocations {
-            let mut revocations = lists.read()?;
+            let mut revocations = lists.read_merged_lists()?;
             for old in changed.accounts.iter().filter_map(|id| before.get(id)) {
-                revocations.record(old, after.get(&old.id).map(Arc::as_ref));
+                revocations.record_revocations(old, after.get(&old.id).map(Arc::as_ref));
             }
             lists.write(&revocations)?;
         }
 
         let after = after.into_snapshot();
-        files.write(&after, changed)?;
+        files.store_changes(&after, changed)?;
         self.replace_snapshot(after);
         Ok(outcome)
     }
@@ -145,6 +148,6 @@ impl Accounts {
 
 fn put_account(edit: &mut AccountTransaction, account: Account) -> Result<Account> {
     let id = account.id;
-    edit.put(account)?;
+    edit.validate_and_upsert(account)?;
     edit.index().get(&id).map(|stored| Account::clone(stored)).ok_or(AccountError::NotFound)
 }

@@ -48,7 +48,7 @@ pub(super) struct RevocationFiles {
 
 impl AccountRevocationList {
     /// Records any revocations caused by a change. `after` is `None` if the account was removed.
-    pub(super) fn record(&mut self, before: &Account, after: Option<&Account>) {
+    pub(super) fn record_revocations(&mut self, before: &Account, after: Option<&Account>) {
         let mut entry = self.0.remove(&before.id).unwrap_or_default();
         match after {
             None => entry = AccountRevocation { removed: true, ..AccountRevocation::default() },
@@ -92,7 +92,7 @@ impl AccountRevocationList {
     }
 
     /// Writes the list, unless the file is up to date: a hub must be able to start on a full disk.
-    fn write(&self, folder: &StateDirectory, name: &str) -> Result<(), DataDirError> {
+    fn write_if_changed(&self, folder: &StateDirectory, name: &str) -> Result<(), DataDirError> {
         if Self::read(folder, name).is_ok_and(|stored| stored == *self) {
             return Ok(());
         }
@@ -129,7 +129,7 @@ impl AccountRevocation {
 
 impl RevocationFiles {
     /// Merges both lists. A damaged local copy must not stop the hub or prevent disabling an account.
-    pub(super) fn read(&self) -> Result<AccountRevocationList, DataDirError> {
+    pub(super) fn read_merged_lists(&self) -> Result<AccountRevocationList, DataDirError> {
         let local = AccountRevocationList::read(&self.local, COPY).unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot read the copy of the list of revoked accounts; after a restore, check the accounts");
             AccountRevocationList::default()
@@ -139,8 +139,8 @@ impl RevocationFiles {
 
     /// Writes the list and its local copy. A failure of the copy is only logged, so that accounts can still be disabled.
     pub(super) fn write(&self, revocations: &AccountRevocationList) -> Result<(), DataDirError> {
-        revocations.write(&self.accounts, FILE)?;
-        if let Err(error) = revocations.write(&self.local, COPY) {
+        revocations.write_if_changed(&self.accounts, FILE)?;
+        if let Err(error) = revocations.write_if_changed(&self.local, COPY) {
             tracing::warn!(%error, "cannot copy the list of revoked accounts; a restore could enable them again");
         }
         Ok(())
@@ -149,7 +149,9 @@ impl RevocationFiles {
 
 /// Merges a backup's list of revoked accounts and keys into this machine's list in `local`.
 pub fn merge_backup_revocations(backup: &StateDirectory, local: &StateDirectory) -> Result<(), DataDirError> {
-    AccountRevocationList::read(local, COPY)?.merge(AccountRevocationList::read(backup, FILE)?).write(local, COPY)
+    AccountRevocationList::read(local, COPY)?
+        .merge(AccountRevocationList::read(backup, FILE)?)
+        .write_if_changed(local, COPY)
 }
 
 #[cfg(test)]
@@ -159,7 +161,7 @@ mod tests {
     use cresset_protocol::ids::ObjectUuid;
 
     use super::*;
-    use crate::accounts::admin::{new_key, replace_keys};
+    use crate::accounts::admin::{add_key_and_expire_old, generate_key_with_lifetime};
     use crate::accounts::{Accounts, KeyScope, Organisation};
 
     const NOW: UnixSeconds = UnixSeconds(1_790_000_000);
@@ -171,7 +173,7 @@ mod tests {
     fn add(accounts: &Accounts, name: &str) -> Account {
         let organisation =
             Organisation { uuid: ObjectUuid([1; 16]), name: "CERT".into(), sector: None, public_body: true };
-        let keys = vec![new_key(NOW, 90, KeyScope::Full).unwrap().1];
+        let keys = vec![generate_key_with_lifetime(NOW, 90, KeyScope::Full).unwrap().1];
         let account = Account { keys, ..Account::for_connector(name, organisation) };
         accounts.add(account.clone()).unwrap();
         account
@@ -195,8 +197,8 @@ mod tests {
         copy(&national, &older);
         accounts.change(&all[0].id, |account| account.disabled = Some(NOW)).unwrap();
         accounts.remove(&all[1].id).unwrap();
-        let key = new_key(NOW, 90, KeyScope::Full).unwrap().1;
-        accounts.change(&all[2].id, |account| replace_keys(account, key, NOW, true)).unwrap();
+        let key = generate_key_with_lifetime(NOW, 90, KeyScope::Full).unwrap().1;
+        accounts.change(&all[2].id, |account| add_key_and_expire_old(account, key, NOW, true)).unwrap();
         copy(&national, &newer);
         let working_after_restore = |machine| {
             copy(&older, &national);

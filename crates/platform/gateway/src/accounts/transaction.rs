@@ -42,7 +42,7 @@ impl AccountTransaction {
     }
 
     /// Validates an account, and adds it or replaces the one with the same id.
-    pub(super) fn put(&mut self, account: Account) -> Result<(), AccountError> {
+    pub(super) fn validate_and_upsert(&mut self, account: Account) -> Result<(), AccountError> {
         validate_account(&account)?;
         if let Some(credential) = self.index.find_duplicate_credential(&account) {
             return Err(AccountError::invalid(format!("another account has this {credential}")));

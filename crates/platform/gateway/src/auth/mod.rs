@@ -105,7 +105,7 @@ impl Authenticator {
             None => Ok(None),
         };
         let Ok(Some(identity)) = identified else {
-            return Err(self.reject_unidentified(info.client, identified.err()));
+            return Err(self.count_failure_and_reject(info.client, identified.err()));
         };
 
         if !self.requests.try_acquire(&identity.account.id) {
@@ -118,7 +118,7 @@ impl Authenticator {
     }
 
     /// Counts a failed authentication against the client's address, and returns the error to respond with.
-    fn reject_unidentified(&self, client: Option<IpAddr>, token_error: Option<TokenError>) -> HttpError {
+    fn count_failure_and_reject(&self, client: Option<IpAddr>, token_error: Option<TokenError>) -> HttpError {
         // Only failures are limited by address, so that key guessing from a shared address does not lock out valid keys.
         if let Some(client) = client
             && !self.failures.try_acquire(&client_prefix(client))
@@ -242,11 +242,11 @@ pub(crate) async fn authenticate(State(auth): State<Arc<Authenticator>>, request
         }
         Err(error) => {
             let error = add_challenge(error, &request, &path);
-            ("-".to_owned(), close_connection(auth.errors.render(&error, &path)).await)
+            ("-".to_owned(), with_connection_close(auth.errors.render(&error, &path)).await)
         }
     };
 
-    log_request(info, &account, started, &mut response);
+    log_and_add_request_id(info, &account, started, &mut response);
     response
 }
 
@@ -266,7 +266,7 @@ async fn run_as_account(
     request.extensions_mut().insert(scope);
 
     // A response is replaced by an error if too many large ones are still unread.
-    let response = auth.responses.send(next.run(request).await, caller).await;
+    let response = auth.responses.limit_response(next.run(request).await, caller).await;
     response.unwrap_or_else(|| auth.errors.render(&unread_responses_error(), path))
 }
 
@@ -283,7 +283,7 @@ fn rate_limit_error() -> HttpError {
 }
 
 /// Logs a finished request under a new id, and adds that id to the response.
-fn log_request(info: RequestInfo, account: &str, started: Instant, response: &mut Response) {
+fn log_and_add_request_id(info: RequestInfo, account: &str, started: Instant, response: &mut Response) {
     let status = response.status().as_u16();
     let ms = started.elapsed().as_millis() as u64;
     let RequestInfo { client, method, route, .. } = info;
@@ -309,7 +309,7 @@ fn unread_responses_error() -> HttpError {
 }
 
 /// Only authenticated callers may keep a connection open.
-pub(crate) async fn close_connection(mut response: Response) -> Response {
+pub(crate) async fn with_connection_close(mut response: Response) -> Response {
     response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     response
 }
@@ -340,10 +340,10 @@ mod tests {
             };
             accounts.snapshot().find_by_key(&digest, UnixSeconds(now)).map(|(account, _)| account.id)
         };
-        assert_eq!(found("authorization", key.reveal(), 99), Some(analyst.id));
-        assert_eq!(found("authorization", &format!("Bearer {}", key.reveal()), 99), Some(analyst.id));
+        assert_eq!(found("authorization", key.expose_plaintext(), 99), Some(analyst.id));
+        assert_eq!(found("authorization", &format!("Bearer {}", key.expose_plaintext()), 99), Some(analyst.id));
         let basic = |pair: String| format!("Basic {}", BASE64.encode(pair.as_bytes()));
-        let text = key.reveal();
+        let text = key.expose_plaintext();
         for value in [basic(format!("siem:{text}")), basic(format!("{text}:")), format!("basic {text}")] {
             assert_eq!(found("authorization", &value, 99), Some(analyst.id), "{value}");
         }
@@ -351,12 +351,12 @@ mod tests {
             assert_eq!(found("authorization", &value, 99), None, "{value}");
         }
         assert_eq!(found("authorization", &format!("Token {text}"), 99), Some(analyst.id));
-        assert_eq!(found("x-misp-auth", key.reveal(), 99), Some(analyst.id));
-        assert_eq!(found("authorization", key.reveal(), 100), None);
-        assert_eq!(found("authorization", ApiKey::generate().unwrap().reveal(), 99), None);
+        assert_eq!(found("x-misp-auth", key.expose_plaintext(), 99), Some(analyst.id));
+        assert_eq!(found("authorization", key.expose_plaintext(), 100), None);
+        assert_eq!(found("authorization", ApiKey::generate().unwrap().expose_plaintext(), 99), None);
 
         accounts.change(&analyst.id, |account| account.disabled = Some(UnixSeconds(50))).unwrap();
-        assert_eq!(found("authorization", key.reveal(), 99), None);
+        assert_eq!(found("authorization", key.expose_plaintext(), 99), None);
         let reopened = Accounts::open(folder.path()).unwrap();
         assert!(reopened.snapshot().all().all(|account| account.id == analyst.id && !account.is_enabled()));
         accounts.remove(&analyst.id).unwrap();

@@ -13,6 +13,6 @@ pub use read::read_body;
 pub use throughput::MinThroughput;
 
 /// Whether the path accepts very large uploads. These have no response deadline; the handler aborts them if they stall.
-pub(crate) fn is_upload(path: &str) -> bool {
+pub(crate) fn is_large_upload_path(path: &str) -> bool {
     path.starts_with("/attachments/uploads/")
 }

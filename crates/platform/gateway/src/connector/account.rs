@@ -53,7 +53,7 @@ impl Diagnostic for AccountPinError {
 
 impl AccountPin {
     /// Resolves `setting`, a name or id, and pins the result. The caller must check that the account is enabled.
-    pub fn resolve(&mut self, accounts: &AccountIndex, setting: &str) -> Result<Arc<Account>, AccountPinError> {
+    pub fn resolve_and_pin(&mut self, accounts: &AccountIndex, setting: &str) -> Result<Arc<Account>, AccountPinError> {
         let pinned = self.id.as_deref().and_then(AccountId::parse).and_then(|id| accounts.get(&id));
         if self.id.is_some() && !setting.is_empty() && self.setting == setting {
             return pinned.cloned().ok_or_else(|| AccountPinError::Removed(setting.to_owned()));

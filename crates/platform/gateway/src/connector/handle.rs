@@ -77,7 +77,7 @@ impl ConnectorHandle {
 
     /// Sets or clears an error that affects only individual items. It is reported like a failure, but causes no back-off, and a
     /// successful step does not clear it.
-    pub fn set_problem(&self, problem: Option<Problem>) {
+    pub fn set_item_problem(&self, problem: Option<Problem>) {
         self.0.state.lock().problem = problem;
     }
 
@@ -93,8 +93,8 @@ impl ConnectorHandle {
     }
 
     /// Runs an operator's command between two steps, whatever the schedule says, and records its outcome in the health. It also works
-    /// without [`run`](super::run). A step must not call it.
-    pub async fn run_now<T>(
+    /// without [`run`](super::run_connectors_until_stopped). A step must not call it.
+    pub async fn run_operator_command<T>(
         &self,
         work: impl Future<Output = Result<T, ConnectorFailure>>,
     ) -> Result<T, ConnectorFailure> {
@@ -124,7 +124,7 @@ impl ConnectorHandle {
     }
 
     /// Returns when a step may be due.
-    pub(super) async fn wait(&self) {
+    pub(super) async fn wait_for_next_step(&self) {
         let next = self.0.state.lock().timer.next_step_time();
         let _ = tokio::time::timeout_at(next, self.0.rescheduled.notified()).await;
     }

@@ -2,7 +2,7 @@
 //!
 //! A [`Connector`] implements one step. The runner schedules the steps and tracks their health for status, console and metrics. A
 //! gateway creates a [`ConnectorHandle`] for each connector, reports [`ConnectorHandle::status`] in
-//! [`HubFeature::targets`](crate::HubFeature::targets), and calls [`run`].
+//! [`HubFeature::targets`](crate::HubFeature::targets), and calls [`run_connectors_until_stopped`].
 
 mod account;
 mod failure;
@@ -31,7 +31,7 @@ const BACKLOG_INTERVAL: Duration = Duration::from_secs(1);
 pub trait Connector: Send + 'static {
     /// Does one bounded piece of work, and stores its position after the work is durable. The future may be dropped at any `await`.
     ///
-    /// An error in a single item is not a [`ConnectorFailure`]: continue with the others, and report it with [`ConnectorHandle::set_problem`].
+    /// An error in a single item is not a [`ConnectorFailure`]: continue with the others, and report it with [`ConnectorHandle::set_item_problem`].
     fn step(&mut self, trigger: StepTrigger) -> impl Future<Output = Result<StepProgress, ConnectorFailure>> + Send;
 
     /// Called every second during a back-off, for a connector whose backlog grows meanwhile. It must not contact the peer.
@@ -41,7 +41,10 @@ pub trait Connector: Send + 'static {
 /// Runs each connector on a task of its own until `stop` is cancelled, and returns when all have ended.
 ///
 /// Shutdown waits for a step inside `block_in_place`, so a long-running step must check `stop` itself.
-pub async fn run<C: Connector>(connectors: Vec<(ConnectorHandle, C)>, stop: CancellationToken) {
+pub async fn run_connectors_until_stopped<C: Connector>(
+    connectors: Vec<(ConnectorHandle, C)>,
+    stop: CancellationToken,
+) {
     let mut tasks = JoinSet::new();
     for (handle, connector) in connectors.into_iter().filter(|(handle, _)| !handle.is_manual()) {
         tasks.spawn_boxed(run_steps(handle, connector));
@@ -67,9 +70,9 @@ async fn run_steps<C: Connector>(handle: ConnectorHandle, mut connector: C) {
 
         if handle.failure().is_some() {
             connector.refresh_backlog();
-            let _ = tokio::time::timeout(BACKLOG_INTERVAL, handle.wait()).await;
+            let _ = tokio::time::timeout(BACKLOG_INTERVAL, handle.wait_for_next_step()).await;
         } else {
-            handle.wait().await;
+            handle.wait_for_next_step().await;
         }
     }
 }

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use super::schedule::ConnectorTimer;
 use super::{
     Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, RETRY_AFTER_MAX, StepProgress, StepTrigger,
-    parse_retry_after, run,
+    parse_retry_after, run_connectors_until_stopped,
 };
 use crate::TargetStatus;
 
@@ -136,7 +136,10 @@ async fn failures_and_panics_show_in_the_health_until_a_success() {
     };
     let stop = CancellationToken::new();
     let manual = handle(0);
-    let running = cresset_tasks::spawn(run(vec![scripted(handle(1)), scripted(manual.clone())], stop.clone()));
+    let running = cresset_tasks::spawn(run_connectors_until_stopped(
+        vec![scripted(handle(1)), scripted(manual.clone())],
+        stop.clone(),
+    ));
     let mut health = Vec::new();
     for _ in 0..5 {
         let status = reports.recv().await.unwrap();
@@ -156,9 +159,9 @@ async fn failures_and_panics_show_in_the_health_until_a_success() {
 #[tokio::test]
 async fn commands_count_in_the_health_and_a_problem_outlasts_a_success() {
     let handle = handle(0);
-    handle.set_problem(Some(Problem::new("one item is rejected")));
-    assert!(handle.run_now(async { Err::<(), _>(Problem::new("refused").into()) }).await.is_err());
+    handle.set_item_problem(Some(Problem::new("one item is rejected")));
+    assert!(handle.run_operator_command(async { Err::<(), _>(Problem::new("refused").into()) }).await.is_err());
     assert_eq!(handle.status().error, Some(Problem::new("refused")));
-    assert_eq!(handle.run_now(async { Ok(7) }).await, Ok(7));
+    assert_eq!(handle.run_operator_command(async { Ok(7) }).await, Ok(7));
     assert_eq!((handle.status().error, handle.failure()), (Some(Problem::new("one item is rejected")), None));
 }

@@ -32,9 +32,14 @@ pub(super) struct WriterAnnouncement {
 
 /// Announces to gateway processes that the listener `name` is at `host`, and makes it accept forwarded requests. A listener without
 /// TLS is not announced. This call blocks.
-pub fn announce(storage: &GatewayStorage, name: &str, host: &str, listener: Listener) -> Result<Listener, StoreError> {
+pub fn announce_and_accept_forwarding(
+    storage: &GatewayStorage,
+    name: &str,
+    host: &str,
+    listener: Listener,
+) -> Result<Listener, StoreError> {
     if listener.certificate.is_empty() {
-        return open_announcement_store(storage).apply([(name.to_owned(), None)]).map(|()| listener);
+        return open_announcement_store(storage).commit_changes([(name.to_owned(), None)]).map(|()| listener);
     }
 
     let mut secret = [0; 32];
@@ -53,7 +58,7 @@ pub fn announce(storage: &GatewayStorage, name: &str, host: &str, listener: List
 }
 
 pub(super) fn open_announcement_store(storage: &GatewayStorage) -> KeyValueStore {
-    storage.key_values(Dataset::WriterAddresses).to_encrypted()
+    storage.key_value_store(Dataset::WriterAddresses).to_encrypted()
 }
 
 impl WriterAnnouncement {

@@ -11,6 +11,6 @@ mod routing;
 mod tests;
 mod writer;
 
-pub use announcement::announce;
+pub use announcement::announce_and_accept_forwarding;
 pub use routing::{ReadOnlyDatabaseView, forward_all, forward_writes};
 pub use writer::WriterClient;

@@ -13,7 +13,7 @@ use cresset_policy::ClientKind;
 
 use super::writer::WriterClient;
 use crate::accounts::KeyScope;
-use crate::auth::{RouteScopes, close_connection};
+use crate::auth::{RouteScopes, with_connection_close};
 use crate::body::{StreamingBodyMarker, read_body};
 use crate::error::{ErrorFormats, HttpError};
 use crate::feature::HubFeature;
@@ -46,7 +46,7 @@ struct ForwardingState {
     errors: ErrorFormats,
 }
 
-/// Wraps the [`router`](crate::router) of a gateway process, so that every request that writes goes to the writer.
+/// Wraps the [`router`](crate::build_api_router) of a gateway process, so that every request that writes goes to the writer.
 pub fn forward_writes(
     routes: Router,
     scopes: RouteScopes,
@@ -73,7 +73,7 @@ async fn route_request(State(routing): State<Arc<ForwardingState>>, request: Req
         _ if path.starts_with(ATTACHMENTS) => routing.forward_write(request).await,
         None | Some(LIVE) => Ok(next.run(request).await),
         Some(route) if routing.scopes.allows(request.method(), route, ClientKind::Person, KeyScope::Read) => {
-            routing.serve_read(request, next).await
+            routing.serve_read_or_forward(request, next).await
         }
         Some(_) => routing.forward_write(request).await,
     };
@@ -92,7 +92,7 @@ impl ForwardingState {
 
     /// Serves a read from this process's read-only view. If the handler tries to write, for example to the access
     /// log, repeats the request at the writer process.
-    async fn serve_read(&self, request: Request, next: Next) -> Result<Response, HttpError> {
+    async fn serve_read_or_forward(&self, request: Request, next: Next) -> Result<Response, HttpError> {
         // The body is buffered so that the request can be repeated. A large one goes straight to the writer.
         let may_be_large = request.body().size_hint().upper().is_none_or(|bytes| bytes > READ_BODY_BYTES_MAX as u64);
         if may_be_large {
@@ -121,7 +121,7 @@ impl ForwardingState {
         }
 
         // The handler succeeded without its write, so the local response is a valid fallback. TLP:RED reads never succeed that way.
-        Ok(self.try_writer(copy_request()).await.unwrap_or(local))
+        Ok(self.try_forward_to_writer(copy_request()).await.unwrap_or(local))
     }
 
     /// Refuses to serve from a view that lags behind the database.
@@ -135,7 +135,7 @@ impl ForwardingState {
     }
 
     /// Returns the writer's response, unless the writer fails or takes too long.
-    async fn try_writer(&self, request: Request) -> Option<Response> {
+    async fn try_forward_to_writer(&self, request: Request) -> Option<Response> {
         match tokio::time::timeout(RECORD_TIMEOUT, self.writer.send(request)).await {
             Ok(Ok(response)) if !response.status().is_server_error() => Some(response),
             _ => None,
@@ -147,7 +147,7 @@ async fn render_result(response: Result<Response, HttpError>, errors: &ErrorForm
     match response {
         Ok(response) => response,
         Err(error) => {
-            let mut response = close_connection(errors.render(&error, path)).await;
+            let mut response = with_connection_close(errors.render(&error, path)).await;
             if response.status().is_server_error() {
                 response.headers_mut().insert(header::RETRY_AFTER, RETRY_AFTER);
             }

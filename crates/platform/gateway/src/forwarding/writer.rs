@@ -12,7 +12,7 @@ use reqwest::Client;
 use reqwest::redirect::Policy;
 
 use super::announcement::{WriterAnnouncement, open_announcement_store};
-use crate::body::is_upload;
+use crate::body::is_large_upload_path;
 use crate::error::HttpError;
 use crate::listener::HEADERS_TIMEOUT;
 use crate::outbound::pinned_tls_config;
@@ -52,7 +52,7 @@ impl WriterClient {
     pub(super) async fn send(&self, request: Request) -> Result<Response, HttpError> {
         let connection = cresset_tasks::block_in_place(|| self.get_or_create_connection())?;
         let outgoing = connection.build_request(request);
-        let response = outgoing.send().await.map_err(|error| connection.report_failure(error))?;
+        let response = outgoing.send().await.map_err(|error| connection.log_and_convert_error(error))?;
 
         let mut response = Response::from(response).map(Body::new);
         response.headers_mut().remove(header::TRANSFER_ENCODING);
@@ -91,7 +91,7 @@ impl WriterHttpConnection {
         let target = request.uri().path_and_query().map(|target| target.as_str()).filter(|path| path.starts_with('/'));
         let url = format!("{}{}", self.announcement.url, target.unwrap_or("/"));
 
-        let client = if is_upload(request.uri().path()) { &self.uploader } else { &self.client };
+        let client = if is_large_upload_path(request.uri().path()) { &self.uploader } else { &self.client };
         let outgoing = client.request(request.method().clone(), url).headers(headers);
         if request.body().is_end_stream() {
             return outgoing;
@@ -115,7 +115,7 @@ impl WriterHttpConnection {
     }
 
     /// Logs a failed request. The returned error tells the client whether the request may have taken effect.
-    fn report_failure(&self, error: reqwest::Error) -> HttpError {
+    fn log_and_convert_error(&self, error: reqwest::Error) -> HttpError {
         let is_unsent = error.is_connect();
         // Do not log the URL, because paths contain values that people searched for.
         tracing::warn!(writer = self.announcement.url, error = ?error.without_url(), "no response from the writer");

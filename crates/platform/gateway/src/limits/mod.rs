@@ -10,10 +10,10 @@ mod semaphores;
 mod timeout;
 
 pub(crate) use connections::ConnectionLimit;
-pub use padding::{pad_latency, pad_search, padded_search};
+pub use padding::{pad_latency, pad_search_latency, search_with_padded_latency};
 pub(crate) use prefix::client_prefix;
 pub(crate) use proxies::TrustedProxies;
 pub(crate) use rate::{RateLimit, quota};
 pub(crate) use responses::ResponseLimit;
 pub use semaphores::KeyedSemaphore;
-pub(crate) use timeout::limit_time;
+pub(crate) use timeout::enforce_handler_timeout;

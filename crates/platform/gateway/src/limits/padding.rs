@@ -14,15 +14,15 @@ pub async fn pad_latency(started: Instant) {
 }
 
 /// Sleeps until the next multiple of 3 ms after `started`.
-pub async fn pad_search(started: Instant) {
+pub async fn pad_search_latency(started: Instant) {
     sleep_until(started + round_up_to_step(started.elapsed(), SEARCH_STEP)).await;
 }
 
-/// Runs a search, then pads its duration with [`pad_search`], whether it succeeded or failed.
-pub async fn padded_search<T>(search: impl Future<Output = T>) -> T {
+/// Runs a search, then pads its duration with [`pad_search_latency`], whether it succeeded or failed.
+pub async fn search_with_padded_latency<T>(search: impl Future<Output = T>) -> T {
     let started = Instant::now();
     let result = search.await;
-    pad_search(started).await;
+    pad_search_latency(started).await;
     result
 }
 

@@ -47,7 +47,7 @@ impl ResponseLimit {
     }
 
     /// Sends a response as the client reads it, and holds the caller's permit meanwhile. `None` if too much is unread already.
-    pub(crate) async fn send(&self, response: Response, caller: Caller) -> Option<Response> {
+    pub(crate) async fn limit_response(&self, response: Response, caller: Caller) -> Option<Response> {
         let (mut parts, content) = response.into_parts();
         if let Some(bytes) = streaming_memory_bytes(&parts.extensions)
             && !content.is_end_stream()
@@ -68,7 +68,7 @@ impl ResponseLimit {
     /// Reserves `bytes` of memory for a streamed body, and sends it under the time limits.
     fn limit_stream(&self, content: Body, bytes: usize, caller: Caller) -> Option<Body> {
         let Self { throughput, pause_max, .. } = *self;
-        let permits = (self.reserve(bytes, &caller)?, caller);
+        let permits = (self.try_reserve_bytes(bytes, &caller)?, caller);
 
         // Sent from a task of its own: a body is not polled while the connection waits for its client, so it could not time out.
         let (sender, receiver) = mpsc::channel(1);
@@ -83,7 +83,7 @@ impl ResponseLimit {
     fn limit_buffer(&self, content: Bytes, caller: Caller) -> Option<Body> {
         let Self { throughput, pause_max, .. } = *self;
         let length = content.len();
-        let permits = (self.reserve(length, &caller)?, caller);
+        let permits = (self.try_reserve_bytes(length, &caller)?, caller);
 
         let (sender, receiver) = mpsc::channel(1);
         cresset_tasks::spawn(async move {
@@ -95,7 +95,7 @@ impl ResponseLimit {
         Some(body_from_chunks(receiver, ()))
     }
 
-    fn reserve(&self, bytes: usize, caller: &Caller) -> Option<[OwnedSemaphorePermit; 2]> {
+    fn try_reserve_bytes(&self, bytes: usize, caller: &Caller) -> Option<[OwnedSemaphorePermit; 2]> {
         let bytes = u32::try_from(bytes).ok()?;
         let of_organisation = self.per_organisation.get_or_create(caller.organisation.uuid);
         let own = of_organisation.try_acquire_many_owned(bytes).ok()?;
@@ -164,7 +164,7 @@ mod tests {
 
     async fn long_response(limit: &ResponseLimit, permits: &KeyedSemaphore<u8>) -> Option<Response> {
         let caller = caller(permits.get_or_create(0).acquire_owned().await.unwrap());
-        limit.send(Response::new(vec![b'x'; LENGTH].into()), caller).await
+        limit.limit_response(Response::new(vec![b'x'; LENGTH].into()), caller).await
     }
 
     #[tokio::test]
@@ -243,7 +243,7 @@ mod tests {
         for is_whole in [true, false] {
             let (writer, response) = streaming();
             let caller = caller(permits.get_or_create(0).acquire_owned().await.unwrap());
-            let response = limit.send(response, caller).await.unwrap();
+            let response = limit.limit_response(response, caller).await.unwrap();
             let write = async move {
                 for _ in 0..9 {
                     writer.send(Some(Bytes::from_static(b"abc"))).await.unwrap();
@@ -266,7 +266,7 @@ mod tests {
         for hangs_up in [false, true] {
             let (writer, response) = streaming();
             let caller = caller(permits.get_or_create(0).acquire_owned().await.unwrap());
-            let mut unread = limit.send(response, caller).await;
+            let mut unread = limit.limit_response(response, caller).await;
             assert!(unread.is_some());
             if hangs_up {
                 unread = None;

@@ -7,17 +7,17 @@ use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::Response;
 
-use crate::body::is_upload;
+use crate::body::is_large_upload_path;
 use crate::error::{ErrorFormats, HttpError};
 
 /// Middleware that responds with status 503 if the handler takes longer than `timeout`.
-pub(crate) async fn limit_time(
+pub(crate) async fn enforce_handler_timeout(
     State((timeout, errors)): State<(Duration, ErrorFormats)>,
     request: Request,
     next: Next,
 ) -> Response {
     // A large upload may take any time. Its handler aborts it if it stalls.
-    if is_upload(request.uri().path()) {
+    if is_large_upload_path(request.uri().path()) {
         return next.run(request).await;
     }
 
@@ -58,7 +58,7 @@ mod tests {
         };
         let router = Router::new()
             .fallback(std::future::pending::<()>)
-            .layer(from_fn_with_state((Duration::ZERO, ErrorFormats([text].into())), limit_time));
+            .layer(from_fn_with_state((Duration::ZERO, ErrorFormats([text].into())), enforce_handler_timeout));
         for (path, start) in [("/events", r#"{"name":"The request timed out"#), ("/text", "The request timed out")] {
             let response = router.clone().oneshot(Request::get(path).body(Body::empty()).unwrap()).await.unwrap();
             assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);

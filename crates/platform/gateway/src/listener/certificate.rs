@@ -41,7 +41,9 @@ impl ServerTlsIdentity {
         // The certificate is written last: if it exists, so does the key.
         let key = match (folder.has_file(CERTIFICATE)?, folder.read_secret(KEY, PEM_BYTES_MAX)?) {
             (true, Some(key)) => key,
-            (true, None) if !folder.is_shared() => return Err(DataDirError::Missing { path: folder.path(KEY) }.into()),
+            (true, None) if !folder.is_in_postgres() => {
+                return Err(DataDirError::Missing { path: folder.path(KEY) }.into());
+            }
             // On PostgreSQL, losing the data keys also loses this key for good, so generate a new one.
             _ => {
                 let key = store_new_certificate(folder, domain, now)?;
@@ -52,8 +54,8 @@ impl ServerTlsIdentity {
 
         // A shared folder is kept in the database, but clients need the certificate as a file.
         let certificate = folder.read(CERTIFICATE, PEM_BYTES_MAX)?;
-        if folder.is_shared() {
-            copy_for_clients(&client_copy, &certificate)?;
+        if folder.is_in_postgres() {
+            write_certificate_if_absent(&client_copy, &certificate)?;
         }
         Self::parse((&folder.path(CERTIFICATE), &certificate), (&folder.path(KEY), &key))
     }
@@ -78,10 +80,10 @@ fn store_new_certificate(folder: &StateDirectory, domain: &str, now: UnixSeconds
 }
 
 /// Writes the certificate to a file for clients to pin. An existing file is kept: it may belong to another listener.
-fn copy_for_clients(path: &Path, certificate: &[u8]) -> Result<(), ListenerError> {
+fn write_certificate_if_absent(path: &Path, certificate: &[u8]) -> Result<(), ListenerError> {
     match fs::read(path) {
         Ok(found) if found == certificate => {}
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => data_dir::write(path, certificate)?,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => data_dir::write_atomically(path, certificate)?,
         _ => tracing::warn!(
             path = %path.display(),
             "the self-signed certificate is not copied here because another file exists; if it is unused, remove it and restart"
@@ -141,8 +143,8 @@ mod tests {
     fn a_copy_replaces_no_other_certificate() {
         let directory = tempfile::tempdir().unwrap();
         let path = self_signed_path(directory.path());
-        copy_for_clients(&path, b"first").unwrap();
-        copy_for_clients(&path, b"second").unwrap();
+        write_certificate_if_absent(&path, b"first").unwrap();
+        write_certificate_if_absent(&path, b"second").unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"first");
     }
 

@@ -49,7 +49,7 @@ impl ServerCertificate {
             tokio::time::sleep(CHECK_PERIOD).await;
             let this = self.clone();
             let (certificate, key) = files.clone();
-            let renewed = cresset_tasks::spawn_blocking(move || this.renew(&certificate, &key)).await;
+            let renewed = cresset_tasks::spawn_blocking(move || this.reload_if_changed(&certificate, &key)).await;
 
             let problem = renewed.ok().and_then(Result::err).map(|error| match error.source() {
                 Some(cause) => format!("{error}: {cause}"),
@@ -64,7 +64,7 @@ impl ServerCertificate {
         }
     }
 
-    fn renew(&self, certificate: &Path, key: &Path) -> Result<(), ListenerError> {
+    fn reload_if_changed(&self, certificate: &Path, key: &Path) -> Result<(), ListenerError> {
         let identity = ServerTlsIdentity::read(certificate, key)?;
         let is_new = identity.chain != self.current.read().cert;
         if is_new {
@@ -167,13 +167,13 @@ mod tests {
         let presented = listener.server_certificate().unwrap();
         let new_key = folder.path().join("new key");
         let second = issue(&certificate, &new_key);
-        assert!(matches!(presented.renew(&certificate, &key), Err(ListenerError::Tls(_))));
+        assert!(matches!(presented.reload_if_changed(&certificate, &key), Err(ListenerError::Tls(_))));
         fs::remove_file(&key).unwrap();
-        assert!(matches!(presented.renew(&certificate, &key), Err(ListenerError::File { .. })));
+        assert!(matches!(presented.reload_if_changed(&certificate, &key), Err(ListenerError::File { .. })));
         assert_eq!(presented.leaf(), listener.certificate);
 
         fs::rename(&new_key, &key).unwrap();
-        presented.renew(&certificate, &key).unwrap();
+        presented.reload_if_changed(&certificate, &key).unwrap();
         assert_eq!(presented.leaf(), second);
     }
 }

@@ -45,7 +45,7 @@ impl KeyCache {
     /// Reads the keys if they are in a file; a server is asked on first use, so it may be down at the start.
     pub(super) fn open(source: JwksSource) -> Result<Self, OidcError> {
         let (keys, done) = match &source {
-            JwksSource::File(path) => (read_file(path)?, Some(Instant::now())),
+            JwksSource::File(path) => (read_key_set_file(path)?, Some(Instant::now())),
             JwksSource::Server { .. } => (KeySet::default(), None),
         };
         let refresh = Mutex::new(JwksRefreshTimes { last_success: done, last_attempt: None });
@@ -75,7 +75,7 @@ impl KeyCache {
         let key_cache = self.clone();
         let fetch = cresset_tasks::spawn(async move {
             let outcome = key_cache.fetch_keys().await;
-            key_cache.store_outcome(outcome, &mut refresh);
+            key_cache.cache_fetch_outcome(outcome, &mut refresh);
         });
         if fetch.await.is_err() {
             tracing::error!("the task that reads the identity provider's keys failed");
@@ -83,7 +83,7 @@ impl KeyCache {
     }
 
     /// Caches the fetched keys. After a failure, keeps the old ones unless they are too stale.
-    fn store_outcome(&self, outcome: Result<KeySet, OidcError>, refresh: &mut JwksRefreshTimes) {
+    fn cache_fetch_outcome(&self, outcome: Result<KeySet, OidcError>, refresh: &mut JwksRefreshTimes) {
         match outcome {
             Ok(keys) => {
                 *self.keys.write() = Arc::new(keys);
@@ -111,7 +111,7 @@ impl KeyCache {
 
     pub(super) async fn fetch_keys(&self) -> Result<KeySet, OidcError> {
         match &self.source {
-            JwksSource::File(path) => read_file(path),
+            JwksSource::File(path) => read_key_set_file(path),
             JwksSource::Server { remote, path, query } => {
                 let request = remote.request_with_query(Method::GET, path, query.as_deref());
                 let response = timeout(FETCH_TIMEOUT, remote.send(request, KEYS_BYTES_MAX)).await;
@@ -130,7 +130,7 @@ fn has_elapsed(since: Option<Instant>, span: Duration) -> bool {
     since.is_none_or(|since| since.elapsed() >= span)
 }
 
-fn read_file(path: &Path) -> Result<KeySet, OidcError> {
+fn read_key_set_file(path: &Path) -> Result<KeySet, OidcError> {
     let unreadable = |source| OidcError::File { path: path.to_owned(), source };
     KeySet::parse(&std::fs::read(path).map_err(unreadable)?).ok_or(OidcError::NoKeys)
 }

@@ -112,8 +112,8 @@ impl TokenVerifier {
 
         // Each source is completed from the other and checked, so that neither can overrule the other's "unverified".
         claims.remove(&self.settings.claim);
-        fill_missing(&mut claims, &user_info);
-        fill_missing(&mut user_info, &claims);
+        add_missing_claims(&mut claims, &user_info);
+        add_missing_claims(&mut user_info, &claims);
         self.extract_subject(&claims).and(self.extract_subject(&user_info)).map_err(|error| error.to_string())
     }
 
@@ -167,7 +167,7 @@ fn has_audience(claims: &Map<String, Value>, name: &str) -> bool {
     }
 }
 
-fn fill_missing(claims: &mut Map<String, Value>, other: &Map<String, Value>) {
+fn add_missing_claims(claims: &mut Map<String, Value>, other: &Map<String, Value>) {
     for (name, value) in other {
         claims.entry(name.as_str()).or_insert_with(|| value.clone());
     }

@@ -13,40 +13,45 @@ use super::{BlockedName, OutboundError};
 
 /// IPv4 networks that are not the public internet (IANA special-purpose registry, and multicast).
 const NON_PUBLIC_V4: [Ipv4Net; 15] = [
-    v4([0, 0, 0, 0], 8),
-    v4([10, 0, 0, 0], 8),
-    v4([100, 64, 0, 0], 10),
-    v4([127, 0, 0, 0], 8),
-    v4([169, 254, 0, 0], 16),
-    v4([172, 16, 0, 0], 12),
-    v4([192, 0, 0, 0], 24),
-    v4([192, 0, 2, 0], 24),
-    v4([192, 88, 99, 0], 24),
-    v4([192, 168, 0, 0], 16),
-    v4([198, 18, 0, 0], 15),
-    v4([198, 51, 100, 0], 24),
-    v4([203, 0, 113, 0], 24),
-    v4([224, 0, 0, 0], 4),
-    v4([240, 0, 0, 0], 4),
+    ipv4_network([0, 0, 0, 0], 8),
+    ipv4_network([10, 0, 0, 0], 8),
+    ipv4_network([100, 64, 0, 0], 10),
+    ipv4_network([127, 0, 0, 0], 8),
+    ipv4_network([169, 254, 0, 0], 16),
+    ipv4_network([172, 16, 0, 0], 12),
+    ipv4_network([192, 0, 0, 0], 24),
+    ipv4_network([192, 0, 2, 0], 24),
+    ipv4_network([192, 88, 99, 0], 24),
+    ipv4_network([192, 168, 0, 0], 16),
+    ipv4_network([198, 18, 0, 0], 15),
+    ipv4_network([198, 51, 100, 0], 24),
+    ipv4_network([203, 0, 113, 0], 24),
+    ipv4_network([224, 0, 0, 0], 4),
+    ipv4_network([240, 0, 0, 0], 4),
 ];
 
 /// Global unicast. Everything else is blocked, including NAT64 (64:ff9b::/96).
-const GLOBAL_V6: Ipv6Net = v6(0x2000, 0, 3);
+const GLOBAL_V6: Ipv6Net = ipv6_network(0x2000, 0, 3);
 /// Blocked ranges within global unicast: IETF protocol assignments (including Teredo), two documentation blocks and 6to4.
-const NON_PUBLIC_V6: [Ipv6Net; 4] = [v6(0x2001, 0, 23), v6(0x2001, 0x0db8, 32), v6(0x2002, 0, 16), v6(0x3fff, 0, 20)];
+const NON_PUBLIC_V6: [Ipv6Net; 4] = [
+    ipv6_network(0x2001, 0, 23),
+    ipv6_network(0x2001, 0x0db8, 32),
+    ipv6_network(0x2002, 0, 16),
+    ipv6_network(0x3fff, 0, 20),
+];
 
-const fn v4([a, b, c, d]: [u8; 4], prefix_len: u8) -> Ipv4Net {
+const fn ipv4_network([a, b, c, d]: [u8; 4], prefix_len: u8) -> Ipv4Net {
     Ipv4Net::new_assert(Ipv4Addr::new(a, b, c, d), prefix_len)
 }
 
-const fn v6(a: u16, b: u16, prefix_len: u8) -> Ipv6Net {
+const fn ipv6_network(a: u16, b: u16, prefix_len: u8) -> Ipv6Net {
     Ipv6Net::new_assert(Ipv6Addr::new(a, b, 0, 0, 0, 0, 0, 0), prefix_len)
 }
 
 /// Non-public networks that one connection may use.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(transparent)]
-pub struct AllowList(#[serde(deserialize_with = "networks")] pub Vec<IpNet>);
+pub struct AllowList(#[serde(deserialize_with = "deserialise_networks")] pub Vec<IpNet>);
 
 impl AllowList {
     pub(super) fn allows(&self, address: IpAddr) -> bool {
@@ -62,7 +67,7 @@ impl AllowList {
     }
 
     /// Checks a literal address in any spelling: `url` has normalised `0x7f.1` and `2130706433` by now.
-    pub(super) fn check_literal(&self, url: &Url) -> Result<(), OutboundError> {
+    pub(super) fn check_ip_literal(&self, url: &Url) -> Result<(), OutboundError> {
         let address = match url.host() {
             Some(Host::Ipv4(address)) => IpAddr::V4(address),
             Some(Host::Ipv6(address)) => IpAddr::V6(address),
@@ -73,8 +78,8 @@ impl AllowList {
     }
 
     /// Rejects a name that resolves here to blocked addresses only.
-    pub(super) async fn check_name(&self, url: &Url) -> Result<(), OutboundError> {
-        let Some(Host::Domain(name)) = url.host() else { return self.check_literal(url) };
+    pub(super) async fn check_resolved_host(&self, url: &Url) -> Result<(), OutboundError> {
+        let Some(Host::Domain(name)) = url.host() else { return self.check_ip_literal(url) };
         // A machine behind a proxy often cannot resolve public names.
         let Ok(mut found) = lookup_host((name, 0)).await else { return Ok(()) };
         let is_allowed = found.any(|address| self.allows(address.ip()));
@@ -106,7 +111,7 @@ impl Resolve for AllowListResolver {
 }
 
 /// Deserialises a list of networks or single addresses.
-pub fn networks<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<IpNet>, D::Error> {
+pub fn deserialise_networks<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<IpNet>, D::Error> {
     let read = |text: &String| {
         let network = text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
         network.map_err(|_| serde::de::Error::custom(format!("`{text}` is not a network like 10.1.0.0/16")))

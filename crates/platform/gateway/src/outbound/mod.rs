@@ -24,7 +24,7 @@ use url::{Host, Url};
 use crate::body::BoundedBuffer;
 use error::{BlockedName, QUOTE_CHARS_MAX};
 
-pub use allow_list::{AllowList, networks};
+pub use allow_list::{AllowList, deserialise_networks};
 pub use error::OutboundError;
 pub use ipnet::IpNet;
 pub use secret::{SecretError, read_secret};
@@ -123,7 +123,7 @@ impl OutboundClient {
 
         let allow_list = Arc::new(egress.allow_list.clone());
         // Names are checked by the resolver, which never sees a literal address.
-        allow_list.check_literal(&base)?;
+        allow_list.check_ip_literal(&base)?;
 
         let proxy = match &egress.proxy {
             Some(proxy_address) => Some(parse_proxy_url(proxy_address)?),
@@ -138,7 +138,7 @@ impl OutboundClient {
     }
 
     /// Builds a POST request for the server's URL itself.
-    pub fn post(&self) -> RequestBuilder {
+    pub fn build_post_request(&self) -> RequestBuilder {
         self.http.post(self.base.clone())
     }
 
@@ -215,7 +215,7 @@ impl OutboundClient {
     async fn send_request(&self, request: RequestBuilder) -> Result<reqwest::Response, OutboundError> {
         if self.is_proxied {
             // The proxy resolves names itself, so check beforehand what can be checked here.
-            self.allow_list.check_name(&self.base).await?;
+            self.allow_list.check_resolved_host(&self.base).await?;
         }
         request.send().await.map_err(OutboundError::from_reqwest)
     }

@@ -30,7 +30,7 @@ impl TlsEndpoint {
         if egress.proxy.is_some() {
             return Err(OutboundError::ProxyUnsupported);
         }
-        let bare = without_brackets(host);
+        let bare = strip_ipv6_brackets(host);
         let name = ServerName::try_from(bare.to_owned()).map_err(|_| OutboundError::Host(host.to_owned()))?;
         if bare.parse::<IpAddr>().is_ok_and(|address| !egress.allow_list.allows(address)) {
             return Err(OutboundError::Blocked(bare.to_owned()));
@@ -46,7 +46,7 @@ impl TlsEndpoint {
     /// Connects without TLS, for protocols that negotiate it (STARTTLS). Follow with [`TlsEndpoint::handshake`].
     pub async fn connect_plain(&self) -> Result<TcpStream, OutboundError> {
         let mut failure = OutboundError::Timeout;
-        for address in self.allow_list.resolve(&self.name.to_str(), self.port).await? {
+        for address in self.allow_list.resolve_allowed_addresses(&self.name.to_str(), self.port).await? {
             match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
                 Ok(Ok(stream)) => return Ok(stream),
                 Ok(Err(error)) => failure = OutboundError::Connection(error.to_string()),
@@ -67,8 +67,8 @@ impl TlsEndpoint {
 impl AllowList {
     /// The allowed addresses of a name or IP address; at least one. Connect to these and never to the name, which may resolve differently
     /// the next time.
-    pub async fn resolve(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, OutboundError> {
-        let found = timeout(CONNECT_TIMEOUT, lookup_host((without_brackets(host), port))).await;
+    pub async fn resolve_allowed_addresses(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, OutboundError> {
+        let found = timeout(CONNECT_TIMEOUT, lookup_host((strip_ipv6_brackets(host), port))).await;
         let found = found.map_err(|_| OutboundError::Timeout)?;
         let found = found.map_err(|error| OutboundError::Connection(format!("cannot resolve `{host}`: {error}")))?;
         let allowed: Vec<SocketAddr> = found.filter(|address| self.allows(address.ip())).collect();
@@ -77,7 +77,7 @@ impl AllowList {
 }
 
 /// Strips the brackets that URLs put around IPv6 addresses.
-fn without_brackets(host: &str) -> &str {
+fn strip_ipv6_brackets(host: &str) -> &str {
     host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host)
 }
 

@@ -28,7 +28,7 @@ async fn call(address: &str, egress: &EgressSettings, path: &str) -> Result<Outb
 /// The guard's decision about a server, made without connecting: a broken guard must fail the test, not dial the address.
 async fn decision(address: &str, egress: &EgressSettings) -> Result<(), OutboundError> {
     let remote = OutboundClient::new(address, egress)?;
-    remote.allow_list.check_name(&remote.base).await
+    remote.allow_list.check_resolved_host(&remote.base).await
 }
 
 #[tokio::test]

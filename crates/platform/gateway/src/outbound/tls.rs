@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use cresset_pinning::{PinningVerifier, system_authorities};
+use cresset_pinning::{PinningVerifier, system_ca_bundle_path};
 use rustls::client::WantsClientCert;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::aws_lc_rs::default_provider;
@@ -16,7 +16,7 @@ use crate::listener::ANNOUNCED_CERTIFICATE;
 
 impl EgressSettings {
     /// The TLS settings, also for a client library that makes its own connections to addresses from
-    /// [`AllowList::resolve`](super::AllowList::resolve).
+    /// [`AllowList::resolve_allowed_addresses`](super::AllowList::resolve_allowed_addresses).
     pub fn tls_config(&self) -> Result<ClientConfig, OutboundError> {
         let builder = client_config_builder(load_verifier(self.ca.as_deref(), self.adds_system_authorities)?)?;
         let (certificate, key) = match (&self.certificate, &self.key) {
@@ -59,7 +59,7 @@ fn client_config_builder(verifier: PinningVerifier) -> Result<ConfigBuilder<Clie
 }
 
 fn load_verifier(ca: Option<&Path>, adds_system: bool) -> Result<PinningVerifier, OutboundError> {
-    let system = system_authorities();
+    let system = system_ca_bundle_path();
     let path = ca.or(system).ok_or(OutboundError::NoAuthorities)?;
     let unusable = || OutboundError::Authority(path.to_owned());
     let certificates = CertificateDer::pem_file_iter(path).map_err(|_| unusable())?;

@@ -59,7 +59,7 @@ pub(super) async fn add(
     caller: Caller,
     request: Result<Json<DelegatedAccountRequest>, JsonRejection>,
 ) -> Result<Json<AccountList>, HttpError> {
-    let request = unwrap_json_body(request)?;
+    let request = json_body_or_bad_request(request)?;
     apply_account_change(state, caller, move |admin, caller| admin.add_colleague(caller, request)).await
 }
 
@@ -75,7 +75,7 @@ pub(super) async fn key(
     Path(account): Path<String>,
     request: Result<Json<KeyRequest>, JsonRejection>,
 ) -> Result<Json<AccountList>, HttpError> {
-    let request = unwrap_json_body(request)?;
+    let request = json_body_or_bad_request(request)?;
     apply_account_change(state, caller, move |admin, caller| admin.rekey_colleague(caller, &account, &request)).await
 }
 
@@ -115,6 +115,6 @@ fn check_administrator(caller: &Account) -> Result<(), HttpError> {
     if caller.administers { Ok(()) } else { Err(HttpError::forbidden(message)) }
 }
 
-fn unwrap_json_body<T>(body: Result<Json<T>, JsonRejection>) -> Result<T, HttpError> {
+fn json_body_or_bad_request<T>(body: Result<Json<T>, JsonRejection>) -> Result<T, HttpError> {
     body.map(|Json(body)| body).map_err(|rejection| HttpError::bad_request(rejection.body_text()))
 }

@@ -18,14 +18,14 @@ const INCOMPLETE: HeaderName = HeaderName::from_static("x-cresset-incomplete");
 const MESSAGE: &str = "This server cannot read some of the events that it stores, so results may be missing. Its operator has to restore them.";
 
 /// While some objects are unreadable, says so in a header. Most clients ignore headers, so an empty search result becomes a 503.
-pub(crate) async fn flag_incomplete(
+pub(crate) async fn flag_or_fail_incomplete_response(
     State(access): State<Arc<AccessService>>,
     request: Request,
     next: Next,
 ) -> Response {
     let path = request.uri().path().to_owned();
     let mut response = next.run(request).await;
-    if !access.is_incomplete() {
+    if !access.has_unreadable_objects() {
         return response;
     }
     if response.status().is_success() && response.headers().get(RESULT_COUNT).is_some_and(|count| count == "0") {

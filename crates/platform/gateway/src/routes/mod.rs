@@ -25,7 +25,7 @@ use state::RouteState;
 
 pub use accounts::ACCOUNT_CHANGES_BURST;
 pub use incomplete::RESULT_COUNT;
-pub(crate) use incomplete::flag_incomplete;
+pub(crate) use incomplete::flag_or_fail_incomplete_response;
 pub(crate) use state::BuiltInRouteState;
 
 impl BuiltInRouteState {

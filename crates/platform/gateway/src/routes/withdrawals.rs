@@ -67,7 +67,7 @@ pub(super) async fn add(State(state): RouteState, caller: Caller, body: Body) ->
     let body = body.map_err(|_| HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, "The request is too long."))?;
     let request = parse_request(&body, &caller)?;
 
-    let Some(withdrawal) = withdraw_if_owner(state, caller, request).await? else {
+    let Some(withdrawal) = withdraw_if_permitted(state, caller, request).await? else {
         // Respond identically whether the object is absent, hidden or owned by somebody else.
         pad_latency(started).await;
         return Err(HttpError::new(StatusCode::NOT_FOUND, "Your organisation has published no such object here."));
@@ -76,7 +76,7 @@ pub(super) async fn add(State(state): RouteState, caller: Caller, body: Body) ->
 }
 
 /// Withdraws the object on a blocking thread; `None` if the caller may not withdraw it.
-async fn withdraw_if_owner(
+async fn withdraw_if_permitted(
     state: Arc<BuiltInRouteState>,
     caller: Caller,
     request: LocalWithdrawalRequest,
@@ -124,7 +124,7 @@ fn withdraw_object(context: &GatewayContext, request: &LocalWithdrawalRequest) -
         uuid: request.uuid.hyphenated(),
         class: class_name(request.class),
         versions: withdrawn.versions,
-        hubs: withdrawn.hubs.iter().filter_map(|holder| context.hub.name_of(holder)).collect(),
+        hubs: withdrawn.hubs.iter().filter_map(|holder| context.hub.hub_display_name(holder)).collect(),
         undelivered: context
             .withdrawals
             .list_unnotified_recipients(&request.uuid)?

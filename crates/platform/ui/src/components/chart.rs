@@ -162,12 +162,12 @@ impl BarChartTable {
     }
 
     /// Adds a row; with the value of the previous period, it also shows the change.
-    pub fn push(&mut self, label: impl Into<String>, value: u64, before: Option<u64>) {
+    pub fn add_row(&mut self, label: impl Into<String>, value: u64, before: Option<u64>) {
         self.rows.push(Bar { label: label.into(), value, before, link: None });
     }
 
     /// Adds a row with a link.
-    pub fn push_linked(&mut self, label: impl Into<String>, value: u64, before: Option<u64>, link: String) {
+    pub fn add_linked_row(&mut self, label: impl Into<String>, value: u64, before: Option<u64>, link: String) {
         self.rows.push(Bar { label: label.into(), value, before, link: Some(link) });
     }
 

@@ -122,7 +122,7 @@ impl EuropeMap {
     }
 
     /// Makes the last position that was marked a link.
-    pub fn link_point(&mut self, name: String, path: String) {
+    pub fn link_last_point(&mut self, name: String, path: String) {
         if let Some((_, link)) = self.points.last_mut() {
             *link = Some((name, path));
         }

@@ -108,7 +108,7 @@ fn escape_bidi_controls(html: String) -> String {
     let mut escaped = String::with_capacity(html.len());
     // Escaped text has no `<`, so each part but the first begins with the name of a tag.
     for part in html.split_inclusive('<') {
-        let (form_field, text) = part.split_at(measure_form_field(part));
+        let (form_field, text) = part.split_at(form_field_prefix_len(part));
         escaped.push_str(form_field);
         for character in text.chars() {
             if is_override(character) {
@@ -122,7 +122,7 @@ fn escape_bidi_controls(html: String) -> String {
 }
 
 /// Returns how many leading bytes of `part`, which begins with a tag's name, belong to a form field.
-fn measure_form_field(part: &str) -> usize {
+fn form_field_prefix_len(part: &str) -> usize {
     if part.starts_with("input") {
         // An input has no content, so the text after its tag is ordinary, such as a checkbox's label.
         part.find('>').unwrap_or(part.len())

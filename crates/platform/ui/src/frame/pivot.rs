@@ -34,8 +34,8 @@ pub struct PivotLinkCodec(Option<Arc<LessSafeKey>>);
 
 impl PivotLinkCodec {
     /// Loads the hub's key, generating it on first use. If it cannot be stored, links work only until the process exits.
-    pub(super) fn open(context: &GatewayContext) -> Self {
-        let values = context.storage.key_values(Dataset::ConsoleLinks).to_encrypted();
+    pub(super) fn load_or_generate_key(context: &GatewayContext) -> Self {
+        let values = context.storage.key_value_store(Dataset::ConsoleLinks).to_encrypted();
         let stored = values.get("key");
         let is_absent = matches!(stored, Ok(None));
         let secret = stored.ok().flatten().or_else(|| {

@@ -66,13 +66,13 @@ impl SessionSecret {
     }
 
     /// Derives a value for the purpose named by `label`. The value does not reveal the secret.
-    pub fn derive(&self, label: &str) -> String {
+    pub fn derive_for_label(&self, label: &str) -> String {
         BASE64URL_NOPAD.encode(&Sha256::new().chain_update(label).chain_update(self.0).finalize())
     }
 
     /// Checks that `value` was derived with `label`. Compares digests, to avoid a timing leak.
     pub fn verify_derived(&self, label: &str, value: &str) -> bool {
-        Sha256::digest(self.derive(label)) == Sha256::digest(value)
+        Sha256::digest(self.derive_for_label(label)) == Sha256::digest(value)
     }
 }
 
@@ -98,7 +98,12 @@ impl Sessions {
     pub(super) fn new(context: &GatewayContext) -> Self {
         let accounts = context.accounts.clone();
         let hub = context.hub.clone();
-        Self { entries: context.storage.key_values(Dataset::ConsoleSessions), accounts, hub, redeeming: Mutex::new(()) }
+        Self {
+            entries: context.storage.key_value_store(Dataset::ConsoleSessions),
+            accounts,
+            hub,
+            redeeming: Mutex::new(()),
+        }
     }
 
     /// Issues a new session or sign-in link for an account. Only a digest of the secret is stored.
@@ -117,7 +122,7 @@ impl Sessions {
 
         let entry = StoredSession { account, method, expires: self.hub.now().0.saturating_add(purpose.lifetime_s()) };
         let insertion = (derive_storage_key(purpose, &secret), serde_json::to_vec(&entry).ok());
-        self.entries.apply(deletions.chain([insertion]))?;
+        self.entries.commit_changes(deletions.chain([insertion]))?;
         Ok(secret)
     }
 
@@ -137,7 +142,7 @@ impl Sessions {
     }
 
     /// Looks up whose secret this is, and how they signed in. An expired secret, or one of a disabled account, is deleted.
-    pub fn find_account(
+    pub fn resolve_or_expire_secret(
         &self,
         purpose: SecretPurpose,
         secret: &SessionSecret,
@@ -153,13 +158,13 @@ impl Sessions {
     /// Consumes a one-time link, and returns its account.
     pub fn redeem_link(&self, link: &SessionSecret) -> Result<Option<Arc<Account>>, ServiceError> {
         let _guard = self.redeeming.lock();
-        let Some((account, _)) = self.find_account(SecretPurpose::Link, link)? else { return Ok(None) };
+        let Some((account, _)) = self.resolve_or_expire_secret(SecretPurpose::Link, link)? else { return Ok(None) };
         self.revoke_secret(SecretPurpose::Link, link)?;
         Ok(Some(account))
     }
 
     pub(super) fn revoke_secret(&self, purpose: SecretPurpose, secret: &SessionSecret) -> Result<(), ServiceError> {
-        Ok(self.entries.apply([(derive_storage_key(purpose, secret), None)])?)
+        Ok(self.entries.commit_changes([(derive_storage_key(purpose, secret), None)])?)
     }
 
     /// Deletes expired entries and those of disabled accounts, so that re-enabling an account does not revive its sessions.
@@ -168,7 +173,7 @@ impl Sessions {
         let ended: Vec<_> =
             stored.filter(|(_, entry)| self.validate_entry(entry).is_none()).map(|(name, _)| (name, None)).collect();
         if !ended.is_empty() {
-            self.entries.apply(ended)?;
+            self.entries.commit_changes(ended)?;
         }
         Ok(())
     }
@@ -182,5 +187,5 @@ impl Sessions {
 }
 
 fn derive_storage_key(purpose: SecretPurpose, secret: &SessionSecret) -> String {
-    format!("{}{}", purpose.prefix(), secret.derive("stored"))
+    format!("{}{}", purpose.prefix(), secret.derive_for_label("stored"))
 }

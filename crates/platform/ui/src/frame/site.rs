@@ -30,7 +30,7 @@ impl ConsoleSite {
         Self {
             context: context.clone(),
             sessions: Sessions::new(context),
-            pivots: PivotLinkCodec::open(context),
+            pivots: PivotLinkCodec::load_or_generate_key(context),
             layout: Arc::new(layout),
             origin,
         }

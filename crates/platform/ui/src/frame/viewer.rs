@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use cresset_gateway::accounts::Account;
-use cresset_gateway::{Caller, GatewayContext, NavEntry, read_as};
+use cresset_gateway::{Caller, GatewayContext, NavEntry, read_as_caller};
 use cresset_hub::access::{OutputTarget, Reader};
 use cresset_hub::log::two_person::SignInMethod;
 
@@ -45,31 +45,31 @@ impl Viewer {
         Page {
             title,
             now: hub.now().0,
-            token: self.session.derive(FORM_TOKEN),
-            may_act: self.may_act(),
-            handles_alerts: self.may_act() && self.account.handles_alerts(),
+            token: self.session.derive_for_label(FORM_TOKEN),
+            may_act: self.may_make_changes(),
+            handles_alerts: self.may_make_changes() && self.account.handles_alerts(),
             hub: hub.name(),
             nav,
             layout: self.site.layout.clone(),
             person: self.account.name.clone(),
             role: self.role,
-            pivots: self.pivots().clone(),
+            pivots: self.pivot_link_codec().clone(),
         }
     }
 
     /// The link builder, for code that has no [`Page`] yet.
-    pub fn pivots(&self) -> &PivotLinkCodec {
+    pub fn pivot_link_codec(&self) -> &PivotLinkCodec {
         &self.site.pivots
     }
 
     /// Whether this person may change anything.
-    pub fn may_act(&self) -> bool {
+    pub fn may_make_changes(&self) -> bool {
         self.role == Role::Operator
     }
 
     /// Fails unless the viewer is an operator. Call this first in every handler that changes something.
     pub fn require_operator(&self) -> Result<(), PageError> {
-        if self.may_act() {
+        if self.may_make_changes() {
             return Ok(());
         }
 
@@ -92,7 +92,7 @@ impl Viewer {
         work: impl FnOnce(&Reader<'_>) -> Result<T, PageError> + Send + 'static,
     ) -> Result<T, PageError> {
         let caller = Caller::new(self.account.clone(), None);
-        read_as(&self.context().access, caller, output, |reader| Ok(work(reader))).await?
+        read_as_caller(&self.context().access, caller, output, |reader| Ok(work(reader))).await?
     }
 
     /// Reloads the session's account; `None` if the session has ended.
@@ -105,7 +105,7 @@ impl Viewer {
         session: SessionSecret,
     ) -> Result<Option<Self>, PageError> {
         let look_up = move || {
-            let found = site.sessions.find_account(SecretPurpose::Session, &session)?;
+            let found = site.sessions.resolve_or_expire_secret(SecretPurpose::Session, &session)?;
             let Some((account, method)) = found else { return Ok(None) };
             Ok(Role::from_account(&account).map(|role| Self { account, role, method, site, session }))
         };

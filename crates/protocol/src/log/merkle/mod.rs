@@ -47,7 +47,7 @@ pub fn is_subtree(start: u64, end: u64) -> bool {
 }
 
 /// Largest power of two below `n`, the size of the left child; `n` is at least 2.
-fn left_size(n: u64) -> u64 {
+fn left_subtree_size(n: u64) -> u64 {
     n.next_power_of_two() / 2
 }
 

@@ -1,4 +1,4 @@
-use super::{Frontier, MerkleError, empty_root, is_subtree, left_size, node_hash};
+use super::{Frontier, MerkleError, empty_root, is_subtree, left_subtree_size, node_hash};
 use crate::diagnostic::ensure;
 use crate::ids::{LeafIndex, NodeHash, TreeSize};
 use crate::limits::TREE_SIZE_MAX;
@@ -77,7 +77,7 @@ pub fn prove_subtree_inclusion(
     // Walk from the root down to the leaf, and collect the hash of the other child at each level.
     let mut proof = Vec::new();
     while end - start > 1 {
-        let middle = start + left_size(end - start);
+        let middle = start + left_subtree_size(end - start);
         if index.0 < middle {
             proof.push(range_hash(nodes, middle, end)?);
             end = middle;
@@ -182,7 +182,7 @@ fn build_consistency_proof(
     let mut low = 0;
     let mut high = size;
     while (low, high) != (start, end) {
-        let middle = low + left_size(high - low);
+        let middle = low + left_subtree_size(high - low);
         if end <= middle {
             proof.push(range_hash(nodes, middle, high)?);
             high = middle;
@@ -214,7 +214,7 @@ fn range_hash(nodes: &dyn NodeSource, start: u64, end: u64) -> Result<NodeHash, 
         let index = start >> level;
         return nodes.node(level, index).ok_or(ProveError::Missing { level, index });
     }
-    let middle = start + left_size(len);
+    let middle = start + left_subtree_size(len);
     Ok(node_hash(&range_hash(nodes, start, middle)?, &range_hash(nodes, middle, end)?))
 }
 

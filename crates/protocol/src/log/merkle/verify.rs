@@ -1,4 +1,4 @@
-use super::{Frontier, MerkleError, empty_root, is_subtree, left_size, node_hash};
+use super::{Frontier, MerkleError, empty_root, is_subtree, left_subtree_size, node_hash};
 use crate::diagnostic::ensure;
 use crate::ids::{LeafIndex, NodeHash, TreeSize};
 use crate::limits::TREE_SIZE_MAX;
@@ -48,7 +48,7 @@ pub fn frontier_before(index: LeafIndex, size: TreeSize, proof: &[NodeHash]) -> 
     let mut from_root = proof.iter().rev();
     while width > 1 {
         let sibling = from_root.next().ok_or(MerkleError::ProofLength)?;
-        let left_width = left_size(width);
+        let left_width = left_subtree_size(width);
         if position < left_width {
             width = left_width;
         } else {
@@ -150,7 +150,7 @@ fn compute_inclusion_root(leaf: &NodeHash, index: u64, size: u64, proof: &[NodeH
         return if proof.is_empty() { Ok(*leaf) } else { Err(MerkleError::ProofLength) };
     }
     let (sibling, rest) = proof.split_last().ok_or(MerkleError::ProofLength)?;
-    let left = left_size(size);
+    let left = left_subtree_size(size);
     if index < left {
         Ok(node_hash(&compute_inclusion_root(leaf, index, left, rest)?, sibling))
     } else {
@@ -186,7 +186,7 @@ fn compute_consistency_roots(
     }
 
     let (sibling, rest) = proof.split_last().ok_or(MerkleError::ProofLength)?;
-    let left_width = left_size(size);
+    let left_width = left_subtree_size(size);
     if end <= left_width {
         // The subtree lies within the left child.
         let (subtree_hash, child_hash) = compute_consistency_roots(start, end, left_width, start_hash, rest)?;

@@ -12,7 +12,7 @@ impl Writer {
     ///
     /// Refuses them at once if they cannot fit in one flush, or if too many leaves already await a signature.
     /// Answers and I/O commands go to `out`.
-    pub(super) fn append(
+    pub(super) fn enqueue_append(
         &mut self,
         now: WriterTime,
         append: QueuedAppend,
@@ -30,7 +30,7 @@ impl Writer {
             return out.push(LogWriterOutput::Answer { ticket, answer: AppendOutcome::Busy });
         }
 
-        let state = self.choose_initial_state(ticket, durability, out);
+        let state = self.choose_state_and_request_storage(ticket, durability, out);
 
         let answered = durability == Durability::Queued;
         self.track_pending(ticket, PendingAppend { since: now.millis, leaves, state, answered });
@@ -38,7 +38,7 @@ impl Writer {
     }
 
     /// Returns the state in which an accepted append begins, and asks for it to be stored if it cannot be signed yet.
-    fn choose_initial_state(
+    fn choose_state_and_request_storage(
         &self,
         ticket: AppendTicket,
         durability: Durability,
@@ -68,7 +68,12 @@ impl Writer {
     }
 
     /// Reports whether queueing succeeded. After a failure, the leaves stay in the lane and may still be written.
-    pub(super) fn finish_queueing(&mut self, ticket: AppendTicket, is_queued: bool, out: &mut Vec<LogWriterOutput>) {
+    pub(super) fn report_queueing_result(
+        &mut self,
+        ticket: AppendTicket,
+        is_queued: bool,
+        out: &mut Vec<LogWriterOutput>,
+    ) {
         let Some(waiting) = self.waiting.get_mut(&ticket) else { return };
         if waiting.state == AppendState::Queueing {
             waiting.state = if is_queued { AppendState::Queued } else { AppendState::Volatile };

@@ -116,7 +116,7 @@ impl Writer {
         let retry_at = now.millis.saturating_add(self.config.pace.retry_ms);
         let flight = match (&mut self.stage, step) {
             (_, WriterStep::FenceConflict) => return self.halt(out),
-            (_, WriterStep::Queue(ticket)) => return self.finish_queueing(ticket, false, out),
+            (_, WriterStep::Queue(ticket)) => return self.report_queueing_result(ticket, false, out),
             (FlushStage::Persisting(flight), WriterStep::Persist)
             | (FlushStage::Fencing(flight), WriterStep::Fence)
             | (FlushStage::Signing(flight), WriterStep::Sign)

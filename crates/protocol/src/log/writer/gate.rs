@@ -73,7 +73,7 @@ enum StartupGateState {
 }
 
 /// Returns whether the fence agrees with the database, and any fenced head that the database cannot account for.
-fn compare_fence(config: &WriterConfig, resume: &WriterResumeState) -> (bool, Option<Head>) {
+fn compare_fence_with_database(config: &WriterConfig, resume: &WriterResumeState) -> (bool, Option<Head>) {
     // A missing fence is normal only if the log has never been signed.
     let Some(fence) = resume.fence else { return (resume.signed.is_none(), None) };
     if fence.generation != config.origin.generation() {
@@ -99,7 +99,7 @@ impl StartupGate {
     /// it may have been restored from a backup.
     pub(super) fn new(config: &WriterConfig, resume: &WriterResumeState, now: WriterTime) -> Self {
         let pending = resume.pending.as_ref().map(|pending| pending.head);
-        let (matches_database, unaccounted) = compare_fence(config, resume);
+        let (matches_database, unaccounted) = compare_fence_with_database(config, resume);
 
         let is_recent = is_checkpoint_recent(config, resume, now);
 
@@ -123,7 +123,7 @@ impl StartupGate {
     }
 
     /// Opens the gate. Returns false if it was already open or is permanently closed.
-    pub(super) fn open(&mut self) -> bool {
+    pub(super) fn try_open(&mut self) -> bool {
         let opens = self.state == StartupGateState::Closed;
         if opens {
             self.state = StartupGateState::Open;
@@ -140,7 +140,7 @@ impl StartupGate {
     }
 
     /// Records what a peer holds of this hub's log, and decides whether signing may begin.
-    pub(super) fn record_peer_head(&mut self, hub: HubId, report: PeerHeadReport) -> GateVerdict {
+    pub(super) fn record_peer_head_and_decide(&mut self, hub: HubId, report: PeerHeadReport) -> GateVerdict {
         if self.state != StartupGateState::Closed {
             return GateVerdict::Wait;
         }
@@ -159,11 +159,11 @@ impl StartupGate {
             return GateVerdict::Wait;
         }
 
-        self.record_confirmation(hub)
+        self.record_confirmation_and_decide(hub)
     }
 
     /// Records that `hub` agrees with the database, and decides whether enough peers now do.
-    fn record_confirmation(&mut self, hub: HubId) -> GateVerdict {
+    fn record_confirmation_and_decide(&mut self, hub: HubId) -> GateVerdict {
         let is_new = self.confirmed.insert(hub, ()).is_none();
         if self.contradicted || self.fence_matches {
             // The fence may have been restored with the database and this peer may be stale, so wait for the other peers.
@@ -181,12 +181,12 @@ impl StartupGate {
     }
 
     /// Called when every connected peer has responded or timed out.
-    pub(super) fn check_confirmations(&self) -> Option<GateOpenReason> {
+    pub(super) fn open_reason_from_confirmations(&self) -> Option<GateOpenReason> {
         let needed = if self.is_checkpoint_recent { 1 } else { answers_needed(self.active_hubs) };
         if self.may_open() && self.confirmed.len() >= needed { Some(GateOpenReason::PeerConfirmed) } else { None }
     }
 
-    pub(super) fn check_timeout(&self, now: WriterTime) -> Option<GateOpenReason> {
+    pub(super) fn open_reason_from_timeout(&self, now: WriterTime) -> Option<GateOpenReason> {
         let deadline = self.next_wakeup()?;
         if now.millis >= deadline { Some(GateOpenReason::NoPeerReachable) } else { None }
     }

@@ -65,7 +65,7 @@ impl LaneQueues {
     }
 
     /// Makes all queued normal-priority appends due now. Urgent appends still go first.
-    pub(super) fn expedite(&mut self) {
+    pub(super) fn expedite_normal_appends(&mut self) {
         self.expedited = self.normal.len();
     }
 

@@ -136,9 +136,9 @@ impl Writer {
         match input {
             // New entries from callers.
             LogWriterInput::Append { ticket, lane, leaves, announced_bytes, durability } => {
-                self.append(now, QueuedAppend { ticket, lane, leaves, announced_bytes }, durability, &mut out);
+                self.enqueue_append(now, QueuedAppend { ticket, lane, leaves, announced_bytes }, durability, &mut out);
             }
-            LogWriterInput::Queued(ticket) => self.finish_queueing(ticket, true, &mut out),
+            LogWriterInput::Queued(ticket) => self.report_queueing_result(ticket, true, &mut out),
 
             // Progress of the batch that is being stored and signed (the flush).
             LogWriterInput::Persisted(head) => self.handle_persisted(head, &mut out),
@@ -150,11 +150,11 @@ impl Writer {
             // The start-up gate, which blocks signing until peers confirm that our copy of the log is current.
             LogWriterInput::PeerHead { hub, view } => self.handle_peer_head(now, hub, view, &mut out),
             LogWriterInput::PeersAsked => {
-                if let Some(reason) = self.gate.check_confirmations() {
-                    self.open_gate(now, reason, &mut out);
+                if let Some(reason) = self.gate.open_reason_from_confirmations() {
+                    self.open_gate_and_start_signing(now, reason, &mut out);
                 }
             }
-            LogWriterInput::Override => self.open_gate(now, GateOpenReason::Override, &mut out),
+            LogWriterInput::Override => self.open_gate_and_start_signing(now, GateOpenReason::Override, &mut out),
 
             LogWriterInput::Convicted => self.halt(&mut out),
             LogWriterInput::Tick => self.handle_tick(now, &mut out),
@@ -175,7 +175,7 @@ impl Writer {
     /// Returns commands like [`Writer::step`].
     pub fn flush_soon(&mut self, now: WriterTime) -> Vec<LogWriterOutput> {
         let mut out = Vec::new();
-        self.lanes.expedite();
+        self.lanes.expedite_normal_appends();
         self.start_flush_if_due(now, &mut out);
         out
     }
@@ -223,9 +223,9 @@ impl Writer {
         if self.gate.is_open() {
             return self.halt_on_conflicting_head(hub, view, out);
         }
-        match self.gate.record_peer_head(hub, view) {
+        match self.gate.record_peer_head_and_decide(hub, view) {
             GateVerdict::Wait => {}
-            GateVerdict::Open(opening) => self.open_gate(now, opening, out),
+            GateVerdict::Open(opening) => self.open_gate_and_start_signing(now, opening, out),
             GateVerdict::Restored(head) => out.push(LogWriterOutput::Restored { hub, head }),
             GateVerdict::Diverged(head) => out.push(LogWriterOutput::Diverged { hub, head }),
             GateVerdict::Unaccounted(head) => out.push(LogWriterOutput::Unaccounted { head }),
@@ -249,8 +249,8 @@ impl Writer {
         out.push(command);
     }
 
-    fn open_gate(&mut self, now: WriterTime, reason: GateOpenReason, out: &mut Vec<LogWriterOutput>) {
-        if self.gate.open() {
+    fn open_gate_and_start_signing(&mut self, now: WriterTime, reason: GateOpenReason, out: &mut Vec<LogWriterOutput>) {
+        if self.gate.try_open() {
             out.push(LogWriterOutput::GateOpened(reason));
             self.start_signing(now, out);
         }
@@ -265,8 +265,8 @@ impl Writer {
     }
 
     fn handle_tick(&mut self, now: WriterTime, out: &mut Vec<LogWriterOutput>) {
-        if let Some(opening) = self.gate.check_timeout(now) {
-            self.open_gate(now, opening, out);
+        if let Some(opening) = self.gate.open_reason_from_timeout(now) {
+            self.open_gate_and_start_signing(now, opening, out);
         }
         self.retry_failed_command(now, out);
         self.answer_overdue_callers(now, out);

@@ -75,7 +75,7 @@ impl RosterChain {
         // A second valid roster for one version is not an error, but evidence that the caller must pass on.
         let is_twin = roster.version() <= self.current().version();
         if is_twin {
-            let evidence = self.record_twin(roster);
+            let evidence = self.handle_conflicting_roster(roster);
             return Ok(RosterAcceptance::Twin(evidence));
         }
 
@@ -109,7 +109,7 @@ impl RosterChain {
         let rescued = Arc::new(self.verify_candidate(signed, now, verifier)?);
         self.drop_quorum_signed_successors(index);
         if let Some(siblings) = self.later.get_mut(index) {
-            siblings.replace(&rescued);
+            siblings.replace_with_stronger_proof(&rescued);
         }
 
         Ok(RosterAcceptance::Rescued(rescued))
@@ -123,7 +123,7 @@ impl RosterChain {
 
     /// Returns evidence of the conflict. Stores the roster only if its version is not yet final, so that a key that leaks years
     /// later cannot change the chain.
-    fn record_twin(&mut self, twin: Arc<VerifiedRoster>) -> RosterConflictEvidence {
+    fn handle_conflicting_roster(&mut self, twin: Arc<VerifiedRoster>) -> RosterConflictEvidence {
         let known = self.version(twin.version()).unwrap_or(&self.founding);
         let evidence = RosterConflictEvidence::new(known.signed().clone(), twin.signed().clone());
 
@@ -136,7 +136,7 @@ impl RosterChain {
         let predecessors: Vec<RosterDigest> =
             self.iter().flat_map(|roster| roster.body().predecessors.clone()).collect();
         if let Some(siblings) = self.later.get_mut(index) {
-            siblings.add(twin, &predecessors);
+            siblings.add_with_eviction(twin, &predecessors);
         }
 
         evidence
@@ -148,12 +148,12 @@ impl RosterChain {
 
         // Only an ordinary successor makes the versions before it final. One that resolves a conflict does not.
         if roster.body().predecessors.len() == 1 {
-            self.prune_unreferenced_twins();
+            self.prune_unreferenced_conflicting_rosters();
         }
     }
 
     /// Drops the twins of the latest conflicts that no roster lists as a predecessor.
-    fn prune_unreferenced_twins(&mut self) {
+    fn prune_unreferenced_conflicting_rosters(&mut self) {
         let Some((newest, earlier)) = self.later.split_last_mut() else { return };
 
         let mut referenced = newest.collect_predecessors();

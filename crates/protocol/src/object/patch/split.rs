@@ -53,13 +53,15 @@ impl<'p> SplitPayload<'p> {
     /// Whether a unit has a restriction that it lacks in `base`.
     pub(super) fn has_new_restriction(&self, base: &Self) -> bool {
         // A UUID may occur several times, so prefer the unit with the same content.
-        let by_content: HashMap<_, u32> = base.units.iter().map(|unit| (unit.content(), unit.marking)).collect();
+        let by_content: HashMap<_, u32> =
+            base.units.iter().map(|unit| (unit.bytes_around_marking(), unit.marking)).collect();
         let by_uuid: HashMap<_, u32> = base.units.iter().filter_map(|unit| Some((unit.uuid?, unit.marking))).collect();
 
         // Many units share a marking, so compare each pair of old and new marking only once.
         let mut pairs = HashSet::new();
         for unit in &self.units {
-            if let Some(old_marking) = by_content.get(&unit.content()).or_else(|| by_uuid.get(unit.uuid?)) {
+            if let Some(old_marking) = by_content.get(&unit.bytes_around_marking()).or_else(|| by_uuid.get(unit.uuid?))
+            {
                 pairs.insert((*old_marking as usize, unit.marking as usize));
             }
         }
@@ -90,11 +92,11 @@ impl<'p> EncodedUnit<'p> {
     }
 
     /// All but the marking number, which shifts when other units change.
-    pub(super) fn content(&self) -> (&'p [u8], &'p [u8]) {
+    pub(super) fn bytes_around_marking(&self) -> (&'p [u8], &'p [u8]) {
         (self.before, self.after)
     }
 
-    pub(super) fn write(&self, marking: u32, out: &mut Vec<u8>) {
+    pub(super) fn write_with_marking(&self, marking: u32, out: &mut Vec<u8>) {
         out.extend_from_slice(self.before);
         out.extend_from_slice(&codec::encode(&marking));
         out.extend_from_slice(self.after);

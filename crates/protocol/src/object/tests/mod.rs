@@ -445,7 +445,7 @@ fn the_example_of_the_specification_is_true() {
     let attribute = LeafContent::Attribute { marking: &marking, prefix: path, tail: &[], value: "\"x\"" };
     let mut hasher = LeafHasher::default();
     let hash = hasher.hash(&salts.derive_salt(2), 2, &own);
-    let leaf_2 = hasher.last_leaf().to_vec();
+    let leaf_2 = hasher.last_leaf_cbor().to_vec();
     hasher.hash(&salts.derive_salt(3), 3, &attribute);
     let hex = |bytes: &[u8]| data_encoding::HEXLOWER.encode(bytes);
     let spec = include_str!("../../../../../protocol-spec/04-object.md");
@@ -453,7 +453,7 @@ fn the_example_of_the_specification_is_true() {
         format!("salt_2       {}", hex(&salts.derive_salt(2))),
         format!("leaf 2       {}", hex(&leaf_2)),
         format!("leaf hash 2  {hash}"),
-        format!("leaf 3       {}", hex(hasher.last_leaf())),
+        format!("leaf 3       {}", hex(hasher.last_leaf_cbor())),
         format!("object root  {}", tree.object_root()),
     ];
     for line in &lines {

@@ -65,7 +65,7 @@ proptest! {
         let is_open = |leaf: &u64| {
             (0..=root.level).any(|level| sent.contains(&seeds.derive_seed(NodePosition { level, index: *leaf >> level }).unwrap()))
         };
-        let opened: Vec<u64> = root.leaves().filter(is_open).collect();
+        let opened: Vec<u64> = root.leaf_range().filter(is_open).collect();
 
         let mut disclosed = Vec::new();
         for unit in open(&tree.view_without_seed_tree(&keep).unwrap()).units {

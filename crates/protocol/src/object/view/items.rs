@@ -77,7 +77,7 @@ impl<R: Read> CborItemReader<R> {
     /// Makes sure that nothing follows.
     pub(super) fn expect_end(mut self) -> Result<(), ReadError> {
         if self.offset < self.buffer.len() || self.fill_buffer()? {
-            return Err(self.violation_error(CanonicalViolation::TrailingBytes));
+            return Err(self.codec_error_at_offset(CanonicalViolation::TrailingBytes));
         }
         Ok(())
     }
@@ -101,9 +101,9 @@ impl<R: Read> CborItemReader<R> {
         };
 
         let head_bytes = self.read_until_complete(end)?.len();
-        let Some(length) = length else { return Err(self.violation_error(CanonicalViolation::Indefinite)) };
-        let is_shortest = head_bytes == codec::head_bytes(length);
-        if is_shortest { Ok(length) } else { Err(self.violation_error(CanonicalViolation::NotShortest)) }
+        let Some(length) = length else { return Err(self.codec_error_at_offset(CanonicalViolation::Indefinite)) };
+        let is_shortest = head_bytes == codec::cbor_head_len(length);
+        if is_shortest { Ok(length) } else { Err(self.codec_error_at_offset(CanonicalViolation::NotShortest)) }
     }
 
     /// Reads until `end` finds the end of the item, and returns the item's bytes.
@@ -115,7 +115,7 @@ impl<R: Read> CborItemReader<R> {
             match end(self.buffer.get(self.offset..).unwrap_or_default()) {
                 Ok(Some(length)) => break length,
                 Ok(None) if self.fill_buffer()? => {}
-                Ok(None) => return Err(self.violation_error(CanonicalViolation::Truncated)),
+                Ok(None) => return Err(self.codec_error_at_offset(CanonicalViolation::Truncated)),
                 Err(error) => return Err(ViewError::from(error).into()),
             }
         };
@@ -146,7 +146,7 @@ impl<R: Read> CborItemReader<R> {
         Ok(read > 0)
     }
 
-    fn violation_error(&self, fault: CanonicalViolation) -> ReadError {
+    fn codec_error_at_offset(&self, fault: CanonicalViolation) -> ReadError {
         let offset = usize::try_from(self.discarded_bytes).unwrap_or(usize::MAX).saturating_add(self.offset);
         ViewError::from(CodecError::NotCanonical { offset, fault }).into()
     }

@@ -117,7 +117,7 @@ pub fn split(payload: impl Read, mut visit: impl FnMut(&[u8]) -> io::Result<()>)
     proof.units = payload.read_array_len()?;
     let mut detached = Vec::new();
     for number in 0..proof.units {
-        detach_unit(payload.read_raw_item()?, number, &mut proof, &mut detached)?;
+        extract_salts_and_inline_marking(payload.read_raw_item()?, number, &mut proof, &mut detached)?;
         visit(&detached).map_err(ReadError::Source)?;
     }
 
@@ -143,7 +143,12 @@ fn read_raw_markings(payload: &mut CborItemReader<impl Read>) -> Result<Vec<Byte
 }
 
 /// Moves a unit's salts to `proof`, and writes the unit to `out` with its marking in place of the marking's number.
-fn detach_unit(encoded: &[u8], number: u64, proof: &mut ViewProof, out: &mut Vec<u8>) -> Result<(), ViewError> {
+fn extract_salts_and_inline_marking(
+    encoded: &[u8],
+    number: u64,
+    proof: &mut ViewProof,
+    out: &mut Vec<u8>,
+) -> Result<(), ViewError> {
     let stripped = take_salts(encoded, number, &mut proof.salts)?;
     let unit = UnitBytes::parse(stripped.as_deref().unwrap_or(encoded))?;
 

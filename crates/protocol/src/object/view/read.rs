@@ -36,11 +36,14 @@ pub fn verify(payload: &[u8], share: &PublishShare) -> Result<VerifiedView, View
 /// # Errors
 /// As [`verify`], or an I/O error.
 pub fn read(payload: impl Read, share: &PublishShare) -> Result<VerifiedView, ReadError> {
-    Ok(read_checked(payload, share)?.into_verified(share))
+    Ok(read_verified_with_proof(payload, share)?.into_verified(share))
 }
 
 /// [`read`], but keeps the proof.
-pub(in crate::object) fn read_checked(payload: impl Read, share: &PublishShare) -> Result<ParsedView, ReadError> {
+pub(in crate::object) fn read_verified_with_proof(
+    payload: impl Read,
+    share: &PublishShare,
+) -> Result<ParsedView, ReadError> {
     let mut openings = DisclosedLeafHasher::new(share.padded_count);
     let mut disclosed = Subtrees::default();
     let parsed = ParsedView::read(payload, |unit, markings| {
@@ -161,7 +164,7 @@ impl ParsedView {
         rest: &[NodeHash],
     ) -> Result<ObjectRoot, ViewError> {
         check_distinct_paths(&self.units)?;
-        if !self.units.iter().all(|unit| coarser::are_consistent(&unit, ValueNeeded::No)) {
+        if !self.units.iter().all(|unit| coarser::are_generalised_values_valid(&unit, ValueNeeded::No)) {
             return Err(ViewError::Object(ObjectError::CoarserForm));
         }
 
@@ -244,7 +247,9 @@ fn read_units(
         // Enforce the limits before the unit's paths are expanded in memory.
         check_limits(&unit, &units)?;
         let marking_bytes = *marking_sizes.get(unit.marking as usize).ok_or(ViewError::MarkingTable)?;
-        budget.add(unit.leaves.len(), unit.paths_bytes(), marking_bytes).map_err(ViewError::from)?;
+        budget
+            .add_within_limits(unit.leaves.len(), unit.expanded_paths_size(), marking_bytes)
+            .map_err(ViewError::from)?;
 
         // A unit may have a marking that was used before, or the first unused one.
         ensure(unit.marking <= markings_used, ViewError::MarkingTable)?;
@@ -424,7 +429,7 @@ fn compute_node_hash(
         (_, None) => Err(ViewError::Index),
         (_, Some(below)) => {
             let middle = (index * 2 + 1) << below;
-            let (left, right) = inside.split_at(inside.partition_point(|node| node.start() < middle));
+            let (left, right) = inside.split_at(inside.partition_point(|node| node.first_leaf_index() < middle));
             let left = compute_node_hash(below, index * 2, left, rest)?;
             let right = compute_node_hash(below, index * 2 + 1, right, rest)?;
             Ok(hash_parent(&left, &right))

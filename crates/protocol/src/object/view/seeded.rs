@@ -102,7 +102,7 @@ impl SeededLeaves {
         let mut next_leaf = SYSTEM_LEAVES;
 
         for (unit_number, shown_count) in (0u32..).zip(shown) {
-            let (skipped, withheld) = read_gap(gaps.next_if(|gap| gap.unit == unit_number))?;
+            let (skipped, withheld) = parse_gap(gaps.next_if(|gap| gap.unit == unit_number))?;
             let count = count_attributes(shown_count, withheld)?;
 
             // A unit takes one leaf for itself and one per attribute.
@@ -123,13 +123,13 @@ impl SeededLeaves {
     pub(in crate::object) fn derive_salts(&self) -> impl Iterator<Item = (u64, Salt)> {
         self.seeds.iter().flat_map(|(top, seed)| {
             let mut tree = SeedTree::new(*top, *seed);
-            top.leaves().filter_map(move |index| Some((index, tree.derive_seed(NodePosition::leaf(index))?)))
+            top.leaf_range().filter_map(move |index| Some((index, tree.derive_seed(NodePosition::leaf(index))?)))
         })
     }
 }
 
 /// Returns the number of hidden leaves before a unit, and the offsets of its withheld attributes. Refuses an empty gap.
-fn read_gap(gap: Option<&Gap>) -> Result<(u64, &[u32]), ViewError> {
+fn parse_gap(gap: Option<&Gap>) -> Result<(u64, &[u32]), ViewError> {
     match gap {
         Some(gap) if gap.skipped == 0 && gap.withheld.is_empty() => Err(ViewError::Index),
         Some(gap) => Ok((gap.skipped, &gap.withheld)),

@@ -117,9 +117,9 @@ pub(crate) struct ViewUnit {
     #[n(3)]
     pub(crate) marking: u32,
     /// The common prefix of the unit's paths.
-    #[cbor(n(4), decode_with = "read_path")]
+    #[cbor(n(4), decode_with = "decode_bounded_path")]
     pub(crate) prefix: Path,
-    #[cbor(n(5), decode_with = "read_leaves")]
+    #[cbor(n(5), decode_with = "decode_bounded_leaves")]
     pub(crate) leaves: Vec<ViewLeaf>,
     #[n(6)]
     pub(crate) opening: Option<UnitOpening>,
@@ -146,11 +146,11 @@ pub(crate) struct ViewLeaf {
     pub(crate) opened: Option<(u32, ByteArray<SALT_BYTES>)>,
 }
 
-fn read_leaves<C>(d: &mut Decoder<'_>, ctx: &mut C) -> Result<Vec<ViewLeaf>, decode::Error> {
+fn decode_bounded_leaves<C>(d: &mut Decoder<'_>, ctx: &mut C) -> Result<Vec<ViewLeaf>, decode::Error> {
     decode_bounded_array(UNIT_ATTRIBUTES_MAX, 0, d, ctx)
 }
 
-fn read_path<C>(d: &mut Decoder<'_>, ctx: &mut C) -> Result<Path, decode::Error> {
+fn decode_bounded_path<C>(d: &mut Decoder<'_>, ctx: &mut C) -> Result<Path, decode::Error> {
     decode_bounded_array(PATH_STEPS_MAX, 0, d, ctx)
 }
 
@@ -173,7 +173,7 @@ fn decode_bounded_array<'b, C, T: Decode<'b, C>>(
 
 impl ViewUnit {
     /// The total size of the unit's expanded paths.
-    pub(crate) fn paths_bytes(&self) -> u64 {
+    pub(crate) fn expanded_paths_size(&self) -> u64 {
         let shared = path_bytes(&self.prefix);
         self.leaves.iter().map(|leaf| shared + path_bytes(&leaf.tail)).sum()
     }

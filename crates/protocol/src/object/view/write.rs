@@ -196,8 +196,8 @@ impl<'t> View<'t> {
     }
 
     /// Whether the PUBLISH record names this object's Merkle root, with a marking at least as strict as every unit's.
-    pub(in crate::object) fn is_published_by(&self, share: &PublishShare) -> bool {
-        self.tree.is_published_by(share)
+    pub(in crate::object) fn matches_publish_record(&self, share: &PublishShare) -> bool {
+        self.tree.matches_publish_record(share)
     }
 
     /// Writes the canonical bytes: the same each time.

@@ -66,7 +66,7 @@ impl ForkBackoff {
     }
 
     /// Toggles with each granted attempt.
-    pub(super) fn is_odd_turn(&self) -> bool {
+    pub(super) fn is_odd_attempt(&self) -> bool {
         self.attempts % 2 == 1
     }
 }

@@ -62,7 +62,7 @@ impl SyncEngine {
 
         // A fork search decides later whom to blame. Honest peers may disagree about a frozen log.
         let is_searching = self.start_fork_search(step, log, head, from, Some(from));
-        if !is_searching && !self.is_closed(&log) {
+        if !is_searching && !self.is_rejected_or_frozen(&log) {
             step.out.push(SyncEngineOutput::Misbehaviour { peer: from, what: ProtocolViolation::Package });
         }
 
@@ -149,13 +149,13 @@ impl SyncEngine {
     }
 
     pub(super) fn record_peer_size(&mut self, hub: HubId, log: LogId, size: TreeSize) {
-        if let Some(report) = self.peer_log_report(hub, log) {
+        if let Some(report) = self.get_or_create_peer_report(hub, log) {
             report.size = report.size.max(size);
         }
     }
 
     pub(super) fn stop_fetching_from(&mut self, hub: HubId, log: LogId) {
-        if let Some(report) = self.peer_log_report(hub, log) {
+        if let Some(report) = self.get_or_create_peer_report(hub, log) {
             report.size = TreeSize(0);
             report.head = None;
         }

@@ -92,11 +92,11 @@ impl ForkSearch {
         other: LeafPath,
     ) -> Option<ForkPoint> {
         let local_path = LeafPath::of(&*history.tree(log)?, index, self.local.checkpoint.size).ok()?;
-        let (older, newer) = if self.is_local_older() { (local_path, other) } else { (other, local_path) };
+        let (older, newer) = if self.is_local_shorter() { (local_path, other) } else { (other, local_path) };
         Some(ForkPoint { index, older, newer })
     }
 
-    pub(super) fn is_local_older(&self) -> bool {
+    pub(super) fn is_local_shorter(&self) -> bool {
         self.local.checkpoint.size < self.other.checkpoint.size
     }
 }

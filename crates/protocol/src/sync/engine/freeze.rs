@@ -29,7 +29,7 @@ impl SyncEngine {
         let Some(known) = self.directory.log(&share.log) else { return };
         let Ok((fork, _)) = known.verify_evidence(share, self.verifier.as_ref()) else { return };
 
-        if self.is_new_evidence(share) {
+        if self.would_start_or_tighten_freeze(share) {
             self.freeze_log(share.clone(), fork);
         }
     }
@@ -45,7 +45,7 @@ impl SyncEngine {
     }
 
     /// Whether a head of this size can be ignored, because the log is rejected or already mirrored up to its frozen size.
-    pub(super) fn is_beyond_end(&self, log: &LogId, size: TreeSize) -> bool {
+    pub(super) fn can_ignore_head(&self, log: &LogId, size: TreeSize) -> bool {
         let end = self.mirror_size_limit(log);
         self.mirrors.get(log).is_some_and(|mirror| mirror.refused || (size > end && mirror.frontier.size() >= end))
     }
@@ -78,12 +78,12 @@ impl SyncEngine {
         // Stop following the log, tell the caller, and pass the evidence on through our own log.
         self.freeze_log(share.clone(), fork);
         step.out.push(SyncEngineOutput::Convicted { at: share.freezes_at(), evidence: Box::new(share) });
-        self.log_pending_evidence(step);
+        self.append_pending_evidence_to_log(step);
         EvidenceOutcome::Final
     }
 
     /// Writes pending fork evidence to this hub's log, subject to back-off.
-    pub(super) fn log_pending_evidence(&mut self, step: &mut StepContext<'_>) {
+    pub(super) fn append_pending_evidence_to_log(&mut self, step: &mut StepContext<'_>) {
         for frozen in self.frozen.values_mut() {
             if let Some(share) =
                 frozen.unlogged_evidence.take_if(|_| frozen.logging_backoff.try_begin_attempt(step.now))
@@ -94,7 +94,7 @@ impl SyncEngine {
     }
 
     /// Whether the evidence would newly freeze the log, or freeze it at a smaller size.
-    pub(super) fn is_new_evidence(&self, share: &EvidenceShare) -> bool {
+    pub(super) fn would_start_or_tighten_freeze(&self, share: &EvidenceShare) -> bool {
         self.frozen_at(&share.log).is_none_or(|frozen| share.freezes_at() < frozen)
     }
 

@@ -35,7 +35,7 @@ impl FrozenLogState {
 
         // If the sizes are equal, alternate, because peers may have either history.
         let same_size = self.older.checkpoint.size == self.newer.checkpoint.size;
-        let note = if same_size && !self.fetch_backoff.is_odd_turn() { &self.older } else { &self.newer };
+        let note = if same_size && !self.fetch_backoff.is_odd_attempt() { &self.older } else { &self.newer };
         (note.clone(), note.checkpoint.clone())
     }
 
@@ -52,7 +52,7 @@ impl FrozenLogState {
 
         // Try the newer checkpoint first, because the author of the evidence has at least that history.
         let mut notes = [&self.newer, &self.older];
-        if self.search_backoff.is_odd_turn() {
+        if self.search_backoff.is_odd_attempt() {
             notes.reverse();
         }
         notes.into_iter().find(|note| match on_disk(note.checkpoint.size) {

@@ -38,7 +38,7 @@ impl SyncEngine {
     /// Whether the log accepts announcements and the neighbour is within its rate limit.
     fn admit_announcement(&mut self, step: &mut StepContext<'_>, from: HubId, id: MessageId, log: &LogId) -> bool {
         let live = self.directory.log(log).is_some_and(|known| known.live && known.hub != self.me);
-        let admitted = live && !self.is_closed(log) && self.try_take_neighbour_token(from, *log, step.now);
+        let admitted = live && !self.is_rejected_or_frozen(log) && self.try_take_neighbour_token(from, *log, step.now);
         if !admitted {
             step.out.push(SyncEngineOutput::Report { id, from, verdict: GossipVerdict::Ignore });
         }
@@ -97,7 +97,7 @@ impl SyncEngine {
     /// it, and searches for a fork if it contradicts the mirror.
     fn apply_announcement(&mut self, step: &mut StepContext<'_>, from: HubId, announcement: VerifiedAnnouncement) {
         let log = announcement.log;
-        if self.is_backdated(&log, &announcement.checkpoint) {
+        if self.extends_with_superseded_keys(&log, &announcement.checkpoint) {
             return;
         }
 

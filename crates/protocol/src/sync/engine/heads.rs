@@ -18,7 +18,7 @@ impl SyncEngine {
         for head in heads {
             let Some(known) = self.directory.log(&head.log) else { continue };
             // Always process heads of this hub's own log, because the writer must learn of a mismatch.
-            if known.hub != self.me && self.is_beyond_end(&head.log, head.size) {
+            if known.hub != self.me && self.can_ignore_head(&head.log, head.size) {
                 continue;
             }
 
@@ -65,7 +65,7 @@ impl SyncEngine {
         // Ignore a checkpoint beyond the size at which we stop following that log.
         let is_own_log = known.hub == self.me;
         let size = unverified.checkpoint.size;
-        if !is_own_log && self.is_beyond_end(&log, size) {
+        if !is_own_log && self.can_ignore_head(&log, size) {
             return Ok(());
         }
 
@@ -89,7 +89,7 @@ impl SyncEngine {
     }
 
     /// Whether `head` extends the log using superseded keys, which indicates key theft.
-    pub(super) fn is_backdated(&self, log: &LogId, head: &SignedCheckpoint) -> bool {
+    pub(super) fn extends_with_superseded_keys(&self, log: &LogId, head: &SignedCheckpoint) -> bool {
         let Some(newest) = self.mirror_head(log) else { return false };
         let Some(known) = self.directory.log(log) else { return false };
 
@@ -114,13 +114,13 @@ impl SyncEngine {
         }
 
         // The checkpoint is ahead of the local copy. Do not follow it if superseded keys signed it.
-        if self.is_backdated(&log, &head) {
+        if self.extends_with_superseded_keys(&log, &head) {
             return;
         }
 
         // Fetch up to the checkpoint, and remember that this peer can serve it.
         self.mirrors.entry(log).or_insert_with(Mirror::empty).raise_fetch_target(&head);
-        if let Some(report) = self.peer_log_report(informer, log) {
+        if let Some(report) = self.get_or_create_peer_report(informer, log) {
             report.head = Some(head);
         }
         self.start_fetch(step, log);

@@ -146,7 +146,7 @@ impl SyncEngine {
                 mirror.fork_search = Some(search);
             }
             ForkSearchStep::Found(index, other) => match search.build_fork_point(step.history, &log, index, other) {
-                Some(fork) => self.submit_fork_evidence(step, log, &search, Vec::new(), Some(fork)),
+                Some(fork) => self.build_evidence_and_freeze_log(step, log, &search, Vec::new(), Some(fork)),
                 None => self.prove_fork_locally(step, log, &search),
             },
             ForkSearchStep::NoFork => {
@@ -165,13 +165,13 @@ impl SyncEngine {
             false => step.history.tree(&log).and_then(|tree| prove_explicit_consistency(&*tree, from, to).ok()),
         };
         match transcript {
-            Some(transcript) => self.submit_fork_evidence(step, log, search, transcript, None),
+            Some(transcript) => self.build_evidence_and_freeze_log(step, log, search, transcript, None),
             None => self.start_fetch(step, log),
         }
     }
 
     /// Builds evidence from a finished fork search, and freezes the log if that evidence is new and valid.
-    fn submit_fork_evidence(
+    fn build_evidence_and_freeze_log(
         &mut self,
         step: &mut StepContext<'_>,
         log: LogId,
@@ -184,7 +184,7 @@ impl SyncEngine {
 
         // Evidence holds the two conflicting checkpoints as signed text (notes), the older one first.
         let (older, newer) =
-            if search.is_local_older() { (&search.local, &search.other) } else { (&search.other, &search.local) };
+            if search.is_local_shorter() { (&search.local, &search.other) } else { (&search.other, &search.local) };
         let Some(older_keys) = known.keys_at(older.timestamp) else { return };
         let Some(newer_keys) = known.keys_at(newer.timestamp) else { return };
         let older = older.to_note(older_keys);
@@ -192,7 +192,7 @@ impl SyncEngine {
 
         // Our own evidence passes the same verification as a peer's.
         let share = EvidenceShare { kind: KindTag, suite: Suite::Hybrid2026, log, older, newer, transcript, fork };
-        if self.is_new_evidence(&share) {
+        if self.would_start_or_tighten_freeze(&share) {
             self.verify_and_apply_evidence(step, &share);
             // Count this search towards the back-off of the newly frozen log.
             self.try_spend_search_attempt(step, &log);

@@ -172,7 +172,7 @@ impl Mirror {
     }
 
     /// Cancels all work in progress.
-    pub(super) fn stop(&mut self) {
+    pub(super) fn cancel_pending_work(&mut self) {
         self.fetch = None;
         self.target = None;
         self.fork_search = None;
@@ -213,7 +213,7 @@ impl Mirror {
         (now.0.saturating_sub(fetch.last_progress.0) >= FETCH_STALL_S).then_some(fetch.peer)
     }
 
-    pub(super) fn lag(&self) -> u64 {
+    pub(super) fn entries_behind_target(&self) -> u64 {
         let target = self.target.as_ref().map_or(0, |target| target.checkpoint.size.0);
         target.saturating_sub(self.frontier.size().0)
     }

@@ -175,13 +175,13 @@ impl SyncEngine {
     pub fn refuse(&mut self, log: &LogId) {
         if let Some(mirror) = self.mirrors.get_mut(log) {
             mirror.refused = true;
-            mirror.stop();
+            mirror.cancel_pending_work();
         }
     }
 
     /// How many leaves are known to exist and not yet held, over all logs.
     pub fn lag(&self) -> u64 {
-        self.mirrors.values().map(Mirror::lag).sum()
+        self.mirrors.values().map(Mirror::entries_behind_target).sum()
     }
 
     fn handle_peer_down(&mut self, step: &mut StepContext<'_>, hub: HubId) {
@@ -215,7 +215,7 @@ impl SyncEngine {
         self.verify_all_pending_evidence(step);
         self.search_earlier_fork_points(step);
         self.fetch_frozen_logs(step);
-        self.log_pending_evidence(step);
+        self.append_pending_evidence_to_log(step);
     }
 
     /// The logs with a running fetch, fork search or pending evidence. Tracked so that a tick need not scan all mirrors; code that
@@ -226,15 +226,15 @@ impl SyncEngine {
     }
 
     /// Whether the log is rejected or frozen, so that its announcements are ignored.
-    fn is_closed(&self, log: &LogId) -> bool {
+    fn is_rejected_or_frozen(&self, log: &LogId) -> bool {
         self.frozen.contains_key(log) || self.mirrors.get(log).is_some_and(|mirror| mirror.refused)
     }
 
     fn try_take_neighbour_token(&mut self, from: HubId, log: LogId, now: UnixSeconds) -> bool {
-        self.peer_log_report(from, log).is_some_and(|report| report.budget.try_take_token(now))
+        self.get_or_create_peer_report(from, log).is_some_and(|report| report.budget.try_take_token(now))
     }
 
-    fn peer_log_report(&mut self, hub: HubId, log: LogId) -> Option<&mut PeerLogReport> {
+    fn get_or_create_peer_report(&mut self, hub: HubId, log: LogId) -> Option<&mut PeerLogReport> {
         self.peers.get_mut(&hub).map(|peer| peer.reports.entry(log).or_default())
     }
 }

@@ -60,7 +60,7 @@ impl SyncEngine {
 
         let mut still_pending = BTreeMap::new();
         for (accused, mut evidence) in pending {
-            if !self.is_new_evidence(&evidence.share) {
+            if !self.would_start_or_tighten_freeze(&evidence.share) {
                 continue;
             }
 
@@ -87,7 +87,7 @@ impl SyncEngine {
     /// Requests signed checkpoints for reported heads that contradict the local copies.
     fn request_conflicting_checkpoints(&mut self, step: &mut StepContext<'_>, witness: &LogId, heads: &[LogHead]) {
         let mut conflicting = step.history.contradicted(heads);
-        conflicting.retain(|head| self.directory.log(&head.log).is_some() && !self.is_closed(&head.log));
+        conflicting.retain(|head| self.directory.log(&head.log).is_some() && !self.is_rejected_or_frozen(&head.log));
         if conflicting.is_empty() {
             return;
         }

@@ -12,7 +12,7 @@ use crate::catalog::term::Term;
 use crate::catalog::{Catalog, term_table};
 use crate::db::{Batch, decode_row};
 use crate::erasure::{DataKey, EncryptionContext};
-use crate::error::{Result, StoreError, skip_if_unreadable};
+use crate::error::{Result, StoreError, none_if_payload_unreadable};
 use crate::record::{ObjectRecord, ObjectRef};
 use crate::schema::{Cf, Key};
 
@@ -27,11 +27,12 @@ impl Catalog {
         let Some(id) = record.data_key else { return Ok(None) };
         let Some(sealed) = self.db.get(Cf::Summary, details_key(&self.logs.object_key(&record.object)?))? else {
             // The catalog entry is lost or not migrated yet, so use the details in the record itself.
-            return Ok(Some(VersionDetails::take(&mut record.clone())));
+            return Ok(Some(VersionDetails::take_from_record(&mut record.clone())));
         };
         let context = details_context(&record.object);
-        let plain = self.keys.data_keys().and_then(|keys| keys.open_attached(&keys.load_key(id)?, &context, &sealed));
-        skip_if_unreadable(plain)?.map(|plain| decode_row(Cf::Summary, &plain)).transpose()
+        let plain =
+            self.keys.data_keys().and_then(|keys| keys.decrypt_attached_secret(&keys.load_key(id)?, &context, &sealed));
+        none_if_payload_unreadable(plain)?.map(|plain| decode_row(Cf::Summary, &plain)).transpose()
     }
 
     /// The details and data key of each version, in two reads. On `None`, call [`Catalog::details`] to learn the cause.
@@ -47,7 +48,7 @@ impl Catalog {
 
         let unlock = |(record, sealed): (&&ObjectRecord, Option<Vec<u8>>)| {
             let key = record.data_key.and_then(|_| keys.next()?)?;
-            let plain = data_keys.open_attached(&key, &details_context(&record.object), &sealed?).ok()?;
+            let plain = data_keys.decrypt_attached_secret(&key, &details_context(&record.object), &sealed?).ok()?;
             Some((decode_row(Cf::Summary, &plain).ok()?, key))
         };
         Ok(records.iter().zip(rows).map(unlock).collect())
@@ -74,14 +75,14 @@ impl Catalog {
 
         let details =
             self.seal_details(&record, &VersionDetails { title, observables: Vec::new(), summary: Some(summary) })?;
-        let mut batch = self.db.batch();
-        if VersionDetails::take(&mut record) != VersionDetails::default() {
+        let mut batch = self.db.new_batch();
+        if VersionDetails::take_from_record(&mut record) != VersionDetails::default() {
             batch.put_row(Cf::Object, &key, &record);
         }
 
         delete_postings(&mut batch, &key, &entry.terms)?;
         let entry = entry.put_unit_terms(&mut batch, &key)?.unwrap_or(entry);
-        StoredEntry { details, ..entry }.put(&mut batch, &key);
+        StoredEntry { details, ..entry }.put_with_index_rows(&mut batch, &key);
         batch.commit_unsynced()
     }
 
@@ -92,7 +93,7 @@ impl Catalog {
 
         let _commit = self.db.lock_commit();
         let stored = self.db.get_many(Cf::Object, &keys)?;
-        let mut batch = self.db.batch();
+        let mut batch = self.db.new_batch();
         for (((record, entry), key), row) in additions.iter().zip(&keys).zip(stored) {
             let Some(row) = row else { continue };
             let current: ObjectRecord = decode_row(Cf::Object, &row)?;
@@ -133,15 +134,16 @@ impl Catalog {
     }
 
     /// Moves title and observables out of a new record into its entry.
-    pub(crate) fn seal_entry(
+    pub(crate) fn seal_details_into_entry(
         &self,
         key: &DataKey,
         record: &mut ObjectRecord,
         entry: Option<CatalogEntry>,
     ) -> Result<StoredEntry> {
         let (entry, summary) = entry.map(|entry| entry.into_parts(&record.object)).unzip();
-        let plain = Zeroizing::new(codec::encode(&VersionDetails { summary, ..VersionDetails::take(record) }));
-        let details = self.keys.data_keys()?.seal_attached(key, &details_context(&record.object), &plain)?;
+        let plain =
+            Zeroizing::new(codec::encode(&VersionDetails { summary, ..VersionDetails::take_from_record(record) }));
+        let details = self.keys.data_keys()?.encrypt_attached_secret(key, &details_context(&record.object), &plain)?;
         Ok(match entry {
             Some(entry) => StoredEntry { details, ..entry },
             None => StoredEntry::unindexed(details),
@@ -152,7 +154,7 @@ impl Catalog {
     pub(crate) fn seal_details(&self, record: &ObjectRecord, details: &VersionDetails) -> Result<Vec<u8>> {
         let keys = self.keys.data_keys()?;
         let key = keys.load_key(record.data_key.ok_or(StoreError::Erased)?)?;
-        keys.seal_attached(&key, &details_context(&record.object), &Zeroizing::new(codec::encode(details)))
+        keys.encrypt_attached_secret(&key, &details_context(&record.object), &Zeroizing::new(codec::encode(details)))
     }
 
     /// Keeps the records that have a term from each group, or whose terms are lost.

@@ -15,4 +15,6 @@ mod update;
 
 pub(super) use lookup::find_positions;
 pub(super) use rows::UnitTerms;
-pub(super) use update::{insert, is_complete, put_postings, remove};
+pub(super) use update::{
+    has_all_version_pairs, remove_version_and_unused_pairs, rewrite_all_table_postings, try_insert_version,
+};

@@ -45,9 +45,9 @@ fn one_more_unit_writes_a_few_rows() {
     values.insert(70, 9_999);
     let object = store.objects.encrypt_objects(vec![edition(&store, 2, &values).object.unwrap()]).unwrap().remove(0);
     let name = object.record.object;
-    let mut batch = store.db.batch();
+    let mut batch = store.db.new_batch();
     put_objects(&mut batch, &[(store.logs.log_number(&name.log).unwrap(), name.index, &object)]).unwrap();
-    assert!(batch.bytes() < 2_000, "{}", batch.bytes());
+    assert!(batch.size_in_bytes() < 2_000, "{}", batch.size_in_bytes());
     batch.commit().unwrap();
     assert_eq!([1, 2].map(|version| locate(&store, version, 9_999).unwrap()), [vec![], vec![70]]);
     assert_eq!([1, 2].map(|version| locate(&store, version, 4_000).unwrap()), [[4_000], [4_001]]);
@@ -60,8 +60,12 @@ fn editions_with_churn_are_located_and_leave_nothing_behind() {
     let store = open(dir.path());
     let mut values = Vec::from_iter(0..600);
     let erase = |version| {
-        let mut batch = store.db.batch();
-        crate::catalog::entry::delete(&mut batch, &store.logs.object_key(&record(1, version).object).unwrap()).unwrap();
+        let mut batch = store.db.new_batch();
+        crate::catalog::entry::delete_version_entry(
+            &mut batch,
+            &store.logs.object_key(&record(1, version).object).unwrap(),
+        )
+        .unwrap();
         batch.commit_unsynced().unwrap();
     };
     for version in (2..=60).step_by(2) {
@@ -124,13 +128,13 @@ fn a_lost_page_makes_a_version_unindexed_until_it_gets_a_new_entry() {
     store.receive(vec![edition(&store, 1, &values)]).unwrap();
     let object = record(1, 1).object;
     let key = store.logs.object_key(&object).unwrap();
-    store.db.write(|batch| batch.delete_from(Cf::Index, &[], &[])).unwrap();
+    store.db.write(|batch| batch.delete_prefixed_rows_from(Cf::Index, &[], &[])).unwrap();
     rebuild::rebuild_indexes(&store.db).unwrap();
     assert_eq!([find(&store, &[&["7"]]), find(&store, &[&["absent"]])], [vec![1], vec![]]);
 
     let page = store.db.last_key(Cf::Summary, &kind_prefix(&key, PAGE)).unwrap().unwrap();
     store.db.write(|batch| batch.delete(Cf::Summary, page)).unwrap();
-    assert!(rebuild::lacks_entry(&store.db, &key).unwrap());
+    assert!(rebuild::lacks_complete_entry(&store.db, &key).unwrap());
     rebuild::rebuild_indexes(&store.db).unwrap();
     assert_eq!((locate(&store, 1, 7), find(&store, &[&["absent"]])), (None, vec![1]));
     store.catalog.set_catalog_entry(&object, String::new(), listing(&store, &values)).unwrap();

@@ -30,7 +30,7 @@ struct Table<'k> {
 /// caller holds the commit lock.
 ///
 /// Returns `false`, and writes nothing, if the table would grow too large.
-pub(crate) fn insert(batch: &mut Batch<'_>, object: &Key, terms: &UnitTerms) -> Result<bool> {
+pub(crate) fn try_insert_version(batch: &mut Batch<'_>, object: &Key, terms: &UnitTerms) -> Result<bool> {
     let mut table = Table::take_from_batch(batch, object)?;
     let maps = table.decode_slot_maps()?;
     let stored = table.decode_pairs()?;
@@ -77,7 +77,7 @@ fn list_new_pairs(terms: &UnitTerms, slots: &[u32], used: &[bool]) -> Vec<Pair> 
 /// Lists the distinct terms of `added` that `stored` lacks.
 fn list_new_terms(added: &[Pair], stored: &[Pair]) -> Vec<u64> {
     let mut terms = Vec::from_iter(added.chunk_by(|a, b| a.0 == b.0).filter_map(|pairs| Some(pairs.first()?.0)));
-    retain_absent(&mut terms, stored);
+    retain_terms_without_pairs(&mut terms, stored);
     terms
 }
 
@@ -103,7 +103,11 @@ fn is_used(used: &[bool], slot: u32) -> bool {
 
 /// Removes a version, and the pairs that no other version uses. Adds their terms to `unused`, and then takes out of `unused` every
 /// term that the table still has.
-pub(crate) fn remove(batch: &mut Batch<'_>, object: &Key, unused: &mut Vec<u64>) -> Result<()> {
+pub(crate) fn remove_version_and_unused_pairs(
+    batch: &mut Batch<'_>,
+    object: &Key,
+    unused: &mut Vec<u64>,
+) -> Result<()> {
     let mut table = Table::take_from_batch(batch, object)?;
     if table.rows.is_empty() {
         table.return_to_batch(batch);
@@ -118,13 +122,13 @@ pub(crate) fn remove(batch: &mut Batch<'_>, object: &Key, unused: &mut Vec<u64>)
     }
 
     unused.sort_unstable();
-    retain_absent(unused, &table.decode_pairs()?);
+    retain_terms_without_pairs(unused, &table.decode_pairs()?);
     table.finish(batch);
     Ok(())
 }
 
 /// Whether the table has all pairs of a version.
-pub(crate) fn is_complete(db: &Db, object: &Key) -> Result<bool> {
+pub(crate) fn has_all_version_pairs(db: &Db, object: &Key) -> Result<bool> {
     let table = Table::read(db, object)?;
     let Some(map) = table.rows.get(&slot_map_key(object)) else { return Ok(false) };
     let map: SlotMap = decode_row(Cf::Summary, map)?;
@@ -137,14 +141,14 @@ pub(crate) fn is_complete(db: &Db, object: &Key) -> Result<bool> {
 }
 
 /// Writes the postings of all tables again. Not synced.
-pub(crate) fn put_postings(db: &Db) -> Result<()> {
-    let mut batch = db.batch();
+pub(crate) fn rewrite_all_table_postings(db: &Db) -> Result<()> {
+    let mut batch = db.new_batch();
     for row in db.scan(Cf::Summary, &[TABLE_ROW], None) {
         let (key, page) = row?;
         let Some((uuid, _)) = parse_page_key(&key) else { continue };
         decode_page(&page)?.into_iter().for_each(|(term, _)| batch.put(Cf::Index, posting_key(term, uuid), []));
-        if batch.bytes() >= BATCH_BYTES {
-            std::mem::replace(&mut batch, db.batch()).commit_unsynced()?;
+        if batch.size_in_bytes() >= BATCH_BYTES {
+            std::mem::replace(&mut batch, db.new_batch()).commit_unsynced()?;
         }
     }
     batch.commit_unsynced()
@@ -189,7 +193,7 @@ fn reuse_slots(base: &SlotMap, stored: &[u64], new: &[u64], mut free: u32) -> Ve
 }
 
 /// Keeps one of each term that no pair has. Both lists are sorted.
-fn retain_absent(terms: &mut Vec<u64>, pairs: &[Pair]) {
+fn retain_terms_without_pairs(terms: &mut Vec<u64>, pairs: &[Pair]) {
     terms.dedup();
     terms.retain(|term| pairs.binary_search_by_key(term, |pair| pair.0).is_err());
 }

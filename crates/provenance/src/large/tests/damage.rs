@@ -16,7 +16,7 @@ fn pieces(store: &Store) -> Vec<Row> {
 type Change<'a> = (&'a [u8], Option<&'a [u8]>);
 
 fn change(store: &Store, rows: &[Change<'_>]) {
-    let mut batch = store.db.batch();
+    let mut batch = store.db.new_batch();
     for (key, piece) in rows {
         match piece {
             Some(piece) => batch.put(Cf::Piece, key, piece),
@@ -78,12 +78,12 @@ fn no_part_of_a_payload_passes_for_the_whole() {
     let (key, row) = store.db.scan(Cf::Large, &[], None).next().unwrap().unwrap();
     let named: PiecesRef = crate::db::decode_row(Cf::Large, &row).unwrap();
     for pieces in [1, 5] {
-        let mut batch = store.db.batch();
+        let mut batch = store.db.new_batch();
         batch.put_row(Cf::Large, &key, &PiecesRef { len: (pieces * PIECE_BYTES) as u64, ..named.clone() });
         batch.commit().unwrap();
         assert!(is_refused(&store, &whole));
     }
-    let mut batch = store.db.batch();
+    let mut batch = store.db.new_batch();
     batch.put(Cf::Payload, &key[1..], &pieces(&store)[0].1);
     batch.commit().unwrap();
     assert!(matches!(store.objects.payload(&object(1)), Err(StoreError::DataKeys { .. })));

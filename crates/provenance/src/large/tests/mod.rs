@@ -187,7 +187,7 @@ fn an_older_data_directory_goes_on() {
     {
         let store = open(dir.path());
         store.receive(vec![with_envelope(1, vec![1].into())]).unwrap();
-        let mut batch = store.db.batch();
+        let mut batch = store.db.new_batch();
         batch.put(Cf::Envelope, digest(1), bytes(1, LARGE));
         batch.put(Cf::Meta, "schema", 4u32.to_be_bytes());
         batch.commit().unwrap();

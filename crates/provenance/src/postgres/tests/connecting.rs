@@ -59,7 +59,7 @@ fn a_certificate_in_the_ca_file_works_and_any_other_problem_is_named() {
     let by_ca = named("127.0.0.1", IsCa::ExplicitNoCa).signed_by(&key, &Issuer::new(ca_params, ca_key));
     // What `openssl req -x509` makes.
     let self_signed = named("127.0.0.1", IsCa::Ca(BasicConstraints::Unconstrained)).self_signed(&key);
-    server.port = cresset_test_support::ports::take().unwrap();
+    server.port = cresset_test_support::ports::reserve_free_port().unwrap();
     for (own, remedy) in [(by_ca, "not the common name"), (self_signed, "if it is self-signed")] {
         let own = own.unwrap().pem();
         server.stop();

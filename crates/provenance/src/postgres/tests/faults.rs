@@ -46,8 +46,12 @@ fn a_stale_epoch_writes_nothing() {
     let stale = pool.connect(pool.server(), servers::ConnectionPurpose::Read).unwrap();
     let write = |epoch| {
         let mut writes = PostgresBatch::default();
-        writes.set(layout::FILES, b"epoch", Some(&[epoch]));
-        stale.run(WAIT_MAX, move |session| writes.apply(session, i64::from(epoch), "on")).map_err(PostgresError::from)
+        writes.put_or_delete(layout::FILES, b"epoch", Some(&[epoch]));
+        stale
+            .run_job_with_timeout(WAIT_MAX, move |session| {
+                writes.execute_in_transaction(session, i64::from(epoch), "on")
+            })
+            .map_err(PostgresError::from)
     };
     write(1).unwrap();
     let origin = Origin::new("ee.example", 1).unwrap();

@@ -148,7 +148,7 @@ fn tls_checks_the_certificate_and_the_password_comes_from_its_file() {
     server.write("server.crt", &own.cert.pem());
     server.write("server.key", &own.signing_key.serialize_pem());
     server.write("pg_hba.conf", "local all postgres trust\nhostssl all cresset 127.0.0.1/32 scram-sha-256\n");
-    server.port = cresset_test_support::ports::take().unwrap();
+    server.port = cresset_test_support::ports::reserve_free_port().unwrap();
     server.launch(&["-h", "127.0.0.1", "-l"]);
     let check = |ca: String, password: &str| {
         let [ca_file, password_file] = [("ca.pem", ca.as_str()), ("password", password)].map(|(name, content)| {

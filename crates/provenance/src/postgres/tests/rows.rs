@@ -30,11 +30,11 @@ fn exercise(db: &Db) -> Vec<Vec<u8>> {
         let hinted: Vec<_> = (0..30).map(|_| random.key(3..=5)).collect();
         let set = db.databases().map(|it| it.main.prefetch(Cf::Cursor.name(), hinted.iter().cloned()).unwrap());
         held.push((hinted, set));
-        let mut batch = db.batch();
+        let mut batch = db.new_batch();
         for _ in 0..100 {
             let key = random.key(1..=5);
             match random.below(100) {
-                0 => batch.delete_from(Cf::Cursor, &key[..key.len().min(2)], &key),
+                0 => batch.delete_prefixed_rows_from(Cf::Cursor, &key[..key.len().min(2)], &key),
                 1..20 => batch.delete(Cf::Cursor, key),
                 // Larger than a first page.
                 20 => batch.put(Cf::Cursor, key, vec![round; 70_000]),
@@ -93,9 +93,9 @@ fn prefetched_rows_last_until_a_commit_touches_them_or_the_set_or_lease_ends() {
 
     let PgTables::Writer(writer) = &tables else { panic!("not the writer") };
     let mut writes = PostgresBatch::default();
-    writes.set(family, b"a2", Some(b"in progress"));
+    writes.put_or_delete(family, b"a2", Some(b"in progress"));
     let _set = writer.prefetched.invalidate_and_commit(writes, |_| prefetch());
     assert_eq!(counts(), [None, Some(1), None]);
-    writer.release();
+    writer.release_lease();
     assert_eq!(counts(), [None; 3]);
 }

@@ -27,7 +27,7 @@ impl Server {
         let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
         let Some(programs) = versions.map(|v| v.path().join("bin")).filter(|bin| bin.join("initdb").exists()).max()
         else {
-            cresset_test_support::skip("postgres", "PostgreSQL (Debian's package `postgresql`)");
+            cresset_test_support::report_skip_or_panic("postgres", "PostgreSQL (Debian's package `postgresql`)");
             return None;
         };
         let mut server = Self::new(programs);

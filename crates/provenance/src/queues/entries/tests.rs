@@ -62,7 +62,7 @@ fn a_document_that_was_dealt_with_does_not_come_back_with_the_database() {
     let row = store.db.get(Cf::Document, Queue::Hold.document_key(number)).unwrap().unwrap();
     assert!(!row.windows(6).any(|window| window == b"canary"));
     store.queues.remove(Queue::Hold, &[number]).unwrap();
-    let mut batch = store.db.batch();
+    let mut batch = store.db.new_batch();
     batch.put(Cf::Document, Queue::Hold.document_key(number), &row);
     batch.commit().unwrap();
     assert!(matches!(store.queues.document(Queue::Hold, number), Err(StoreError::Erased)));
@@ -77,7 +77,7 @@ fn what_a_restored_desk_names_by_an_old_number_is_not_destroyed() {
     let store = store(dir.path());
     // Nothing was ever encrypted here.
     store.queues.close_entry(Queue::Contribution, numbers[0], &[7]).unwrap();
-    let mut batch = store.db.batch();
+    let mut batch = store.db.new_batch();
     for number in &numbers {
         batch.put(Cf::Document, Queue::Contribution.document_key(*number), [&[0; 8][..], &[9; 40]].concat());
     }

@@ -30,7 +30,7 @@ struct TestKeyNames {
 }
 
 /// Logs in, tests each kind of key with a temporary one, and destroys the temporary keys.
-pub(super) fn run_checks(config: &Pkcs11Config, pin: Pin) -> Vec<TokenCheck> {
+pub(super) fn log_in_and_test_keys(config: &Pkcs11Config, pin: Pin) -> Vec<TokenCheck> {
     let opened = TestKeyNames::new().and_then(|names| Ok((names, Pkcs11KeyStore::open(config, pin)?)));
     let (names, mut store) = match opened {
         Ok(opened) => opened,
@@ -45,14 +45,15 @@ pub(super) fn run_checks(config: &Pkcs11Config, pin: Pin) -> Vec<TokenCheck> {
     }
 
     let cleanup = test_temporary_keys(&mut store, &names, &mut checks);
-    checks.push(report_cleanup(cleanup));
+    checks.push(cleanup_result_to_check(cleanup));
     checks
 }
 
 /// Finds a test key whose fixed slot may be in use. A key there has no name, so the card's owner may need it.
 fn find_occupied_slot<'n>(store: &Pkcs11KeyStore, names: &'n TestKeyNames) -> Option<&'n KeyName> {
     let mut in_fixed_slots = names.all().into_iter().filter(|name| store.profile.key_ids.contains_key(name.as_str()));
-    in_fixed_slots.find(|name| !matches!(store.token.run(|call| call.exists(name)), Ok(false)))
+    in_fixed_slots
+        .find(|name| !matches!(store.token.run_with_recovery_and_backoff(|call| call.has_key_object(name)), Ok(false)))
 }
 
 /// Adds a test of each kind of key to `checks`. Fails only if the test keys cannot be destroyed.
@@ -62,7 +63,7 @@ fn test_temporary_keys(
     checks: &mut Vec<TokenCheck>,
 ) -> Result<(), KeyStoreError> {
     // Remove keys left by an interrupted run.
-    names.destroy(store)?;
+    names.destroy_test_keys(store)?;
 
     checks.push(test_p384_keys(store, &names.p384));
     checks.push(test_wrapping_keys(store, &names.wrapping));
@@ -72,10 +73,10 @@ fn test_temporary_keys(
 
     // A failed test may have started a back-off, during which the store would refuse to destroy the keys.
     store.token.end_backoff();
-    names.destroy(store)
+    names.destroy_test_keys(store)
 }
 
-fn report_cleanup(cleanup: Result<(), KeyStoreError>) -> TokenCheck {
+fn cleanup_result_to_check(cleanup: Result<(), KeyStoreError>) -> TokenCheck {
     match cleanup {
         Ok(()) => TokenCheck::ok("cleaning up", "the test keys were destroyed"),
         Err(error) => TokenCheck::warn(
@@ -101,7 +102,7 @@ impl TestKeyNames {
     }
 
     /// Tries every key, even after an error.
-    fn destroy(&self, store: &Pkcs11KeyStore) -> Result<(), KeyStoreError> {
+    fn destroy_test_keys(&self, store: &Pkcs11KeyStore) -> Result<(), KeyStoreError> {
         self.all().map(|name| store.destroy(name)).into_iter().collect()
     }
 }
@@ -137,7 +138,7 @@ fn generate_and_time_p384(store: &mut Pkcs11KeyStore, name: &KeyName) -> Result<
         store.generate_p384(name).map_err(|_| first_error)?;
     }
 
-    let encoding = store.token.run(|call| call.point_encoding(name))?;
+    let encoding = store.token.run_with_recovery_and_backoff(|call| call.point_encoding(name))?;
     let rate = measure_signing_rate(|| store.sign_p384(name, MESSAGE).map(drop))?;
     Ok((encoding, rate))
 }

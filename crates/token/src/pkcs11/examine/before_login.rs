@@ -6,7 +6,7 @@ use cryptoki::slot::{Limit, Slot, TokenInfo};
 
 use super::TokenCheck;
 use crate::pkcs11::abilities::TokenCapabilities;
-use crate::pkcs11::fault::code_name;
+use crate::pkcs11::fault::module_error_name;
 use crate::pkcs11::module::ModuleGuard;
 use crate::pkcs11::profile::DeviceProfile;
 
@@ -24,32 +24,36 @@ pub(super) fn run_checks(
     // A failed query becomes a finding of its own, so that the remaining checks still run.
     match guard.pkcs11().get_token_info(slot) {
         Ok(token) if token.token_initialized() => {
-            checks.extend([check_identity(slot, &token), check_pin(&token), check_session_limit(&token, profile)]);
+            checks.extend([
+                describe_token_identity(slot, &token),
+                check_unattended_login_possible(&token),
+                check_session_limit(&token, profile),
+            ]);
         }
         Ok(token) => {
             // Some modules list no mechanisms for an uninitialised token.
-            checks.push(check_identity(slot, &token));
+            checks.push(describe_token_identity(slot, &token));
             return Ok(checks);
         }
-        Err(error) => checks.push(report_failed_call("token", "C_GetTokenInfo", slot, &error)),
+        Err(error) => checks.push(failed_call_to_check("token", "C_GetTokenInfo", slot, &error)),
     }
 
     // Mechanisms are the algorithms that the token offers.
     match guard.pkcs11().get_mechanism_list(slot) {
         Ok(mechanisms) => checks.extend([
             check_p384_support(guard, slot, &mechanisms)
-                .unwrap_or_else(|error| report_failed_call("p-384", "C_GetMechanismInfo", slot, &error)),
+                .unwrap_or_else(|error| failed_call_to_check("p-384", "C_GetMechanismInfo", slot, &error)),
             check_wrapping_support(&mechanisms, profile),
             check_ml_dsa_support(TokenCapabilities::detect(guard, slot, profile)?),
         ]),
-        Err(error) => checks.push(report_failed_call("mechanisms", "C_GetMechanismList", slot, &error)),
+        Err(error) => checks.push(failed_call_to_check("mechanisms", "C_GetMechanismList", slot, &error)),
     }
 
     Ok(checks)
 }
 
-fn report_failed_call(check: &'static str, function: &str, slot: Slot, error: &Error) -> TokenCheck {
-    let finding = format!("{function} failed for slot {}: {}", slot.id(), code_name(error));
+fn failed_call_to_check(check: &'static str, function: &str, slot: Slot, error: &Error) -> TokenCheck {
+    let finding = format!("{function} failed for slot {}: {}", slot.id(), module_error_name(error));
     TokenCheck::fail(check, finding, "check the device's own log, or try a newer version of its module")
 }
 
@@ -75,7 +79,7 @@ fn check_module(entered: &ModuleGuard<'_>, profile: &DeviceProfile) -> Result<To
     })
 }
 
-fn check_identity(slot: Slot, token: &TokenInfo) -> TokenCheck {
+fn describe_token_identity(slot: Slot, token: &TokenInfo) -> TokenCheck {
     let finding = format!(
         "`{}`, {} {}, serial {}, in slot {}",
         token.label().trim(),
@@ -98,7 +102,7 @@ fn check_identity(slot: Slot, token: &TokenInfo) -> TokenCheck {
 
 /// Checks that an unattended login is possible. PKCS#11 reports the remaining attempts only as three flags, not as
 /// a number.
-fn check_pin(token: &TokenInfo) -> TokenCheck {
+fn check_unattended_login_possible(token: &TokenInfo) -> TokenCheck {
     const BY_HAND: &str = "log in once by hand, with the right PIN: Cresset does not risk the last try";
 
     if !token.user_pin_initialized() {

@@ -12,7 +12,7 @@ use cryptoki::slot::{Slot, TokenInfo};
 use crate::error::KeyStoreError;
 use crate::pin::{Pin, PinSource, PromptSource};
 use crate::pkcs11::fault::{AttemptError, AttemptResult};
-use crate::pkcs11::login::find_token;
+use crate::pkcs11::login::find_token_slot;
 use crate::pkcs11::module::{Module, ModuleGuard};
 use crate::pkcs11::profile::DeviceProfile;
 use crate::settings::{Pkcs11Config, TokenSelector};
@@ -57,7 +57,7 @@ impl TokenDiagnostics {
     pub fn look(&self) -> Result<Vec<TokenCheck>, KeyStoreError> {
         let entered = self.module.lock_shared();
         // A token whose label cannot be read may be the one that was asked for.
-        let slot = find_token(&entered, &self.config.token).or_else(|fault| match (&fault, &self.config.token) {
+        let slot = find_token_slot(&entered, &self.config.token).or_else(|fault| match (&fault, &self.config.token) {
             (AttemptError::NoToken(_), TokenSelector::Label(_)) => find_unreadable_token(&entered).ok_or(fault),
             _ => Err(fault),
         });
@@ -67,7 +67,7 @@ impl TokenDiagnostics {
 
     /// Logs in, once, and lets the token make, use and destroy keys whose names begin with `doctor-`.
     pub fn try_out(&self, pin: Pin) -> Vec<TokenCheck> {
-        after_login::run_checks(&self.config, pin)
+        after_login::log_in_and_test_keys(&self.config, pin)
     }
 }
 

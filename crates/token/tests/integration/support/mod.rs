@@ -248,5 +248,5 @@ pub(crate) fn in_child(variable: &str, configure: impl FnOnce(&Path) -> PathBuf)
 
 /// Reports a missing module: a skip, or a failure when `CRESSET_REQUIRE` lists it.
 pub(crate) fn missing(what: &str) {
-    cresset_test_support::skip(what, &format!("the module of {what}"));
+    cresset_test_support::report_skip_or_panic(what, &format!("the module of {what}"));
 }

@@ -174,7 +174,7 @@ async fn clusters_notes_and_proposals_travel_in_both_directions() {
     *bench.content() = MockServerState::default();
     let second = bench.second(&[]);
     for _ in 0..2 {
-        assert_eq!(second.sync(SyncDirection::Push).await.error, None);
+        assert_eq!(second.sync_with_retries(SyncDirection::Push).await.error, None);
     }
     let values =
         |word, pointer| Vec::from_iter(bench.context(word).iter().filter_map(|body| body.pointer(pointer).cloned()));

@@ -25,7 +25,7 @@ async fn an_event_that_fails_alone_shows_in_the_health_until_it_arrives() {
     bench.list(1, 1_790_000_000, &green(1));
     assert_eq!(bench.exchange(SyncDirection::Pull).await, [(uuid(1), "published".to_owned())].into());
     // Pushing to a feed is a usage error, and does not affect the feed's health.
-    assert!(bench.connector.sync(SyncDirection::Push).await.error.is_some());
+    assert!(bench.connector.sync_with_retries(SyncDirection::Push).await.error.is_some());
     let health = bench.connector.health();
     assert_eq!((health.backlog, health.error), (0, None));
 }
@@ -47,9 +47,9 @@ async fn files_that_always_fail_hold_up_no_late_file() {
     let bench = Bench::open(MispSourceKind::Feed).await;
     bench.content().list.push((uuid(1), 1_790_000_000, AT_HOME));
     (2..=4).for_each(|number| bench.list(number, 1_790_000_000, DOWN));
-    assert_eq!(bench.connector.sync(SyncDirection::Pull).await.outcomes.get("gone"), Some(&1));
+    assert_eq!(bench.connector.sync_with_retries(SyncDirection::Pull).await.outcomes.get("gone"), Some(&1));
     bench.list(1, 1_790_000_000, &green(1));
-    assert_eq!(bench.connector.sync(SyncDirection::Pull).await.outcomes.get("published"), Some(&1));
+    assert_eq!(bench.connector.sync_with_retries(SyncDirection::Pull).await.outcomes.get("published"), Some(&1));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -72,7 +72,7 @@ async fn an_invalid_line_of_a_manifest_fails_alone() {
 async fn retry_after_ends_a_run_at_once_and_loses_nothing() {
     let bench = Bench::open(MispSourceKind::Server).await;
     (1..=3).for_each(|number| bench.list(number, 1_790_000_000, BUSY));
-    let run = bench.connector.sync(SyncDirection::Pull).await;
+    let run = bench.connector.sync_with_retries(SyncDirection::Pull).await;
     assert_eq!((run.retry_after, bench.content().viewed.len()), (Some(Duration::from_secs(120)), 1));
     // An empty push does not clear the failure.
     assert!(bench.exchange(SyncDirection::Push).await.is_empty());
@@ -83,7 +83,10 @@ async fn retry_after_ends_a_run_at_once_and_loses_nothing() {
     );
 
     (1..=3).for_each(|number| bench.list(number, 1_790_000_000, &green(number)));
-    assert_eq!(bench.connector.sync(SyncDirection::Pull).await.outcomes, [("published".to_owned(), 3)].into());
+    assert_eq!(
+        bench.connector.sync_with_retries(SyncDirection::Pull).await.outcomes,
+        [("published".to_owned(), 3)].into()
+    );
     assert_eq!(bench.connector.health().error, None);
 }
 
@@ -115,19 +118,22 @@ async fn an_event_without_room_shows_in_the_health_and_is_listed_again() {
     let storage = open_features(&bench.alone, bench.folder.path(), bench.config.clone()).context.storage.clone();
     let entry = SyncEntry::new(1_790_000_000, SyncOutcome::Unchanged, "");
     let entries = known.iter().map(|event| (ObjectUuid::parse_hyphenated(event).unwrap(), entry.clone())).collect();
-    SyncState::open(SyncState::store_for_connector(&storage, "national"), "national").unwrap().record(entries).unwrap();
+    SyncState::open(SyncState::store_for_connector(&storage, "national"), "national")
+        .unwrap()
+        .record_outcomes(entries)
+        .unwrap();
     bench.content().list.extend(known.into_iter().map(|event| (event, 1_790_000_000, AT_HOME)));
     (1..=2).for_each(|number| bench.list(number, 1_790_000_000, &green(number)));
     assert_eq!(bench.exchange(SyncDirection::Pull).await, [(uuid(2), "published".to_owned())].into());
 
     // After a restart, only a new listing can tell that an event is missing.
     let restarted = bench.reopen(bench.config.clone());
-    assert_eq!(restarted.sync(SyncDirection::Pull).await.error, None);
+    assert_eq!(restarted.sync_with_retries(SyncDirection::Pull).await.error, None);
     for health in [bench.connector.health(), restarted.health()] {
         assert_eq!((health.backlog, health.failing_since), (1, None));
         assert!(health.error.unwrap().message.starts_with("no room for 1 of the listed events"));
     }
     bench.content().list.retain(|(event, _, _)| *event != uuid(1));
-    assert_eq!(restarted.sync(SyncDirection::Pull).await.error, None);
+    assert_eq!(restarted.sync_with_retries(SyncDirection::Pull).await.error, None);
     assert_eq!(restarted.health().error, None);
 }

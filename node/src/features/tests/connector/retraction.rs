@@ -179,7 +179,7 @@ async fn taking_back_goes_on_after_a_failure_and_a_restart() {
     assert_eq!(bench.push().await, "still-there");
     bench.content().events.insert(uuid(1), whole);
     let restarted = bench.reopen(bench.config.clone());
-    assert_eq!(restarted.sync(SyncDirection::Push).await.outcomes, [("taken-back".to_owned(), 1)].into());
+    assert_eq!(restarted.sync_with_retries(SyncDirection::Push).await.outcomes, [("taken-back".to_owned(), 1)].into());
 }
 
 /// The hub has no record of pushing the event, so the server's copy may be from another source.
@@ -263,8 +263,8 @@ async fn events_that_always_fail_keep_no_other_from_the_server() {
         bench.content().events.insert(uuid(number), DOWN.to_owned());
         bench.publish(&event(number, "tlp:green")).await;
     }
-    assert!(bench.connector.sync(SyncDirection::Push).await.error.is_some());
+    assert!(bench.connector.sync_with_retries(SyncDirection::Push).await.error.is_some());
     bench.publish(&event(1, "tlp:green")).await;
-    assert!(bench.connector.sync(SyncDirection::Push).await.error.is_some());
+    assert!(bench.connector.sync_with_retries(SyncDirection::Push).await.error.is_some());
     assert_eq!(bench.held()["Event"]["uuid"], uuid(1));
 }

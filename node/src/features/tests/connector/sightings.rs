@@ -52,7 +52,7 @@ async fn a_server_hears_once_what_was_seen_and_never_at_whom() {
     bench.report(0x60, 0x50, bank.clone());
     bench.report(0x61, 0x50, other);
     bench.report(0x62, 0x51, bank);
-    let run = bench.connector.sync(SyncDirection::Push).await;
+    let run = bench.connector.sync_with_retries(SyncDirection::Push).await;
     assert_eq!((run.error, run.sightings), (None, 2));
     let told = bench.content().sightings.clone();
     let named: BTreeMap<&str, &str> = told
@@ -65,7 +65,7 @@ async fn a_server_hears_once_what_was_seen_and_never_at_whom() {
     let ee = hyphenated(hub("EE"));
     assert_eq!(named, [(&*uuid(0x60), &*me), (&*uuid(0x61), &*ee)].into());
     assert!(!json!(told).to_string().contains("bank"));
-    assert_eq!(bench.connector.sync(SyncDirection::Push).await.sightings, 0);
+    assert_eq!(bench.connector.sync_with_retries(SyncDirection::Push).await.sightings, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -81,11 +81,11 @@ async fn a_hub_hears_what_organisations_there_saw_and_does_not_say_it_again() {
     };
     // The last sighting refers to an unknown attribute.
     bench.content().sightings = vec![line(0x60, 0x50, AT_HOME), line(0x61, 0x50, ELSEWHERE), line(0x62, 0x5f, AT_HOME)];
-    assert_eq!(bench.connector.sync(SyncDirection::Pull).await.sightings, 1);
+    assert_eq!(bench.connector.sync_with_retries(SyncDirection::Pull).await.sightings, 1);
     let seen = load_for_event(&bench.alone.node.services.store, &id(&uuid(1))).unwrap();
     assert_eq!((seen.len(), seen[0].sighting.uuid), (1, id(&uuid(0x60))));
     for direction in [SyncDirection::Pull, SyncDirection::Push, SyncDirection::Pull] {
-        let run = bench.connector.sync(direction).await;
+        let run = bench.connector.sync_with_retries(direction).await;
         assert_eq!((run.error, run.sightings), (None, 0));
     }
     assert_eq!(bench.content().sightings.len(), 3);
@@ -99,7 +99,7 @@ async fn sightings_that_make_no_sense_are_left_out() {
     assert_eq!(bench.exchange(SyncDirection::Pull).await.len(), 1);
     bench.content().sightings = vec![json!({ "Sighting": { "event_uuid": uuid(1), "uuid": [] } })];
     for _ in 0..2 {
-        let run = bench.connector.sync(SyncDirection::Pull).await;
+        let run = bench.connector.sync_with_retries(SyncDirection::Pull).await;
         assert_eq!((run.error, run.sightings), (None, 0));
     }
 }

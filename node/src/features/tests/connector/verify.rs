@@ -31,7 +31,7 @@ async fn dropped_labels_are_reported_and_given_again_on_command() {
     assert_eq!(bench.exchange(SyncDirection::Push).await, [(uuid(1), "incomplete".to_owned())].into());
     let status = bench.connector.status().unwrap();
     assert!(status.events[0].detail.contains("dropped the tag `tlp:green`"), "{:?}", status.events);
-    assert!(bench.connector.scheduled_sync(SyncDirection::Push).await.events.is_empty());
+    assert!(bench.connector.sync_without_retries(SyncDirection::Push).await.events.is_empty());
 
     bench.content().role = Role::Sync;
     assert_eq!(bench.exchange(SyncDirection::Push).await, [(uuid(1), "given".to_owned())].into());
@@ -91,7 +91,7 @@ async fn what_was_given_without_reading_back_is_checked_once() {
     let given =
         connector::SyncEntry { marks, ..connector::SyncEntry::new(1_790_000_000, connector::SyncOutcome::Pushed, "") };
     let stored = SyncState::store_for_connector(&storage, "national");
-    SyncState::open(stored, "national").unwrap().record(vec![(event, given)]).unwrap();
+    SyncState::open(stored, "national").unwrap().record_outcomes(vec![(event, given)]).unwrap();
     assert_eq!(bench.exchange(SyncDirection::Push).await, [(uuid(1), "given".to_owned())].into());
     assert!(bench.content().events[&uuid(1)].contains("a.example.org"));
     assert!(bench.exchange(SyncDirection::Push).await.is_empty());

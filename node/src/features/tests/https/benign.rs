@@ -105,7 +105,7 @@ async fn entries_and_lists_survive_a_restart_and_a_bad_order_changes_nothing() {
 
     let node = node.restart().await;
     let benign = node.node.services.publisher.benign();
-    let entries = benign.entries();
+    let entries = benign.entries_in_force();
     let facts = Vec::from_iter(entries.iter().map(|it| (it.kind, it.value.as_str(), it.reason.as_str())));
     assert_eq!(
         facts,

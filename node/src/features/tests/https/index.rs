@@ -106,7 +106,7 @@ impl Bench {
             .services
             .store
             .objects
-            .erase_object(&catalog.current(&uuid).unwrap().live().unwrap().object)
+            .erase_object(&catalog.current_version(&uuid).unwrap().live().unwrap().object)
             .unwrap();
     }
 }

@@ -45,7 +45,7 @@ struct NormalisedResponse {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_assistants_account_calls_nothing_but_its_endpoint() {
     let mut bench = Bench::open().await;
-    bench.router = bench.features(&GatewayConfig { mcp: true, ..GatewayConfig::default() }).router(None);
+    bench.router = bench.features(&GatewayConfig { mcp: true, ..GatewayConfig::default() }).build_router(None);
     bench.publish(event(STRICT, STRICT_TITLE, "tlp:amber+strict")).await;
     let added = bench.add("CERT Example", AccountKind::Organisation, &["need to know", "assistant"], None);
     let account = added.accounts[0].id.clone();
@@ -226,7 +226,7 @@ mod slow {
         }
         let all = [of_alert.clone(), of_others].concat();
         let catalog = &bench.alone.node.services.catalog;
-        let head = catalog.head().unwrap();
+        let head = catalog.feed_head().unwrap();
         for (organisation, kind, rights, calls) in [
             ("Sensors", Organisation, &["need to know", "publishes"][..], &all),
             ("Sensors", Organisation, &["need to know", "publishes", "alerts"], &all),
@@ -242,7 +242,7 @@ mod slow {
                 // A document may be kept for an operator, or fail object by object.
                 let may_succeed = [OBJECTS, "/events/add"].contains(&target.as_str());
                 assert!(parts.status.is_client_error() || (may_succeed && parts.status.is_success()), "{place}");
-                assert!(catalog.head().unwrap() == head, "something was changed: {place}");
+                assert!(catalog.feed_head().unwrap() == head, "something was changed: {place}");
             }
         }
         made(&format!("/alerts/{alert}/clear"), json!({ "note": "Over" }), "/id").await;

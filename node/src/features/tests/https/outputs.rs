@@ -40,7 +40,7 @@ async fn publish(origin: &HubServices, format: &str, text: String) -> Result<Str
         text.into_bytes(),
         FileImportOptions { format: Some(format), ..FileImportOptions::default() },
     );
-    let imported = imported.map_err(|error| ServiceError::usage(error.to_string()))?;
+    let imported = imported.map_err(|error| ServiceError::usage_error(error.to_string()))?;
     let media_type = imported.stated_media_type().map(str::to_owned);
     if format == "message" {
         let order = PublishParameters { media_type, urgent: true, ..PublishParameters::default() };
@@ -102,7 +102,7 @@ mod slow {
         }
         block_in_place(|| replicate(&origin, receiver));
         let is_stored = |uuid: &str| {
-            receiver.catalog.current(&ObjectUuid::parse_hyphenated(uuid).unwrap()).unwrap().live().is_some()
+            receiver.catalog.current_version(&ObjectUuid::parse_hyphenated(uuid).unwrap()).unwrap().live().is_some()
         };
 
         let targets = |uuid: &str, of_object: bool| {

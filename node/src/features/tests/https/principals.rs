@@ -146,7 +146,7 @@ async fn a_token_stands_for_the_account_with_its_subject() {
         let request = Request::get("/users/view/me").header("authorization", format!("Bearer {token}"));
         router.clone().oneshot(request.body(Body::empty()).unwrap()).await.unwrap().status()
     };
-    let router = bench.features(&GatewayConfig::default()).router(Some(tokens));
+    let router = bench.features(&GatewayConfig::default()).build_router(Some(tokens));
     assert_eq!(ask(&router).await, StatusCode::FORBIDDEN, "nobody has this subject yet");
     let account = bench.add("CERT Example", AccountKind::Person, &[&format!("subject {SUBJECT}")], None);
     assert_eq!(ask(&router).await, StatusCode::OK);
@@ -159,7 +159,8 @@ async fn a_token_stands_for_the_account_with_its_subject() {
 async fn an_assistants_token_of_a_cleared_analyst_reads_only_what_assistants_may() {
     let mut bench = Bench::open().await;
     let (verifier, tokens, _folder) = assistant_tokens();
-    bench.router = bench.features(&GatewayConfig { mcp: true, ..GatewayConfig::default() }).router(Some(verifier));
+    bench.router =
+        bench.features(&GatewayConfig { mcp: true, ..GatewayConfig::default() }).build_router(Some(verifier));
     bench.publish(layered()).await;
     let key = bench.account(AccountKind::Person, &["cleared", &format!("subject {SUBJECT}")]);
     let view = format!("/events/view/{LAYERED}");

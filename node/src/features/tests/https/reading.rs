@@ -26,7 +26,7 @@ async fn a_client_that_disconnects_keeps_its_permit_while_the_read_goes_on() {
     let (end, ended) = mpsc::channel::<()>();
     let caller = Caller::new(account(&bench), permits.clone().acquire_owned().await.ok());
     let features = bench.features(&GatewayConfig::default());
-    let read = features.misp.events().read(caller, OutputTarget::INTERACTIVE, move |_| {
+    let read = features.misp.event_service().read_as_caller(caller, OutputTarget::INTERACTIVE, move |_| {
         begin.send(()).unwrap();
         ended.recv().unwrap();
     });
@@ -56,7 +56,7 @@ async fn what_is_cached_of_an_erased_object_is_dropped() {
     reader.derive_cached(&handle, |_| Some(Derived)).unwrap().unwrap();
     let is_cached = || reader.derive_cached::<Derived>(&handle, |_| None).unwrap().is_some();
     assert!(is_cached());
-    let task = cresset_tasks::spawn(access.clone().evict_removed());
+    let task = cresset_tasks::spawn(access.clone().run_eviction_loop());
     bench.alone.node.services.store.objects.erase_object(&handle.object).unwrap();
     let evicted = async {
         while is_cached() {

@@ -279,7 +279,7 @@ async fn an_export_that_pap_empties_says_so_and_the_operator_can_set_a_default()
         ("'*' = 'clear'", vec!["e1.example.org", "e2.example.org", "e5.example.org"]),
     ] {
         let config = GatewayConfig { default_pap: toml::from_str(setting).unwrap(), ..GatewayConfig::default() };
-        client.bench.router = client.bench.features(&config).router(None);
+        client.bench.router = client.bench.features(&config).build_router(None);
         assert_eq!(client.lines("/attributes/restSearch/text").await, expected, "{setting}");
     }
 }

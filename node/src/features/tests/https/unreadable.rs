@@ -5,7 +5,7 @@ use super::*;
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_data_keys_show_in_status_metrics_and_searches() {
     let mut keys = std::path::PathBuf::new();
-    let bench = Bench::configured(|config| keys = config.erase_dir()).await;
+    let bench = Bench::configured(|config| keys = config.data_keys_dir()).await;
     bench.publish(layered()).await;
     let key = bench.account(AccountKind::Organisation, &[]);
     let known = json!({ "value": value(0) });

@@ -189,7 +189,7 @@ async fn an_operator_publishes_or_refuses_what_a_constituent_hands_in() {
     // The owner survives a restart.
     let uuid = cresset_protocol::ids::ObjectUuid::parse_hyphenated(DRAFT).unwrap();
     let store = &bench.alone.node.services.store;
-    let known = ContributionQueue::new(GatewayStorage::new(store.clone()).contributions())
+    let known = ContributionQueue::new(GatewayStorage::new(store.clone()).contribution_queue())
         .entries_for_event(&uuid)
         .unwrap()
         .remove(0);
@@ -347,7 +347,7 @@ async fn an_old_copy_of_an_entry_destroys_no_new_draft() {
     hold::release_due(&parts.publisher).unwrap();
     assert_eq!(bench.out(), ["First"]);
     bench.done(&writer, &format!("/events/edit/{DRAFT}"), json!({ "info": "Second" })).await;
-    let settled = bench.alone.node.contributions.refresh(copy).unwrap().unwrap();
+    let settled = bench.alone.node.contributions.refresh_hold_status(copy).unwrap().unwrap();
     assert_eq!(
         (&settled.contribution.state, settled.contribution.title.as_str()),
         (&ContributionStatus::Draft, "Second")
@@ -388,10 +388,10 @@ async fn a_stop_after_publishing_leaves_no_event_without_an_owner() {
     bench.done(&writer, "/events/add", second.clone()).await;
     let draft = bench.known().remove(0).contribution;
     // Releasing an unused claim restores the previous state.
-    let before = bench.alone.node.contributions.claim(&draft).unwrap();
+    let before = bench.alone.node.contributions.claim_ownership(&draft).unwrap();
     bench.alone.node.contributions.revert_claim(&draft, before).unwrap();
     assert_eq!(bench.known()[0].contribution, draft);
-    bench.alone.node.contributions.claim(&draft).unwrap();
+    bench.alone.node.contributions.claim_ownership(&draft).unwrap();
     bench.publish(second).await;
     assert_eq!(bench.view(&writer).await.unwrap()["published"], true);
     bench.done(&writer, &format!("/events/edit/{DRAFT}"), json!({ "info": "Third", "published": true })).await;
@@ -412,7 +412,7 @@ async fn events_of_an_earlier_release_keep_their_owner() {
         node.services.store.cursors.remove_cursor(row).unwrap();
     }
     assert_ne!(owner(), registered);
-    node.contributions.register_owners(&GatewayStorage::from_hub(&node.services)).unwrap();
+    node.contributions.migrate_legacy_owners(&GatewayStorage::from_hub(&node.services)).unwrap();
     assert_eq!(owner(), registered);
     bench.done(&writer, &format!("/events/edit/{DRAFT}"), json!({ "info": "Second", "published": true })).await;
     assert_eq!(bench.out(), ["First", "Second"]);

@@ -81,7 +81,7 @@ pub(crate) fn run(directory: &Path, only: &[BridgedScenarioPart], partner: Optio
             tap: InspectingReceiver::create(directory, "tap")?,
             events: BTreeSet::new(),
         };
-        scenario.connect()?;
+        scenario.configure_bridges()?;
         Ok(scenario)
     })?;
 
@@ -107,15 +107,15 @@ fn select_parts<'p>(only: &'p [BridgedScenarioPart], partner: Option<&Programs>)
 }
 
 impl BridgedScenario<'_> {
-    fn connect(&mut self) -> Result<()> {
+    fn configure_bridges(&mut self) -> Result<()> {
         let Self { west, north, tap, .. } = self;
         west.appoint_bridge(&[(north.name, &north.id), (tap.name, &tap.consortium_id())])?;
         north.appoint_bridge(&[(west.name, &west.id)])?;
         consortium::link_bridges(west, north)?;
         consortium::link_bridges(north, west)?;
-        tap.attach(west.hub(BRIDGE), BRIDGE_ACCOUNT)?;
-        west.reconfigure(BRIDGE)?;
-        north.reconfigure(BRIDGE)
+        tap.configure_sending_hub(west.hub(BRIDGE), BRIDGE_ACCOUNT)?;
+        west.restart_hub(BRIDGE)?;
+        north.restart_hub(BRIDGE)
     }
 
     fn run_part(&mut self, part: BridgedScenarioPart) -> Result<()> {

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{BridgedScenario, NEAR};
 use crate::consortium::{self, BRIDGE, DEADLINE, MEMBER};
-use crate::eventually::eventually;
+use crate::eventually::poll_until_some;
 use crate::withdrawal::withdraw;
 use crate::{disk, fixture};
 
@@ -114,7 +114,7 @@ impl BridgedScenario<'_> {
             self.wait_for_withdrawal(uuid, class)?;
         }
         self.wait_for_withdrawal(relabelled, "source-protection")?;
-        ensure!(self.north.hub(MEMBER).show(unchanged)?.is_some(), "the far hub has lost an unchanged event");
+        ensure!(self.north.hub(MEMBER).fetch_object(unchanged)?.is_some(), "the far hub has lost an unchanged event");
         Ok(())
     }
 
@@ -137,7 +137,7 @@ impl BridgedScenario<'_> {
         disk::remove(&bridge.site.data_directory())?;
         bridge.run_text(&["restore", backup.to_str().context("invalid path")?, "--consortium", &self.west.id])?;
         bridge.recover()?;
-        self.west.network.restart(BRIDGE)?;
+        self.west.network.start_stopped_hub(BRIDGE)?;
         self.west.network.wait_until_connected()
     }
 
@@ -167,7 +167,7 @@ impl BridgedScenario<'_> {
     fn wait_for_events_in_files(&self, events: &[Value]) -> Result<String> {
         let domains =
             Vec::from_iter(events.iter().filter_map(|event| event["Event"]["Attribute"][0]["value"].as_str()));
-        eventually("the rest of each event in a file", DEADLINE, || {
+        poll_until_some("the rest of each event in a file", DEADLINE, || {
             let files = self.tap.decrypt_files()?.concat();
             Ok(domains.iter().all(|domain| files.contains(domain)).then_some(files))
         })

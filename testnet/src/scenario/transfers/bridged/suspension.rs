@@ -34,7 +34,7 @@ impl BridgedScenario<'_> {
         withdraw(bridge, &earlier, "error", "exercise")?;
         self.north.wait_for_withdrawal(&earlier)?;
         for uuid in [&waiting, &own] {
-            ensure!(self.north.hub(BRIDGE).show(uuid)?.is_none(), "{uuid} has crossed during the suspension");
+            ensure!(self.north.hub(BRIDGE).fetch_object(uuid)?.is_none(), "{uuid} has crossed during the suspension");
         }
 
         // Once the suspension is lifted, both events cross.
@@ -65,8 +65,9 @@ impl BridgedScenario<'_> {
     /// The north's bridge never gets the statement, and so behaves like one that ignores it.
     pub(super) fn check_ignored_suspension(&mut self) -> Result<()> {
         let bridge = self.west.hub(BRIDGE);
-        let import =
-            |file: &Path| process::run(bridge.command(&["transfer", "import-roster", "north"]).arg(file), &[0]);
+        let import = |file: &Path| {
+            process::run_expecting_exit_codes(bridge.command(&["transfer", "import-roster", "north"]).arg(file), &[0])
+        };
         let statement = suspend_bridge(&self.north, self.directory)?;
         import(&self.north.roster())?;
         import(&statement)?;
@@ -77,8 +78,8 @@ impl BridgedScenario<'_> {
         self.west.network.wait_for(BRIDGE, "a waiting file", DEADLINE, |hub| {
             Ok(consortium::incoming_status(hub, "north")?["waiting"].to_string().contains("is suspended").then_some(()))
         })?;
-        ensure!(bridge.show(&incoming)?.is_none(), "an event of the suspended hub was imported");
-        ensure!(self.north.hub(BRIDGE).show(&outgoing)?.is_none(), "the suspended hub was sent an event");
+        ensure!(bridge.fetch_object(&incoming)?.is_none(), "an event of the suspended hub was imported");
+        ensure!(self.north.hub(BRIDGE).fetch_object(&outgoing)?.is_none(), "the suspended hub was sent an event");
 
         import(&lift_suspension(&self.north, &statement)?)?;
         self.west.wait_for_object(NEAR, &incoming)?;
@@ -101,7 +102,7 @@ impl BridgedScenario<'_> {
             let is_imported = consortium::incoming_status(hub, "west")?["last_file"] == sent["last_file"];
             Ok((sent["resending_from"].is_null() && is_imported).then_some(()))
         })?;
-        ensure!(self.north.hub(BRIDGE).show(&crossed)?.is_some(), "the resend has withdrawn an event");
+        ensure!(self.north.hub(BRIDGE).fetch_object(&crossed)?.is_some(), "the resend has withdrawn an event");
 
         self.west.change_roster(&["--reinstate=EE".to_owned()])?;
         self.north.wait_for_object(MEMBER, &waiting).map(drop)

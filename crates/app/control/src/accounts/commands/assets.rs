@@ -59,7 +59,7 @@ fn collect_assets(arguments: &AssetsArguments) -> Result<AssetLists, CommandErro
     let AssetsArguments { network, domain, product, from, .. } = arguments;
     let mut assets = AssetLists { networks: network.clone(), domains: domain.clone(), products: product.clone() };
     if let Some(path) = from {
-        let listed = read_file(files::read(path, ASSET_FILE_BYTES_MAX)?)
+        let listed = read_file(files::read_file_or_stdin(path, ASSET_FILE_BYTES_MAX)?)
             .map_err(|error| CommandError::input_error(path, error.to_string(), error.hint))?;
         let listed = AssetLists::from_assets(Some(&listed));
         assets.networks.extend(listed.networks);

@@ -201,7 +201,7 @@ pub fn run(client: &ControlClient, command: &AccountCommand, output: Output) -> 
 /// Builds the request that adds an account, reading its client certificate if one is given.
 fn build_add_request(arguments: &AccountAddArguments) -> Result<AccountRequest, CommandError> {
     let certificate = match &arguments.certificate {
-        Some(path) => Some(files::read(path, CERTIFICATE_BYTES_MAX)?),
+        Some(path) => Some(files::read_file_or_stdin(path, CERTIFICATE_BYTES_MAX)?),
         None => None,
     };
 

@@ -54,7 +54,7 @@ pub struct ExportArguments {
 
 /// Imports accounts from a table, and writes their new API keys to a private file.
 pub(super) fn import_accounts(client: &ControlClient, arguments: &ImportArguments, output: Output) -> CommandResult {
-    let table = files::read(&arguments.file, IMPORT_BYTES_MAX)?;
+    let table = files::read_file_or_stdin(&arguments.file, IMPORT_BYTES_MAX)?;
     let keys_path = arguments.keys_out.as_path();
 
     // Always begin with a dry run, which tells whether the import will generate keys.
@@ -63,7 +63,7 @@ pub(super) fn import_accounts(client: &ControlClient, arguments: &ImportArgument
         // The hub returns each key only once, so create the output file before it generates any.
         let key_file = if report.keys > 0 { Some(create_key_file(keys_path)?) } else { None };
         let outcome = send_import(client, arguments, &table, /* dry_run */ false);
-        report = finish_import(outcome, key_file, keys_path)?;
+        report = save_keys_or_remove_file(outcome, key_file, keys_path)?;
     }
 
     print_registration(client, output, &report, render_import_report(&report, keys_path), &report.products)
@@ -86,7 +86,7 @@ fn send_import(
 }
 
 /// Saves the keys that an import has generated. If there are none, removes the file that was created for them.
-fn finish_import(
+fn save_keys_or_remove_file(
     outcome: Result<ImportReport, ClientError>,
     key_file: Option<File>,
     keys_path: &Path,
@@ -103,7 +103,7 @@ fn finish_import(
             Some(file) => file,
             None => create_key_file(keys_path)?,
         };
-        save_keys(key_file, keys_path, &mut report)?;
+        move_keys_to_file(key_file, keys_path, &mut report)?;
     }
     Ok(report)
 }
@@ -130,8 +130,8 @@ fn create_key_file(path: &Path) -> Result<File, CommandError> {
 }
 
 /// Moves the keys from the report to the file, so that they are not printed.
-fn save_keys(mut file: File, path: &Path, report: &mut ImportReport) -> Result<(), CommandError> {
-    let text = report.take_keys();
+fn move_keys_to_file(mut file: File, path: &Path, report: &mut ImportReport) -> Result<(), CommandError> {
+    let text = report.take_new_keys_as_csv();
     file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(|error| {
         let cause = format!("the accounts are imported, but their keys cannot be written: {error}");
         CommandError::input_error(path, cause, "import the file again with --new-keys and another --keys-out")
@@ -200,7 +200,7 @@ mod tests {
             key: Some("KEY".into()),
         };
         let mut report = ImportReport { keys: 1, accounts: vec![account], ..ImportReport::default() };
-        save_keys(create_key_file(&path).unwrap(), &path, &mut report).unwrap();
+        move_keys_to_file(create_key_file(&path).unwrap(), &path, &mut report).unwrap();
         let expected = "id,name,organisation,email,key\nd28856775b34f9e4,\"'=soc\",\"Grid, Ltd\",,KEY\n";
         assert_eq!(std::fs::read_to_string(&path).unwrap(), expected);
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);

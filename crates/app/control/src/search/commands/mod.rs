@@ -5,7 +5,7 @@ mod objects;
 pub(crate) mod outcome;
 mod table;
 
-use cresset_analysis::lookup::is_text;
+use cresset_analysis::lookup::is_plain_text_value;
 use cresset_api::client::ControlClient;
 use cresset_api::{CommandError, CommandResult, ExitCode, Output, files};
 use cresset_hub::catalog::unreadable;
@@ -56,7 +56,7 @@ pub fn run(client: &ControlClient, arguments: &SearchArguments, output: Output) 
 fn collect_values(arguments: &SearchArguments) -> Result<Vec<String>, CommandError> {
     let mut values = arguments.values.clone();
     if let Some(file) = &arguments.file {
-        let list = files::read_list(file, LIST_BYTES_MAX)?;
+        let list = files::read_and_decode_text(file, LIST_BYTES_MAX)?;
         values.extend(list.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned));
     }
     Ok(values)
@@ -64,7 +64,7 @@ fn collect_values(arguments: &SearchArguments) -> Result<Vec<String>, CommandErr
 
 /// Returns the exit code of a search that found nothing, and suggests a text search if that may help.
 fn report_no_match(result: &SearchOutput, arguments: &SearchArguments, output: Output) -> ExitCode {
-    if !output.json && arguments.values.iter().any(|value| is_text(value)) {
+    if !output.json && arguments.values.iter().any(|value| is_plain_text_value(value)) {
         eprintln!("hint: to find a name in titles and texts, use `cresset search --text WORDS`");
     }
 

@@ -6,7 +6,7 @@ use cresset_analysis::search::{ObjectSearchHit, SearchPage, SearchRequest};
 use cresset_api::client::ControlClient;
 use cresset_api::reading::AccountScopedRequest;
 use cresset_api::{CommandResult, Output};
-use cresset_hub::text::{escape_untrusted, mark_exercise};
+use cresset_hub::text::{escape_untrusted, title_with_exercise_marker};
 use cresset_interop::passage::PassageKind;
 
 use super::arguments::SearchArguments;
@@ -89,8 +89,11 @@ fn render_hit(ObjectSearchHit { object, snippet }: &ObjectSearchHit) -> String {
         snippet.as_ref().filter(|snippet| snippet.field != PassageKind::Title.name() && snippet.line() != object.title);
     let place =
         place.map(|snippet| format!("  {}: {}\n", escape_untrusted(&snippet.field), escape_untrusted(&snippet.line())));
-    let (from, title) =
-        mark_imported_cells(from, object.imported_from.as_deref(), &mark_exercise(&title, object.exercise));
+    let (from, title) = mark_imported_cells(
+        from,
+        object.imported_from.as_deref(),
+        &title_with_exercise_marker(&title, object.exercise),
+    );
     let observed = object.format_observed_days().map(|days| format!(", observed {days}")).unwrap_or_default();
     let first_line = align_columns([&format_to_minute(object.stored_at), &from, tlp, &object.uuid, &title]);
     format!("{first_line}  reported {}{observed}\n{}", object.reported(), place.unwrap_or_default())

@@ -14,7 +14,7 @@ use super::outcome::report_search_outcome;
 use crate::list::commands::format_to_minute;
 
 pub(super) fn run(client: &ControlClient, arguments: &SearchArguments, output: Output) -> CommandResult {
-    let list = arguments.file.as_deref().map(|file| files::read_list(file, LIST_BYTES_MAX)).transpose()?;
+    let list = arguments.file.as_deref().map(|file| files::read_and_decode_text(file, LIST_BYTES_MAX)).transpose()?;
     let request = LookupRequest {
         values: arguments.values.clone(),
         text: list.unwrap_or_default(),

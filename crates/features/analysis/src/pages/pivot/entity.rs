@@ -56,7 +56,7 @@ fn build_matrix(page: &Page, entity: &EntityProfile, techniques: &[&TechniqueUse
 }
 
 /// The entities that catalogues connect with this one, under their headings.
-pub(super) fn build_connections(page: &Page, entity: &EntityProfile) -> Vec<(&'static str, Vec<EntityLink>)> {
+pub(super) fn group_related_entity_links(page: &Page, entity: &EntityProfile) -> Vec<(&'static str, Vec<EntityLink>)> {
     let users = |kind: &str| build_entity_links(page, entity.used_by.iter().filter(|user| user.starts_with(kind)));
     let all = [
         ("Part of", build_entity_links(page, &entity.parent)),

@@ -1,6 +1,6 @@
 //! Links and labels for values, topics and objects.
 
-use cresset_hub::text::mark_exercise;
+use cresset_hub::text::title_with_exercise_marker;
 use cresset_interop::topic::TopicKind;
 use cresset_ui::Page;
 use cresset_ui::text::{self, defang, format_origin_via_hub};
@@ -30,7 +30,7 @@ impl PivotLink {
 }
 
 pub(super) fn display_title(object: &ObjectRow) -> String {
-    mark_exercise(if object.title.is_empty() { "Untitled" } else { &object.title }, object.exercise)
+    title_with_exercise_marker(if object.title.is_empty() { "Untitled" } else { &object.title }, object.exercise)
 }
 
 pub(super) fn display_source(object: &ObjectRow) -> String {

@@ -3,16 +3,18 @@
 use askama::Template;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Redirect};
-use cresset_gateway::limits::pad_search;
+use cresset_gateway::limits::pad_search_latency;
 use cresset_hub::error::ServiceError;
 use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_interop::topic::{Topic, TopicKind};
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_ui::text::{counted, defang, formatted, number};
-use cresset_ui::{ColumnChart, Form, FormFields, Page, PageError, PageResult, Pivot, Viewer, file_response, render};
+use cresset_ui::{
+    ColumnChart, Form, FormFields, Page, PageError, PageResult, Pivot, Viewer, download_response, render,
+};
 use tokio::time::Instant;
 
-use super::entity::{EntityLink, TechniqueMatrix, build_connections, build_entity_links, build_matrices};
+use super::entity::{EntityLink, TechniqueMatrix, build_entity_links, build_matrices, group_related_entity_links};
 use super::link::PivotLink;
 use crate::export::{ResultExportFormat, select_output_target};
 use crate::layer::{LayerRequest, build_layer};
@@ -49,7 +51,8 @@ pub(super) async fn show_profile(viewer: Viewer, Path(token): Path<String>, quer
     let pivot = decode_pivot(&viewer, &token)?;
 
     // An entity has one page, under its preferred name, to which its aliases lead.
-    let redirect = |topic: String| Ok(Redirect::to(&viewer.pivots().encode_url(&Pivot::Topic(topic))).into_response());
+    let redirect =
+        |topic: String| Ok(Redirect::to(&viewer.pivot_link_codec().encode_url(&Pivot::Topic(topic))).into_response());
     if let Some(topic) = find_preferred_topic(&viewer, pivot.clone()).await? {
         return redirect(topic);
     }
@@ -57,7 +60,7 @@ pub(super) async fn show_profile(viewer: Viewer, Path(token): Path<String>, quer
     let limit = if query.has("objects", "all") { Some(OBJECTS_MAX) } else { None };
     let profile = load_profile(&viewer, pivot.clone(), limit).await?;
     // Pad the response time, which would otherwise reveal that hidden objects matched.
-    pad_search(started).await;
+    pad_search_latency(started).await;
 
     // Reports may show that a name is an entity, although no catalogue knows it.
     if let (Pivot::Name(_), Some(entity)) = (&pivot, &profile.entity) {
@@ -80,7 +83,7 @@ fn render_profile(viewer: &Viewer, token: &str, query: &FormFields, mut profile:
         seen_with: build_seen_with_links(&page, &profile),
         chart: build_day_chart(&profile.days, page.now),
         candidates: entity.map(|entity| build_entity_links(&page, &entity.candidates)).unwrap_or_default(),
-        connections: entity.map(|entity| build_connections(&page, entity)).unwrap_or_default(),
+        connections: entity.map(|entity| group_related_entity_links(&page, entity)).unwrap_or_default(),
         matrices: entity.map(|entity| build_matrices(&page, entity)).unwrap_or_default(),
         is_sighted: query.has("sighted", "yes"),
         page,
@@ -97,8 +100,8 @@ pub(super) async fn download_layer(viewer: Viewer, Path(token): Path<String>, qu
         Ok(build_layer(&context, reader, &request).map_err(ServiceError::from)?)
     });
     let found = found.await;
-    pad_search(started).await;
-    Ok(file_response("navigator-layer.json", "application/json", format!("{:#}", found?)))
+    pad_search_latency(started).await;
+    Ok(download_response("navigator-layer.json", "application/json", format!("{:#}", found?)))
 }
 
 /// Records that the value was seen now.
@@ -123,7 +126,7 @@ pub(super) async fn report_sighting(viewer: Viewer, Path(token): Path<String>, _
 fn decode_pivot(viewer: &Viewer, token: &str) -> Result<Pivot, PageError> {
     let unknown =
         || PageError::not_found().with_hint("The link is incomplete, or from another hub. Search for the value.");
-    viewer.pivots().decrypt_token(token).ok_or_else(unknown)
+    viewer.pivot_link_codec().decrypt_token(token).ok_or_else(unknown)
 }
 
 /// The entity that a catalogue knows the pivot as, unless the pivot is that entity's own address already.

@@ -2,9 +2,9 @@
 
 use axum::response::Response;
 use cresset_gateway::GatewayContext;
-use cresset_gateway::limits::padded_search;
+use cresset_gateway::limits::search_with_padded_latency;
 use cresset_hub::access::Reader;
-use cresset_ui::{FormFields, PageError, Viewer, file_response};
+use cresset_ui::{FormFields, PageError, Viewer, download_response};
 use serde::Serialize;
 
 use crate::error::{AnalysisError, QueryError};
@@ -52,10 +52,10 @@ pub(super) async fn run_query<T: Send + 'static>(
             Err(AnalysisError::Store(error)) => Err(error.into()),
         }
     });
-    padded_search(result).await
+    search_with_padded_latency(result).await
 }
 
-pub(super) fn reject_field(form: &mut FormFields, field: &str, fault: &QueryError) {
+pub(super) fn add_field_error(form: &mut FormFields, field: &str, fault: &QueryError) {
     let position = fault.position.map(|position| format!("at character {position}: ")).unwrap_or_default();
     form.add_error(field, format!("{position}{}", fault.reason));
 }
@@ -73,5 +73,5 @@ pub(super) fn build_export_response<T: Serialize>(
             ("application/json", "search.json", json)
         }
     };
-    Ok(file_response(name, media_type, content))
+    Ok(download_response(name, media_type, content))
 }

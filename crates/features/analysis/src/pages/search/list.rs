@@ -3,7 +3,7 @@
 use askama::Template;
 use cresset_ui::{FormFields, Page, PageResult, Viewer, render_with_status};
 
-use super::form::{build_export_response, parse_export_format, reject_field, run_query};
+use super::form::{add_field_error, build_export_response, parse_export_format, run_query};
 use crate::lookup::{LookupRequest, LookupRow, LookupTable, look_up_values};
 use crate::pages::navigation::SEARCH;
 
@@ -34,7 +34,7 @@ pub(super) async fn handle_lookup(viewer: Viewer, mut form: FormFields) -> PageR
     let request =
         LookupRequest { text: form.raw("values").to_owned(), export: parse_export_format(&form), values: Vec::new() };
     let found = run_query(&viewer, &form, move |context, reader| look_up_values(context, reader, &request)).await?;
-    let found = found.map_err(|fault| reject_field(&mut form, "values", &fault)).ok();
+    let found = found.map_err(|fault| add_field_error(&mut form, "values", &fault)).ok();
     if let (Some(found), Some(export)) = (&found, parse_export_format(&form)) {
         return build_export_response(found, export, LookupTable::to_csv);
     }

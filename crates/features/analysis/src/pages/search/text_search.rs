@@ -15,7 +15,7 @@ use cresset_provenance::StoreError;
 use cresset_ui::text::{country, format_title, number, sector_name};
 use cresset_ui::{FormFields, Page, PageError, PageResult, Viewer, render_with_status};
 
-use super::form::{build_export_response, parse_export_format, parse_search_request, reject_field, run_query};
+use super::form::{add_field_error, build_export_response, parse_export_format, parse_search_request, run_query};
 use crate::error::AnalysisError;
 use crate::export::ResultExportFormat;
 use crate::lookup::{LookupRequest, LookupRow, look_up_values};
@@ -94,7 +94,7 @@ pub(super) async fn handle_search(viewer: Viewer, mut form: FormFields) -> PageR
     let results = match outcome {
         Ok(results) => Some(results),
         Err(fault) => {
-            reject_field(&mut form, fault.field, &fault);
+            add_field_error(&mut form, fault.field, &fault);
             None
         }
     };

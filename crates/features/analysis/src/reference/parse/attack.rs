@@ -11,7 +11,7 @@ use serde::{Deserialize, Deserializer};
 
 use crate::reference::source::{
     ALIASES_MAX, GALAXY_PREFIX, LINKS_MAX, RECORDS_MAX, ReferenceRecord, ReferenceSource, is_attack_id, is_slug,
-    summarise_description, validate_name,
+    summarise_description, trim_and_validate_name,
 };
 
 const ENTERPRISE: &str = "enterprise-attack";
@@ -87,7 +87,7 @@ impl AttackObjects {
             "campaign" => TopicKind::Campaign,
             "attack-pattern" => TopicKind::Technique,
             "relationship" => return self.add_link(object),
-            _ => return self.add_structure(uuid, object),
+            _ => return self.add_tactic_matrix_or_collection(uuid, object),
         };
         self.add_record(uuid, kind, object)
     }
@@ -104,11 +104,15 @@ impl AttackObjects {
         let aliases = object.aliases.iter().chain(&object.x_mitre_aliases).flatten();
         let record = ReferenceRecord {
             kind,
-            name: validate_name(object.name.as_deref()?)?,
+            name: trim_and_validate_name(object.name.as_deref()?)?,
             id: Some(object.attack_id().filter(|id| is_attack_id(kind, id))?.to_owned()),
-            aliases: aliases.filter_map(|alias| validate_name(alias)).take(ALIASES_MAX).collect(),
+            aliases: aliases.filter_map(|alias| trim_and_validate_name(alias)).take(ALIASES_MAX).collect(),
             description: summarise_description(object.description.as_deref().unwrap_or_default()),
-            tactics: phases.iter().filter_map(|phase| validate_name(&phase.phase_name)).take(ALIASES_MAX).collect(),
+            tactics: phases
+                .iter()
+                .filter_map(|phase| trim_and_validate_name(&phase.phase_name))
+                .take(ALIASES_MAX)
+                .collect(),
             domain: domain.clone(),
             modified: object.parse_modified().unwrap_or_default(),
         };
@@ -136,11 +140,11 @@ impl AttackObjects {
     /// Adds an object that describes ATT&CK itself: a tactic, a matrix or the collection. Other types are ignored.
     ///
     /// Returns `None` if a field that is needed is missing or invalid.
-    fn add_structure(&mut self, uuid: String, object: &AttackObject) -> Option<()> {
+    fn add_tactic_matrix_or_collection(&mut self, uuid: String, object: &AttackObject) -> Option<()> {
         match object.type_name.as_str() {
             "x-mitre-tactic" => {
-                let short_name = validate_name(object.x_mitre_shortname.as_deref()?)?;
-                let name = validate_name(object.name.as_deref()?)?;
+                let short_name = trim_and_validate_name(object.x_mitre_shortname.as_deref()?)?;
+                let name = trim_and_validate_name(object.name.as_deref()?)?;
                 self.source.tactics.insert(uuid, (short_name, name));
             }
 
@@ -156,7 +160,7 @@ impl AttackObjects {
             "x-mitre-collection" => {
                 self.source.is_complete = true;
                 self.source.edition = object.parse_modified();
-                self.source.version = object.x_mitre_version.as_ref()?.as_str().and_then(validate_name);
+                self.source.version = object.x_mitre_version.as_ref()?.as_str().and_then(trim_and_validate_name);
             }
             _ => {}
         }

@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::error::quote_input;
 use crate::reference::source::{
     ALIASES_MAX, GALAXY_PREFIX, LINKS_MAX, RECORDS_MAX, ReferenceRecord, ReferenceSource, is_attack_id, is_slug,
-    summarise_description, validate_name,
+    summarise_description, trim_and_validate_name,
 };
 
 /// The clusters of a galaxy, whose type may follow them in the file.
@@ -104,9 +104,9 @@ impl GalaxyCluster {
 
         Some(ReferenceRecord {
             kind,
-            name: validate_name(suffixed.map_or(self.value.as_str(), |(name, _)| name))?,
+            name: trim_and_validate_name(suffixed.map_or(self.value.as_str(), |(name, _)| name))?,
             id: id.map(str::to_owned),
-            aliases: iter_strings(&meta.synonyms).filter_map(validate_name).take(ALIASES_MAX).collect(),
+            aliases: iter_strings(&meta.synonyms).filter_map(trim_and_validate_name).take(ALIASES_MAX).collect(),
             description: self.description.clone().unwrap_or_default(),
             tactics: parse_tactics(&meta.kill_chain),
             domain: None,
@@ -155,7 +155,7 @@ fn parse_galaxy_kind(galaxy: &str) -> Result<TopicKind, Problem> {
 
 /// Lists the tactics of a kill chain, each once. A tactic is the part of a phase after its last colon.
 fn parse_tactics(kill_chain: &Value) -> Vec<String> {
-    let tactics = iter_strings(kill_chain).filter_map(|phase| validate_name(phase.rsplit(':').next()?));
+    let tactics = iter_strings(kill_chain).filter_map(|phase| trim_and_validate_name(phase.rsplit(':').next()?));
     let mut tactics = Vec::from_iter(tactics.take(ALIASES_MAX));
     tactics.sort_unstable();
     tactics.dedup();

@@ -55,7 +55,7 @@ impl Bench {
 
     fn check(&self) {
         let request = Arc::new(());
-        self.lists.check_growth(Arc::downgrade(&request)).unwrap();
+        self.lists.preload_and_accept_aged_versions(Arc::downgrade(&request)).unwrap();
     }
 
     /// Returns the numbers of listed and of waiting values.

@@ -65,7 +65,7 @@ async fn a_dispute_changes_only_its_organisations_list() {
     report(&hub, "Grid", b'a', SightingKind::FalsePositive);
     report(&hub, "Bank", b'b', SightingKind::Expired);
     assert_eq!(lists(&hub, &keys, "").await, ["bc", "ac", "abc"]);
-    assert_eq!(feeds.block_lists.cache.sizes(), (1, 1));
+    assert_eq!(feeds.block_lists.cache.count_views_and_lists(), (1, 1));
     assert_ne!(etag(0).await, undisputed);
     assert_eq!(etag(2).await, undisputed);
     assert_eq!(lists(&hub, &keys, "?limit=2").await, ["bc", "ac", "ab"]);
@@ -73,7 +73,9 @@ async fn a_dispute_changes_only_its_organisations_list() {
     // A later report outlasts an expiry, and a removed sighting no longer counts.
     hub.hub.pass(60);
     hub.publish(MISP_MEDIA_TYPE, event(3, hub.context.hub.now().0, "b.example", GREEN)).await;
-    assert!(hub.context.sightings.remove_own(&principal(&hub, "Grid"), &uuid(b'a' + 100), |_| true).unwrap());
+    assert!(
+        hub.context.sightings.remove_first_permitted(&principal(&hub, "Grid"), &uuid(b'a' + 100), |_| true).unwrap()
+    );
     assert_eq!(lists(&hub, &keys, "").await, ["abc"; 3]);
     assert_eq!(lists(&hub, &keys, "?limit=2").await, ["ba"; 3]);
 }
@@ -96,7 +98,7 @@ async fn organisations_with_different_assets_share_a_list_without_victims() {
     hub.publish(MISP_MEDIA_TYPE, event(1, 1, "a.example", GREEN)).await;
     hub.publish(INTELMQ_MEDIA_TYPE, batch.to_string()).await;
     assert_eq!(lists(&hub, &keys, "").await, ["a"; 3]);
-    assert_eq!(feeds.block_lists.cache.sizes(), (1, 1));
+    assert_eq!(feeds.block_lists.cache.count_views_and_lists(), (1, 1));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -107,7 +109,7 @@ async fn organisations_share_a_view_until_policy_tells_them_apart() {
     accounts.change(&principal(&hub, "Port").account, |it| it.organisation.public_body = true).unwrap();
     hub.publish(MISP_MEDIA_TYPE, event(1, 1, "a.example", GREEN)).await;
     assert_eq!(lists(&hub, &keys, "").await, ["a"; 3]);
-    assert_eq!(feeds.block_lists.cache.sizes(), (1, 1));
+    assert_eq!(feeds.block_lists.cache.count_views_and_lists(), (1, 1));
     hub.adopt_policy(
         r#"@id("some") @words("only for some")
         forbid (principal, action == Action::"export", resource) when { principal has sector || principal.publicBody };"#,
@@ -122,7 +124,7 @@ async fn the_first_list_a_new_guard_and_a_new_policy_open_no_object() {
     attributes[2]["Tag"] = json!([{ "name": "tlp:green" }]);
     hub.publish(MISP_MEDIA_TYPE, event_of(1, 1, &attributes, &["tlp:clear", "PAP:GREEN"])).await;
     report(&hub, "Grid", b'a', SightingKind::Seen);
-    hub.context.access.update_extracts(&feeds.extracts()).unwrap();
+    hub.context.access.store_missing_extracts(&feeds.extracts()).unwrap();
     let opened = || hub.hub.services.catalog.counters().objects_opened;
     let before = opened();
     assert_eq!(lists(&hub, &keys, "").await, ["abc"; 3]);

@@ -42,7 +42,7 @@ impl<'a> DetectionResultFilter<'a> {
     }
 
     /// Filters and scores a portion of an event in place.
-    pub(super) fn apply(&self, portion: &mut ServedEvent) -> Result<(), StoreError> {
+    pub(super) fn filter_and_score(&self, portion: &mut ServedEvent) -> Result<(), StoreError> {
         self.apply_decisions(&self.assess_attributes(portion)?, portion);
         Ok(())
     }

@@ -4,7 +4,7 @@ use axum::response::Response;
 use cresset_gateway::Caller;
 use cresset_interop::misp::server::{Fields, RestSearchScope};
 
-use super::search;
+use super::stream_search_results;
 use super::url::collect_parameters;
 use crate::api::Api;
 use crate::api::error::{ApiError, Result};
@@ -32,7 +32,7 @@ pub(crate) async fn text(api: Api, caller: Caller, params: MispParams) -> Result
         "text",
     )?;
     fields.retain(|name, value| name != "type" || *value != "all");
-    search(api, caller, fields, RestSearchScope::Attributes).await
+    stream_search_results(api, caller, fields, RestSearchScope::Attributes).await
 }
 
 /// Attributes for detection as CSV: `/events/csv/download/EVENT/IGNORE/TAGS/CATEGORY/TYPE/INCLUDE_CONTEXT/FROM/TO/LAST/HEADERLESS`.
@@ -49,7 +49,7 @@ pub(crate) async fn csv(api: Api, caller: Caller, params: MispParams) -> Result<
     for filter in ["to_ids", "published"] {
         fields.entry(filter).or_insert_with(|| 1.into());
     }
-    search(api, caller, fields, RestSearchScope::Events).await
+    stream_search_results(api, caller, fields, RestSearchScope::Events).await
 }
 
 /// Rules: `/events/nids/suricata/download/EVENT/HEADERLESS/TAGS/FROM/TO/LAST/TYPE/ENFORCE_WARNINGLIST`.
@@ -61,7 +61,13 @@ pub(crate) async fn csv(api: Api, caller: Caller, params: MispParams) -> Result<
 )]
 pub(crate) async fn rules(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
     let positions = "eventid headerless tags from to last type enforceWarninglist includeAllTags eventid";
-    search(api, caller, parse_download_parameters(params, positions, "suricata")?, RestSearchScope::Events).await
+    stream_search_results(
+        api,
+        caller,
+        parse_download_parameters(params, positions, "suricata")?,
+        RestSearchScope::Events,
+    )
+    .await
 }
 
 /// Events as STIX 2.1: `/events/stix2/download/EVENT/WITH_ATTACHMENTS/TAGS/FROM/TO/LAST`.
@@ -73,5 +79,5 @@ pub(crate) async fn rules(api: Api, caller: Caller, params: MispParams) -> Resul
 )]
 pub(crate) async fn stix(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
     let fields = parse_download_parameters(params, "eventid withAttachments tags from to last", "stix2")?;
-    search(api, caller, fields, RestSearchScope::Events).await
+    stream_search_results(api, caller, fields, RestSearchScope::Events).await
 }

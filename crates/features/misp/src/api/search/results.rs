@@ -57,7 +57,7 @@ impl RestSearchPage {
     }
 
     /// Counts the next result. If it falls on the page, the caller must append it.
-    pub(super) fn next_position(&mut self) -> PagePosition {
+    pub(super) fn count_next_result(&mut self) -> PagePosition {
         if self.count_before_page < self.page.skipped() {
             self.count_before_page += 1;
             return PagePosition::Before;
@@ -73,12 +73,12 @@ impl RestSearchPage {
     }
 
     /// Adds the results that belong on the page; returns whether there is room for more.
-    pub(super) fn add(&mut self, mut found: PortionMatches<'_>) -> bool {
+    pub(super) fn add_results(&mut self, mut found: PortionMatches<'_>) -> bool {
         let taken = |results: &Self| results.count + results.sorted.as_ref().map_or(0, |sorted| sorted.arrived);
         let before = taken(self);
         let has_room = found.results.all(|(key, text)| {
             self.skipped += usize::from(text.is_none());
-            text.is_none_or(|text| self.add_one(key, text))
+            text.is_none_or(|text| self.add_result(key, text))
         });
 
         if taken(self) > before {
@@ -87,7 +87,7 @@ impl RestSearchPage {
         has_room
     }
 
-    fn add_one(&mut self, key: SortKey, text: String) -> bool {
+    fn add_result(&mut self, key: SortKey, text: String) -> bool {
         if self.format == ReturnFormat::Text && !self.lines.insert(self.lines.hasher().hash_one(&text)) {
             return true;
         }
@@ -104,7 +104,7 @@ impl RestSearchPage {
     }
 
     fn append(&mut self, text: &str) -> bool {
-        let position = self.next_position();
+        let position = self.count_next_result();
         if position == PagePosition::On {
             self.text.extend_from_slice(text.as_bytes());
         }

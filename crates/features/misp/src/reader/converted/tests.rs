@@ -18,7 +18,7 @@ const EVENTS: &str = include_str!("../../../../../../testnet/samples/intelmq.ndj
 const UUID: &str = "5f1c7a20-3b6e-4c1d-9a52-7d0e8b4c0000";
 
 fn mount(hub: &mut TestGateway, context: &GatewayContext) -> Arc<MispGateway> {
-    let queue = context.storage.contributions();
+    let queue = context.storage.contribution_queue();
     let contributions = Arc::new(Contributions::new(context.hub.clone(), context.publisher.clone(), queue));
     let gateway = Arc::new(MispGateway::open(context, contributions, hub.directory(), None, Vec::new()).unwrap());
     hub.mount(gateway.clone());
@@ -93,7 +93,7 @@ async fn the_index_lists_other_formats_from_their_extracts() {
     let mut bundle: Value = serde_json::from_str(BUNDLE).unwrap();
     bundle["objects"].as_array_mut().unwrap().retain(|object| !object.to_string().contains("red-canary"));
     hub.publish(STIX_MEDIA_TYPE, bundle.to_string()).await;
-    cresset_tasks::block_in_place(|| context.access.update_extracts(&gateway.extracts())).unwrap();
+    cresset_tasks::block_in_place(|| context.access.store_missing_extracts(&gateway.extracts())).unwrap();
 
     let catalog = &hub.hub.services.catalog;
     let before = settled_counters(catalog).await;

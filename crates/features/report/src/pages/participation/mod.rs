@@ -17,7 +17,7 @@ use cresset_gateway::{HubInfo, NavEntry, NavGroup};
 use cresset_policy::input::contribution_tier;
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_ui::text::{self, format_title};
-use cresset_ui::{BarChartTable, CSV, Page, PageError, PageResult, Viewer, file_response, render};
+use cresset_ui::{BarChartTable, CSV, Page, PageError, PageResult, Viewer, download_response, render};
 
 use self::row::ParticipationRow;
 use crate::activity::ActivityTracker;
@@ -83,7 +83,7 @@ async fn handle_download(State(activity): State<Arc<ActivityTracker>>, viewer: V
     })?;
     let (hubs, contributors) = build_rows(&viewer.context().hub, &snapshot.participation);
     let table = csv::format_table(hubs.iter().chain(&contributors), &text::iso(snapshot.at));
-    Ok(file_response("participation.csv", CSV, table))
+    Ok(download_response("participation.csv", CSV, table))
 }
 
 /// Returns the rows of all hubs and contributors. They are sorted by name, because a ranking would reward volume.
@@ -123,6 +123,6 @@ fn build_bar_chart<K: Ord + Copy>(
     let mut sums = Vec::from_iter(sums);
     sums.sort_by_key(|(_, objects)| std::cmp::Reverse(*objects));
     let mut bars = BarChartTable::new(name, "Objects");
-    sums.into_iter().for_each(|(key, objects)| bars.push(label(key), objects, None));
+    sums.into_iter().for_each(|(key, objects)| bars.add_row(label(key), objects, None));
     bars
 }

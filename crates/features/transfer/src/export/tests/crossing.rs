@@ -40,7 +40,7 @@ async fn an_air_gap_gets_all_but_red_and_no_seed_of_what_is_cut() {
         assert_eq!(object.origin.sent_to, Some(RECEIVER));
     }
     let catalog = &fixture.hub.hub.services.catalog;
-    let whole = catalog.open(&catalog.current(&uuid(1)).unwrap().live().unwrap().object).unwrap().unwrap();
+    let whole = catalog.open(&catalog.current_version(&uuid(1)).unwrap().live().unwrap().object).unwrap().unwrap();
     assert!(!fixture.far.has_seen(whole.native_digest().unwrap()));
     assert_eq!((job.status().objects, job.status().ceiling.as_deref()), (2, Some("TLP:AMBER+STRICT")));
     assert!(fixture.run(&job).is_empty());
@@ -216,7 +216,7 @@ async fn a_format_crosses_only_as_far_as_it_says() {
     fixture.publish(1, &[GREEN], &[domain("canary.example", &[])]).await;
     let (peer, job) = peer(&fixture, Formats::default().with(Unscoped)).await;
     mirror(fixture.log(), &peer.log);
-    assert!(peer.catalog.current(&uuid(1)).unwrap().live().is_some());
+    assert!(peer.catalog.current_version(&uuid(1)).unwrap().live().is_some());
     assert!(objects(&fixture.run(&job)).is_empty());
 
     let formats = Formats::default();

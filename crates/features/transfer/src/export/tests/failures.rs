@@ -28,9 +28,9 @@ async fn a_resend_has_the_state_of_today_and_outlasts_a_restart() {
     fixture.run(&job);
     let exports = TransferExporter::new(&fixture.hub.context, fixture.log(), &[fixture.far.config()]);
     for (name, from, cause) in [("north", 0, "1 to 4"), ("north", 5, "1 to 4"), ("south", 1, "no [[transfer_out]]")] {
-        assert!(exports.resend(name, from).unwrap_err().message.contains(cause), "{name} {from}");
+        assert!(exports.schedule_resend(name, from).unwrap_err().message.contains(cause), "{name} {from}");
     }
-    assert_eq!(exports.resend("north", 2).unwrap().resending_from, Some(2));
+    assert_eq!(exports.schedule_resend("north", 2).unwrap().resending_from, Some(2));
     assert_eq!([1, 9].map(|number| exports.recipients(&uuid(number)).unwrap().len()), [1, 0]);
 
     drop((job, exports));
@@ -88,12 +88,12 @@ async fn no_number_is_used_again_after_a_restore() {
         let job = fixture.job();
         let log = fixture.log().clone();
         send_each(&mut fixture, &job, &[1]).await;
-        let rows = fixture.hub.context.storage.key_values(Dataset::TransferExports);
+        let rows = fixture.hub.context.storage.key_value_store(Dataset::TransferExports);
         let backup = rows.read_range("", "", usize::MAX).unwrap();
         let files = send_each(&mut fixture, &job, &[2, 3]).await;
         fixture.withdraw(3, Class::Error);
-        rows.apply(rows.list_names("").unwrap().into_iter().map(|name| (name, None))).unwrap();
-        rows.apply(backup.into_iter().map(|(name, value)| (name, Some(value)))).unwrap();
+        rows.commit_changes(rows.list_names("").unwrap().into_iter().map(|name| (name, None))).unwrap();
+        rows.commit_changes(backup.into_iter().map(|(name, value)| (name, Some(value)))).unwrap();
         let withdrawn = files[1].objects[0].publication_digest();
         let records: Vec<LeafIndex> = files.iter().map(|file| file.objects[0].origin.index).collect();
         if !has_openings {

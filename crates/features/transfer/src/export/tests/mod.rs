@@ -13,7 +13,7 @@ use std::sync::Arc;
 use cresset_crypto::{EncryptionKeyPair, Verifier};
 use cresset_federation::{
     BRIDGE_ROLE, DecryptingReader, ImportContext, Partner, PartnerLinkKind, PartnerLogHeads, Partners, ReceiverKeyPair,
-    ReceivingHub, Transfer, Withdrawal, is_file_name, verify,
+    ReceivingHub, Transfer, Withdrawal, is_importable_file_name, verify,
 };
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::AccountKind;
@@ -174,7 +174,7 @@ impl SimulatedReceiver {
         let partner = partner(self.sender, RECEIVER.hub, self.link);
         let mut files = Vec::new();
         for path in self.paths() {
-            assert!(is_file_name(path.file_name().unwrap().to_str().unwrap()), "{path:?}");
+            assert!(is_importable_file_name(path.file_name().unwrap().to_str().unwrap()), "{path:?}");
             DecryptingReader::open(File::open(&path).unwrap(), &self.key)
                 .unwrap()
                 .read_to_end(&mut self.plaintext)
@@ -205,7 +205,7 @@ impl SimulatedReceiver {
 }
 
 fn partner(consortium: ConsortiumId, hub: HubId, link: PartnerLinkKind) -> Partner {
-    let ceiling = link.ceiling_max();
+    let ceiling = link.max_allowed_tlp();
     let until = UnixSeconds(u64::MAX);
     Partner { name: "north".into(), consortium, hub, link, agreement: [1; 32], ceiling, until, sender: None }
 }

@@ -25,8 +25,8 @@ mod slow {
             };
             block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
         }
-        let ledger = hub.context.storage.key_values(Dataset::TransferExports);
-        ledger.apply(ledger.list_names("").unwrap().into_iter().map(|name| (name, None))).unwrap();
+        let ledger = hub.context.storage.key_value_store(Dataset::TransferExports);
+        ledger.commit_changes(ledger.list_names("").unwrap().into_iter().map(|name| (name, None))).unwrap();
         for (index, opening) in log.store().logs.openings(&log.id, LeafIndex(0), 1_000).unwrap() {
             if cresset_federation::TransferShare::decode(&opening.share).is_ok() {
                 log.store().logs.erase_opening(&log.id, index).unwrap();
@@ -40,6 +40,9 @@ mod slow {
         assert_eq!(receiver.deliver(&[&blind, &late]).waiting.len(), 1);
         receiver.stop_releases(false);
         assert_eq!((warning(&receiver.after(0)).as_str(), receiver.serves()), ("", vec![1]));
-        assert_eq!(receiver.hub.context.withdrawals.class_of(&uuid(2)).unwrap(), Some(Class::LegalOrder));
+        assert_eq!(
+            receiver.hub.context.withdrawals.latest_withdrawal_class(&uuid(2)).unwrap(),
+            Some(Class::LegalOrder)
+        );
     }
 }

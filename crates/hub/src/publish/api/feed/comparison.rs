@@ -37,25 +37,25 @@ impl LastEdition {
     /// Loads the served edition of the feed that `edition` continues. Fails for a withdrawn feed, which a scheduled
     /// job must not bring back.
     pub(super) fn load(service: &Publisher, edition: &Edition) -> Result<Self, ServiceError> {
-        let record = match service.catalog.current(&edition.uuid)? {
+        let record = match service.catalog.current_version(&edition.uuid)? {
             CurrentVersion::Live(record) => record,
-            CurrentVersion::Withdrawn(record) if is_stopped(service, &record)? => {
+            CurrentVersion::Withdrawn(record) if is_blocked_by_withdrawal(service, &record)? => {
                 let id = edition.uuid.hyphenated();
-                return Err(ServiceError::usage(format!("the feed `{}` was withdrawn", edition.header.name))
-                    .hint(format!("to continue it, run `cresset withdrawals allow {id} --reason TEXT`")));
+                return Err(ServiceError::usage_error(format!("the feed `{}` was withdrawn", edition.header.name))
+                    .with_hint(format!("to continue it, run `cresset withdrawals allow {id} --reason TEXT`")));
             }
             CurrentVersion::Withdrawn(_) | CurrentVersion::Absent => return Ok(Self::default()),
         };
 
         let mut last = Self::default();
         if let Some(view) = service.catalog.open_if_readable(&record.object)? {
-            last.add_units(view.units());
+            last.collect_values_and_label(view.units());
         }
         Ok(Self { record: Some(record), file: load_file_traits(service, edition)?, ..last })
     }
 
     /// Collects an edition's values, and its label if one was stated.
-    fn add_units(&mut self, units: &Units) {
+    fn collect_values_and_label(&mut self, units: &Units) {
         for unit in units.iter() {
             match unit.kind {
                 UnitKind::Attribute => self.values.extend(unit.uuid),
@@ -133,7 +133,7 @@ pub(super) fn save_file_traits(service: &Publisher, edition: &Edition) -> Result
 }
 
 /// Whether somebody withdrew this version, and nobody has allowed it since. A feed that only expired may continue.
-fn is_stopped(service: &Publisher, record: &ObjectRecord) -> Result<bool, StoreError> {
+fn is_blocked_by_withdrawal(service: &Publisher, record: &ObjectRecord) -> Result<bool, StoreError> {
     Ok(lineage::load_withdrawal_reason(&service.store, &LineageSource::from_record(record))?.is_some()
         && !service.suppressions.is_allowed(&record.object.uuid, record.object.version))
 }

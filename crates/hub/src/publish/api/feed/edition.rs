@@ -10,7 +10,7 @@ use cresset_provenance::objects::ObjectRecord;
 
 use super::comparison::{LastEdition, save_file_traits};
 use super::replacement::renumber_if_stricter;
-use crate::catalog::ownership::release_tables;
+use crate::catalog::ownership::load_release_tables;
 use crate::error::ServiceError;
 use crate::order::PublishParameters;
 use crate::policy::to_hub_principal;
@@ -73,7 +73,7 @@ impl Publisher {
 
         let document = std::mem::take(&mut edition.document);
         let is_dry_run = query.dry_run;
-        self.prepare_feed(edition.uuid, owner, &query).await?;
+        self.claim_and_maybe_renumber_feed(edition.uuid, owner, &query).await?;
 
         // Only a plain release is checked for being a repeat.
         let has_prefix = query.plan_bytes.is_some() || query.policy_bytes.is_some();
@@ -97,7 +97,7 @@ impl Publisher {
     }
 
     /// Claims a feed for the organisation that sends it, and starts a new version if the options are stricter.
-    async fn prepare_feed(
+    async fn claim_and_maybe_renumber_feed(
         self: &Arc<Self>,
         uuid: ObjectUuid,
         owner: Option<ObjectUuid>,
@@ -141,23 +141,25 @@ impl Publisher {
         // A repeat gets its answer without a second release.
         let hold_s = query.hold_s;
         let requested = parameters.clone();
-        let find = move |service: &Self| find_repeat(service, sender, (uuid, version), last, &requested, hold_s);
+        let find = move |service: &Self| {
+            response_for_repeated_edition(service, sender, (uuid, version), last, &requested, hold_s)
+        };
         if let Some(response) = self.run_blocking_with_service(find).await? {
             return Ok((response, true));
         }
 
         let mode = PublishMode::Order(parameters);
         let request = ReleaseRequest { native: native.into(), mode, publisher: user, hold_s, store_unreleased: false };
-        let response = self.release(request).await?;
+        let response = self.release_or_hold(request).await?;
 
         if response.objects.iter().any(|object| object.release.is_some()) {
-            self.cancel_overtaken_editions(uuid, version).await?;
+            self.cancel_outdated_held_editions(uuid, version).await?;
         }
         Ok((response, false))
     }
 
     /// Cancels the editions of a feed that are still on hold although `version` has been released.
-    async fn cancel_overtaken_editions(
+    async fn cancel_outdated_held_editions(
         self: &Arc<Self>,
         uuid: ObjectUuid,
         version: ObjectVersion,
@@ -176,7 +178,7 @@ fn load_editions(
     document: &[u8],
     owner: Option<ObjectUuid>,
 ) -> Result<(ScreenedEdition, LastEdition), ServiceError> {
-    let screened = normalise::identify_edition(service, document, owner)?;
+    let screened = normalise::screen_and_identify_edition(service, document, owner)?;
     let last = LastEdition::load(service, &screened.edition)?;
     Ok((screened, last))
 }
@@ -235,7 +237,7 @@ fn check_edition(
 ) -> Result<Vec<String>, ServiceError> {
     let max_drop = query.max_drop.unwrap_or(MAX_DROP_DEFAULT);
     if max_drop > 100 {
-        return Err(ServiceError::usage("invalid `max_drop`: expected 0 to 100 per cent"));
+        return Err(ServiceError::usage_error("invalid `max_drop`: expected 0 to 100 per cent"));
     }
 
     let mut warnings = Vec::new();
@@ -253,7 +255,7 @@ fn check_edition(
         // A dry run only warns, unless it saves a plan.
         if !query.dry_run || query.plan_out {
             let hint = format!("if the list is right, publish it with `--feed {name} --confirm-edition`");
-            return Err(ServiceError::usage(message).hint(hint));
+            return Err(ServiceError::usage_error(message).with_hint(hint));
         }
         warnings.push(message);
     }
@@ -261,7 +263,7 @@ fn check_edition(
 }
 
 /// The response for an edition that is released or on hold already, for the same recipients and under the same policy.
-fn find_repeat(
+fn response_for_repeated_edition(
     service: &Publisher,
     sender: FeedPublisher,
     (uuid, version): (ObjectUuid, ObjectVersion),
@@ -275,7 +277,7 @@ fn find_repeat(
 
     // The hub serves this version already.
     if let Some(record) = last.filter(|record| record.object.version == version) {
-        let is_repeat = try_repeat_release(service, &engine, sender, &record, parameters)?;
+        let is_repeat = try_reuse_earlier_release(service, &engine, sender, &record, parameters)?;
         return Ok(is_repeat.then_some(response));
     }
 
@@ -302,14 +304,14 @@ fn is_same_release(table: &ReleaseAudit, engine: &Engine, parameters: &PublishPa
 }
 
 /// Serves a request from the earlier release of `record`. Returns `false` if it needs a new release.
-fn try_repeat_release(
+fn try_reuse_earlier_release(
     service: &Publisher,
     engine: &Engine,
     sender: FeedPublisher,
     record: &ObjectRecord,
     parameters: &PublishParameters,
 ) -> Result<bool, ServiceError> {
-    let tables = release_tables(&service.catalog, record)?;
+    let tables = load_release_tables(&service.catalog, record)?;
     if !tables.first().is_some_and(|table| is_same_release(table, engine, parameters)) {
         return Ok(false);
     }

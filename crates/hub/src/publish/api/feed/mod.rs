@@ -6,4 +6,4 @@ mod replacement;
 mod suggestion;
 
 pub use edition::FeedPublisher;
-pub(in crate::publish) use suggestion::suggest_feed;
+pub(in crate::publish) use suggestion::find_feed_candidates;

@@ -82,6 +82,6 @@ fn is_stricter_than_release(service: &Publisher, parameters: &PublishParameters,
         return true;
     }
 
-    let Some(requested) = destroy_by::requested_time(parameters, service.log.now()) else { return false };
+    let Some(requested) = destroy_by::requested_destroy_by_time(parameters, service.log.now()) else { return false };
     destroy_by_of(release).is_none_or(|time| requested < time)
 }

@@ -16,7 +16,7 @@ const CANDIDATES_MAX: usize = 16;
 
 /// The local objects that have three quarters of a list's values and a similar size, each with a warning that suggests `--feed`.
 /// No object is opened.
-pub(in crate::publish) fn suggest_feed(
+pub(in crate::publish) fn find_feed_candidates(
     service: &Publisher,
     document: &[u8],
 ) -> Result<Vec<(ObjectUuid, String)>, StoreError> {
@@ -29,7 +29,7 @@ pub(in crate::publish) fn suggest_feed(
     for uuid in find_objects_with_most(service, &terms)? {
         // A value can have several units, such as its tags.
         let units_max = 4 * list.value_count() as u64;
-        let Some(record) = service.catalog.current(&uuid)?.live() else { continue };
+        let Some(record) = service.catalog.current_version(&uuid)?.live() else { continue };
         if record.origin == service.me && record.units <= units_max {
             let warning = format!(
                 "this list is nearly the same as {}, whose values all stay listed; with `--feed NAME`, each edition replaces the last",

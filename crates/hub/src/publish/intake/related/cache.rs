@@ -73,7 +73,7 @@ impl Default for IdCache {
 }
 
 impl IdCache {
-    pub(crate) fn forget(&self, object: ObjectRef) {
+    pub(crate) fn invalidate_object(&self, object: ObjectRef) {
         [IdSet::Independent, IdSet::Local, IdSet::Raised].into_iter().for_each(|set| self.0.invalidate(&(object, set)));
     }
 }

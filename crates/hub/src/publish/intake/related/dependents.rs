@@ -86,11 +86,11 @@ pub(crate) fn find_affected_documents(
     // The index gives candidates. Each must be opened to see whether it really may change.
     let mut candidates = find_candidates(&mut lookup, changed, graph, owner, &sources)?;
     candidates.retain(|document, _| !is_done(document));
-    confirm_candidates(&lookup, candidates, &sources)
+    filter_reachable_candidates(&lookup, candidates, &sources)
 }
 
 /// Opens each candidate, and keeps those that the changed objects can reach through a link.
-fn confirm_candidates(
+fn filter_reachable_candidates(
     lookup: &StixLookup<'_>,
     candidates: LinkedDocuments,
     sources: &SourcesByLink<'_>,
@@ -211,7 +211,7 @@ enum CopyLocation {
 }
 
 /// Updates the comparisons of `nodes`, each given with its position, with their copies in an earlier document.
-fn compare_nodes(
+fn update_node_comparisons(
     comparisons: &mut [EarlierCopyComparison],
     nodes: &[(usize, &Node)],
     earlier: &Graph,
@@ -250,7 +250,7 @@ fn compare_with_earlier_copies(
     // First compare with the document's own previous version.
     if let Some(previous) = open_previous_version(lookup.service, changed)? {
         for nodes in nodes_by_id.values() {
-            compare_nodes(&mut comparisons, nodes, &previous.graph, CopyLocation::PreviousVersion);
+            update_node_comparisons(&mut comparisons, nodes, &previous.graph, CopyLocation::PreviousVersion);
         }
     }
 
@@ -262,7 +262,7 @@ fn compare_with_earlier_copies(
     for (holder, links) in find_older_documents(lookup, changed, &links, owner, since)?.into_values() {
         let Some(older) = lookup.open(&holder)? else { continue };
         for nodes in links.iter().filter_map(|link| nodes_by_id.get(&link.id)) {
-            compare_nodes(&mut comparisons, nodes, &older.graph, CopyLocation::OtherDocument);
+            update_node_comparisons(&mut comparisons, nodes, &older.graph, CopyLocation::OtherDocument);
         }
     }
     Ok(comparisons)

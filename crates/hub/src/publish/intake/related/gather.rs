@@ -44,7 +44,7 @@ impl VisitCounts {
     }
 
     /// Counts one more document of a kind, and returns how many of that kind there are.
-    fn count_document(&mut self, is_trusted: bool, is_local: bool) -> usize {
+    fn increment_document_count(&mut self, is_trusted: bool, is_local: bool) -> usize {
         let count = match (is_trusted, is_local) {
             (true, false) => &mut self.trusted,
             (false, false) => &mut self.foreign,
@@ -109,7 +109,7 @@ fn add_stored_version(
     uuid: &ObjectUuid,
     context: &mut MarkingContext<'_>,
 ) -> Result<(), StoreError> {
-    let Some(record) = service.catalog.current(uuid)?.live() else { return Ok(()) };
+    let Some(record) = service.catalog.current_version(uuid)?.live() else { return Ok(()) };
     let Some(previous) = open_stored_document(service, &record)? else { return Ok(()) };
     for node in previous.graph.nodes().filter(|node| !previous.graph.holds_back(node)) {
         context.add(node, &previous.units, StoredObjectTrust::Previous);
@@ -148,8 +148,8 @@ impl DocumentSelector<'_> {
 
         // Each kind has its own count, so that other owners' copies cannot crowd out the trusted ones.
         let is_trusted = holder.owner.may_change(self.owner);
-        let is_local = self.is_in_set(link, holder, IdSet::Local);
-        let count = counts.count_document(is_trusted, is_local);
+        let is_local = self.is_tightening_link_in_set(link, holder, IdSet::Local);
+        let count = counts.increment_document_count(is_trusted, is_local);
         let limit = documents_max(&link);
         if count <= limit {
             self.select(link, holder);
@@ -163,11 +163,11 @@ impl DocumentSelector<'_> {
     fn is_raised_copy(&self, link: Link, holder: &StixDocumentHandle) -> bool {
         is_version_link(&link)
             && (self.is_reassessed || self.graph.independent_ids().contains(&link.id))
-            && self.is_in_set(link, holder, IdSet::Raised)
+            && self.is_tightening_link_in_set(link, holder, IdSet::Raised)
     }
 
     /// Whether a link can tighten the new document, and its id is in a set of `holder`.
-    fn is_in_set(&self, link: Link, holder: &StixDocumentHandle, set: IdSet) -> bool {
+    fn is_tightening_link_in_set(&self, link: Link, holder: &StixDocumentHandle, set: IdSet) -> bool {
         self.graph.may_be_tightened_by(link) && holder.has_id_in_set(self.service, set, &link.id)
     }
 }
@@ -221,7 +221,7 @@ impl ContextCollector<'_, '_, '_> {
                 self.select_by_variant(&mut selector, link)?;
             }
         }
-        self.select_cause(&mut selector, links)
+        self.select_triggering_document(&mut selector, links)
     }
 
     /// Selects documents for each variant of a link, with a limit for each.
@@ -233,7 +233,11 @@ impl ContextCollector<'_, '_, '_> {
     }
 
     /// Selects the document that triggered the re-marking, regardless of the limits.
-    fn select_cause(&self, selector: &mut DocumentSelector<'_>, links: &BTreeSet<Link>) -> Result<(), StoreError> {
+    fn select_triggering_document(
+        &self,
+        selector: &mut DocumentSelector<'_>,
+        links: &BTreeSet<Link>,
+    ) -> Result<(), StoreError> {
         let Some(cause) = &self.cause else { return Ok(()) };
         let Some(content) = self.lookup.open(cause)? else { return Ok(()) };
         for &link in links {

@@ -12,7 +12,7 @@ use super::lookup::open_stored_document;
 use crate::publish::{PublishError, Publisher};
 
 /// If a document reuses the UUID of an unrelated one, assigns it a new UUID derived from its objects' ids.
-pub(in crate::publish) fn separate_reused_ids(
+pub(in crate::publish) fn reassign_reused_uuids(
     service: &Publisher,
     native: Vec<u8>,
     secret: &[u8; 32],
@@ -42,7 +42,7 @@ pub(in crate::publish) fn separate_reused_ids(
 
 /// The content ids of the stored bundle with this UUID.
 fn load_stored_ids(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<BTreeSet<ObjectUuid>>, PublishError> {
-    let current = service.catalog.current(uuid)?.live();
+    let current = service.catalog.current_version(uuid)?.live();
     let Some(record) = current.filter(|record| record.format == STIX_MEDIA_TYPE) else { return Ok(None) };
     Ok(open_stored_document(service, &record)?.map(|stored| stored.graph.content_ids()))
 }

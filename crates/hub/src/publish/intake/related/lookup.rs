@@ -130,7 +130,7 @@ impl<'s> StixLookup<'s> {
     pub(crate) fn find_owner_and_age(&self, uuid: &ObjectUuid) -> Result<(Owner, FirstStoredAt), StoreError> {
         let catalog = &self.service.catalog;
         let since = catalog.versions(uuid)?.first().map(|first| (first.stored, first.object.index));
-        Ok((catalog.publisher_of(uuid)?, since.unwrap_or((UnixSeconds(u64::MAX), LeafIndex(u64::MAX)))))
+        Ok((catalog.owner_or_claimant(uuid)?, since.unwrap_or((UnixSeconds(u64::MAX), LeafIndex(u64::MAX)))))
     }
 
     pub(crate) fn find_document(&mut self, uuid: &ObjectUuid) -> Result<Option<Rc<StixDocumentHandle>>, StoreError> {
@@ -138,7 +138,7 @@ impl<'s> StixLookup<'s> {
             return Ok(known.clone());
         }
 
-        let holder = match self.service.catalog.current(uuid)?.live() {
+        let holder = match self.service.catalog.current_version(uuid)?.live() {
             Some(record) if record.format == STIX_MEDIA_TYPE => {
                 Some(self.new_handle(*uuid, StixDocumentSource::Stored(Box::new(record)))?)
             }

@@ -27,7 +27,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::CtiObject;
 
 pub(crate) use cache::PropagationState;
-pub(in crate::publish) use identity::separate_reused_ids;
+pub(in crate::publish) use identity::reassign_reused_uuids;
 pub(in crate::publish) use resent::renumber_resent;
 pub(in crate::publish) use rows::record_self_marked_objects;
 
@@ -61,7 +61,9 @@ pub(in crate::publish) fn strip_inherited_markings(
     uuid: &ObjectUuid,
     rebuilt: &[u8],
 ) -> Result<Option<Vec<u8>>, PublishError> {
-    let Some(record) = service.catalog.current(uuid)?.live().filter(lookup::is_own_stix) else { return Ok(None) };
+    let Some(record) = service.catalog.current_version(uuid)?.live().filter(lookup::is_own_stix) else {
+        return Ok(None);
+    };
     let Some(stored) = lookup::open_stored_document(service, &record)? else { return Ok(None) };
     let ids = stored.graph.local_ids(&stored.units);
     if ids.is_empty() {
@@ -156,7 +158,7 @@ fn mark_document(
 
 /// Carries the markings of an object's stored version over to its next one.
 fn keep_stored_markings(service: &Publisher, object: &mut CtiObject) -> Result<(), PublishError> {
-    let Some(record) = service.catalog.current(&object.uuid)?.live() else { return Ok(()) };
+    let Some(record) = service.catalog.current_version(&object.uuid)?.live() else { return Ok(()) };
     if let Some(stored) = lookup::open_stored_document(service, &record)? {
         graph::keep_markings(&stored.units, object);
     }

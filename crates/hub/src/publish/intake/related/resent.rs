@@ -66,7 +66,7 @@ fn renumber_document(
     is_matchable: bool,
 ) -> Result<Option<(ObjectVersion, Vec<u8>)>, PublishError> {
     // Only this hub's own STIX document, stored in this version or a later one, can need another number.
-    let Some(record) = service.catalog.current(&uuid)?.live() else { return Ok(None) };
+    let Some(record) = service.catalog.current_version(&uuid)?.live() else { return Ok(None) };
     let newest = record.object.version;
     if record.standing != ObjectStatus::Own || record.format != STIX_MEDIA_TYPE || newest < version {
         return Ok(None);
@@ -88,11 +88,11 @@ fn renumber_document(
     if !is_same_file || review::is_reviewed(&service.review, &uuid, newest)? {
         return Ok(None);
     }
-    restate_document(service, &engine, document, newest, &stored.units, is_matchable).map(Some)
+    rewrite_with_inherited_restrictions(service, &engine, document, newest, &stored.units, is_matchable).map(Some)
 }
 
 /// Rewrites a document so that it keeps inherited restrictions: as version `newest` if possible, or else as the next.
-fn restate_document(
+fn rewrite_with_inherited_restrictions(
     service: &Publisher,
     engine: &Engine,
     document: &[u8],

@@ -108,7 +108,7 @@ impl<'a> ImportFilter<'a> {
 
         // The origin has committed to its markings, so whatever policy or the detectors object to must be removed.
         let admitted = self.decide_admission(format, &object, &origin)?;
-        let detected = self.run_detectors(format, &object)?;
+        let detected = self.detect_stricter_fields(format, &object)?;
         let accepted = self.remove_rejected_parts(whole, &object, &admitted, &detected)?;
         format
             .check(&accepted.view)
@@ -210,7 +210,7 @@ impl<'a> ImportFilter<'a> {
     }
 
     /// The fields that this hub's detectors would mark more strictly.
-    fn run_detectors(&self, format: &dyn Format, object: &CtiObject) -> Result<FieldPathSet, ImportRejection> {
+    fn detect_stricter_fields(&self, format: &dyn Format, object: &CtiObject) -> Result<FieldPathSet, ImportRejection> {
         let mut examined = object.clone();
         self.service.detectors.examine_in(format.schema(), &mut examined).map_err(forbidden_error)?;
         if examined.units == object.units {

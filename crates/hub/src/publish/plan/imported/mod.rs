@@ -89,11 +89,11 @@ pub(crate) fn plan_imports(
 }
 
 /// Notes in each plan whether its object is on the suppression list, apart from the exempt withdrawals.
-pub(crate) fn screen_imports(
+pub(crate) fn flag_suppressed_imports(
     service: &Publisher,
     plans: &mut [PlannedPublish],
     is_exempt: suppressed::SuppressionExemption<'_>,
 ) -> Result<(), PublishError> {
-    suppressed::screen_with_exemptions(service, plans, None, is_exempt)?;
+    suppressed::flag_suppressed_unless_exempt(service, plans, None, is_exempt)?;
     suppressed::schedule_outdated_withdrawals(service, plans)
 }

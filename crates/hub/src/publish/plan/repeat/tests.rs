@@ -23,7 +23,7 @@ async fn publish(hub: &TestHub, file: &[u8], query: Value) -> PublishedObject {
 }
 
 fn current(hub: &HubServices, object: &PublishedObject) -> Option<ObjectRecord> {
-    hub.catalog.current(&ObjectUuid::parse_hyphenated(&object.uuid).unwrap()).unwrap().live()
+    hub.catalog.current_version(&ObjectUuid::parse_hyphenated(&object.uuid).unwrap()).unwrap().live()
 }
 
 fn in_days(hub: &TestHub, days: u64) -> UnixSeconds {

@@ -6,4 +6,4 @@ mod reassess;
 
 pub use answers::MarkingAnswers;
 pub(in crate::publish) use propagate::propagate_after_release;
-pub(crate) use propagate::run;
+pub(crate) use propagate::run_marking_propagation;

@@ -52,11 +52,11 @@ struct RepublishedVersion {
 }
 
 /// Follows the change feed for as long as the node runs.
-pub(crate) async fn run(service: Arc<Publisher>) {
+pub(crate) async fn run_marking_propagation(service: Arc<Publisher>) {
     let handle = |changes: &[catalog::Change]| -> Result<(), ServiceError> {
         if changes.iter().any(|change| change.kind != ChangeKind::Stored) {
             service.related.opened.clear();
-            changes.iter().for_each(|change| service.related.id_sets.forget(change.record.object));
+            changes.iter().for_each(|change| service.related.id_sets.invalidate_object(change.record.object));
         }
 
         // Documents published before the upgrade must not trigger withdrawals without the operator's knowledge.
@@ -74,7 +74,7 @@ pub(crate) async fn run(service: Arc<Publisher>) {
 
 /// Propagates the markings of a request's documents and adds warnings to the response. `before` is the feed head before planning.
 pub(in crate::publish) fn propagate_after_release(service: &Publisher, before: Cursor, response: &mut PublishResponse) {
-    let scope = choose_scope(service, before, response);
+    let scope = choose_scope_and_record_progress(service, before, response);
 
     // The documents are published by now, so a failure is only a warning.
     for object in response.objects.iter_mut().filter(|object| object.release.is_some()) {
@@ -91,7 +91,11 @@ pub(in crate::publish) fn propagate_after_release(service: &Publisher, before: C
 }
 
 /// Decides whether a request's own documents must be re-marked too. If not, records them as up to date.
-fn choose_scope(service: &Publisher, before: Cursor, response: &PublishResponse) -> PropagationScope {
+fn choose_scope_and_record_progress(
+    service: &Publisher,
+    before: Cursor,
+    response: &PublishResponse,
+) -> PropagationScope {
     // Documents from concurrent requests were marked without knowledge of each other.
     let Some(stored) = find_stored_if_alone(service, before, response) else {
         return PropagationScope::ItselfAndDependents;
@@ -107,7 +111,7 @@ fn choose_scope(service: &Publisher, before: Cursor, response: &PublishResponse)
 /// The local STIX versions that changed since `before`. `None` unless they all evidently belong to this request.
 fn find_stored_if_alone(service: &Publisher, before: Cursor, response: &PublishResponse) -> Option<Vec<ObjectRef>> {
     let own_uuids: BTreeSet<String> = response.objects.iter().map(|object| object.uuid.clone()).collect();
-    let page = service.catalog.feed(before, CONCURRENT_MAX + own_uuids.len()).next_page().ok()?;
+    let page = service.catalog.changes_after(before, CONCURRENT_MAX + own_uuids.len()).next_page().ok()?;
     if page.more {
         return None;
     }
@@ -127,7 +131,7 @@ fn propagate_live_version(
     uuid: &ObjectUuid,
     scope: PropagationScope,
 ) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
-    match service.catalog.current(uuid)?.live() {
+    match service.catalog.current_version(uuid)?.live() {
         Some(record) => propagate_markings(service, &record, scope),
         None => Ok(BTreeSet::new()),
     }
@@ -190,7 +194,7 @@ fn propagate_markings(
     queue_dependents(service, new, &mut queue)?;
     let changed = process_propagation_queue(service, queue)?;
 
-    remember_result(service, new.object, &changed);
+    mark_version_propagated(service, new.object, &changed);
     Ok(changed)
 }
 
@@ -202,7 +206,7 @@ fn find_earlier_result(service: &Publisher, version: &ObjectRef) -> Option<BTree
 }
 
 /// Marks a version as propagated. The memory is bounded: forgetting a version only repeats its lookups.
-fn remember_result(service: &Publisher, version: ObjectRef, changed: &BTreeSet<ObjectUuid>) {
+fn mark_version_propagated(service: &Publisher, version: ObjectRef, changed: &BTreeSet<ObjectUuid>) {
     let mut progress = service.related.progress.lock();
     if progress.done.len() >= DONE_MAX {
         progress.done.clear();
@@ -233,7 +237,7 @@ fn process_propagation_queue(
 
     // One failing document must not keep a restriction from the others, so errors wait until the end.
     while let Some(task) = queue.pop_front() {
-        let result = run_task(service, task, &mut queue, &mut changed);
+        let result = update_markings_and_queue_dependents(service, task, &mut queue, &mut changed);
         first_error = first_error.or(result.err());
     }
 
@@ -246,13 +250,13 @@ fn process_propagation_queue(
 }
 
 /// Re-marks one document. If it changes, adds the new version to `changed`, and the work that follows to `queue`.
-fn run_task(
+fn update_markings_and_queue_dependents(
     service: &Publisher,
     task: PropagationTask,
     queue: &mut VecDeque<PropagationTask>,
     changed: &mut BTreeSet<ObjectRef>,
 ) -> Result<(), ServiceError> {
-    let RepublishedVersion { record, is_partial } = match process_propagation_task(service, task) {
+    let RepublishedVersion { record, is_partial } = match update_markings_if_outdated(service, task) {
         Ok(Some(republished)) => republished,
         Ok(None) => return Ok(()),
         // A retry would fail in the same way, so a person has to look at it.
@@ -276,7 +280,7 @@ fn run_task(
 }
 
 /// Re-marks one document unless it is up to date. The new version is marked as done, because the caller propagates it.
-fn process_propagation_task(
+fn update_markings_if_outdated(
     service: &Publisher,
     PropagationTask { document, cause, index }: PropagationTask,
 ) -> Result<Option<RepublishedVersion>, ServiceError> {
@@ -307,7 +311,7 @@ fn republish_if_changed(
     uuid: &ObjectUuid,
     cause: &ObjectUuid,
 ) -> Result<Option<RepublishedVersion>, ServiceError> {
-    let Some(record) = service.catalog.current(uuid)?.live().filter(is_own_stix) else { return Ok(None) };
+    let Some(record) = service.catalog.current_version(uuid)?.live().filter(is_own_stix) else { return Ok(None) };
     let current = record.object.version;
 
     // The next version is built from the stored one, so an earlier change must be stored first.
@@ -317,13 +321,14 @@ fn republish_if_changed(
     }
     progress.lock().issued.remove(uuid);
 
-    let next = NextVersion::plan(&mut StixLookup::new(service)?, uuid, Some(cause))?.filter(NextVersion::is_due);
+    let next = NextVersion::plan(&mut StixLookup::new(service)?, uuid, Some(cause))?
+        .filter(NextVersion::should_publish_automatically);
     let Some(next) = next else { return Ok(None) };
     let version = next.planned.plan.version;
     let (response, is_partial) = publish_next_version(service, uuid, next)?;
 
     // A version that is neither stored nor on hold still waits for its signature.
-    let stored = service.catalog.current(uuid)?.live().filter(|record| record.object.version == version);
+    let stored = service.catalog.current_version(uuid)?.live().filter(|record| record.object.version == version);
     if stored.is_none() && response.hold.is_none() {
         progress.lock().issued.insert(*uuid, version);
     }
@@ -344,7 +349,7 @@ fn publish_next_version(
     // Restrictions must apply immediately, but must not release anything that is subject to a hold window or review.
     let is_partial = change == MarkingChange::Mixed && (has_hold_window || is_kept);
     if is_partial {
-        native = graph::as_tightening(&native).map_err(ServiceError::integrity)?;
+        native = graph::as_tightening(&native).map_err(ServiceError::integrity_error)?;
     }
     let native = Arc::new(native);
 
@@ -359,7 +364,9 @@ fn publish_next_version(
             let request = ReleaseRequest::for_revision(Arc::clone(&native).into(), parameters, None);
             dispatch::publish_as_service(service, &ReleaseRequest { hold_s: None, ..request })?
         }
-        MarkingChange::Stricter | MarkingChange::Mixed => release_restriction(service, uuid, &native, &parameters)?,
+        MarkingChange::Stricter | MarkingChange::Mixed => {
+            release_stricter_version(service, uuid, &native, &parameters)?
+        }
     };
     tracing::info!(object = %uuid.hyphenated(), ?change, "updated the markings of a stored STIX document");
     Ok((response, is_partial))
@@ -367,7 +374,7 @@ fn publish_next_version(
 
 /// Releases a stricter version at once. If that is blocked, for example by a missing approval, the version goes to nobody, because
 /// the restriction cannot wait.
-fn release_restriction(
+fn release_stricter_version(
     service: &Publisher,
     uuid: &ObjectUuid,
     native: &Arc<Vec<u8>>,
@@ -380,7 +387,7 @@ fn release_restriction(
         )
     };
     match release(parameters.clone()) {
-        Err(cause) if cause.kind == ErrorKind::Invalid || service.log.may_log_release().is_err() => {
+        Err(cause) if cause.kind == ErrorKind::Invalid || service.log.check_may_log_release().is_err() => {
             tracing::warn!(object = %uuid.hyphenated(), %cause, "a STIX document is withdrawn from all hubs; publish it again");
             release(parameters.without_recipients())
         }

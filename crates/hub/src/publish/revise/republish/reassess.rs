@@ -34,7 +34,7 @@ impl Publisher {
         let mut result = Reassessment { dry_run, ..Reassessment::default() };
         for uuid in documents {
             result.examined += 1;
-            match self.reassess_document(user, &uuid, dry_run) {
+            match self.reassess_and_republish_document(user, &uuid, dry_run) {
                 Ok(object) => result.affected.extend(object),
                 Err(error) if next_version::is_permanent(&error) => {
                     result.failed.insert(uuid.hyphenated(), error.message);
@@ -59,7 +59,7 @@ impl Publisher {
 
     /// Marks one document from scratch, and publishes it again if that lifts a restriction. `None` if it lifts
     /// none.
-    fn reassess_document(
+    fn reassess_and_republish_document(
         &self,
         user: u32,
         uuid: &ObjectUuid,
@@ -67,7 +67,7 @@ impl Publisher {
     ) -> Result<Option<AffectedObject>, ServiceError> {
         let _marking_lock = self.related.marking_locks.lock([*uuid].into());
         let mut next = NextVersion::plan(&mut StixLookup::new(self)?, uuid, None)?.ok_or_else(|| {
-            ServiceError::not_found_text("this hub has published no such STIX object, or has withdrawn it")
+            ServiceError::not_found_with_message("this hub has published no such STIX object, or has withdrawn it")
         })?;
 
         // Go on only if some part becomes less restricted, and never against a reviewer's decision.
@@ -75,7 +75,9 @@ impl Publisher {
             return Ok(None);
         }
         if next.is_kept {
-            return Err(ServiceError::usage("a reviewer has kept parts of it at this hub; publish its file again"));
+            return Err(ServiceError::usage_error(
+                "a reviewer has kept parts of it at this hub; publish its file again",
+            ));
         }
 
         let object = next.describe_effects(self)?;

@@ -23,12 +23,12 @@ pub(crate) fn find_views_to_supersede(
     if let Some(logged) = SupersededScope::load_logged(&service.store, &service.log.id, &scope.uuid)?
         && logged.here <= scope.here
     {
-        copies.retain(|copy| scope.exceeds(&logged, copy.object.version));
+        copies.retain(|copy| scope.may_need_more_leaves(&logged, copy.object.version));
     }
 
     let mut views = Vec::new();
     for view in service.catalog.views_of_copies(&copies)?.into_iter().rev() {
-        if scope.covers(&view) && !is_logged(&service.store, &view.leaf.leaf)? {
+        if scope.requires_leaf_for_view(&view) && !is_logged(&service.store, &view.leaf.leaf)? {
             views.push(view);
         }
     }
@@ -37,7 +37,9 @@ pub(crate) fn find_views_to_supersede(
 
 fn is_logged(store: &Store, view: &NodeHash) -> Result<bool, StoreError> {
     // A restore loses the idempotency keys, but the log is read again.
-    if superseded::has_ended(store, view)? || store.published_leaf(&supersession::idempotency_key(view))?.is_some() {
+    if superseded::is_superseded_or_withdrawn(store, view)?
+        || store.published_leaf(&supersession::idempotency_key(view))?.is_some()
+    {
         return Ok(true);
     }
 

@@ -16,7 +16,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use super::comparison::{Content, Depth, Transition, possible_transitions};
 use super::leaves::find_views_to_supersede;
 use crate::catalog::Catalog;
-use crate::catalog::ownership::{own_versions, release_tables};
+use crate::catalog::ownership::{load_release_tables, own_versions};
 use crate::catalog::superseded::{SupersededScope, SupersededViews};
 use crate::catalog::views::to_planned_order;
 use crate::membership::MembershipSnapshot;
@@ -27,12 +27,12 @@ use crate::publish::versions::narrowing::classes_by_hub;
 use crate::publish::{PlannedPublish, PublishError, Publisher};
 
 /// Records in a plan what it would do to earlier versions, without executing it.
-pub(crate) fn preview_supersession(
+pub(crate) fn attach_supersession_preview(
     service: &Publisher,
     planned: &mut PlannedPublish,
     parameters: &PublishParameters,
 ) -> Result<(), PublishError> {
-    notices::preview_holders(service, planned, parameters)?;
+    notices::record_outdated_holders(service, planned, parameters)?;
     Ok(set_superseded_views(service, planned)?)
 }
 
@@ -64,7 +64,7 @@ fn find_superseded_views(service: &Publisher, planned: &PlannedPublish) -> Resul
     let successor = Successor::from_plan(service, planned);
     let mut effect = Effect::default();
     for copy in copies.iter().filter(|copy| copy.object.version == version) {
-        successor.compare_with_copy(copy, &mut effect)?;
+        successor.accumulate_effect_on_copy(copy, &mut effect)?;
     }
     if !effect.is_restriction() {
         return Ok(None);
@@ -214,9 +214,9 @@ impl<'a> Successor<'a> {
     }
 
     /// Adds to `effect` what the planned version takes away from each release of an earlier copy.
-    fn compare_with_copy(&self, copy: &ObjectRecord, effect: &mut Effect) -> Result<(), StoreError> {
+    fn accumulate_effect_on_copy(&self, copy: &ObjectRecord, effect: &mut Effect) -> Result<(), StoreError> {
         let mut releases =
-            Vec::from_iter(release_tables(self.catalog, copy)?.into_iter().map(EarlierRelease::from_table));
+            Vec::from_iter(load_release_tables(self.catalog, copy)?.into_iter().map(EarlierRelease::from_table));
         if releases.is_empty() {
             // A restore has lost the decision tables, so assume that any hub may have all of the copy.
             let hubs = Vec::from_iter(self.planned.plan.hubs.iter().map(|hub| hub.hub));
@@ -228,13 +228,13 @@ impl<'a> Successor<'a> {
 
         for release in &releases {
             effect.holders.extend(release.given.keys());
-            self.compare_with_release(copy, release, effect)?;
+            self.accumulate_effect_on_release(copy, release, effect)?;
         }
         Ok(())
     }
 
     /// Adds to `effect` what the planned version takes away from one release of `copy`.
-    fn compare_with_release(
+    fn accumulate_effect_on_release(
         &self,
         copy: &ObjectRecord,
         release: &EarlierRelease,

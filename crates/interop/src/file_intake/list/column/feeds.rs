@@ -15,25 +15,27 @@ pub(in crate::file_intake::list) fn is_abuse_report(columns: &[Column], sample: 
         return true;
     }
 
-    let describes_hosts = has_as_numbers(columns, sample)
+    let describes_hosts = has_asn_column(columns, sample)
         || is_sinkhole_log(columns)
-        || has_header(columns, "bot sinkhole")
-        || has_header(columns, SCAN_HEADERS);
-    describes_hosts && has_column_of(columns, sample, &cell::is_address)
+        || any_header_has_word(columns, "bot sinkhole")
+        || any_header_has_word(columns, SCAN_HEADERS);
+    describes_hosts && any_column_mostly_matches(columns, sample, &cell::starts_with_address_or_network)
 }
 
 /// Whether some header has one of the words in `list`.
-fn has_header(columns: &[Column], list: &str) -> bool {
+fn any_header_has_word(columns: &[Column], list: &str) -> bool {
     columns.iter().any(|column| has_any_word(&column.words, list))
 }
 
 /// Whether most cells of some column match.
-fn has_column_of(columns: &[Column], sample: &[Vec<String>], is_match: &dyn Fn(&str) -> bool) -> bool {
+fn any_column_mostly_matches(columns: &[Column], sample: &[Vec<String>], is_match: &dyn Fn(&str) -> bool) -> bool {
     (0..columns.len()).any(|index| most_cells_match(sample, index, is_match))
 }
 
 fn has_n6_or_intelmq_headers(columns: &[Column]) -> bool {
-    let is_n6 = has_header(columns, "category") && has_header(columns, "fqdn") && has_header(columns, "ip address");
+    let is_n6 = any_header_has_word(columns, "category")
+        && any_header_has_word(columns, "fqdn")
+        && any_header_has_word(columns, "ip address");
     is_n6
         || columns
             .iter()
@@ -41,17 +43,17 @@ fn has_n6_or_intelmq_headers(columns: &[Column]) -> bool {
 }
 
 /// Whether some column holds the numbers of autonomous systems.
-fn has_as_numbers(columns: &[Column], sample: &[Vec<String>]) -> bool {
+fn has_asn_column(columns: &[Column], sample: &[Vec<String>]) -> bool {
     // Team Cymru's bulk format has no header: `64500 | 192.0.2.1 | … | EXAMPLE-NET, AT`.
-    let is_bulk = has_column_of(columns, sample, &|cell| cell.parse::<u32>().is_ok())
-        && has_column_of(columns, sample, &is_as_name);
-    is_bulk || columns.iter().any(Column::is_as_number) || has_column_of(columns, sample, &is_as_number)
+    let is_bulk = any_column_mostly_matches(columns, sample, &|cell| cell.parse::<u32>().is_ok())
+        && any_column_mostly_matches(columns, sample, &ends_with_country_code);
+    is_bulk || columns.iter().any(Column::has_asn_header) || any_column_mostly_matches(columns, sample, &is_as_number)
 }
 
 /// A sinkhole's log names the malware and both ends of each connection.
 fn is_sinkhole_log(columns: &[Column]) -> bool {
     let networks = || columns.iter().filter(|column| column.is_network() || column.meaning == ColumnMeaning::Victim);
-    has_header(columns, "malware botnet family")
+    any_header_has_word(columns, "malware botnet family")
         && networks().any(Column::is_destination)
         && networks().any(|column| !column.is_destination())
 }
@@ -67,7 +69,7 @@ fn is_as_number(cell: &str) -> bool {
 }
 
 /// Whether a cell ends with a country code, as in `EXAMPLE-NET, AT`.
-fn is_as_name(cell: &str) -> bool {
+fn ends_with_country_code(cell: &str) -> bool {
     let Some((_, country)) = cell.rsplit_once(", ") else { return false };
     country.len() == 2 && country.bytes().all(|byte| byte.is_ascii_uppercase())
 }
@@ -86,7 +88,7 @@ fn find_category_columns(columns: &mut [Column], sample: &[Vec<String>]) {
         if column.is_label_field {
             // A column called `Classification` can hold kinds of threat as well as labels.
             column.is_category = handling::may_classify_threats(&column.words)
-                && non_blank_cells(sample, index).any(|cell| handling::is_threat(cell));
+                && non_blank_cells(sample, index).any(|cell| handling::names_threat_kind(cell));
         } else if !has_category && (is_unknown || column.meaning == ColumnMeaning::Type) {
             // A `source` or `feed` called "honeypot" says who saw the host.
             let is_origin = has_any_word(&column.words, "source feed origin sensor");
@@ -119,20 +121,20 @@ fn find_date_columns(columns: &mut [Column], sample: &[Vec<String>]) {
 
 /// Finds ranges under `Start` and `End`, and the columns that only describe a network: its prefix length and its provider's mailbox.
 pub(super) fn find_networks_and_contacts(columns: &mut [Column], sample: &[Vec<String>]) {
-    if (0..columns.len()).any(|index| most_cells_match(sample, index, &cell::is_address)) {
+    if (0..columns.len()).any(|index| most_cells_match(sample, index, &cell::starts_with_address_or_network)) {
         find_range_columns(columns, sample);
-        ignore_network_details(columns, sample);
+        ignore_prefix_and_contact_columns(columns, sample);
     }
 }
 
 fn find_range_columns(columns: &mut [Column], sample: &[Vec<String>]) {
-    let has_addresses = |at: usize| most_cells_match(sample, at, &cell::is_address);
+    let has_addresses = |at: usize| most_cells_match(sample, at, &cell::starts_with_address_or_network);
     for at in 0..columns.len() {
         if let Some([start, end]) = columns.get_mut(at..at + 2)
             && has_any_word(&start.words, "start begin first")
             && has_any_word(&end.words, "end stop last")
             && start.decided_by == "unknown"
-            && !hint::is_third_party(&start.words)
+            && !hint::has_third_party_word(&start.words)
             && has_addresses(at)
             && has_addresses(at + 1)
         {
@@ -143,10 +145,10 @@ fn find_range_columns(columns: &mut [Column], sample: &[Vec<String>]) {
 }
 
 /// Ignores columns with prefix lengths or abuse contacts, which would otherwise be read as indicators.
-fn ignore_network_details(columns: &mut [Column], sample: &[Vec<String>]) {
+fn ignore_prefix_and_contact_columns(columns: &mut [Column], sample: &[Vec<String>]) {
     let lists_networks = columns.iter().any(|column| {
         column.meaning == ColumnMeaning::RangeEnd
-            || column.is_as_number()
+            || column.has_asn_header()
             || has_any_word(&column.words, "cidr netblock network prefix subnet")
     });
 

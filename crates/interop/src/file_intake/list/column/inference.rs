@@ -29,7 +29,7 @@ pub(in crate::file_intake::list) fn infer_columns(
 
     let is_main = |column: &Column| matches!(column.meaning, ColumnMeaning::Values(hint) if hint != TypeHint::File);
     if !columns.iter().any(is_main) {
-        infer_from_content(&mut columns, sample);
+        select_value_columns_by_content(&mut columns, sample);
     }
     Ok(columns)
 }
@@ -100,8 +100,8 @@ fn infer_from_other_columns(columns: &mut [Column], sample: &[Vec<String>]) {
 
 /// Selects all columns of hashes or defanged values, and one of plain values. If several plain columns have headers, none is
 /// selected, since any could list victims.
-fn infer_from_content(columns: &mut [Column], sample: &[Vec<String>]) {
-    let mut selected = find_unknown_columns(columns, sample, has_evident_values);
+fn select_value_columns_by_content(columns: &mut [Column], sample: &[Vec<String>]) {
+    let mut selected = find_unknown_columns(columns, sample, is_unambiguous_value_cell);
     let plain = find_unknown_columns(columns, sample, begins_with_indicator);
 
     // Plain values are not guessed if other columns already suggest that the table lists victims.
@@ -120,7 +120,7 @@ fn infer_from_content(columns: &mut [Column], sample: &[Vec<String>]) {
 fn find_unknown_columns(columns: &[Column], sample: &[Vec<String>], is_match: fn(&str) -> bool) -> Vec<usize> {
     let mut found = Vec::new();
     for (index, column) in columns.iter().enumerate() {
-        let is_candidate = column.decided_by == "unknown" && !hint::is_third_party(&column.words);
+        let is_candidate = column.decided_by == "unknown" && !hint::has_third_party_word(&column.words);
         if is_candidate && most_cells_match(sample, index, &is_match) {
             found.push(index);
         }
@@ -128,8 +128,8 @@ fn find_unknown_columns(columns: &[Column], sample: &[Vec<String>], is_match: fn
     found
 }
 
-fn has_evident_values(text: &str) -> bool {
-    cell::parse_leading_values(text, TypeHint::Any).entries.first().is_some_and(ListValue::is_evident)
+fn is_unambiguous_value_cell(text: &str) -> bool {
+    cell::parse_leading_values(text, TypeHint::Any).entries.first().is_some_and(ListValue::is_hash_or_defanged)
         && cell::has_only_values(text)
 }
 
@@ -142,8 +142,7 @@ fn begins_with_indicator(text: &str) -> bool {
 
 /// Marks a column as values, and the next one as the ends of ranges if each row's pair forms a network.
 fn select_value_column(columns: &mut [Column], sample: &[Vec<String>], index: usize) {
-    let is_range =
-        |row: &Vec<String>| matches!(row.get(index..index + 2), Some([start, end]) if range::is_network(start, end));
+    let is_range = |row: &Vec<String>| matches!(row.get(index..index + 2), Some([start, end]) if range::cells_form_one_network(start, end));
     if let Some(next) = columns.get_mut(index + 1)
         && sample.iter().all(is_range)
     {

@@ -38,7 +38,7 @@ impl DecodedFile {
         Self { kind, ..Self::default() }
     }
 
-    pub(super) fn add_text(&mut self, name: &str, text: String) {
+    pub(super) fn add_visible_sheet(&mut self, name: &str, text: String) {
         self.sheets.push(Sheet { name: name.to_owned(), text, is_hidden: false, hidden_rows: Default::default() });
     }
 
@@ -77,7 +77,7 @@ impl<const COLUMNS: usize> RecordTable<COLUMNS> {
     pub(super) fn finish(self, notes: &mut Vec<String>) -> DecodedFile {
         notes.extend(self.notes);
         let mut document = DecodedFile { metadata: self.metadata, ..DecodedFile::new(ListFileKind::Records) };
-        document.add_text("", self.text);
+        document.add_visible_sheet("", self.text);
         document
     }
 }

@@ -22,7 +22,7 @@ use crate::formats::extract::{
     self, Archive, CodePage, ExtractionError, INFLATED_BYTES_MAX, LegacyText, TextFragment, TextLocation, html, is_pdf,
     is_zip,
 };
-use crate::formats::intake::{self, IntakeError, is_markup};
+use crate::formats::intake::{self, IntakeError, is_empty_json_or_xml};
 use document::too_much_text_error;
 
 /// Maximum number of attachments, messages and archive members in one file.
@@ -36,12 +36,12 @@ const PASTED_RECORDS: [&str; 4] = ["\"restriction\":", "\"object_marking_refs\":
 const BY_ITSELF: &str = "publish it by itself";
 
 /// Whether a file is an archive, an office document, a PDF or a mail.
-pub(crate) fn is_container(file: &[u8]) -> bool {
+pub(crate) fn is_archive_document_or_mail(file: &[u8]) -> bool {
     is_zip(file) || is_pdf(file) || mail::is_mail(file)
 }
 
 /// Whether JSON or XML is n6, STIX 1 or OpenIOC.
-pub(crate) fn has_records(text: &[u8]) -> bool {
+pub(crate) fn is_n6_stix1_or_openioc(text: &[u8]) -> bool {
     n6::is_n6(text) || xml::root_name(text).is_some_and(|root| root == stix1::ROOT || openioc::ROOTS.contains(&&*root))
 }
 
@@ -125,7 +125,7 @@ impl Decoder {
         if self.depth > DEPTH_MAX {
             return Err(IntakeError::new(format!("it is nested in more than {DEPTH_MAX} files"), BY_ITSELF));
         }
-        if is_container(&file) {
+        if is_archive_document_or_mail(&file) {
             return Ok(file);
         }
 
@@ -134,7 +134,7 @@ impl Decoder {
         let unpacked = intake::decode(file, LIST_BYTES_MAX);
         self.inflated_left = self.inflated_left.saturating_sub(unpacked.as_ref().map_or(cost_of_failure, Vec::len));
         let file = unpacked?;
-        if is_container(&file) || extract::decode_text(&file).is_some() {
+        if is_archive_document_or_mail(&file) || extract::decode_text(&file).is_some() {
             Ok(file)
         } else {
             Err(IntakeError::new("it is a picture or other binary data", BY_ITSELF))
@@ -150,9 +150,9 @@ impl Decoder {
         let text = self.convert_to_utf8(file, declared.or_else(|| xml::declared_code_page(file)));
 
         if n6::is_n6(text.as_bytes()) {
-            return Ok(n6::read(text.as_bytes())?.finish(&mut self.notes));
+            return Ok(n6::convert_events_to_table(text.as_bytes())?.finish(&mut self.notes));
         }
-        if has_records(text.as_bytes()) {
+        if is_n6_stix1_or_openioc(text.as_bytes()) {
             return self.decode_xml_records(&text);
         }
 
@@ -167,9 +167,9 @@ impl Decoder {
     fn decode_xml_records(&mut self, text: &str) -> Result<DecodedFile, IntakeError> {
         let root = xml::parse(text)?;
         if root.name == stix1::ROOT {
-            return Ok(stix1::read(&root, &mut self.holds)?.finish(&mut self.notes));
+            return Ok(stix1::convert_package_to_table(&root, &mut self.holds)?.finish(&mut self.notes));
         }
-        Ok(openioc::read(&root)?.finish(&mut self.notes))
+        Ok(openioc::convert_terms_to_table(&root)?.finish(&mut self.notes))
     }
 
     /// Decodes HTML or plain lines. Refuses JSON and XML inside a mail or an archive.
@@ -178,14 +178,14 @@ impl Decoder {
         if html::is_html(&text) {
             self.hold_if_struck_out(&text);
             let html = html::extract_text(&text).map_err(|reason| unreadable_error("HTML", reason))?;
-            document.add_text("", html.text);
+            document.add_visible_sheet("", html.text);
             document.add_hidden_text(html.hidden);
-        } else if self.depth > 0 && !text.trim().is_empty() && is_markup(text.as_bytes()) {
+        } else if self.depth > 0 && !text.trim().is_empty() && is_empty_json_or_xml(text.as_bytes()) {
             // Read as lines, a MISP event or a STIX bundle would lose its markings.
             return Err(IntakeError::new("it is JSON or XML that has to be published by itself", BY_ITSELF));
         } else {
             self.hold_if_encoded(&text);
-            document.add_text("", text);
+            document.add_visible_sheet("", text);
         }
         Ok(document)
     }
@@ -245,7 +245,7 @@ impl Decoder {
             let xml =
                 archive.inflate(body, &mut self.inflated_left).map_err(|it| unreadable_error("Word document", it))?;
             let root = xml::parse(&extract::decode_text(&xml).unwrap_or_default())?;
-            word::read(&root, metadata).map_err(|reason| unreadable_error("Word document", reason))
+            word::decode_document(&root, metadata).map_err(|reason| unreadable_error("Word document", reason))
         } else if is_workbook {
             let workbook::Workbook { sheets, outside_cells } =
                 workbook::read_within_budget(file, &mut self.inflated_left)?;
@@ -284,7 +284,7 @@ impl Decoder {
     }
 
     fn decode_pdf(&mut self, file: &[u8]) -> Result<DecodedFile, IntakeError> {
-        if !pdf::is_complete(file) {
+        if !pdf::has_eof_marker(file) {
             return Err(unreadable_error("PDF document", ExtractionError::Damaged));
         }
         let content = self.extract_text("PDF document", file)?;
@@ -294,7 +294,7 @@ impl Decoder {
             format!("a table of the PDF names victims or labels, and the columns of `{row}` are unclear")
         }));
         let mut document = DecodedFile { metadata: content.other, ..DecodedFile::new(ListFileKind::Pdf) };
-        document.add_text("", text);
+        document.add_visible_sheet("", text);
         Ok(document)
     }
 
@@ -322,7 +322,7 @@ impl Decoder {
             self.decode_mail_part(&name, part, &mut document, &mut body)?;
         }
 
-        self.add_thread(&mut document, &body)?;
+        self.add_body_and_quoted_messages(&mut document, &body)?;
         Ok(document)
     }
 
@@ -347,7 +347,7 @@ impl Decoder {
             (Ok(bytes), role) => {
                 let mut text = self.convert_to_utf8(&bytes, part.code_page);
                 if part.is_html {
-                    text = self.extract_mail_html(&text, document)?;
+                    text = self.extract_visible_and_hidden_text(&text, document)?;
                 }
                 self.hold_if_encoded(&text);
 
@@ -362,7 +362,11 @@ impl Decoder {
     }
 
     /// Returns the visible text of an HTML part, and adds its hidden text to the mail.
-    fn extract_mail_html(&mut self, markup: &str, document: &mut DecodedFile) -> Result<String, IntakeError> {
+    fn extract_visible_and_hidden_text(
+        &mut self,
+        markup: &str,
+        document: &mut DecodedFile,
+    ) -> Result<String, IntakeError> {
         self.hold_if_struck_out(markup);
         let html = html::extract_text(markup).map_err(|reason| unreadable_error("mail", reason))?;
         document.add_hidden_text(html.hidden);
@@ -370,17 +374,17 @@ impl Decoder {
     }
 
     /// Adds the sender's own text to a mail, and each message that it quotes as a nested file.
-    fn add_thread(&mut self, document: &mut DecodedFile, body: &str) -> Result<(), IntakeError> {
+    fn add_body_and_quoted_messages(&mut self, document: &mut DecodedFile, body: &str) -> Result<(), IntakeError> {
         for (number, message) in thread::split_messages(body).enumerate() {
             document.metadata.extend(message.headers);
             if number == 0 {
-                document.add_text("body", message.text);
+                document.add_visible_sheet("body", message.text);
                 continue;
             }
 
             let name = format!("quoted message {number}");
             let mut quoted = DecodedFile { name, subject: message.subject, ..DecodedFile::new(ListFileKind::Mail) };
-            quoted.add_text("", message.text);
+            quoted.add_visible_sheet("", message.text);
             self.files += 1;
             document.children.push(self.count_text_bytes(quoted)?);
         }

@@ -38,7 +38,7 @@ fn is_event(value: &Value<'_>) -> bool {
 }
 
 /// Converts n6 events to a table. Members without a column are kept only for the search for labels.
-pub(super) fn read(text: &[u8]) -> Result<RecordTable<13>, IntakeError> {
+pub(super) fn convert_events_to_table(text: &[u8]) -> Result<RecordTable<13>, IntakeError> {
     let json_error = |error| IntakeError::from_json_error(text, error);
     let mut table = EventTable { records: RecordTable::new(HEADER), other_members: BTreeSet::new(), events: 0 };
     for value in json::parse_sequence(text).map_err(json_error)? {

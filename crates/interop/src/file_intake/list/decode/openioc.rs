@@ -26,7 +26,7 @@ const TYPES: [(&str, &str); 7] = [
 ];
 
 /// Converts the terms of an OpenIOC document that match by themselves to a table, and counts the others in a note.
-pub(super) fn read(root: &XmlElement) -> Result<RecordTable<5>, IntakeError> {
+pub(super) fn convert_terms_to_table(root: &XmlElement) -> Result<RecordTable<5>, IntakeError> {
     let mut records = RecordTable::new(["type", "value", "comment", "time", "to_ids"]);
     let time = root.attribute("last-modified").unwrap_or_default();
 
@@ -75,7 +75,7 @@ fn read_term_value(term: &XmlElement) -> &str {
 }
 
 fn find_indicator_type(term: &XmlElement) -> Option<&'static str> {
-    let search = term.find("Context")?.attribute("search")?.to_ascii_lowercase();
+    let search = term.find_by_path("Context")?.attribute("search")?.to_ascii_lowercase();
     TYPES.iter().find(|(_, searches)| has_word(searches, &search)).map(|(kind, _)| *kind)
 }
 
@@ -92,7 +92,7 @@ fn collect_metadata(root: &XmlElement, metadata: &mut Vec<TextFragment>) {
 }
 
 fn collect_sufficient_terms<'e>(parent: &'e XmlElement, terms: &mut Vec<&'e XmlElement>) {
-    for child in parent.children.iter().filter(|child| !child.is_set("negate")) {
+    for child in parent.children.iter().filter(|child| !child.is_attribute_true("negate")) {
         match child.name.as_str() {
             "IndicatorItem" => terms.push(child),
             "Indicator" if child.is_disjunction() => collect_sufficient_terms(child, terms),

@@ -18,18 +18,18 @@ const WRAPPED_LINES_MAX: usize = 8;
 const PROSE_WORDS_MIN: usize = 7;
 
 /// Whether the file has an end-of-file marker. A truncated file may have lost the page with its label.
-pub(super) fn is_complete(file: &[u8]) -> bool {
+pub(super) fn has_eof_marker(file: &[u8]) -> bool {
     file.windows(5).rev().take(TRAILER_BYTES_MAX).any(|bytes| bytes == b"%%EOF")
 }
 
 /// Joins hashes, names and URLs that continue in the next line. Their halves would be wrong indicators.
 pub(super) fn join_wrapped_values(text: &str) -> String {
-    let mut lines = text.lines().map(strip_padding);
+    let mut lines = text.lines().map(strip_whitespace_and_bullets);
     let mut joined = String::with_capacity(text.len());
     let mut expects_sha256 = false;
 
     while let Some(first_line) = lines.next() {
-        let line = append_row(first_line, &mut lines, &mut expects_sha256, &mut joined);
+        let line = append_line_with_continuations(first_line, &mut lines, &mut expects_sha256, &mut joined);
 
         let is_wrapped = lines.clone().next().is_some_and(|next| continues_sentence(line, next));
         joined.push(if is_wrapped { ' ' } else { '\n' });
@@ -38,7 +38,7 @@ pub(super) fn join_wrapped_values(text: &str) -> String {
 }
 
 /// Appends `line` and the lines that continue its values to `joined`. Returns the line in which its last cell begins.
-fn append_row<'t>(
+fn append_line_with_continuations<'t>(
     mut line: &'t str,
     lines: &mut (impl Iterator<Item = &'t str> + Clone),
     expects_sha256: &mut bool,
@@ -62,7 +62,7 @@ fn append_row<'t>(
 }
 
 /// Strips white space and leading bullets. Symbol fonts put their bullets into the private use area.
-fn strip_padding(line: &str) -> &str {
+fn strip_whitespace_and_bullets(line: &str) -> &str {
     let is_padding = |c: char| c.is_whitespace() || matches!(c, '•' | '●' | '▪' | '\u{e000}'..='\u{f8ff}');
     line.trim_start_matches(is_padding).trim_end()
 }
@@ -96,7 +96,7 @@ fn continues_sentence(line: &str, next: &str) -> bool {
         && line.ends_with(|c: char| c.is_alphabetic() || c == ',')
         && next.starts_with(char::is_lowercase)
         && (next.contains(' ') || next.ends_with('.'))
-        && !cell::parse_leading_values(next, TypeHint::Any).entries.first().is_some_and(ListValue::is_evident)
+        && !cell::parse_leading_values(next, TypeHint::Any).entries.first().is_some_and(ListValue::is_hash_or_defanged)
 }
 
 /// Counts the `following` lines that complete a hash which the page layout has wrapped after `start`. Returns

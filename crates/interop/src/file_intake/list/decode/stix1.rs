@@ -34,7 +34,10 @@ const FIELDS: [(&str, &str, &str); 14] = [
 ];
 
 /// Adds a reason to `holds` for a marking that is not TLP.
-pub(super) fn read(root: &XmlElement, holds: &mut Vec<String>) -> Result<RecordTable<7>, IntakeError> {
+pub(super) fn convert_package_to_table(
+    root: &XmlElement,
+    holds: &mut Vec<String>,
+) -> Result<RecordTable<7>, IntakeError> {
     let mut package = Stix1PackageReader {
         records: RecordTable::new(["type", "value", "comment", "tlp", "time", "valid_until", "to_ids"]),
         by_id: root.descendants().filter_map(|element| Some((element.attribute("id")?, element))).collect(),
@@ -43,7 +46,7 @@ pub(super) fn read(root: &XmlElement, holds: &mut Vec<String>) -> Result<RecordT
         visited_bytes: 0,
         used: HashSet::new(),
     };
-    package.find_operands(root);
+    package.record_expression_operands(root);
     package.read_element(root, None)?;
     let objects = root.descendants().filter(|element| element.name == "Properties").count();
     let left_out = objects.saturating_sub(package.used.len());
@@ -67,12 +70,14 @@ impl<'e> Stix1PackageReader<'e> {
         self.by_id.get(element.attribute("idref")?).copied()
     }
 
-    fn find_operands(&mut self, root: &'e XmlElement) {
+    fn record_expression_operands(&mut self, root: &'e XmlElement) {
         let is_expression = |element: &XmlElement| element.name == "Composite_Indicator_Expression";
         let is_indicator = |element: &XmlElement| element.name == "Indicator";
         let mut pending: Vec<&XmlElement> = root
             .descendants()
-            .filter(|it| is_expression(it) && !it.is_disjunction() || is_indicator(it) && it.is_set("negate"))
+            .filter(|it| {
+                is_expression(it) && !it.is_disjunction() || is_indicator(it) && it.is_attribute_true("negate")
+            })
             .collect();
         while let Some(element) = pending.pop() {
             if self.operands.insert(element) {
@@ -110,7 +115,7 @@ impl<'e> Stix1PackageReader<'e> {
             "Properties" => {}
             "Marking_Structure" => {
                 let colour = self.read_structure_tlp(child);
-                self.restrict_package(colour);
+                self.add_package_tlp_metadata(colour);
             }
             _ => self.read_element(child, label)?,
         }
@@ -136,18 +141,18 @@ impl<'e> Stix1PackageReader<'e> {
                 let package_label = TextFragment { place: TextLocation::Margin, text: colour.label().to_owned() };
                 self.records.metadata.push(package_label);
             } else if !(is_local_xpath(path) && is_self_contained) {
-                self.restrict_package(Some(colour));
+                self.add_package_tlp_metadata(Some(colour));
             }
         }
         label
     }
 
-    fn restrict_package(&mut self, colour: Option<Tlp>) {
+    fn add_package_tlp_metadata(&mut self, colour: Option<Tlp>) {
         self.records.metadata.extend(colour.map(|colour| TextFragment::property("TLP", colour.label())));
     }
 
     fn read_marking_tlp(&mut self, marking: &XmlElement) -> Option<Tlp> {
-        if marking.find("Marking_Structure").is_none() {
+        if marking.find_by_path("Marking_Structure").is_none() {
             return self.read_structure_tlp(marking);
         }
         marking.children_named("Marking_Structure").filter_map(|structure| self.read_structure_tlp(structure)).max()
@@ -181,7 +186,7 @@ impl<'e> Stix1PackageReader<'e> {
 
             // Negations and conjunctions are skipped, since their values do not match by themselves.
             match element.name.as_str() {
-                _ if element.is_set("negate") => {}
+                _ if element.is_attribute_true("negate") => {}
                 "Observable" | "Object" => pending.extend(element.children.iter().chain(self.resolve_idref(element))),
                 "Observable_Composition" if element.is_disjunction() => pending.extend(element.children.iter().rev()),
                 "Properties" => self.add_object_rows(element, details)?,
@@ -234,7 +239,7 @@ fn read_indicator_details(indicator: &XmlElement, label: Option<Tlp>) -> [&str; 
 fn is_self_contained_indicator(element: &XmlElement) -> bool {
     element.name == "Indicator"
         && element.attribute("idref").is_none()
-        && element.find("Composite_Indicator_Expression").is_none()
+        && element.find_by_path("Composite_Indicator_Expression").is_none()
 }
 
 /// Whether a marking's XPath covers all of its element. It is not evaluated, only compared with the usual forms.
@@ -259,7 +264,7 @@ fn is_xpath_for(path: &str, nodes: &str) -> bool {
 /// All fields of an object must match, so a field counts only if it is alone, or a hash that identifies the file.
 fn find_sufficient_fields(object: &XmlElement) -> Vec<(&'static str, &XmlElement)> {
     let is_type = |name: &str| object.attributes.iter().any(|(key, value)| key == "type" && value.ends_with(name));
-    if let Some(hashes) = object.find("Hashes")
+    if let Some(hashes) = object.find_by_path("Hashes")
         && is_type("FileObjectType")
     {
         return find_file_hashes(hashes);
@@ -269,14 +274,19 @@ fn find_sufficient_fields(object: &XmlElement) -> Vec<(&'static str, &XmlElement
         .descendants()
         .filter(|field| !field.text.trim().is_empty() || field.attribute("object_reference").is_some());
     let is_mailbox = object.attribute("category") == Some("e-mail");
-    if conditions.nth(1).is_some() || is_mailbox && object.is_set("is_destination") || object.is_set("is_spoofed") {
+    if conditions.nth(1).is_some()
+        || is_mailbox && object.is_attribute_true("is_destination")
+        || object.is_attribute_true("is_spoofed")
+    {
         return Vec::new();
     }
 
-    let is_source_address = object.is_set("is_source") && !is_mailbox;
+    let is_source_address = object.is_attribute_true("is_source") && !is_mailbox;
     let fields = FIELDS.into_iter().filter(|(name, ..)| is_type(name));
     fields
-        .filter_map(|(_, path, kind)| Some((if is_source_address { "ip-src" } else { kind }, object.find(path)?)))
+        .filter_map(|(_, path, kind)| {
+            Some((if is_source_address { "ip-src" } else { kind }, object.find_by_path(path)?))
+        })
         .collect()
 }
 

@@ -5,11 +5,11 @@ use super::xml::XmlElement;
 use crate::formats::extract::{CellSpan, ExtractionError, TableTextWriter, TextFragment};
 
 /// `metadata` has the texts of the document's other parts.
-pub(super) fn read(root: &XmlElement, metadata: Vec<TextFragment>) -> Result<DecodedFile, ExtractionError> {
+pub(super) fn decode_document(root: &XmlElement, metadata: Vec<TextFragment>) -> Result<DecodedFile, ExtractionError> {
     let mut body = WordBody::default();
     body.read_element(root)?;
     let mut document = DecodedFile { metadata, ..DecodedFile::default() };
-    document.add_text("", body.grid.finish()?);
+    document.add_visible_sheet("", body.grid.finish()?);
     document.metadata.push(TextFragment::property("field codes", &body.field_codes));
     document.add_hidden_text(body.hidden);
     Ok(document)
@@ -28,15 +28,15 @@ impl WordBody {
         match element.name.as_str() {
             // A text box floats, so its place in the text says nothing about what its label covers.
             "del" | "moveFrom" | "txbxContent" => self.add_hidden_text(element),
-            "r" if is_hidden_run(element) => self.add_hidden_text(element),
+            "r" if is_hidden_or_struck_out(element) => self.add_hidden_text(element),
             "instrText" => self.field_codes.push_str(&element.text),
             "pPr" => {}
 
             // The content of a run of text.
-            "t" => self.grid.text().push_str(&element.text),
-            "tab" => self.grid.text().push_str("  "),
-            "br" | "cr" => self.grid.text().push('\n'),
-            "noBreakHyphen" => self.grid.text().push('-'),
+            "t" => self.grid.current_text_mut().push_str(&element.text),
+            "tab" => self.grid.current_text_mut().push_str("  "),
+            "br" | "cr" => self.grid.current_text_mut().push('\n'),
+            "noBreakHyphen" => self.grid.current_text_mut().push('-'),
 
             // Elements that contain others.
             "p" => self.read_paragraph(element)?,
@@ -50,7 +50,7 @@ impl WordBody {
 
     fn read_paragraph(&mut self, paragraph: &XmlElement) -> Result<(), ExtractionError> {
         self.read_children(paragraph)?;
-        self.grid.text().push('\n');
+        self.grid.current_text_mut().push('\n');
         self.hidden.push('\n');
         Ok(())
     }
@@ -63,7 +63,7 @@ impl WordBody {
 
     fn read_row(&mut self, row: &XmlElement) -> Result<(), ExtractionError> {
         // A row can begin after some empty columns.
-        if let Some(columns @ 1..) = read_number(row, "trPr/gridBefore") {
+        if let Some(columns @ 1..) = read_numeric_property(row, "trPr/gridBefore") {
             self.grid.begin_cell(CellSpan { columns, ..CellSpan::default() })?;
         }
         self.read_children(row)?;
@@ -71,8 +71,8 @@ impl WordBody {
     }
 
     fn read_cell(&mut self, cell: &XmlElement) -> Result<(), ExtractionError> {
-        let continues = cell.find("tcPr/vMerge").is_some_and(|merge| merge.attribute("val") != Some("restart"));
-        let columns = read_number(cell, "tcPr/gridSpan").unwrap_or(1);
+        let continues = cell.find_by_path("tcPr/vMerge").is_some_and(|merge| merge.attribute("val") != Some("restart"));
+        let columns = read_numeric_property(cell, "tcPr/gridSpan").unwrap_or(1);
         self.grid.begin_cell(CellSpan { columns, rows: 1, continues })?;
         self.read_children(cell)
     }
@@ -93,12 +93,12 @@ impl WordBody {
 }
 
 /// Reads the value of the numeric property at `path`.
-fn read_number(element: &XmlElement, path: &str) -> Option<usize> {
-    element.find(path)?.attribute("val")?.parse().ok()
+fn read_numeric_property(element: &XmlElement, path: &str) -> Option<usize> {
+    element.find_by_path(path)?.attribute("val")?.parse().ok()
 }
 
 /// Whether a run of text is invisible or struck out.
-fn is_hidden_run(run: &XmlElement) -> bool {
-    let mut flags = ["rPr/vanish", "rPr/strike", "rPr/dstrike"].into_iter().filter_map(|path| run.find(path));
-    flags.any(|flag| flag.attribute("val").is_none() || flag.is_set("val"))
+fn is_hidden_or_struck_out(run: &XmlElement) -> bool {
+    let mut flags = ["rPr/vanish", "rPr/strike", "rPr/dstrike"].into_iter().filter_map(|path| run.find_by_path(path));
+    flags.any(|flag| flag.attribute("val").is_none() || flag.is_attribute_true("val"))
 }

@@ -29,7 +29,7 @@ impl XmlElement {
     }
 
     /// Whether a boolean attribute is present and not false.
-    pub(super) fn is_set(&self, name: &str) -> bool {
+    pub(super) fn is_attribute_true(&self, name: &str) -> bool {
         self.attribute(name).is_some_and(|value| value != "0" && !value.eq_ignore_ascii_case("false"))
     }
 
@@ -44,12 +44,12 @@ impl XmlElement {
     }
 
     /// The first element at a path such as `Confidence/Value`.
-    pub(super) fn find(&self, path: &str) -> Option<&Self> {
+    pub(super) fn find_by_path(&self, path: &str) -> Option<&Self> {
         path.split('/').try_fold(self, |parent, name| parent.children.iter().find(|child| child.name == name))
     }
 
     pub(super) fn text_at(&self, path: &str) -> &str {
-        self.find(path).map_or("", |element| element.text.trim())
+        self.find_by_path(path).map_or("", |element| element.text.trim())
     }
 
     pub(super) fn descendants(&self) -> impl Iterator<Item = &Self> {

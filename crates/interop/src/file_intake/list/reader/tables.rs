@@ -19,7 +19,7 @@ use crate::values::labelling::escape_for_display;
 const LABEL_CELL_BYTES_MAX: usize = 20;
 
 impl ListReader<'_> {
-    pub(super) fn is_row(&self, cursor: LineCursor<'_>) -> bool {
+    pub(super) fn is_current_table_row(&self, cursor: LineCursor<'_>) -> bool {
         let (Some(table), Some(line)) = (&self.table, cursor.lines.first()) else { return false };
         if !table.separator.can_split(line) {
             // A line without separators is still a row if it continues a CSV table with a header, and starts with a value or quote.
@@ -50,10 +50,10 @@ impl ListReader<'_> {
 
         // Almost any text passes as a name. A row that has only names may therefore be the header of a new table.
         let repeats_header = record.cells.iter().zip(&table.columns).all(|(cell, column)| *cell == column.header);
-        let has_only_names = has_only_names(&parsed);
+        let has_only_names = names_only_files_or_organisations(&parsed);
         let signs = if has_only_names { table.heading_signs(&record.cells) } else { RestrictionSigns::default() };
         let is_fresh = self.previous != PreviousLine::Row;
-        if has_only_names && self.begin_table(cursor, is_fresh || repeats_header)? {
+        if has_only_names && self.begin_table_if_header(cursor, is_fresh || repeats_header)? {
             return Ok(1);
         }
 
@@ -132,7 +132,7 @@ impl ListReader<'_> {
         if filled.len() > 1 {
             let line = self.event.report.line_location(cursor.number);
             for cell in filled.iter().filter(|cell| cell.contains('\n')) {
-                self.event.report.record_unread_cell(line, cell);
+                self.event.report.record_cell_and_warn(line, cell);
             }
         }
     }
@@ -145,7 +145,7 @@ impl ListReader<'_> {
             let what = "has a cell that is not understood and not shared";
             self.event.report.add_line_note(NoteKind::Partial, line, what, &cell);
             if cell.contains(' ') {
-                self.event.report.record_unread_line(line, &cell);
+                self.event.report.record_line_for_review(line, &cell);
             }
         }
 
@@ -163,7 +163,11 @@ impl ListReader<'_> {
     }
 
     /// Starts a table if the line is a header. Unless `is_fresh`, it must be a better header than the current table's.
-    pub(super) fn begin_table(&mut self, cursor: LineCursor<'_>, is_fresh: bool) -> Result<bool, IntakeError> {
+    pub(super) fn begin_table_if_header(
+        &mut self,
+        cursor: LineCursor<'_>,
+        is_fresh: bool,
+    ) -> Result<bool, IntakeError> {
         let Some(header) = Header::detect(cursor.lines) else { return Ok(false) };
         if !self.is_interrupted
             && let Some(table) = &self.table
@@ -182,7 +186,7 @@ impl ListReader<'_> {
         self.section.is_signature &= header.known < 2;
 
         let line = self.event.report.line_location(cursor.number);
-        header.cells_needing_review().for_each(|cell| self.event.report.record_unread_cell(line, cell));
+        header.cells_needing_review().for_each(|cell| self.event.report.record_cell_and_warn(line, cell));
         self.apply_line_labels(cursor, header.restriction_signs(), LabelScope::Section, LineOutcome::Header);
         self.previous = PreviousLine::Row;
         Ok(true)
@@ -230,11 +234,11 @@ impl ListReader<'_> {
 
 /// Whether a row's only cell, though parsed as a name, is a heading or footer: it has a label or is a sentence.
 fn is_heading_among_names(cell: &str, parsed: &TableRow, signs: RestrictionSigns) -> bool {
-    has_only_names(parsed) && (!ListLabels::from(signs).is_empty() || prose::is_sentence(cell))
+    names_only_files_or_organisations(parsed) && (!ListLabels::from(signs).is_empty() || prose::is_sentence(cell))
 }
 
 /// Whether all values of a row are names of files or organisations.
-fn has_only_names(parsed: &TableRow) -> bool {
+fn names_only_files_or_organisations(parsed: &TableRow) -> bool {
     parsed.row.entries.iter().all(|entry| entry.type_name == "filename" || entry.type_name == "target-org")
 }
 

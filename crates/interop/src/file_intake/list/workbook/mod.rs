@@ -34,14 +34,14 @@ pub(super) struct Sheet {
 }
 
 pub(super) fn is_workbook(file: &[u8]) -> bool {
-    file.starts_with(b"PK\x03\x04") && (is_open_document(file) || contains(file, b"xl/workbook.xml"))
+    file.starts_with(b"PK\x03\x04") && (is_open_document(file) || contains_bytes(file, b"xl/workbook.xml"))
 }
 
 fn is_open_document(file: &[u8]) -> bool {
-    contains(file.get(..200).unwrap_or(file), b"opendocument.spreadsheet")
+    contains_bytes(file.get(..200).unwrap_or(file), b"opendocument.spreadsheet")
 }
 
-fn contains(bytes: &[u8], name: &[u8]) -> bool {
+fn contains_bytes(bytes: &[u8], name: &[u8]) -> bool {
     bytes.windows(name.len()).any(|window| window == name)
 }
 
@@ -69,7 +69,7 @@ fn read_xlsx_sheets(file: &[u8], budget: &mut WorkbookBudget) -> Result<Vec<Shee
         let mut cells = Vec::new();
         // Cell by cell: a range would allocate everything between the first and the last.
         while let Some(cell) = reader.next_cell().map_err(unreadable_error)? {
-            cells.extend(budget.convert_cell(cell.get_position(), &cell.get_value().clone().into())?);
+            cells.extend(budget.convert_cell_within_budget(cell.get_position(), &cell.get_value().clone().into())?);
         }
         sheets.push(budget.render_sheet(&sheet, cells, hidden.remove(&sheet.name))?);
     }
@@ -85,7 +85,7 @@ fn read_ods_sheets(file: &[u8], budget: &mut WorkbookBudget) -> Result<Vec<Sheet
         let (top, left) = range.start().unwrap_or_default();
         let mut cells = Vec::new();
         for (row, column, value) in range.used_cells() {
-            cells.extend(budget.convert_cell((top + row as u32, left + column as u32), value)?);
+            cells.extend(budget.convert_cell_within_budget((top + row as u32, left + column as u32), value)?);
         }
         sheets.push(budget.render_sheet(&sheet, cells, hidden.remove(&sheet.name))?);
     }
@@ -123,7 +123,7 @@ impl WorkbookBudget {
         Ok(())
     }
 
-    fn convert_cell(&mut self, position: (u32, u32), value: &Data) -> Result<Option<Cell>, IntakeError> {
+    fn convert_cell_within_budget(&mut self, position: (u32, u32), value: &Data) -> Result<Option<Cell>, IntakeError> {
         let text = match value {
             Data::Empty => return Ok(None),
             Data::DateTime(time) if DATE_SERIALS.contains(&time.as_f64()) => {

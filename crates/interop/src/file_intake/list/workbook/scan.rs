@@ -102,7 +102,7 @@ struct SheetDirectory {
 
 impl SheetDirectory {
     /// Records the element if it declares a sheet, or the part that an id refers to.
-    fn add_element(&mut self, element: &BytesStart<'_>) {
+    fn record_sheet_or_relationship(&mut self, element: &BytesStart<'_>) {
         match element.local_name().as_ref() {
             "sheet" => self.sheets.extend(find_attribute(element, "name").zip(find_attribute(element, "id"))),
             "Relationship" => self.targets.extend(find_attribute(element, "Id").zip(find_attribute(element, "Target"))),
@@ -134,7 +134,7 @@ fn read_sheet_directory(package: &mut Package<'_>, names: &[String]) -> Result<S
                 return Err(too_large_error("the supported number or size of styles and settings"));
             }
 
-            directory.add_element(&element);
+            directory.record_sheet_or_relationship(&element);
             Ok(())
         })?;
     }

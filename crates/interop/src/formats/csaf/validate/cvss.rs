@@ -75,7 +75,7 @@ const V4: &[CvssProperty] = &[
 /// Checks that a CVSS object is well-formed, and that its scores and properties agree with its vector.
 ///
 /// `key` is `cvss_v2`, `cvss_v3` or `cvss_v4`.
-pub(super) fn check(key: &str, object: &LocatedValue<'_>, report: &mut ValidationReport) {
+pub(super) fn validate_cvss_object(key: &str, object: &LocatedValue<'_>, report: &mut ValidationReport) {
     let vector = object.text_at("vectorString");
     let version = object.text_at("version");
 
@@ -83,9 +83,9 @@ pub(super) fn check(key: &str, object: &LocatedValue<'_>, report: &mut Validatio
         ("cvss_v2", "2.0") => (compute_v2_scores(&vector), &[][..], V2),
         ("cvss_v3", "3.0" | "3.1") => (compute_v3_scores(&vector, &version), V3_BASE, V3),
         ("cvss_v4", "4.0") => (compute_v4_scores(&vector), V4_BASE, V4),
-        _ => return report.add("6.1.8", object, "lacks a `version` that matches its key"),
+        _ => return report.add_violation("6.1.8", object, "lacks a `version` that matches its key"),
     };
-    let Some(scores) = scores else { return report.add("6.1.8", object, "lacks a valid `vectorString`") };
+    let Some(scores) = scores else { return report.add_violation("6.1.8", object, "lacks a valid `vectorString`") };
 
     check_score_members(key, object, report);
     check_scores(key, object, scores, report);
@@ -112,13 +112,23 @@ fn check_modified_properties(
 
 /// Checks that the object has the scores and severities of its CVSS version.
 fn check_score_members(key: &str, object: &LocatedValue<'_>, report: &mut ValidationReport) {
-    report.require(object.has("baseScore"), "6.1.8", object, "lacks `baseScore`");
-    report.require(key == "cvss_v2" || object.has("baseSeverity"), "6.1.8", object, "lacks `baseSeverity`");
+    report.add_violation_unless(object.has_path("baseScore"), "6.1.8", object, "lacks `baseScore`");
+    report.add_violation_unless(
+        key == "cvss_v2" || object.has_path("baseSeverity"),
+        "6.1.8",
+        object,
+        "lacks `baseSeverity`",
+    );
 
     if key == "cvss_v4" {
         for (name, member) in object.members().filter(|(name, _)| !name.starts_with("base")) {
             let is_score = name.ends_with("Score") || name.ends_with("Severity");
-            report.require(!is_score, "6.1.8", &member, "CVSS 4.0 has only `baseScore` and `baseSeverity`");
+            report.add_violation_unless(
+                !is_score,
+                "6.1.8",
+                &member,
+                "CVSS 4.0 has only `baseScore` and `baseSeverity`",
+            );
         }
     }
 }
@@ -129,7 +139,11 @@ fn check_scores(key: &str, object: &LocatedValue<'_>, scores: Vec<f64>, report: 
         if let Some(stated) = object.get(&format!("{kind}Score"))
             && !stated.number().is_some_and(|stated| (stated - score).abs() < 0.001)
         {
-            report.add("6.1.9", &stated, format!("differs from the score {score:.1} computed from the CVSS vector"));
+            report.add_violation(
+                "6.1.9",
+                &stated,
+                format!("differs from the score {score:.1} computed from the CVSS vector"),
+            );
         }
 
         let severity = v3::Score::new(score).severity().as_str().to_uppercase();
@@ -137,7 +151,11 @@ fn check_scores(key: &str, object: &LocatedValue<'_>, scores: Vec<f64>, report: 
             && let Some(stated) = object.get(&format!("{kind}Severity"))
             && stated.text() != severity
         {
-            report.add("6.1.9", &stated, format!("differs from the severity {severity} computed from the CVSS vector"));
+            report.add_violation(
+                "6.1.9",
+                &stated,
+                format!("differs from the severity {severity} computed from the CVSS vector"),
+            );
         }
     }
 }
@@ -151,7 +169,7 @@ fn check_property(
     let Some(stated) = object.get(property) else { return };
     let mut values = values.split(' ').map(|value| value.split_once('=').unwrap_or((value, value.split_at(1).0)));
     let Some((name, code)) = values.find(|(name, _)| *name == stated.text()) else {
-        return report.add("6.1.8", &stated, "is not a value of this metric");
+        return report.add_violation("6.1.8", &stated, "is not a value of this metric");
     };
 
     let in_vector = vector.split('/').find_map(|part| part.strip_prefix(metric)?.strip_prefix(':'));
@@ -161,7 +179,7 @@ fn check_property(
         // As in the CSAF 2.0 reference validator, a metric that the vector omits is not a contradiction.
         (_, None) => name == "NOT_DEFINED" || !report.is_2_1(),
     };
-    report.require(agrees, "6.1.10", &stated, "contradicts the vector");
+    report.add_violation_unless(agrees, "6.1.10", &stated, "contradicts the vector");
 }
 
 /// Base, temporal and environmental score.

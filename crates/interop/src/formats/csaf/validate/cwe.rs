@@ -28,10 +28,10 @@ const COMMON: [(&str, &str); 20] = [
     ("CWE-918", "Server-Side Request Forgery (SSRF)"),
 ];
 
-pub(super) fn check(weakness: &LocatedValue<'_>, report: &mut ValidationReport) {
+pub(super) fn check_id_matches_name(weakness: &LocatedValue<'_>, report: &mut ValidationReport) {
     if let Some((id, _)) =
         COMMON.iter().find(|(id, name)| weakness.has_text_at("name", name) && !weakness.has_text_at("id", id))
     {
-        report.add("6.1.11", weakness, format!("this weakness name belongs to {id}"));
+        report.add_violation("6.1.11", weakness, format!("this weakness name belongs to {id}"));
     }
 }

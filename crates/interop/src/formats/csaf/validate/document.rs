@@ -17,7 +17,7 @@ const PROFILES: [&str; 7] = [
 ];
 
 /// Runs the mandatory CSAF tests of the document's languages, category, sharing group and licence.
-pub(super) fn check(root: &LocatedValue<'_>, report: &mut ValidationReport) {
+pub(super) fn run_mandatory_document_tests(root: &LocatedValue<'_>, report: &mut ValidationReport) {
     let Some(document) = root.get("document") else { return };
 
     check_languages(&document, report);
@@ -27,11 +27,11 @@ pub(super) fn check(root: &LocatedValue<'_>, report: &mut ValidationReport) {
 
     if report.is_2_1() {
         if let Some(group) = document.get("distribution/sharing_group") {
-            check_group(&document, &group, report);
+            check_sharing_group(&document, &group, report);
         }
         for licence in document.find_all("license_expression") {
             let is_valid = syntax::is_licence_expression(&licence.text());
-            report.require(is_valid, "6.1.54", &licence, "invalid SPDX licence expression");
+            report.add_violation_unless(is_valid, "6.1.54", &licence, "invalid SPDX licence expression");
         }
     }
 }
@@ -40,15 +40,15 @@ pub(super) fn check(root: &LocatedValue<'_>, report: &mut ValidationReport) {
 fn check_languages(document: &LocatedValue<'_>, report: &mut ValidationReport) {
     for language in [document.get("lang"), document.get("source_lang")].iter().flatten() {
         let exists = LanguageTag::parse(&language.text()).is_ok_and(|tag| tag.is_valid());
-        report.require(exists, "6.1.12", language, "this language tag is not registered");
+        report.add_violation_unless(exists, "6.1.12", language, "this language tag is not registered");
     }
 
     if let Some(source) = document.get("source_lang") {
         let is_same = source.text().eq_ignore_ascii_case(&document.text_at("lang"));
-        report.require(!is_same, "6.1.28", &source, "equals the language of the document");
+        report.add_violation_unless(!is_same, "6.1.28", &source, "equals the language of the document");
     } else {
         let is_translator = document.has_text_at("publisher/category", "translator");
-        report.require(!is_translator, "6.1.15", document, "a translator must state `source_lang`");
+        report.add_violation_unless(!is_translator, "6.1.15", document, "a translator must state `source_lang`");
     }
 }
 
@@ -63,23 +63,33 @@ fn check_category(category: &LocatedValue<'_>, report: &mut ValidationReport) {
     let name = letters(&text);
     let is_reserved = text.to_lowercase().starts_with("csaf_")
         || profiles().any(|profile| letters(profile) == name.strip_prefix("csaf").unwrap_or(&name));
-    report.require(!is_reserved, "6.1.26", category, "this name is reserved for a profile");
+    report.add_violation_unless(!is_reserved, "6.1.26", category, "this name is reserved for a profile");
 }
 
-fn check_group(document: &LocatedValue<'_>, group: &LocatedValue<'_>, report: &mut ValidationReport) {
+fn check_sharing_group(document: &LocatedValue<'_>, group: &LocatedValue<'_>, report: &mut ValidationReport) {
     let consists_of = |digit: char| group.text_at("id").chars().all(|c| c == digit || c == '-');
     let is_public = consists_of('f');
     let is_nobody = consists_of('0');
     let is_clear = document.has_text_at("distribution/tlp/label", "CLEAR");
 
-    report.require(is_clear || !is_public, "6.1.38", group, "the public sharing group (Max UUID) requires TLP:CLEAR");
+    report.add_violation_unless(
+        is_clear || !is_public,
+        "6.1.38",
+        group,
+        "the public sharing group (Max UUID) requires TLP:CLEAR",
+    );
     let fits_clear = is_public || is_nobody && document.has_text_at("tracking/status", "draft");
-    report.require(!is_clear || fits_clear, "6.1.39", group, "TLP:CLEAR requires the public sharing group (Max UUID)");
+    report.add_violation_unless(
+        !is_clear || fits_clear,
+        "6.1.39",
+        group,
+        "TLP:CLEAR requires the public sharing group (Max UUID)",
+    );
 
     for (applies, name) in [(is_public, "Public"), (is_nobody, "No sharing allowed")] {
         match (applies, group.has_text_at("name", name)) {
-            (false, true) => report.add("6.1.40", group, format!("the name `{name}` is reserved")),
-            (true, false) => report.add("6.1.41", group, format!("this group must have the name `{name}`")),
+            (false, true) => report.add_violation("6.1.40", group, format!("the name `{name}` is reserved")),
+            (true, false) => report.add_violation("6.1.41", group, format!("this group must have the name `{name}`")),
             _ => {}
         }
     }

@@ -29,11 +29,16 @@ pub fn validate(document: &Value<'_>) -> Vec<Violation> {
     let version = if root.has_text_at("document/csaf_version", "2.1") { CsafVersion::V2_1 } else { CsafVersion::V2_0 };
     let mut report = ValidationReport { version, violations: Vec::new() };
     structure::ROOT.check(SCHEMA, &root, &mut report);
-    let tree = products::ProductGroups::check(&root, &mut report);
-    document::check(&root, &mut report);
-    let released = tracking::check(&root, &mut report);
-    vulnerabilities::check(&root, &tree, released, &mut report);
-    profiles::check(&root, &tree, &mut report);
-    report.require(!tree.is_exhausted(), "limit", &root, "its product groups expand to too many products");
+    let tree = products::ProductGroups::validate_tree_and_collect_groups(&root, &mut report);
+    document::run_mandatory_document_tests(&root, &mut report);
+    let released = tracking::validate_and_get_release_time(&root, &mut report);
+    vulnerabilities::run_mandatory_vulnerability_tests(&root, &tree, released, &mut report);
+    profiles::check_profile_requirements(&root, &tree, &mut report);
+    report.add_violation_unless(
+        !tree.exceeds_expansion_limit(),
+        "limit",
+        &root,
+        "its product groups expand to too many products",
+    );
     report.violations
 }

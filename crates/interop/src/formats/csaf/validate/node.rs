@@ -42,7 +42,7 @@ impl<'a> LocatedValue<'a> {
         })
     }
 
-    pub(super) fn has(&self, path: &str) -> bool {
+    pub(super) fn has_path(&self, path: &str) -> bool {
         path.split('/').try_fold(self.value, Value::get).is_some()
     }
 

@@ -47,11 +47,11 @@ pub(super) struct ProductGroups<'a> {
 impl<'a> ProductGroups<'a> {
     /// Runs the mandatory tests of the product tree and of all references to it. Returns the groups that it
     /// defines.
-    pub(super) fn check(root: &LocatedValue<'a>, report: &mut ValidationReport) -> Self {
+    pub(super) fn validate_tree_and_collect_groups(root: &LocatedValue<'a>, report: &mut ValidationReport) -> Self {
         // Products are defined in branches, in a flat list, and as compositions of other products.
         let mut products = Vec::new();
         for branch in root.find_all("product_tree/branches/*") {
-            check_branch(&branch, &mut Vec::new(), &mut products, report);
+            check_branch_and_collect_products(&branch, &mut Vec::new(), &mut products, report);
         }
         let composed =
             [root.find_all("product_tree/relationships/*"), root.find_all("product_tree/product_paths/*")].concat();
@@ -79,12 +79,12 @@ impl<'a> ProductGroups<'a> {
         let in_compositions = composed.iter().flat_map(list_components);
         for id in in_lists.chain(in_statements).chain(in_compositions) {
             let is_defined = product_ids.contains(&id.text());
-            report.require(is_defined, "6.1.1", &id, "the product tree does not define this product ID");
+            report.add_violation_unless(is_defined, "6.1.1", &id, "the product tree does not define this product ID");
         }
 
         for id in statements.iter().flat_map(|statement| statement.find_all("group_ids/*")) {
             let is_defined = self.groups.contains_key(&id.text());
-            report.require(is_defined, "6.1.4", &id, "the product tree does not define this group ID");
+            report.add_violation_unless(is_defined, "6.1.4", &id, "the product tree does not define this group ID");
         }
     }
 
@@ -93,14 +93,14 @@ impl<'a> ProductGroups<'a> {
         let mut products: ProductIds<'a> = statement.find_all("product_ids/*").iter().map(LocatedValue::text).collect();
         for members in statement.find_all("group_ids/*").iter().filter_map(|id| self.groups.get(&id.text())) {
             self.expansions.set(self.expansions.get().saturating_add(members.len()));
-            if !self.is_exhausted() {
+            if !self.exceeds_expansion_limit() {
                 products.extend(members.iter().cloned());
             }
         }
         products
     }
 
-    pub(super) fn is_exhausted(&self) -> bool {
+    pub(super) fn exceeds_expansion_limit(&self) -> bool {
         self.expansions.get() > EXPANSIONS_MAX
     }
 }
@@ -110,7 +110,7 @@ fn check_product_definitions<'a>(products: &[LocatedValue<'a>], report: &mut Val
     let mut ids = ProductIds::new();
     for product in products {
         for id in product.find_all("product_id") {
-            report.require(ids.insert(id.text()), "6.1.2", &id, "this product ID is already defined");
+            report.add_violation_unless(ids.insert(id.text()), "6.1.2", &id, "this product ID is already defined");
         }
         if let Some(helper) = product.get("product_identification_helper") {
             check_identification_helper(&helper, report);
@@ -129,7 +129,7 @@ fn check_group_definitions<'a>(
         let Some(id) = group.get("group_id") else { continue };
         let members = group.find_all("product_ids/*").iter().map(LocatedValue::text).collect();
         let is_new = groups.insert(id.text(), members).is_none();
-        report.require(is_new, "6.1.5", &id, "this group ID is already defined");
+        report.add_violation_unless(is_new, "6.1.5", &id, "this group ID is already defined");
     }
     groups
 }
@@ -141,7 +141,7 @@ fn list_components<'a>(composed: &LocatedValue<'a>) -> Vec<LocatedValue<'a>> {
 /// Checks a branch of the product tree and its descendants, and adds the products that they define to `products`.
 ///
 /// `ancestors` holds the categories of the branches above it.
-fn check_branch<'a>(
+fn check_branch_and_collect_products<'a>(
     branch: &LocatedValue<'a>,
     ancestors: &mut Vec<Cow<'a, str>>,
     products: &mut Vec<LocatedValue<'a>>,
@@ -156,7 +156,7 @@ fn check_branch<'a>(
     products.extend(branch.get("product"));
     ancestors.push(category);
     for child in branch.find_all("branches/*") {
-        check_branch(&child, ancestors, products, report);
+        check_branch_and_collect_products(&child, ancestors, products, report);
     }
     ancestors.pop();
 }
@@ -169,9 +169,9 @@ fn check_branch_name(branch: &LocatedValue<'_>, category: &str, report: &mut Val
     let text = name.text().to_lowercase();
     if category == "product_version" {
         let is_range = text.contains(['<', '>']) || text.split_whitespace().any(|word| RANGE_WORDS.contains(&word));
-        report.require(!is_range, "6.1.31", &name, "a range needs the category product_version_range");
+        report.add_violation_unless(!is_range, "6.1.31", &name, "a range needs the category product_version_range");
     } else if category == "product_version_range" && report.is_2_1() {
-        check_range(&name, report);
+        check_version_range_syntax(&name, report);
     }
 }
 
@@ -183,18 +183,23 @@ fn check_branch_nesting(
     report: &mut ValidationReport,
 ) {
     let has_ancestor = |wanted: &str| ancestors.iter().any(|known| known == wanted);
-    report.require(ancestors.len() != BRANCH_DEPTH_MAX, "6.1.34", branch, "more than 30 branches are nested");
+    report.add_violation_unless(
+        ancestors.len() != BRANCH_DEPTH_MAX,
+        "6.1.34",
+        branch,
+        "more than 30 branches are nested",
+    );
 
     let is_stacked = category != "product_family" && has_ancestor(category);
-    report.require(!is_stacked, "6.1.57", branch, "a branch above it has the same category");
+    report.add_violation_unless(!is_stacked, "6.1.57", branch, "a branch above it has the same category");
 
     let is_mixed = category == "product_version" && has_ancestor("product_version_range")
         || category == "product_version_range" && has_ancestor("product_version");
-    report.require(!is_mixed, "6.1.58", branch, "one path has both a version and a version range");
+    report.add_violation_unless(!is_mixed, "6.1.58", branch, "one path has both a version and a version range");
 }
 
 /// The syntax of `vers:TYPE/CONSTRAINTS`, or of the constraints alone. Their order depends on the type, and is not checked.
-fn check_range(name: &LocatedValue<'_>, report: &mut ValidationReport) {
+fn check_version_range_syntax(name: &LocatedValue<'_>, report: &mut ValidationReport) {
     let text = name.text();
     let constraints = match text.strip_prefix("vers:").map(|rest| rest.split_once('/')) {
         Some(Some((_, "*") | ("", "all"))) => return,
@@ -210,9 +215,14 @@ fn check_range(name: &LocatedValue<'_>, report: &mut ValidationReport) {
     };
 
     let is_valid = constraints.split('|').all(is_constraint);
-    report.require(is_valid, "6.1.50", name, "must be a range such as `vers:npm/>=2.0|<2.3` or `>=2.0|<2.3`");
+    report.add_violation_unless(
+        is_valid,
+        "6.1.50",
+        name,
+        "must be a range such as `vers:npm/>=2.0|<2.3` or `>=2.0|<2.3`",
+    );
     let is_single = is_valid && !constraints.contains(['|', '<', '>', '!']);
-    report.require(!is_single, "6.1.59", name, "a single version needs the category product_version");
+    report.add_violation_unless(!is_single, "6.1.59", name, "a single version needs the category product_version");
 }
 
 /// Checks the package URLs, file hashes, and model, serial and stock numbers that identify a product.
@@ -229,9 +239,14 @@ fn check_package_urls(helper: &LocatedValue<'_>, report: &mut ValidationReport) 
     let purls = [helper.find_all("purl"), helper.find_all("purls/*")].concat();
     let first = purls.first().map(strip_purl_qualifiers);
     for purl in &purls {
-        report.require(syntax::is_complete_purl(&purl.text()), "6.1.13", purl, "invalid package URL");
+        report.add_violation_unless(syntax::is_complete_purl(&purl.text()), "6.1.13", purl, "invalid package URL");
         let is_same = Some(strip_purl_qualifiers(purl)) == first;
-        report.require(is_same, "6.1.42", purl, "the package URLs of a product may differ in their qualifiers only");
+        report.add_violation_unless(
+            is_same,
+            "6.1.42",
+            purl,
+            "the package URLs of a product may differ in their qualifiers only",
+        );
     }
 }
 
@@ -241,7 +256,12 @@ fn check_hash_algorithms(helper: &LocatedValue<'_>, report: &mut ValidationRepor
         let mut seen = HashSet::new();
         for algorithm in file.find_all("file_hashes/*/algorithm") {
             let is_new = seen.insert(algorithm.text());
-            report.require(is_new, "6.1.25", &algorithm, "the file already has a hash with this algorithm");
+            report.add_violation_unless(
+                is_new,
+                "6.1.25",
+                &algorithm,
+                "the file already has a hash with this algorithm",
+            );
         }
     }
 }
@@ -251,7 +271,7 @@ fn check_wildcards(helper: &LocatedValue<'_>, report: &mut ValidationReport) {
     for (test, path) in [("6.1.43", "model_numbers/*"), ("6.1.44", "serial_numbers/*"), ("6.1.61", "skus/*")] {
         for number in helper.find_all(path) {
             let stars = number.text().replace("\\\\", "").replace("\\*", "").matches('*').count();
-            report.require(stars <= 1, test, &number, "has several unescaped `*`");
+            report.add_violation_unless(stars <= 1, test, &number, "has several unescaped `*`");
         }
     }
 }
@@ -282,7 +302,7 @@ fn check_cycles(composed: &[LocatedValue<'_>], report: &mut ValidationReport) {
 
     resolve_dependencies(dependents, &mut unresolved);
     for (product, count) in composed.iter().zip(unresolved) {
-        report.require(count == 0, "6.1.3", product, "the definition of this product is circular");
+        report.add_violation_unless(count == 0, "6.1.3", product, "the definition of this product is circular");
     }
 }
 

@@ -5,7 +5,11 @@ use super::node::LocatedValue;
 use super::products::{ProductGroups, ProductIds};
 
 /// Checks the requirements of the CSAF profile that the document's category names. Other categories have none.
-pub(super) fn check<'a>(root: &LocatedValue<'a>, tree: &ProductGroups<'a>, report: &mut ValidationReport) {
+pub(super) fn check_profile_requirements<'a>(
+    root: &LocatedValue<'a>,
+    tree: &ProductGroups<'a>,
+    report: &mut ValidationReport,
+) {
     let Some(document) = root.get("document") else { return };
     let category = document.text_at("category");
 
@@ -53,21 +57,26 @@ fn check_notes_and_references(document: &LocatedValue<'_>, report: &mut Validati
     let has_text = categories
         .iter()
         .any(|category| matches!(&*category.text(), "description" | "details" | "general" | "summary"));
-    report.require(has_text, "6.1.27.1", document, "lacks a description, details, general or summary note");
+    report.add_violation_unless(
+        has_text,
+        "6.1.27.1",
+        document,
+        "lacks a description, details, general or summary note",
+    );
 
     let has_source =
         document.find_all("references/*").iter().any(|reference| !reference.has_text_at("category", "self"));
-    report.require(has_source, "6.1.27.2", document, "lacks an external reference");
+    report.add_violation_unless(has_source, "6.1.27.2", document, "lacks an external reference");
 }
 
 fn require_member(node: &LocatedValue<'_>, path: &str, test: &'static str, report: &mut ValidationReport) {
-    if !node.has(path) {
-        report.add(test, node, format!("this profile needs `{path}`"));
+    if !node.has_path(path) {
+        report.add_violation(test, node, format!("this profile needs `{path}`"));
     }
 }
 
 fn forbid_member(node: &LocatedValue<'_>, path: &str, test: &'static str, report: &mut ValidationReport) {
-    node.get(path).iter().for_each(|found| report.add(test, found, "is not allowed in this CSAF profile"));
+    node.get(path).iter().for_each(|found| report.add_violation(test, found, "is not allowed in this CSAF profile"));
 }
 
 /// Checks a vulnerability against the VEX profile, which demands a status and a statement for each product.
@@ -80,17 +89,17 @@ fn check_vex<'a>(vulnerability: &LocatedValue<'a>, tree: &ProductGroups<'a>, rep
     impacts.extend(vulnerability.find_all("flags/*"));
     let unaffected = "product_status/known_not_affected/*";
     for product in find_uncovered_products(vulnerability.find_all(unaffected), &impacts, tree) {
-        report.add("6.1.27.9", &product, "no flag or impact statement names this product");
+        report.add_violation("6.1.27.9", &product, "no flag or impact statement names this product");
     }
 
     // An affected product needs a remediation.
     let actions = vulnerability.find_all("remediations/*");
     for product in find_uncovered_products(vulnerability.find_all("product_status/known_affected/*"), &actions, tree) {
-        report.add("6.1.27.10", &product, "no remediation names this product");
+        report.add_violation("6.1.27.10", &product, "no remediation names this product");
     }
 
     // Without a CVE, the vulnerability needs other IDs.
-    if !vulnerability.has("cve") {
+    if !vulnerability.has_path("cve") {
         check_vulnerability_ids(vulnerability, tree, report);
     }
 }
@@ -99,8 +108,8 @@ fn check_vex<'a>(vulnerability: &LocatedValue<'a>, tree: &ProductGroups<'a>, rep
 fn check_vex_status(vulnerability: &LocatedValue<'_>, report: &mut ValidationReport) {
     const STATUSES: [&str; 4] = ["fixed", "known_affected", "known_not_affected", "under_investigation"];
     let has_status =
-        vulnerability.get("product_status").is_some_and(|all| STATUSES.iter().any(|status| all.has(status)));
-    report.require(has_status, "6.1.27.7", vulnerability, "lacks a VEX product status");
+        vulnerability.get("product_status").is_some_and(|all| STATUSES.iter().any(|status| all.has_path(status)));
+    report.add_violation_unless(has_status, "6.1.27.7", vulnerability, "lacks a VEX product status");
 }
 
 /// Checks that some ID applies to each product. An ID that names no product applies to all.
@@ -111,10 +120,10 @@ fn check_vulnerability_ids<'a>(
 ) {
     let ids = vulnerability.find_all("ids/*");
     if ids.is_empty() {
-        report.add("6.1.27.8", vulnerability, "this profile needs `cve` or `ids`");
-    } else if ids.iter().all(|id| id.has("product_ids") || id.has("group_ids")) {
+        report.add_violation("6.1.27.8", vulnerability, "this profile needs `cve` or `ids`");
+    } else if ids.iter().all(|id| id.has_path("product_ids") || id.has_path("group_ids")) {
         for product in find_uncovered_products(vulnerability.find_all("product_status/*/*"), &ids, tree) {
-            report.add("6.1.27.8", &product, "no vulnerability ID applies to this product");
+            report.add_violation("6.1.27.8", &product, "no vulnerability ID applies to this product");
         }
     }
 }
@@ -136,10 +145,10 @@ fn check_withdrawn_or_superseded(root: &LocatedValue<'_>, document: &LocatedValu
     forbid_member(root, "product_tree", "6.1.27.15", report);
 
     let notes = document.find_all("notes/*");
-    report.require(notes.iter().any(is_description), "6.1.27.14", document, "lacks a description note");
+    report.add_violation_unless(notes.iter().any(is_description), "6.1.27.14", document, "lacks a description note");
 
     let has_history = document.find_all("tracking/revision_history/*").len() >= 2;
-    report.require(has_history, "6.1.27.16", document, "needs two or more revisions");
+    report.add_violation_unless(has_history, "6.1.27.16", document, "needs two or more revisions");
 
     // The remaining tests look for English titles, so they do not apply to other languages.
     if !matches!(document.text_at("lang").to_lowercase().split('-').next(), Some("" | "en")) {
@@ -163,7 +172,7 @@ fn check_reasoning_note(document: &LocatedValue<'_>, notes: &[LocatedValue<'_>],
     let title = if is_withdrawn { "Reasoning for Withdrawal" } else { "Reasoning for Supersession" };
     let reasons: Vec<_> = notes.iter().filter(|note| note.has_text_at("title", title)).collect();
     if !matches!(reasons.as_slice(), [reason] if is_description(reason)) {
-        report.add(test, document, format!("needs exactly one description note with the title `{title}`"));
+        report.add_violation(test, document, format!("needs exactly one description note with the title `{title}`"));
     }
 }
 
@@ -173,5 +182,5 @@ fn check_successor_link(document: &LocatedValue<'_>, report: &mut ValidationRepo
     successors.retain(|reference| reference.text_at("summary").starts_with("Superseding Document"));
     let has_successor =
         !successors.is_empty() && successors.iter().all(|successor| successor.has_text_at("category", "external"));
-    report.require(has_successor, "6.1.27.19", document, "lacks an external `Superseding Document`");
+    report.add_violation_unless(has_successor, "6.1.27.19", document, "lacks an external `Superseding Document`");
 }

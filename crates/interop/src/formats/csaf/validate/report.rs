@@ -35,15 +35,21 @@ pub(super) struct ValidationReport {
 }
 
 impl ValidationReport {
-    pub(super) fn add(&mut self, test: &'static str, at: &LocatedValue<'_>, message: impl Into<String>) {
+    pub(super) fn add_violation(&mut self, test: &'static str, at: &LocatedValue<'_>, message: impl Into<String>) {
         if self.violations.len() < VIOLATIONS_MAX {
             self.violations.push(Violation { test, pointer: at.pointer.clone(), message: message.into() });
         }
     }
 
-    pub(super) fn require(&mut self, holds: bool, test: &'static str, at: &LocatedValue<'_>, message: &str) {
+    pub(super) fn add_violation_unless(
+        &mut self,
+        holds: bool,
+        test: &'static str,
+        at: &LocatedValue<'_>,
+        message: &str,
+    ) {
         if !holds {
-            self.add(test, at, message);
+            self.add_violation(test, at, message);
         }
     }
 

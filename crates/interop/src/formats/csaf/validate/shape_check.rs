@@ -13,21 +13,26 @@ impl SchemaShape {
         let text = node.value.text();
         match self {
             Self::Text => {
-                report.require(text.is_some_and(|text| !text.is_empty()), test, node, "must be a non-empty string");
+                report.add_violation_unless(
+                    text.is_some_and(|text| !text.is_empty()),
+                    test,
+                    node,
+                    "must be a non-empty string",
+                );
             }
             Self::Matching(is_valid, description) => {
                 if !text.as_deref().is_some_and(is_valid) {
-                    report.add(test, node, format!("must be {description}"));
+                    report.add_violation(test, node, format!("must be {description}"));
                 }
             }
             Self::OneOf(choices) => check_choice(choices, test, node, report),
             Self::Boolean => {
-                report.require(matches!(node.value.raw, "true" | "false"), test, node, "must be a boolean")
+                report.add_violation_unless(matches!(node.value.raw, "true" | "false"), test, node, "must be a boolean")
             }
 
             // Objects and lists.
             Self::AnyObject => {
-                report.require(node.members().next().is_some(), test, node, "must be a non-empty object")
+                report.add_violation_unless(node.members().next().is_some(), test, node, "must be a non-empty object")
             }
             Self::Object(members_min, fields) => check_object(members_min, fields, test, node, report),
             Self::List(item) => item.check_items(1, test, node, report),
@@ -48,7 +53,7 @@ impl SchemaShape {
 
     fn check_items(self, items_min: usize, test: &'static str, list: &LocatedValue<'_>, report: &mut ValidationReport) {
         if list.items().take(items_min).count() < items_min {
-            report.add(test, list, format!("must be an array of {items_min} or more items"));
+            report.add_violation(test, list, format!("must be an array of {items_min} or more items"));
         }
         list.items().for_each(|item| self.check(test, &item, report));
     }
@@ -58,7 +63,7 @@ impl SchemaShape {
 fn check_choice(choices: &str, test: &'static str, node: &LocatedValue<'_>, report: &mut ValidationReport) {
     let is_listed = node.value.text().is_some_and(|text| choices.split(' ').any(|choice| choice == text));
     if !is_listed {
-        report.add(test, node, format!("must be one of {}", choices.replace(' ', ", ")));
+        report.add_violation(test, node, format!("must be one of {}", choices.replace(' ', ", ")));
     }
 }
 
@@ -66,7 +71,7 @@ fn check_choice(choices: &str, test: &'static str, node: &LocatedValue<'_>, repo
 fn check_branch(test: &'static str, node: &LocatedValue<'_>, report: &mut ValidationReport) {
     structure::BRANCH.check(test, node, report);
     let is_exclusive = node.members().count() <= 3;
-    report.require(is_exclusive, test, node, "must have `category`, `name`, and `branches` or `product`");
+    report.add_violation_unless(is_exclusive, test, node, "must have `category`, `name`, and `branches` or `product`");
 }
 
 /// Reports each item of `list` that equals an earlier one.
@@ -78,7 +83,7 @@ fn check_distinct_items(test: &'static str, list: &LocatedValue<'_>, report: &mu
             Ok(parsed) => parsed.to_string(),
             Err(_) => item.value.raw.to_owned(),
         };
-        report.require(seen.insert(canonical), test, &item, "repeats an earlier item");
+        report.add_violation_unless(seen.insert(canonical), test, &item, "repeats an earlier item");
     }
 }
 
@@ -90,16 +95,16 @@ fn check_object(
     node: &LocatedValue<'_>,
     report: &mut ValidationReport,
 ) {
-    let Kind::Object(members) = &node.value.kind else { return report.add(test, node, "must be an object") };
+    let Kind::Object(members) = &node.value.kind else { return report.add_violation(test, node, "must be an object") };
     let version = report.version;
     let fields = fields.iter().filter(|field| field.only_in.is_none_or(|only| only == version));
 
     // First report what is missing.
-    for field in fields.clone().filter(|field| field.is_required && !node.has(field.name)) {
-        report.add(test, node, format!("lacks `{}`", field.name));
+    for field in fields.clone().filter(|field| field.is_required && !node.has_path(field.name)) {
+        report.add_violation(test, node, format!("lacks `{}`", field.name));
     }
     if members.len() < members_min {
-        report.add(test, node, format!("must have {members_min} or more members"));
+        report.add_violation(test, node, format!("must have {members_min} or more members"));
     }
 
     // Then check each member against the shape of its field.
@@ -108,7 +113,12 @@ fn check_object(
             Some(field) => field.shape.check(test, &member, report),
 
             // CSAF 2.0 tolerates unknown members.
-            None => report.require(!report.is_2_1(), test, &member, "is not a member that CSAF 2.1 allows here"),
+            None => report.add_violation_unless(
+                !report.is_2_1(),
+                test,
+                &member,
+                "is not a member that CSAF 2.1 allows here",
+            ),
         }
     }
 }

@@ -18,7 +18,10 @@ fn parse_version(node: &LocatedValue<'_>) -> Option<Version> {
 /// Checks that the document's version, status and revision history agree.
 ///
 /// Returns the time of the newest revision, or `None` for a draft or if a member is unreadable.
-pub(super) fn check(root: &LocatedValue<'_>, report: &mut ValidationReport) -> Option<Timestamp> {
+pub(super) fn validate_and_get_release_time(
+    root: &LocatedValue<'_>,
+    report: &mut ValidationReport,
+) -> Option<Timestamp> {
     let tracking = root.get("document/tracking")?;
     let document_version = tracking.get("version")?;
     let is_draft = tracking.has_text_at("status", "draft");
@@ -27,7 +30,7 @@ pub(super) fn check(root: &LocatedValue<'_>, report: &mut ValidationReport) -> O
     check_draft_status(&current, &document_version, &tracking.get("status")?, is_draft, report);
 
     // Revision numbers must rise with their dates.
-    let mut history = read_history(&tracking, &document_version, report)?;
+    let mut history = check_and_sort_revisions(&tracking, &document_version, report)?;
     check_history_order(&history, report);
 
     // A draft may be a pre-release of its newest revision.
@@ -36,7 +39,7 @@ pub(super) fn check(root: &LocatedValue<'_>, report: &mut ValidationReport) -> O
         current.pre = Prerelease::EMPTY;
         newest.number.pre = Prerelease::EMPTY;
     }
-    report.require(
+    report.add_violation_unless(
         current == newest.number,
         "6.1.16",
         &document_version,
@@ -55,10 +58,10 @@ fn check_draft_status(
     report: &mut ValidationReport,
 ) {
     let is_unreleased = version.major == 0 || !version.pre.is_empty();
-    report.require(is_draft || !is_unreleased, "6.1.17", status, "this version needs the status draft");
+    report.add_violation_unless(is_draft || !is_unreleased, "6.1.17", status, "this version needs the status draft");
 
     let is_allowed = is_draft || version.pre.is_empty();
-    report.require(is_allowed, "6.1.20", version_node, "only a draft may have a pre-release version");
+    report.add_violation_unless(is_allowed, "6.1.20", version_node, "only a draft may have a pre-release version");
 }
 
 /// An entry of the revision history.
@@ -70,7 +73,7 @@ struct Revision<'a> {
 }
 
 /// Checks the number of each revision, and returns the revisions, oldest first. Returns `None` if one is unreadable.
-fn read_history<'a>(
+fn check_and_sort_revisions<'a>(
     tracking: &LocatedValue<'a>,
     document_version: &LocatedValue<'_>,
     report: &mut ValidationReport,
@@ -84,11 +87,11 @@ fn read_history<'a>(
         let number = parse_version(&node)?;
 
         // Each test is named by its section of the CSAF standard.
-        report.require(is_draft || number.major > 0, "6.1.18", &node, "only a draft may list version 0");
-        report.require(number.pre.is_empty(), "6.1.19", &node, "a revision must not be a pre-release");
-        report.require(seen.insert(node.text()), "6.1.22", &node, "this version is listed twice");
+        report.add_violation_unless(is_draft || number.major > 0, "6.1.18", &node, "only a draft may list version 0");
+        report.add_violation_unless(number.pre.is_empty(), "6.1.19", &node, "a revision must not be a pre-release");
+        report.add_violation_unless(seen.insert(node.text()), "6.1.22", &node, "this version is listed twice");
         let is_alike = node.text().contains('.') == document_version.text().contains('.');
-        report.require(is_alike, "6.1.30", &node, "integer and semantic versions are mixed");
+        report.add_violation_unless(is_alike, "6.1.30", &node, "integer and semantic versions are mixed");
 
         let date = syntax::parse_timestamp(&revision.text_at("date"))?;
         history.push(Revision { date, number, node });
@@ -103,11 +106,16 @@ fn check_history_order(history: &[Revision<'_>], report: &mut ValidationReport) 
     let mut highest: Option<&Version> = None;
     for Revision { number, node, .. } in history {
         let is_ascending = highest.is_none_or(|highest| highest <= number);
-        report.require(is_ascending, "6.1.14", node, "a revision with an earlier date has a higher number");
+        report.add_violation_unless(
+            is_ascending,
+            "6.1.14",
+            node,
+            "a revision with an earlier date has a higher number",
+        );
 
         let next = highest.map_or(1, |highest| highest.major.saturating_add(1));
         if number.major > next {
-            report.add("6.1.21", node, format!("version {next} is missing before this revision"));
+            report.add_violation("6.1.21", node, format!("version {next} is missing before this revision"));
         }
         highest = highest.max(Some(number));
     }

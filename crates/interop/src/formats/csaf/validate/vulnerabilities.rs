@@ -32,7 +32,7 @@ impl ProductStatusGroup {
         })
     }
 
-    fn excludes(self, remediation: &str) -> bool {
+    fn contradicts_remediation(self, remediation: &str) -> bool {
         match self {
             Self::Affected => remediation == "optional_patch",
             Self::NotAffected => matches!(remediation, "workaround" | "mitigation" | "vendor_fix" | "none_available"),
@@ -47,7 +47,7 @@ type ProductStatuses<'a> = HashMap<Cow<'a, str>, ProductStatusGroup>;
 /// Runs the mandatory CSAF tests of each vulnerability.
 ///
 /// `released` is the time of the newest revision, unless the document is a draft.
-pub(super) fn check<'a>(
+pub(super) fn run_mandatory_vulnerability_tests<'a>(
     root: &LocatedValue<'a>,
     tree: &ProductGroups<'a>,
     released: Option<Timestamp>,
@@ -60,11 +60,11 @@ pub(super) fn check<'a>(
 
     for vulnerability in &vulnerabilities {
         for cve in vulnerability.find_all("cve") {
-            report.require(cves.insert(cve.text()), "6.1.23", &cve, "another vulnerability has this CVE");
+            report.add_violation_unless(cves.insert(cve.text()), "6.1.23", &cve, "another vulnerability has this CVE");
         }
         check_weaknesses(vulnerability, report);
 
-        let statuses = check_statuses(vulnerability, report);
+        let statuses = check_and_collect_statuses(vulnerability, report);
         check_statements(vulnerability, tree, report);
         check_metrics(vulnerability, report);
 
@@ -80,7 +80,7 @@ pub(super) fn check<'a>(
 /// Checks each CWE entry of a vulnerability.
 fn check_weaknesses(vulnerability: &LocatedValue<'_>, report: &mut ValidationReport) {
     for weakness in vulnerability.find_all("cwe").iter().chain(&vulnerability.find_all("cwes/*")) {
-        cwe::check(weakness, report);
+        cwe::check_id_matches_name(weakness, report);
     }
 }
 
@@ -96,17 +96,25 @@ fn check_ssvc_targets(
     for target in vulnerability.find_all("metrics/*/content/ssvc_v2/target_ids/*") {
         let id = target.text();
         let is_own = if id == tracking_id { vulnerability_count == 1 } else { ids.contains(&id) };
-        report.require(is_own, "6.1.47", &target, "is not an ID of this vulnerability");
+        report.add_violation_unless(is_own, "6.1.47", &target, "is not an ID of this vulnerability");
     }
 }
 
-fn check_statuses<'a>(vulnerability: &LocatedValue<'a>, report: &mut ValidationReport) -> ProductStatuses<'a> {
+fn check_and_collect_statuses<'a>(
+    vulnerability: &LocatedValue<'a>,
+    report: &mut ValidationReport,
+) -> ProductStatuses<'a> {
     let mut statuses = ProductStatuses::new();
     for (key, list) in vulnerability.get("product_status").iter().flat_map(LocatedValue::members) {
         let Some(status) = ProductStatusGroup::from_key(key) else { continue };
         for product in list.items() {
             let is_consistent = *statuses.entry(product.text()).or_insert(status) == status;
-            report.require(is_consistent, "6.1.6", &product, "this product also has a contradicting status");
+            report.add_violation_unless(
+                is_consistent,
+                "6.1.6",
+                &product,
+                "this product also has a contradicting status",
+            );
         }
     }
     statuses
@@ -115,15 +123,20 @@ fn check_statuses<'a>(vulnerability: &LocatedValue<'a>, report: &mut ValidationR
 fn check_statements<'a>(vulnerability: &LocatedValue<'a>, tree: &ProductGroups<'a>, report: &mut ValidationReport) {
     for (test, path) in [("6.1.29", "remediations/*"), ("6.1.32", "flags/*")] {
         for statement in vulnerability.find_all(path) {
-            let names_any = statement.has("product_ids") || statement.has("group_ids");
-            report.require(names_any, test, &statement, "needs `product_ids` or `group_ids`");
+            let names_any = statement.has_path("product_ids") || statement.has_path("group_ids");
+            report.add_violation_unless(names_any, test, &statement, "needs `product_ids` or `group_ids`");
         }
     }
 
     let mut flagged = ProductIds::new();
     for flag in vulnerability.find_all("flags/*") {
         let products = tree.resolve_products(&flag);
-        report.require(products.is_disjoint(&flagged), "6.1.33", &flag, "an earlier flag names one of its products");
+        report.add_violation_unless(
+            products.is_disjoint(&flagged),
+            "6.1.33",
+            &flag,
+            "an earlier flag names one of its products",
+        );
         flagged.extend(products);
     }
 
@@ -131,7 +144,7 @@ fn check_statements<'a>(vulnerability: &LocatedValue<'a>, tree: &ProductGroups<'
     for involvement in vulnerability.find_all("involvements/*") {
         let Some(date) = parse_timestamp(&involvement.text_at("date")) else { continue };
         let is_new = seen.insert((involvement.text_at("party"), date));
-        report.require(is_new, "6.1.24", &involvement, "this party is listed twice for one date");
+        report.add_violation_unless(is_new, "6.1.24", &involvement, "this party is listed twice for one date");
     }
 }
 
@@ -145,10 +158,10 @@ fn check_metrics(vulnerability: &LocatedValue<'_>, report: &mut ValidationReport
         for (key, member) in content.members() {
             match key {
                 "cvss_v2" | "cvss_v3" | "cvss_v4" => {
-                    cvss::check(key, &member, report);
-                    ratings.record_rating(&metric, Some(&member), report);
+                    cvss::validate_cvss_object(key, &member, report);
+                    ratings.record_rating_and_report_conflicts(&metric, Some(&member), report);
                 }
-                "qualitative_severity_rating" => ratings.record_rating(&metric, None, report),
+                "qualitative_severity_rating" => ratings.record_rating_and_report_conflicts(&metric, None, report),
                 _ => {}
             }
         }
@@ -166,7 +179,7 @@ struct SeenRatings<'a> {
 
 impl<'a> SeenRatings<'a> {
     /// Records a rating of the metric's products, and reports conflicts. Without a CVSS `score`, it is qualitative.
-    fn record_rating(
+    fn record_rating_and_report_conflicts(
         &mut self,
         metric: &LocatedValue<'a>,
         score: Option<&LocatedValue<'a>>,
@@ -178,12 +191,22 @@ impl<'a> SeenRatings<'a> {
             let key = (product.text(), source.clone());
             if let Some(score) = score {
                 let is_new = self.cvss_versions.insert((key.clone(), score.text_at("version")));
-                report.require(is_new, "6.1.7", product, "this product already has a score of that CVSS version");
+                report.add_violation_unless(
+                    is_new,
+                    "6.1.7",
+                    product,
+                    "this product already has a score of that CVSS version",
+                );
             }
 
             // The first rating of a product decides which kind its source uses.
             let is_alike = *self.uses_cvss.entry(key).or_insert(is_cvss) == is_cvss;
-            report.require(is_alike, "6.1.56", product, "this product has both CVSS and a qualitative rating");
+            report.add_violation_unless(
+                is_alike,
+                "6.1.56",
+                product,
+                "this product has both CVSS and a qualitative rating",
+            );
         }
     }
 }
@@ -214,15 +237,20 @@ fn check_remediations<'a>(
         let mut fits_others = true;
         let mut fits_status = true;
         for product in tree.resolve_products(&remediation) {
-            fits_status &= !statuses.get(&product).is_some_and(|status| status.excludes(category));
+            fits_status &= !statuses.get(&product).is_some_and(|status| status.contradicts_remediation(category));
 
             let earlier = categories_by_product.entry(product).or_default();
             fits_others &= !earlier.iter().any(|other| are_contradictory(category, other));
             earlier.insert(category);
         }
 
-        report.require(fits_others, "6.1.35", &remediation, "contradicts an earlier remediation of a product");
-        report.require(fits_status, "6.1.36", &remediation, "contradicts the status of a product");
+        report.add_violation_unless(
+            fits_others,
+            "6.1.35",
+            &remediation,
+            "contradicts an earlier remediation of a product",
+        );
+        report.add_violation_unless(fits_status, "6.1.36", &remediation, "contradicts the status of a product");
     }
 }
 
@@ -255,7 +283,12 @@ fn check_times(
             continue;
         }
         for time in &vulnerability.find_all(path) {
-            report.require(parse_timestamp(&time.text()) <= latest, test, time, "is later than the newest revision");
+            report.add_violation_unless(
+                parse_timestamp(&time.text()) <= latest,
+                test,
+                time,
+                "is later than the newest revision",
+            );
         }
     }
 
@@ -267,6 +300,6 @@ fn check_exploitation_dates(vulnerability: &LocatedValue<'_>, report: &mut Valid
     for known in vulnerability.find_all("first_known_exploitation_dates/*") {
         let is_ordered =
             parse_timestamp(&known.text_at("exploitation_date")) <= parse_timestamp(&known.text_at("date"));
-        report.require(is_ordered, "6.1.53", &known, "`exploitation_date` is later than `date`");
+        report.add_violation_unless(is_ordered, "6.1.53", &known, "`exploitation_date` is later than `date`");
     }
 }

@@ -22,7 +22,7 @@ pub(crate) fn is_pdf(file: &[u8]) -> bool {
     find_bytes(start, b"%PDF-").is_some_and(|at| at == 0 || file.trim_ascii_end().ends_with(b"%%EOF"))
 }
 
-pub(super) fn read(sink: &mut TextCollector, file: &[u8]) -> Result<()> {
+pub(super) fn collect_document_text(sink: &mut TextCollector, file: &[u8]) -> Result<()> {
     let objects = PdfObjects::read(sink, file)?;
     for object in objects.iter() {
         collect_strings(sink, &objects, b"", object)?;
@@ -31,7 +31,7 @@ pub(super) fn read(sink: &mut TextCollector, file: &[u8]) -> Result<()> {
             let bytes = objects::decode_stream(sink, stream)?;
             let text = decode_text(&bytes).unwrap_or_default();
             let place = TextLocation::Property(String::new());
-            let outcome = xml::read(sink, &text, place, CellHandling::Read, &mut SharedStrings::default());
+            let outcome = xml::collect_part_text(sink, &text, place, CellHandling::Read, &mut SharedStrings::default());
             outcome.unwrap_or_else(|reason| sink.record_unread(reason));
         } else if stream.dict.has_type(b"EmbeddedFile") {
             let bytes = objects::decode_stream(sink, stream)?;

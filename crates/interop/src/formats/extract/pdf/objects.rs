@@ -55,7 +55,7 @@ impl PdfObjects {
             // Offsets only grow, so no byte is read twice.
             let rest = body.get(offset as usize..).filter(|rest| rest.len() <= lexer.rest.len());
             lexer.rest = rest.ok_or(ExtractionError::Damaged)?;
-            lexer.count_value()?;
+            lexer.spend_value_budget()?;
             if let Some(Token::Value(object)) = lexer.next_token()? {
                 self.add(number, object);
             }
@@ -128,7 +128,7 @@ fn scan_objects(sink: &mut TextCollector, lexer: &mut Lexer<'_>) -> Result<Vec<(
             }
             Token::Value(value) => match open_object.take() {
                 Some(number) => {
-                    lexer.count_value()?;
+                    lexer.spend_value_budget()?;
                     objects.push((number, value));
                 }
                 None => last_two_numbers = [last_two_numbers[1], to_integer::<u32>(&value)],

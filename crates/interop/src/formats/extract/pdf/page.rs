@@ -61,22 +61,22 @@ impl<'o> Canvas<'o> {
         Self { resources, state, saved: Vec::new(), line: IDENTITY, cursor: IDENTITY, depth }
     }
 
-    fn move_line(&mut self, x: f32, y: f32) {
-        self.set_line(multiply([1.0, 0.0, 0.0, 1.0, x, y], self.line));
+    fn translate_line_matrix(&mut self, x: f32, y: f32) {
+        self.set_line_matrix_and_cursor(multiply_matrices([1.0, 0.0, 0.0, 1.0, x, y], self.line));
     }
 
-    fn set_line(&mut self, line: Matrix) {
+    fn set_line_matrix_and_cursor(&mut self, line: Matrix) {
         self.line = line;
         self.cursor = line;
     }
 
     fn advance(&mut self, distance: f32) {
-        self.cursor = multiply([1.0, 0.0, 0.0, 1.0, distance, 0.0], self.cursor);
+        self.cursor = multiply_matrices([1.0, 0.0, 0.0, 1.0, distance, 0.0], self.cursor);
     }
 
     /// Applies a PDF operator that changes where later text is drawn. Any other operator is ignored.
     fn apply_state_operator(&mut self, operator: &[u8], operands: &[Object]) {
-        let number = |index| read_number(operands, index);
+        let number = |index| numeric_operand_or_zero(operands, index);
         match operator {
             // Save, restore or transform the graphics state.
             b"q" if self.saved.len() < SAVED_STATES_MAX => self.saved.push(self.state.clone()),
@@ -85,17 +85,17 @@ impl<'o> Canvas<'o> {
                     self.state = state;
                 }
             }
-            b"cm" => self.state.transform = multiply(std::array::from_fn(number), self.state.transform),
+            b"cm" => self.state.transform = multiply_matrices(std::array::from_fn(number), self.state.transform),
 
             // Set the position and spacing of the text that follows.
-            b"BT" => self.set_line(IDENTITY),
-            b"Tm" => self.set_line(std::array::from_fn(number)),
+            b"BT" => self.set_line_matrix_and_cursor(IDENTITY),
+            b"Tm" => self.set_line_matrix_and_cursor(std::array::from_fn(number)),
             b"Tc" => self.state.character_spacing = number(0),
             b"TL" => self.state.leading = number(0),
-            b"Td" => self.move_line(number(0), number(1)),
+            b"Td" => self.translate_line_matrix(number(0), number(1)),
             b"TD" => {
                 self.state.leading = -number(1);
-                self.move_line(number(0), number(1));
+                self.translate_line_matrix(number(0), number(1));
             }
             _ => {}
         }
@@ -103,7 +103,7 @@ impl<'o> Canvas<'o> {
 }
 
 /// Returns an operand as a number, or 0 if it is none.
-fn read_number(operands: &[Object], index: usize) -> f32 {
+fn numeric_operand_or_zero(operands: &[Object], index: usize) -> f32 {
     operands.get(index).and_then(|operand| operand.as_float().ok()).unwrap_or(0.0)
 }
 
@@ -152,7 +152,7 @@ pub(super) fn read_all_pages(sink: &mut TextCollector, objects: &PdfObjects) -> 
 
     // Read the remaining streams: stamps, form fields, patterns, and the pages of earlier revisions.
     for object in objects.iter() {
-        reader.read_loose_stream(object, resources)?;
+        reader.read_stream_as_page(object, resources)?;
     }
     Ok(())
 }
@@ -182,7 +182,7 @@ impl<'r> PdfPageReader<'r> {
     }
 
     /// Reads an object as if it were a page, if it is a form or a stream that could be page content.
-    fn read_loose_stream(&mut self, object: &'r Object, resources: Option<&'r Dictionary>) -> Result<()> {
+    fn read_stream_as_page(&mut self, object: &'r Object, resources: Option<&'r Dictionary>) -> Result<()> {
         let Object::Stream(Stream { dict, .. }) = object else { return Ok(()) };
         let contents = std::slice::from_ref(object);
 
@@ -269,12 +269,12 @@ impl<'r> PdfPageReader<'r> {
         match operator {
             b"Tf" => self.select_font(operands, canvas)?,
             // Draw text on this line, text on the next line, or a form or image.
-            b"Tj" | b"TJ" => return self.draw_text(text_items(operands), canvas),
+            b"Tj" | b"TJ" => return self.append_text_array(text_items(operands), canvas),
             b"T*" | b"'" | b"\"" => {
-                canvas.move_line(0.0, -canvas.state.leading);
-                return self.draw_text(text_items(operands), canvas);
+                canvas.translate_line_matrix(0.0, -canvas.state.leading);
+                return self.append_text_array(text_items(operands), canvas);
             }
-            b"Do" => return self.draw_external_object(self.find_resource(b"XObject", operands, canvas), canvas),
+            b"Do" => return self.read_form_or_image(self.find_resource(b"XObject", operands, canvas), canvas),
             _ => canvas.apply_state_operator(operator, operands),
         }
         Ok(DrawnContent::default())
@@ -292,12 +292,12 @@ impl<'r> PdfPageReader<'r> {
             Some(Object::Dictionary(font)) => Some(self.load_font(font)?),
             _ => None,
         };
-        canvas.state.size = read_number(operands, 1);
+        canvas.state.size = numeric_operand_or_zero(operands, 1);
         Ok(())
     }
 
     /// Reads the text of a form. Any other external object counts as an image.
-    fn draw_external_object(&mut self, object: Option<&'r Object>, canvas: &Canvas<'r>) -> Result<DrawnContent> {
+    fn read_form_or_image(&mut self, object: Option<&'r Object>, canvas: &Canvas<'r>) -> Result<DrawnContent> {
         match object {
             Some(Object::Stream(_)) if canvas.depth == DEPTH_MAX => Err(ExtractionError::TooLarge),
             Some(Object::Stream(form)) if form.dict.has(b"BBox") => {
@@ -320,7 +320,7 @@ impl<'r> PdfPageReader<'r> {
     }
 
     /// Draws a text array, which alternates strings with numbers that move the cursor back.
-    fn draw_text(&mut self, items: &[Object], canvas: &mut Canvas<'_>) -> Result<DrawnContent> {
+    fn append_text_array(&mut self, items: &[Object], canvas: &mut Canvas<'_>) -> Result<DrawnContent> {
         let GraphicsState { font, size, .. } = canvas.state.clone();
         let before = self.text.len();
 
@@ -334,7 +334,7 @@ impl<'r> PdfPageReader<'r> {
                 self.sink.record_unread(ExtractionError::Font);
                 break;
             };
-            self.draw_string(codes, font, canvas)?;
+            self.append_glyphs_and_advance(codes, font, canvas)?;
         }
 
         let added_text = self.text.get(before..).unwrap_or_default();
@@ -342,11 +342,11 @@ impl<'r> PdfPageReader<'r> {
     }
 
     /// Appends the text of a string's glyphs, and moves the cursor past them.
-    fn draw_string(&mut self, codes: &[u8], font: &Font, canvas: &mut Canvas<'_>) -> Result<()> {
+    fn append_glyphs_and_advance(&mut self, codes: &[u8], font: &Font, canvas: &mut Canvas<'_>) -> Result<()> {
         let GraphicsState { size, character_spacing, transform, .. } = canvas.state;
 
         // A PDF need not contain spaces or line breaks, so infer them from the gap to the previous glyph.
-        self.text.extend(infer_separator(self.end, multiply(canvas.cursor, transform), size));
+        self.text.extend(infer_separator(self.end, multiply_matrices(canvas.cursor, transform), size));
         for code in codes.chunks(font.code_bytes).map(code_from_bytes) {
             // A run of glyphs without text could hide a label.
             let is_mapped = font.append_text(code, &mut self.text);
@@ -360,7 +360,7 @@ impl<'r> PdfPageReader<'r> {
             canvas.advance(font.width(code) * size + character_spacing);
         }
 
-        let [.., x, y] = multiply(canvas.cursor, transform);
+        let [.., x, y] = multiply_matrices(canvas.cursor, transform);
         self.end = (x, y);
         Ok(())
     }
@@ -396,6 +396,6 @@ fn infer_separator(end: (f32, f32), [a, b, _, _, x, y]: Matrix, size: f32) -> Op
     }
 }
 
-fn multiply([a, b, c, d, e, f]: Matrix, [g, h, i, j, k, l]: Matrix) -> Matrix {
+fn multiply_matrices([a, b, c, d, e, f]: Matrix, [g, h, i, j, k, l]: Matrix) -> Matrix {
     [a * g + b * i, a * h + b * j, c * g + d * i, c * h + d * j, e * g + f * i + k, e * h + f * j + l]
 }

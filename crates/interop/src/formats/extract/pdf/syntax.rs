@@ -25,7 +25,7 @@ impl<'b> Lexer<'b> {
         self.next_token_at_depth(0)
     }
 
-    pub(super) fn count_value(&mut self) -> Result<()> {
+    pub(super) fn spend_value_budget(&mut self) -> Result<()> {
         self.values_left = self.values_left.checked_sub(1).ok_or(ExtractionError::TooLarge)?;
         Ok(())
     }
@@ -105,7 +105,7 @@ impl<'b> Lexer<'b> {
             };
 
             // Limit the number of values, so that a hostile file cannot exhaust memory.
-            self.count_value()?;
+            self.spend_value_budget()?;
             items.push(item);
         }
 

@@ -22,7 +22,7 @@ pub(super) fn is_operand(word: &str) -> bool {
 }
 
 /// Checks the grammar of a condition, and that it names only selections that exist.
-pub(super) fn check(text: &str, names: &BTreeSet<&str>) -> Result<(), String> {
+pub(super) fn check_grammar_and_selection_names(text: &str, names: &BTreeSet<&str>) -> Result<(), String> {
     let mut words = split_words(text).peekable();
     let mut depth = 0usize;
     let mut negations = 0usize;
@@ -63,7 +63,7 @@ fn check_pattern(pattern: &str, names: &BTreeSet<&str>) -> Result<(), String> {
     }
 
     let mut visible = names.iter().filter(|name| !name.starts_with('_') || pattern.starts_with('_'));
-    if !visible.any(|name| pattern == "them" || is_match(pattern, name)) {
+    if !visible.any(|name| pattern == "them" || matches_wildcard_pattern(pattern, name)) {
         return Err(format!("no selection matches `{}`", escape_for_display(pattern)));
     }
     Ok(())
@@ -84,7 +84,7 @@ fn has_only_alphanumerics_or(word: &str, marks: &str) -> bool {
 }
 
 /// Whether a name fits a pattern in which `*` stands for anything.
-fn is_match(pattern: &str, name: &str) -> bool {
+fn matches_wildcard_pattern(pattern: &str, name: &str) -> bool {
     let mut pieces = pattern.split('*');
     let rest = name.strip_prefix(pieces.next().unwrap_or_default());
     let Some(last) = pieces.next_back() else { return rest == Some("") };

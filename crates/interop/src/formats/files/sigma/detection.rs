@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use ipnet::IpNet;
 
 use super::regex::{self, SigmaRegexError};
-use super::require::{ensure, is_among, require_key};
+use super::require::{ensure, is_in_word_list, require_key};
 use super::{condition, invalid_rule_error};
 use crate::formats::files::part::RuleError;
 use crate::formats::files::yaml::{ScalarType, YamlNode, YamlValue};
@@ -37,7 +37,7 @@ pub(super) fn has_aggregation(root: &YamlNode) -> bool {
 }
 
 /// Checks the selections and the condition in `detection` or `filter`.
-pub(super) fn check(section: &YamlNode, is_filter: bool) -> Result<(), RuleError> {
+pub(super) fn check_selections_and_condition(section: &YamlNode, is_filter: bool) -> Result<(), RuleError> {
     let reserved: &[&str] = if is_filter { &["condition", "rules"] } else { &["condition"] };
     let mut names = BTreeSet::new();
     for (name, (key, value)) in section.distinct_members().into_iter().filter(|(name, _)| !reserved.contains(name)) {
@@ -46,7 +46,7 @@ pub(super) fn check(section: &YamlNode, is_filter: bool) -> Result<(), RuleError
 
         // pySigma prefixes a filter's selection names, but only those of this form.
         let is_prefixed = name.starts_with(|first: char| first.is_ascii_alphabetic())
-            && !is_among(&name.to_ascii_lowercase(), "all and any not of or them");
+            && !is_in_word_list(&name.to_ascii_lowercase(), "all and any not of or them");
         let cause = "a filter's selection must begin with a letter, and must not be a keyword";
         ensure(is_prefixed || !is_filter, key, cause)?;
 
@@ -74,7 +74,8 @@ fn check_conditions(conditions: &YamlNode, names: &BTreeSet<&str>, is_filter: bo
             Some((search, _aggregation)) if !is_filter => search,
             _ => text,
         };
-        condition::check(search, names).map_err(|cause| invalid_rule_error(node.at, &cause))?;
+        condition::check_grammar_and_selection_names(search, names)
+            .map_err(|cause| invalid_rule_error(node.at, &cause))?;
     }
     Ok(())
 }
@@ -101,7 +102,7 @@ fn check_field(key: &YamlNode, values: &YamlNode) -> Result<(), RuleError> {
     for value in values.items() {
         let mut current_type = infer_operand_type(value)?;
         for modifier in &modifiers {
-            current_type = apply_modifier(modifier, current_type, value)?;
+            current_type = infer_type_after_modifier(modifier, current_type, value)?;
         }
     }
 
@@ -116,10 +117,10 @@ fn check_field(key: &YamlNode, values: &YamlNode) -> Result<(), RuleError> {
 /// Checks the number, names and order of a field's modifiers.
 fn check_modifiers(key: &YamlNode, modifiers: &[&str]) -> Result<(), RuleError> {
     ensure(modifiers.len() <= MODIFIERS_MAX, key, &format!("a field has more than {MODIFIERS_MAX} modifiers"))?;
-    if let Some(unknown) = modifiers.iter().find(|modifier| !is_among(modifier, MODIFIERS)) {
+    if let Some(unknown) = modifiers.iter().find(|modifier| !is_in_word_list(modifier, MODIFIERS)) {
         return Err(invalid_rule_error(key.at, &format!("unknown modifier `{}`", escape_for_display(unknown))));
     }
-    if let Some(late) = modifiers.iter().skip(1).find(|modifier| is_among(modifier, "re cidr exists")) {
+    if let Some(late) = modifiers.iter().skip(1).find(|modifier| is_in_word_list(modifier, "re cidr exists")) {
         return Err(invalid_rule_error(key.at, &format!("`{late}` must be the first modifier")));
     }
 
@@ -132,9 +133,9 @@ fn check_modifiers(key: &YamlNode, modifiers: &[&str]) -> Result<(), RuleError> 
 fn has_modifier_after(modifiers: &[&str], later: &str, earlier: &str) -> bool {
     modifiers
         .iter()
-        .skip_while(|modifier| !is_among(modifier, earlier))
+        .skip_while(|modifier| !is_in_word_list(modifier, earlier))
         .skip(1)
-        .any(|modifier| is_among(modifier, later))
+        .any(|modifier| is_in_word_list(modifier, later))
 }
 
 fn infer_operand_type(value: &YamlNode) -> Result<Operand, RuleError> {
@@ -154,7 +155,7 @@ fn infer_operand_type(value: &YamlNode) -> Result<Operand, RuleError> {
 }
 
 /// Returns the type of a value after applying a modifier, or an error that says what the modifier needs instead.
-fn apply_modifier(modifier: &str, operand: Operand, value: &YamlNode) -> Result<Operand, RuleError> {
+fn infer_type_after_modifier(modifier: &str, operand: Operand, value: &YamlNode) -> Result<Operand, RuleError> {
     use Operand::{Boolean, Expression, Field, Number, Other, Text};
     let text = value.text().unwrap_or_default();
     let needs = |needed: &str| unsuitable_value_error(modifier, value, needed);
@@ -184,7 +185,7 @@ fn apply_modifier(modifier: &str, operand: Operand, value: &YamlNode) -> Result<
         // All others take text.
         ("cidr", Text) if is_network(text) => Ok(Other),
         ("cidr", _) => Err(needs("a network, as in `192.0.2.0/24`")),
-        (_, Text) => apply_text_modifier(modifier, value),
+        (_, Text) => type_check_text_modifier(modifier, value),
         _ => Err(needs("text; put the value in quotes")),
     }
 }
@@ -194,13 +195,13 @@ fn unsuitable_value_error(modifier: &str, value: &YamlNode, needed: &str) -> Rul
 }
 
 /// Checks that a text has the form that a modifier needs, and returns its type afterwards.
-fn apply_text_modifier(modifier: &str, value: &YamlNode) -> Result<Operand, RuleError> {
+fn type_check_text_modifier(modifier: &str, value: &YamlNode) -> Result<Operand, RuleError> {
     use Operand::{Expression, Field, Text};
     let text = value.text().unwrap_or_default();
     let needs = |needed: &str| unsuitable_value_error(modifier, value, needed);
 
     match modifier {
-        "re" => match regex::check(text) {
+        "re" => match regex::check_re2_and_python_compatibility(text) {
             Ok(()) => Ok(Expression),
             Err(SigmaRegexError::Invalid(cause)) => Err(needs(&format!("a regular expression: {cause}"))),
             Err(SigmaRegexError::Dialect(cause)) => {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::require::{ensure, is_among, require_key};
+use super::require::{ensure, is_in_word_list, require_key};
 use super::{condition, detection, invalid_rule_error};
 use crate::formats::files::part::RuleError;
 use crate::formats::files::yaml::{ScalarType, YamlNode, YamlValue};
@@ -44,16 +44,16 @@ pub(super) fn check_rule(root: &YamlNode) -> Result<(), RuleError> {
     }
 
     let Some(filter) = root.get("filter") else {
-        return detection::check(require_key(root, "detection")?, false);
+        return detection::check_selections_and_condition(require_key(root, "detection")?, false);
     };
     require_key(filter, "rules")?;
     let condition = require_key(filter, "condition")?;
     ensure(condition.is_string(), condition, "a filter's `condition` must be text")?;
-    detection::check(filter, true)
+    detection::check_selections_and_condition(filter, true)
 }
 
 fn check_one_of(node: &YamlNode, key: &str, words: &str) -> Result<(), RuleError> {
-    let is_known = node.text().is_some_and(|text| is_among(&text.to_ascii_lowercase(), words));
+    let is_known = node.text().is_some_and(|text| is_in_word_list(&text.to_ascii_lowercase(), words));
     ensure(is_known, node, &format!("`{key}` must be one of {}", words.replace(' ', ", ")))
 }
 
@@ -90,7 +90,7 @@ fn check_metadata(root: &YamlNode) -> Result<(), RuleError> {
 
 /// Checks that a value has the type and form that its key demands.
 fn check_metadata_value(key: &str, value: &YamlNode) -> Result<(), RuleError> {
-    if is_among(key, "references tags fields falsepositives scope related") {
+    if is_in_word_list(key, "references tags fields falsepositives scope related") {
         ensure(matches!(value.value, YamlValue::List(_)), value, &format!("`{key}` must be a list"))?;
     }
 
@@ -165,17 +165,18 @@ fn check_rule_expression(node: &YamlNode, rules: Option<&YamlNode>) -> Result<()
     let named: BTreeSet<&str> = condition::split_words(text).filter(|word| condition::is_operand(word)).collect();
     let is_plain = |name: &&str| !name.contains('-') && !name.starts_with(|first: char| first.is_ascii_digit());
     ensure(named.iter().all(is_plain), node, "`condition` must refer to rules by their `name`")?;
-    condition::check(text, &named).map_err(|cause| invalid_rule_error(node.at, &cause))?;
+    condition::check_grammar_and_selection_names(text, &named).map_err(|cause| invalid_rule_error(node.at, &cause))?;
     let listed: BTreeSet<&str> = rules.into_iter().flat_map(YamlNode::items).filter_map(YamlNode::text).collect();
     ensure(listed.is_empty() || listed == named, node, "`condition` and `rules` must name the same rules")
 }
 
 fn check_threshold(node: &YamlNode, kind: &str) -> Result<(), RuleError> {
     let members = node.distinct_members();
-    let others = members.iter().filter(|(key, _)| !is_among(key, "field percentile")).collect::<Vec<_>>();
+    let others = members.iter().filter(|(key, _)| !is_in_word_list(key, "field percentile")).collect::<Vec<_>>();
     let is_count =
         |count: &YamlNode| count.is_finite_number() || count.text().is_some_and(|it| it.parse::<i64>().is_ok());
-    let compares = matches!(others.as_slice(), [(key, (_, count))] if is_among(key, COMPARISONS) && is_count(count));
+    let compares =
+        matches!(others.as_slice(), [(key, (_, count))] if is_in_word_list(key, COMPARISONS) && is_count(count));
     ensure(compares, node, "`condition` must make one comparison with a number, as in `gte: 10`")?;
 
     if let Some((_, percentile)) = members.get("percentile") {

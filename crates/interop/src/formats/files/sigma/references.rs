@@ -28,7 +28,7 @@ pub(super) fn resolve_references(items: &mut [SigmaItem]) {
                     part.needs.push(target);
                     index.check_name_is_loadable(part, reference);
                     if *is_filter {
-                        index.count_filter(part, reference, target);
+                        index.count_filter_and_enforce_limit(part, reference, target);
                     }
                 }
                 Ok(None) if *is_filter => part.unmet_requirement = Some(UnmetRequirement::Rules),
@@ -116,7 +116,7 @@ impl RuleIndex {
     }
 
     /// Counts a filter of the rule at `target`, and marks it as unloadable if that rule has too many.
-    fn count_filter(&mut self, filter: &mut FilePart, reference: &SigmaRuleName, target: usize) {
+    fn count_filter_and_enforce_limit(&mut self, filter: &mut FilePart, reference: &SigmaRuleName, target: usize) {
         let count = self.filters.entry(target).or_default();
         *count += 1;
         if *count > FILTERS_MAX {
@@ -144,7 +144,7 @@ impl RuleIndex {
 }
 
 /// Marks correlations with circular references as unloadable: with them, pySigma would fail to convert the whole set.
-pub(super) fn mark_cycles(items: &mut [SigmaItem]) {
+pub(super) fn mark_circular_correlations_unloadable(items: &mut [SigmaItem]) {
     let users = index_dependents(items.iter().map(|item| &item.part));
     // Topological sort: parts still waiting at the end are in a cycle or depend on one.
     let mut waiting: Vec<usize> = items.iter().map(|item| item.part.needs.len()).collect();

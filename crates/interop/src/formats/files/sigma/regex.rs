@@ -78,7 +78,7 @@ enum Parenthesis {
 }
 
 /// Checks that both RE2 and Python accept a regular expression, and that its repetitions fit RE2's memory.
-pub(super) fn check(pattern: &str) -> Result<(), SigmaRegexError> {
+pub(super) fn check_re2_and_python_compatibility(pattern: &str) -> Result<(), SigmaRegexError> {
     let mut rest = pattern.chars().peekable();
     let mut previous = PreviousToken::Nothing;
     let mut is_start = true;

@@ -11,7 +11,7 @@ pub(super) fn require_key<'n>(node: &'n YamlNode, key: &str) -> Result<&'n YamlN
     node.get(key).ok_or_else(|| invalid_rule_error(node.at, &format!("`{key}` is missing")))
 }
 
-pub(super) fn is_among(word: &str, words: &str) -> bool {
+pub(super) fn is_in_word_list(word: &str, words: &str) -> bool {
     words.split(' ').any(|known| known == word)
 }
 

@@ -6,7 +6,7 @@ use std::ops::Range;
 pub(super) fn join_lines(source: &str, at: usize, is_quoted: bool) -> Option<String> {
     let (before, rest) = source.split_at_checked(at)?;
     let range = if is_quoted {
-        at..at + quoted_length(rest)?
+        at..at + closing_quote_offset(rest)?
     } else {
         let start = before.trim_end().len();
         let end = at + rest.find([']', '}'])?;
@@ -24,7 +24,7 @@ pub(super) fn join_lines(source: &str, at: usize, is_quoted: bool) -> Option<Str
 }
 
 /// The offset of the closing quote of the string at the start of `text`.
-fn quoted_length(text: &str) -> Option<usize> {
+fn closing_quote_offset(text: &str) -> Option<usize> {
     let mut bytes = text.bytes().enumerate().peekable();
     let (_, quote) = bytes.next()?;
     loop {

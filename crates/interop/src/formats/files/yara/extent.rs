@@ -26,7 +26,7 @@ pub(super) struct ItemExtent<'t> {
 }
 
 /// Finds the extent of the next rule or directive from the offset `at`, without parsing it.
-pub(super) fn next_item(text: &str, at: usize) -> Option<ItemExtent<'_>> {
+pub(super) fn find_next_item_extent(text: &str, at: usize) -> Option<ItemExtent<'_>> {
     let mut code = tokenise(text, at).filter(Token::is_code);
     let first = code.clone().next()?;
     let extent = ItemExtent { code: first.range(), name: None, global: None, is_directive: false, is_closed: true };
@@ -88,7 +88,7 @@ impl BracketLevel {
 }
 
 /// Bounds the depth of the tree that the parser would build for a condition.
-pub(super) fn check_condition(condition: &[Token<'_>]) -> Result<(), RuleError> {
+pub(super) fn check_condition_depth(condition: &[Token<'_>]) -> Result<(), RuleError> {
     let mut brackets = BracketStack::default();
     let mut previous = None;
     for token in condition {

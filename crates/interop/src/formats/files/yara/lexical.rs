@@ -25,7 +25,7 @@ pub(super) fn is_keyword(word: &str) -> bool {
 }
 
 /// Checks the names and literals of a rule. `code` has its tokens, and it begins at `start`.
-pub(super) fn check(rule: &Rule, code: &[Token<'_>], start: usize) -> Result<(), RuleError> {
+pub(super) fn check_names_and_literals(rule: &Rule, code: &[Token<'_>], start: usize) -> Result<(), RuleError> {
     let mut modifiers = code.iter().take_while(|token| token.text != "rule").map(|token| token.text);
     let mut seen = BTreeSet::new();
     ensure(modifiers.all(|modifier| seen.insert(modifier)), 0, "`private` or `global` appears twice")?;

@@ -96,7 +96,7 @@ impl CompiledSize {
 }
 
 /// Checks an expression in a condition. `source` is the text of the rule.
-pub(super) fn check(regex: &Regex, source: &str) -> Result<(), RuleError> {
+pub(super) fn check_condition_regex(regex: &Regex, source: &str) -> Result<(), RuleError> {
     let at = regex.span.start;
     let literal = source.get(regex.span.clone()).unwrap_or_default();
     let pattern = literal.get(1..literal.rfind('/').unwrap_or(0)).unwrap_or_default();
@@ -144,8 +144,8 @@ fn has_excessive_count(node: &Node) -> bool {
 }
 
 /// Checks an expression among the strings of a rule.
-pub(super) fn check_string(regex: &Regex, source: &str) -> Result<(), RuleError> {
-    check(regex, source)?;
+pub(super) fn check_string_regex(regex: &Regex, source: &str) -> Result<(), RuleError> {
+    check_condition_regex(regex, source)?;
     let has = |wanted: bool| {
         contains_node(&regex.ast, &|node: &Node| matches!(node, Node::Repetition { greedy, .. } if *greedy == wanted))
     };

@@ -14,7 +14,7 @@ use crate::values::labelling::escape_for_display;
 /// YARA's default limit on the strings of a rule.
 const STRINGS_MAX: usize = 10_000;
 
-pub(super) fn check(strings: &[VariableDeclaration], source: &str) -> Result<(), RuleError> {
+pub(super) fn check_string_declarations(strings: &[VariableDeclaration], source: &str) -> Result<(), RuleError> {
     if strings.len() > STRINGS_MAX {
         return Err(compile_error(0, format!("the rule has more than {STRINGS_MAX} strings")));
     }
@@ -22,11 +22,11 @@ pub(super) fn check(strings: &[VariableDeclaration], source: &str) -> Result<(),
         let at = string.span.start;
         match &string.value {
             VariableDeclarationValue::Bytes(bytes) => check_text_string(bytes.len(), &string.modifiers, at),
-            VariableDeclarationValue::Regex(pattern) => regex::check_string(pattern, source),
+            VariableDeclarationValue::Regex(pattern) => regex::check_string_regex(pattern, source),
             VariableDeclarationValue::HexString(hex) => {
                 check_jumps(source.get(string.span.clone()).unwrap_or_default())
                     .map_err(|cause| compile_error(at, cause))?;
-                hex_size(hex).check_limits(at)
+                compiled_hex_string_size(hex).check_limits(at)
             }
         }
     })
@@ -145,12 +145,14 @@ fn is_jump_at_edge(first: &str, second: &str) -> bool {
     matches!((first, second), ("{" | "(" | "|", "[") | ("]", "}" | ")" | "|"))
 }
 
-fn hex_size(hex: &[HexToken]) -> CompiledSize {
+fn compiled_hex_string_size(hex: &[HexToken]) -> CompiledSize {
     let size = |token: &HexToken| match token {
         HexToken::Byte(_) | HexToken::NotByte(_) => CompiledSize::from_code_bytes(2),
         HexToken::MaskedByte(..) | HexToken::NotMaskedByte(..) => CompiledSize::from_code_bytes(3),
         HexToken::Jump(_) => CompiledSize::from_code_bytes(5),
-        HexToken::Alternatives(all) => CompiledSize::from_alternatives(all.iter().map(|one| hex_size(one))),
+        HexToken::Alternatives(all) => {
+            CompiledSize::from_alternatives(all.iter().map(|one| compiled_hex_string_size(one)))
+        }
     };
     hex.iter().map(size).fold(CompiledSize::default(), CompiledSize::concat)
 }

@@ -59,11 +59,11 @@ impl YaraType {
         })
     }
 
-    const fn is_number(&self) -> bool {
+    const fn is_number_or_unknown(&self) -> bool {
         matches!(self, Self::Integer(_) | Self::Float | Self::Unknown)
     }
 
-    const fn is_text(&self) -> bool {
+    const fn is_text_or_unknown(&self) -> bool {
         matches!(self, Self::Text | Self::Unknown)
     }
 
@@ -82,7 +82,7 @@ impl YaraType {
 }
 
 /// Type-checks a condition. `source` is the rule's text; `resolve` gives the type of a non-loop name at an offset.
-pub(super) fn check(
+pub(super) fn type_check_condition(
     condition: &Expression,
     source: &str,
     resolve: &dyn Fn(usize, &str) -> Option<YaraType>,
@@ -132,13 +132,13 @@ fn operands(expression: &Expression) -> Option<(&Expression, Option<&Expression>
 
 /// The type of an operator's result; `None` if it does not take these operands. A unary operator gets its operand twice.
 fn infer_result_type(operator: &ExpressionKind, left: &YaraType, right: &YaraType) -> Option<YaraType> {
-    let are_numbers = left.is_number() && right.is_number();
-    let are_texts = left.is_text() && right.is_text();
+    let are_numbers = left.is_number_or_unknown() && right.is_number_or_unknown();
+    let are_texts = left.is_text_or_unknown() && right.is_text_or_unknown();
     let has = |wanted: &YaraType| left == wanted || right == wanted;
     let is_whole = |it: &YaraType| matches!(it, YaraType::Integer(_) | YaraType::Flag | YaraType::Unknown);
 
     let is_test = match operator {
-        E::Not(_) | E::Defined(_) => is_truth_value(left),
+        E::Not(_) | E::Defined(_) => is_usable_as_boolean(left),
         E::Eq(..) => are_numbers || are_texts || (is_whole(left) && is_whole(right)),
         E::NotEq(..) | E::Cmp { .. } => are_numbers || are_texts,
         E::Matches(..) | E::IEquals(..) | E::Contains { .. } | E::StartsWith { .. } | E::EndsWith { .. } => are_texts,
@@ -188,7 +188,7 @@ fn evaluate_operator(operator: &ExpressionKind, left: i64, right: i64) -> Option
     }
 }
 
-const fn is_truth_value(found: &YaraType) -> bool {
+const fn is_usable_as_boolean(found: &YaraType) -> bool {
     !matches!(found, YaraType::Regex | YaraType::Member(_))
 }
 
@@ -198,7 +198,7 @@ fn type_mismatch_error(expression: &Expression, wanted: &str, found: &YaraType) 
 
 impl TypeChecker<'_> {
     /// Walks left operands iteratively, because a long operator chain would overflow the stack.
-    fn check_expression(&mut self, mut first: &Expression) -> Result<YaraType, RuleError> {
+    fn infer_expression_type(&mut self, mut first: &Expression) -> Result<YaraType, RuleError> {
         let mut chain = Vec::new();
         let outer = self.depth;
         while let Some((left, right)) = operands(first) {
@@ -214,9 +214,9 @@ impl TypeChecker<'_> {
             ));
         }
 
-        let mut left = self.check_operand(first)?;
+        let mut left = self.infer_operand_type(first)?;
         for (operator, right) in chain.into_iter().rev() {
-            let right = right.map(|right| self.check_expression(right)).transpose()?;
+            let right = right.map(|right| self.infer_expression_type(right)).transpose()?;
             left = self.check_operator(operator, &left, right.as_ref())?;
         }
         self.depth = outer;
@@ -232,7 +232,7 @@ impl TypeChecker<'_> {
         let at = operator.span.start;
         let kind = &operator.expr;
         if let ExpressionKind::Matches(_, pattern) = kind {
-            regex::check(pattern, self.source)?;
+            regex::check_condition_regex(pattern, self.source)?;
         }
         match (infer_result_type(kind, left, right.unwrap_or(left)), left, right.unwrap_or(left)) {
             (Some(YaraType::Integer(_)), YaraType::Integer(left), YaraType::Integer(right)) => {
@@ -247,19 +247,21 @@ impl TypeChecker<'_> {
     }
 
     /// Checks an expression that is not a unary or binary operation, and returns its type.
-    fn check_operand(&mut self, expression: &Expression) -> Result<YaraType, RuleError> {
+    fn infer_operand_type(&mut self, expression: &Expression) -> Result<YaraType, RuleError> {
         let at = expression.span.start;
         match &expression.expr {
             E::Integer(value) => Ok(YaraType::Integer(Some(*value))),
             E::Double(_) => Ok(YaraType::Float),
             E::Bytes(_) => Ok(YaraType::Text),
-            E::Regex(pattern) => regex::check(pattern, self.source).map(|()| YaraType::Regex),
-            E::Identifier(identifier) => self.check_identifier(identifier),
+            E::Regex(pattern) => regex::check_condition_regex(pattern, self.source).map(|()| YaraType::Regex),
+            E::Identifier(identifier) => self.infer_identifier_type(identifier),
             E::Entrypoint => {
                 Err(compile_error(at, "YARA-X has no `entrypoint`; use `pe.entry_point` or `elf.entry_point`"))
             }
             E::Filesize => Ok(YaraType::Integer(None)),
-            E::ReadInteger { addr, .. } => self.check_integer(addr, i64::MIN).map(|_| YaraType::Integer(None)),
+            E::ReadInteger { addr, .. } => {
+                self.check_and_evaluate_integer(addr, i64::MIN).map(|_| YaraType::Integer(None))
+            }
             E::Count(name) => self.check_string_name(at, name).map(|()| YaraType::Integer(None)),
             E::CountInRange { variable_name, from, to, .. } => {
                 self.check_string_name(at, variable_name)?;
@@ -267,7 +269,7 @@ impl TypeChecker<'_> {
             }
             E::Offset { variable_name, occurence_number } | E::Length { variable_name, occurence_number } => {
                 self.check_string_name(at, variable_name)?;
-                self.check_integer(occurence_number, 1).map(|_| YaraType::Integer(None))
+                self.check_and_evaluate_integer(occurence_number, 1).map(|_| YaraType::Integer(None))
             }
             test => self.check_predicate(at, test).map(|()| YaraType::Boolean),
         }
@@ -284,7 +286,7 @@ impl TypeChecker<'_> {
             E::Variable(name) => self.check_string_name(at, name),
             E::VariableAt { variable_name, offset, .. } => {
                 self.check_string_name(at, variable_name)?;
-                self.check_integer(offset, 0).map(drop)
+                self.check_and_evaluate_integer(offset, 0).map(drop)
             }
             E::VariableIn { variable_name, from, to, .. } => {
                 self.check_string_name(at, variable_name)?;
@@ -309,7 +311,7 @@ impl TypeChecker<'_> {
             }
             E::ForAt { selection, set, offset } => {
                 self.check_string_set(selection, set, may_be_percent)?;
-                self.check_integer(offset, 0).map(drop)
+                self.check_and_evaluate_integer(offset, 0).map(drop)
             }
             E::ForRules { selection, set } => {
                 self.check_quantifier(selection, may_be_percent)?;
@@ -366,13 +368,17 @@ impl TypeChecker<'_> {
     }
 
     fn check_truth_value(&mut self, expression: &Expression) -> Result<(), RuleError> {
-        let found = self.check_expression(expression)?;
-        if is_truth_value(&found) { Ok(()) } else { Err(type_mismatch_error(expression, "a truth value", &found)) }
+        let found = self.infer_expression_type(expression)?;
+        if is_usable_as_boolean(&found) {
+            Ok(())
+        } else {
+            Err(type_mismatch_error(expression, "a truth value", &found))
+        }
     }
 
     /// The value of an integer, if it is constant.
-    fn check_integer(&mut self, expression: &Expression, least: i64) -> Result<Option<i64>, RuleError> {
-        match self.check_expression(expression)? {
+    fn check_and_evaluate_integer(&mut self, expression: &Expression, least: i64) -> Result<Option<i64>, RuleError> {
+        match self.infer_expression_type(expression)? {
             YaraType::Integer(Some(value)) if value < least => {
                 Err(compile_error(expression.span.start, format!("the number must be at least {least}")))
             }
@@ -383,7 +389,7 @@ impl TypeChecker<'_> {
     }
 
     fn check_range(&mut self, from: &Expression, to: &Expression) -> Result<(), RuleError> {
-        let bounds = self.check_integer(from, 0)?.zip(self.check_integer(to, 0)?);
+        let bounds = self.check_and_evaluate_integer(from, 0)?.zip(self.check_and_evaluate_integer(to, 0)?);
         ensure(bounds.is_none_or(|(from, to)| from <= to), from.span.start, "the range ends before it begins")
     }
 
@@ -405,7 +411,7 @@ impl TypeChecker<'_> {
 
     fn check_quantifier(&mut self, selection: &ForSelection, may_be_percent: bool) -> Result<(), RuleError> {
         let ForSelection::Expr { expr, as_percent } = selection else { return Ok(()) };
-        let value = self.check_integer(expr, i64::from(*as_percent))?;
+        let value = self.check_and_evaluate_integer(expr, i64::from(*as_percent))?;
         let at = expr.span.start;
         ensure(!as_percent || may_be_percent, at, "YARA does not allow a percentage with `for`, `in` or `at`")?;
         ensure(!as_percent || value.is_none_or(|percent| percent <= 100), at, "the percentage is above 100")
@@ -434,7 +440,7 @@ impl TypeChecker<'_> {
     fn infer_item_type(&mut self, items: &[Expression]) -> Result<YaraType, RuleError> {
         let mut common = YaraType::Unknown;
         for item in items {
-            common = match (self.check_expression(item)?, common) {
+            common = match (self.infer_expression_type(item)?, common) {
                 (YaraType::Integer(_), YaraType::Integer(_) | YaraType::Unknown) => YaraType::Integer(None),
                 (YaraType::Text, YaraType::Text | YaraType::Unknown) => YaraType::Text,
                 (YaraType::Unknown, common) => common,
@@ -446,7 +452,7 @@ impl TypeChecker<'_> {
 
     /// A module's array (`[]`) gives one loop variable. Its dictionary (`{}`) gives a key and a value.
     fn infer_collection_types(&mut self, identifier: &Identifier) -> Result<Vec<YaraType>, RuleError> {
-        match self.check_identifier(identifier)? {
+        match self.infer_identifier_type(identifier)? {
             YaraType::Member(path) if modules::has_path(&format!("{path}[]")) => {
                 Ok(vec![YaraType::from_member_path(path + "[]")])
             }
@@ -460,7 +466,7 @@ impl TypeChecker<'_> {
         }
     }
 
-    fn check_identifier(&mut self, identifier: &Identifier) -> Result<YaraType, RuleError> {
+    fn infer_identifier_type(&mut self, identifier: &Identifier) -> Result<YaraType, RuleError> {
         // The parser saw the name with its underscores masked.
         let at = identifier.name_span.start;
         let name = self.source.get(identifier.name_span.clone()).unwrap_or_default();
@@ -485,20 +491,20 @@ impl TypeChecker<'_> {
     ) -> Result<YaraType, RuleError> {
         match operation {
             IdentifierOperationType::Subfield(name) => infer_field_type(owner, name, at),
-            IdentifierOperationType::Subscript(index) => self.check_subscript(owner, index, at),
-            IdentifierOperationType::FunctionCall(arguments) => self.check_call(&owner, arguments, at),
+            IdentifierOperationType::Subscript(index) => self.infer_subscript_type(owner, index, at),
+            IdentifierOperationType::FunctionCall(arguments) => self.infer_call_type(&owner, arguments, at),
         }
     }
 
     /// Returns the type of `owner[index]`. In the paths of a module, `[]` marks an array and `{}` a dictionary.
-    fn check_subscript(&mut self, owner: YaraType, index: &Expression, at: usize) -> Result<YaraType, RuleError> {
+    fn infer_subscript_type(&mut self, owner: YaraType, index: &Expression, at: usize) -> Result<YaraType, RuleError> {
         let has_member = |path: &str, rest: &str| modules::has_path(&format!("{path}{rest}"));
         match owner {
             YaraType::Unknown => self.check_truth_value(index).map(|()| YaraType::Unknown),
             YaraType::Member(path) if has_member(&path, "[]") => {
-                self.check_integer(index, 0).map(|_| YaraType::from_member_path(path + "[]"))
+                self.check_and_evaluate_integer(index, 0).map(|_| YaraType::from_member_path(path + "[]"))
             }
-            YaraType::Member(path) if has_member(&path, "{}") => match self.check_expression(index)? {
+            YaraType::Member(path) if has_member(&path, "{}") => match self.infer_expression_type(index)? {
                 YaraType::Text | YaraType::Unknown => Ok(YaraType::from_member_path(path + "{}")),
                 other => Err(type_mismatch_error(index, "a string", &other)),
             },
@@ -507,8 +513,14 @@ impl TypeChecker<'_> {
     }
 
     /// Returns the type of `owner(arguments)`.
-    fn check_call(&mut self, owner: &YaraType, arguments: &[Expression], at: usize) -> Result<YaraType, RuleError> {
-        let types = arguments.iter().map(|argument| self.check_expression(argument)).collect::<Result<Vec<_>, _>>()?;
+    fn infer_call_type(
+        &mut self,
+        owner: &YaraType,
+        arguments: &[Expression],
+        at: usize,
+    ) -> Result<YaraType, RuleError> {
+        let types =
+            arguments.iter().map(|argument| self.infer_expression_type(argument)).collect::<Result<Vec<_>, _>>()?;
         infer_return_type(owner, &types).ok_or_else(|| {
             compile_error(at, format!("{} cannot be called like this in both YARA and YARA-X", owner.describe()))
         })

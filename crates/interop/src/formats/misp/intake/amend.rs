@@ -91,7 +91,7 @@ fn amend_event(event: &Value<'_>, amendment: &Amendment, splice: &mut EditCollec
             // Members that only repeat the event's old level follow it to the new one.
             _ => {
                 if let Some(level) = replaced_level {
-                    inherit_repeated_distribution(key, value, level, splice);
+                    set_repeated_distribution_to_inherit(key, value, level, splice);
                 }
             }
         }
@@ -103,25 +103,25 @@ fn prepend_missing_fields(event: &Value<'_>, amendment: &Amendment, tag: Option<
     if let Some(timestamp) = amendment.timestamp
         && event.get("timestamp").is_none()
     {
-        splice.prepend(event.raw, &format!("\"timestamp\":\"{timestamp}\","));
+        splice.insert_at_container_start(event.raw, &format!("\"timestamp\":\"{timestamp}\","));
     }
     if let Some(tag) = tag
         && event.get("Tag").is_none()
     {
-        splice.prepend(event.raw, &format!("\"Tag\":[{tag}],"));
+        splice.insert_at_container_start(event.raw, &format!("\"Tag\":[{tag}],"));
     }
 }
 
 fn prepend_tag(tags: &Value<'_>, tag: &str, splice: &mut EditCollector<'_>) {
     if tags.members().next().is_some() {
-        splice.prepend(tags.raw, &format!("{tag},"));
+        splice.insert_at_container_start(tags.raw, &format!("{tag},"));
     } else {
         splice.replace(tags.raw, &format!("[{tag}]"));
     }
 }
 
 /// Sets members with distribution `repeated` to "inherit". Older MISP versions copy the event's level to each member.
-fn inherit_repeated_distribution(key: &str, list: &Value<'_>, repeated: u8, splice: &mut EditCollector<'_>) {
+fn set_repeated_distribution_to_inherit(key: &str, list: &Value<'_>, repeated: u8, splice: &mut EditCollector<'_>) {
     if !ELEMENT_LISTS.contains(&key) {
         return;
     }
@@ -130,7 +130,7 @@ fn inherit_repeated_distribution(key: &str, list: &Value<'_>, repeated: u8, spli
             if key == "distribution" && read_distribution_level(&element) == Some(repeated) {
                 splice.replace(value.raw, "\"5\"");
             }
-            inherit_repeated_distribution(key, value, repeated, splice);
+            set_repeated_distribution_to_inherit(key, value, repeated, splice);
         }
     }
 }

@@ -45,53 +45,57 @@ fn check_event<'a>(document: &Value<'a>) -> Result<(), (IntakeError, &'a str)> {
     let event = document.get(WRAPPER).unwrap_or(document);
 
     // An index entry has the event's UUID and version, so publishing it would replace the real event.
-    if is_index_line(event) {
+    if is_event_index_entry(event) {
         let hint = "fetch the event itself, with /events/view/UUID or /events/restSearch without `metadata`";
-        return refuse("it is an event index entry, without the event's content", hint, document);
+        return fail_at_value("it is an event index entry, without the event's content", hint, document);
     }
 
     // If it is no event at all, say what it is instead.
     if let Err(error) = require_single_event(document) {
         return match &document.kind {
-            Kind::Scalar => refuse(&not_misp_error("it is a single value").to_string(), EXPORT_HINT, document),
+            Kind::Scalar => fail_at_value(&not_misp_error("it is a single value").to_string(), EXPORT_HINT, document),
             Kind::Object(members) if is_manifest(members) => {
-                refuse("it is the manifest of a MISP feed", "publish the feed's folder", document)
+                fail_at_value("it is the manifest of a MISP feed", "publish the feed's folder", document)
             }
-            _ => refuse(&error.to_string(), EXPORT_HINT, document),
+            _ => fail_at_value(&error.to_string(), EXPORT_HINT, document),
         };
     }
 
-    check_identity(event)
+    check_uuid_and_timestamp(event)
 }
 
 /// Fails with the token of `value` as the place of the error.
-fn refuse<'a>(cause: &str, hint: &'static str, value: &Value<'a>) -> Result<(), (IntakeError, &'a str)> {
+fn fail_at_value<'a>(cause: &str, hint: &'static str, value: &Value<'a>) -> Result<(), (IntakeError, &'a str)> {
     Err((IntakeError::new(cause, hint), value.raw))
 }
 
 /// Checks an event's UUID and timestamp. The hub fills in a missing one, but does not replace an invalid one.
-fn check_identity<'a>(event: &Value<'a>) -> Result<(), (IntakeError, &'a str)> {
+fn check_uuid_and_timestamp<'a>(event: &Value<'a>) -> Result<(), (IntakeError, &'a str)> {
     if is_blank(event.get("uuid")) && is_blank(event.get("info")) {
-        return refuse("the event has neither a `uuid` nor a title", "give it a title in `info`", event);
+        return fail_at_value("the event has neither a `uuid` nor a title", "give it a title in `info`", event);
     }
     if let Some(field) = event.get("uuid")
         && !is_blank(Some(field))
         && parse_uuid(field).is_none()
     {
-        return refuse("the event has an invalid `uuid`", "correct it, or remove it and the hub makes one", field);
+        return fail_at_value(
+            "the event has an invalid `uuid`",
+            "correct it, or remove it and the hub makes one",
+            field,
+        );
     }
     if let Some(field) = event.get("timestamp")
         && !is_blank(Some(field))
         && parse_seconds(field).is_none()
     {
         let hint = "write seconds since 1970, or remove it and the hub sets it";
-        return refuse("the event has an invalid `timestamp`", hint, field);
+        return fail_at_value("the event has an invalid `timestamp`", hint, field);
     }
     Ok(())
 }
 
 /// Whether this is an entry of MISP's event index, which has an event's metadata without its content.
-fn is_index_line(event: &Value<'_>) -> bool {
+fn is_event_index_entry(event: &Value<'_>) -> bool {
     if ["Attribute", "Object", "EventReport"].iter().any(|list| event.get(list).is_some()) {
         return false;
     }

@@ -107,7 +107,7 @@ impl<'n, 'a> Normaliser<'n, 'a> {
             if let Some(text) = text
                 && element.get(key).is_none()
             {
-                self.splice.prepend(element.raw, &format!("\"{key}\":\"{text}\","));
+                self.splice.insert_at_container_start(element.raw, &format!("\"{key}\":\"{text}\","));
             }
         }
     }

@@ -53,7 +53,7 @@ pub fn normalise(mut text: Vec<u8>, secret: Option<&[u8; 32]>) -> Result<Normali
     let mut lacks_timestamp = false;
 
     for_each_event(&text, &mut |document| {
-        splice.drop_until(document.raw, if count == 0 { "" } else { "," });
+        splice.replace_text_before_token(document.raw, if count == 0 { "" } else { "," });
         let event = document.get(WRAPPER).unwrap_or(document);
         lacks_timestamp |= scalars::is_blank(event.get("timestamp"));
         Normaliser::new(&mut splice, NormaliseScope::Whole, secret).normalise_event(event);

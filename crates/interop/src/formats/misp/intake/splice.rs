@@ -32,17 +32,17 @@ impl<'a> EditCollector<'a> {
 
     pub(super) fn replace(&mut self, token: &str, with: &str) {
         if token != with {
-            self.push(offset_in(self.text, token), token.len(), with);
+            self.record_edit(offset_in(self.text, token), token.len(), with);
         }
     }
 
-    pub(super) fn prepend(&mut self, container: &str, text: &str) {
-        self.push(offset_in(self.text, container) + 1, 0, text);
+    pub(super) fn insert_at_container_start(&mut self, container: &str, text: &str) {
+        self.record_edit(offset_in(self.text, container) + 1, 0, text);
     }
 
     /// Replaces the text between the last processed position and `token`.
-    pub(super) fn drop_until(&mut self, token: &str, with: &str) {
-        self.push(self.done, offset_in(self.text, token) - self.done, with);
+    pub(super) fn replace_text_before_token(&mut self, token: &str, with: &str) {
+        self.record_edit(self.done, offset_in(self.text, token) - self.done, with);
     }
 
     pub(super) fn keep_through(&mut self, token: &str) {
@@ -50,14 +50,14 @@ impl<'a> EditCollector<'a> {
     }
 
     pub(super) fn drop_rest(&mut self) {
-        self.push(self.done, self.text.len() - self.done, "");
+        self.record_edit(self.done, self.text.len() - self.done, "");
     }
 
     pub(super) fn finish(self) -> PendingEdits {
         self.edits
     }
 
-    fn push(&mut self, start: usize, removed: usize, with: &str) {
+    fn record_edit(&mut self, start: usize, removed: usize, with: &str) {
         debug_assert!(start >= self.done, "edits come in document order");
         self.done = start + removed;
         if removed > 0 || !with.is_empty() {

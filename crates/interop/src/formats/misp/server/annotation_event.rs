@@ -15,7 +15,7 @@ use std::ops::RangeInclusive;
 use cresset_protocol::ids::ObjectUuid;
 
 use super::fields::uuid_at;
-use super::number::derived_uuid;
+use super::number::derive_v8_uuid;
 use super::{Fields, IndexEntry};
 
 const PREFIX: [u8; 4] = [0xa2, 0x20, 0x7a, 0x7e];
@@ -29,23 +29,24 @@ pub fn is_annotation_event(uuid: &ObjectUuid) -> bool {
 
 /// The UUID range of the annotation events about one event, or of all annotation events.
 pub fn annotation_events(about: Option<&ObjectUuid>) -> RangeInclusive<ObjectUuid> {
-    let bound = |fill: u8| compose_uuid(about.map_or([fill; 5], |event| digest(&[&event.0])), [fill; 5]);
+    let bound =
+        |fill: u8| compose_uuid(about.map_or([fill; 5], |event| derive_five_byte_digest(&[&event.0])), [fill; 5]);
     bound(0)..=bound(u8::MAX)
 }
 
 /// The UUID of the annotation event of one organisation at one hub.
 pub fn annotation_event_uuid(about: &ObjectUuid, hub: &ObjectUuid, organisation: &ObjectUuid) -> ObjectUuid {
-    compose_uuid(digest(&[&about.0]), digest(&[&about.0, &hub.0, &organisation.0]))
+    compose_uuid(derive_five_byte_digest(&[&about.0]), derive_five_byte_digest(&[&about.0, &hub.0, &organisation.0]))
 }
 
 impl IndexEntry {
     /// The event that this one annotates, if it is an annotation event.
     pub fn annotated_event(&self) -> Option<ObjectUuid> {
-        annotated_event(&super::fields::uuid_of(&self.event)?, &self.event)
+        annotated_event_uuid(&super::fields::uuid_of(&self.event)?, &self.event)
     }
 }
 
-pub(super) fn annotated_event(uuid: &ObjectUuid, event: &Fields) -> Option<ObjectUuid> {
+pub(super) fn annotated_event_uuid(uuid: &ObjectUuid, event: &Fields) -> Option<ObjectUuid> {
     if is_annotation_event(uuid) { uuid_at(event, "extends_uuid") } else { None }
 }
 
@@ -54,8 +55,8 @@ fn compose_uuid([e, f, g, h, i]: [u8; 5], [j, k, l, m, n]: [u8; 5]) -> ObjectUui
     ObjectUuid([a, b, c, d, e, f, VERSION_BYTE, g, VARIANT_BYTE, h, i, j, k, l, m, n])
 }
 
-fn digest(parts: &[&[u8]]) -> [u8; 5] {
-    let [a, b, c, d, e, ..] = derived_uuid(parts).0;
+fn derive_five_byte_digest(parts: &[&[u8]]) -> [u8; 5] {
+    let [a, b, c, d, e, ..] = derive_v8_uuid(parts).0;
     [a, b, c, d, e]
 }
 

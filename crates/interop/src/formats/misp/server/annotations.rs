@@ -10,16 +10,16 @@ use std::collections::HashMap;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use serde_json::{Value, json};
 
-use super::annotation_event::annotated_event;
+use super::annotation_event::annotated_event_uuid;
 use super::element::add_label_tags;
 use super::fields::{uuid_at, uuid_of};
 use super::markings::ElementLabels;
-use super::tree::{pick_fields, scalar_to_string};
+use super::tree::{copy_selected_non_null_fields, scalar_to_string};
 use super::{Element, ElementKind, Fields, Organisation, ServedEvent, is_true, members_mut, portable_uuid};
 use crate::formats::misp::Distribution;
 use crate::values::timestamps::format_without_offset;
 
-pub(super) use incoming::raise_distribution;
+pub(super) use incoming::restore_lowered_distribution;
 pub use incoming::{AnnotationError, Annotator, NewAnnotation};
 
 /// An element that can be annotated.
@@ -44,11 +44,14 @@ impl AnnotationTarget {
         }
 
         fields.insert("Tag".into(), self.labels.all_tags().iter().map(|name| json!({ "name": name })).collect());
-        let level = self.labels.level();
+        let level = self.labels.distribution_level();
         let own = scalar_to_string(fields.get("distribution"));
         let is_group = own == "4" && level != Distribution::Organisation.to_level_string();
         let is_narrower = |other: &str| !other.is_empty() && *other < *level;
-        if !is_group && !is_narrower(&own) && !around.is_some_and(|around| is_narrower(&around.labels.level())) {
+        if !is_group
+            && !is_narrower(&own)
+            && !around.is_some_and(|around| is_narrower(&around.labels.distribution_level()))
+        {
             fields.insert("distribution".into(), level.into());
         }
     }
@@ -143,7 +146,7 @@ impl ServedEvent {
     /// The annotation target for one of this event's elements.
     pub fn target(&self, element: &Element<'_>) -> AnnotationTarget {
         let (kind, uuid) = element.path.last().copied().unwrap_or((ElementKind::Event, self.uuid));
-        let event = annotated_event(&self.uuid, &self.fields).unwrap_or(self.uuid);
+        let event = annotated_event_uuid(&self.uuid, &self.fields).unwrap_or(self.uuid);
         AnnotationTarget { kind, uuid, event, holder: self.uuid, labels: self.element_labels(element).clone() }
     }
 
@@ -177,7 +180,7 @@ impl ServedEvent {
             let creator = self.fields.get("Orgc").cloned().unwrap_or_default();
             let timestamp = scalar_to_string(self.fields.get("timestamp"));
             complete_analyst_fields(&mut fields, own.kind, (subject_kind, subject), &creator, &timestamp);
-            fields.insert("distribution".into(), own.labels.level().into());
+            fields.insert("distribution".into(), own.labels.distribution_level().into());
             subject
         };
 
@@ -291,7 +294,7 @@ pub fn new_annotation_event(
 
 /// The name and UUID of the `named` organisation, falling back to the sender.
 pub(super) fn resolve_creator(named: Option<&Value>, sender: &Organisation) -> Value {
-    let named = named.and_then(Value::as_object).map(|named| pick_fields(named, &["name", "uuid"]));
+    let named = named.and_then(Value::as_object).map(|named| copy_selected_non_null_fields(named, &["name", "uuid"]));
     match named.filter(|named| named.contains_key("name") && uuid_of(named).is_some()) {
         Some(named) => named.into(),
         None => json!({ "name": sender.name, "uuid": portable_uuid(&sender.uuid).hyphenated() }),

@@ -9,12 +9,12 @@ use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value as Json, json};
 use thiserror::Error;
 
-use super::annotations::{raise_distribution, resolve_creator};
+use super::annotations::{resolve_creator, restore_lowered_distribution};
 use super::fields::uuid_of;
 use super::galaxies::{TAG_PREFIX, copy_standalone};
-use super::number::derived_uuid;
+use super::number::derive_v8_uuid;
 use super::revision::{contains_text, for_each_element};
-use super::tree::{pick_fields, scalar_to_string};
+use super::tree::{copy_selected_non_null_fields, scalar_to_string};
 use super::values::strip_event_wrapper;
 use super::{
     ElementKind, Fields, Organisation, Revision, ServedEvent, is_true, members, members_mut, number_of, portable_uuid,
@@ -22,7 +22,7 @@ use super::{
 use crate::formats::format::ParseError;
 use crate::formats::misp::labels::tag_names;
 use crate::values::json::{Value, parse_large};
-use crate::values::labelling::is_restriction;
+use crate::values::labelling::is_stricter_than_green;
 
 const GALAXY: &str = ElementKind::Galaxy.key();
 const CLUSTER: &str = ElementKind::Cluster.key();
@@ -105,8 +105,8 @@ impl CustomCluster {
         let mut fields = Self::read_pushed_fields(input, sender, is_lowered)?;
         copy_analyst_data(input, pushed, &mut fields);
 
-        let cluster =
-            Self::from_fields(&pick_fields(galaxy, &GALAXY_FIELDS), fields).ok_or(ClusterError::Incomplete)?;
+        let cluster = Self::from_fields(&copy_selected_non_null_fields(galaxy, &GALAXY_FIELDS), fields)
+            .ok_or(ClusterError::Incomplete)?;
         if cluster.bytes > CLUSTER_BYTES_MAX { Err(ClusterError::TooLarge) } else { Ok(cluster) }
     }
 
@@ -119,12 +119,13 @@ impl CustomCluster {
         }
 
         // Copy only known fields, because the others are local to the sending server.
-        let mut fields = pick_fields(input, &CLUSTER_FIELDS);
-        raise_distribution(&mut fields, is_lowered);
+        let mut fields = copy_selected_non_null_fields(input, &CLUSTER_FIELDS);
+        restore_lowered_distribution(&mut fields, is_lowered);
         Self::remove_author_mailboxes(&mut fields);
 
         // Add the nested lists, filtered likewise, and the fields that the hub sets itself.
-        let elements = members(input, ELEMENTS).map(|element| Json::from(pick_fields(element, &["key", "value"])));
+        let elements = members(input, ELEMENTS)
+            .map(|element| Json::from(copy_selected_non_null_fields(element, &["key", "value"])));
         let relations = members(input, RELATIONS).map(|relation| read_pushed_relation(relation, &uuid, is_lowered));
         let assigned_fields = [
             ("tag_name", format!("{TAG_PREFIX}{type_name}=\"{}\"", scalar_to_string(input.get("uuid"))).into()),
@@ -191,7 +192,7 @@ impl CustomCluster {
         related
     }
 
-    fn is_related(&self) -> bool {
+    fn is_relation_target(&self) -> bool {
         scalar_to_string(self.fields.get(RELATED.0)) == RELATED.1
     }
 
@@ -199,7 +200,7 @@ impl CustomCluster {
     pub fn to_fields(&self) -> Fields {
         let mut fields = self.fields.clone();
         let number = |uuid: Option<ObjectUuid>| uuid.map_or(0, |uuid| number_of(&uuid)).to_string();
-        let mut galaxy = pick_fields(&self.galaxy, &GALAXY_FIELDS);
+        let mut galaxy = copy_selected_non_null_fields(&self.galaxy, &GALAXY_FIELDS);
         let galaxy_id = number(uuid_of(&self.galaxy));
         galaxy.insert("id".into(), galaxy_id.clone().into());
 
@@ -219,7 +220,7 @@ impl CustomCluster {
     }
 
     /// Adds the cluster to `galaxies`, unless they contain this version or a newer one.
-    fn insert_into(&self, galaxies: &mut Vec<Fields>) {
+    fn insert_if_absent_or_newer(&self, galaxies: &mut Vec<Fields>) {
         let is_same = |cluster: &Fields| uuid_of(cluster) == Some(self.uuid);
         let known =
             galaxies.iter_mut().flat_map(|galaxy| members_mut(galaxy, CLUSTER)).find(|cluster| is_same(cluster));
@@ -262,7 +263,7 @@ impl ServedEvent {
         let custom = found.iter().filter_map(|element| {
             let uuid = element.uuid()?;
             let mut fields = copy_standalone(self, element.fields, &uuid, &[]);
-            fields.insert("distribution".into(), self.element_labels(element).level().into());
+            fields.insert("distribution".into(), self.element_labels(element).distribution_level().into());
             fields.entry("Orgc").or_insert_with(|| self.fields.get("Orgc").cloned().unwrap_or_default());
             CustomCluster::from_fields(element.parent?, fields)
         });
@@ -296,7 +297,7 @@ impl Revision {
         let mut embedder = ClusterEmbedder { pushed, bytes: 0, embedded: HashSet::new(), targets: HashMap::new() };
         for_each_taggable(document, &mut |(kind, uuid), element| {
             let earlier_clusters = attached.remove(&(kind, uuid)).unwrap_or_default();
-            if let Some(galaxies) = embedder.update_galaxies(element, &earlier_clusters) {
+            if let Some(galaxies) = embedder.build_updated_galaxies(element, &earlier_clusters) {
                 self.update(kind, uuid, Fields::from_iter([(GALAXY.to_owned(), json!(galaxies))]));
             }
         })
@@ -311,7 +312,7 @@ fn find_attached_clusters(document: &[u8]) -> Result<AttachedClusters, ParseErro
     for_each_taggable(document, &mut |key, element| {
         let tags: Vec<String> = tag_names(element).collect();
         for galaxy in read_galaxies(element).unwrap_or_default() {
-            let is_attached = |cluster: &CustomCluster| tags.contains(&cluster.tag) || cluster.is_related();
+            let is_attached = |cluster: &CustomCluster| tags.contains(&cluster.tag) || cluster.is_relation_target();
             attached.entry(key).or_default().extend(custom_clusters(&galaxy).filter(is_attached));
         }
     })?;
@@ -331,7 +332,7 @@ struct ClusterEmbedder<'p> {
 
 impl ClusterEmbedder<'_> {
     /// Returns an element's galaxies with the clusters of its tags embedded, if that changes them.
-    fn update_galaxies(&mut self, element: &Value<'_>, earlier: &[CustomCluster]) -> Option<Vec<Fields>> {
+    fn build_updated_galaxies(&mut self, element: &Value<'_>, earlier: &[CustomCluster]) -> Option<Vec<Fields>> {
         let tags: Vec<String> = tag_names(element).filter(|tag| tag.starts_with(TAG_PREFIX)).collect();
         if tags.is_empty() && earlier.is_empty() {
             return None;
@@ -339,16 +340,16 @@ impl ClusterEmbedder<'_> {
 
         let original = read_galaxies(element)?;
         let mut galaxies = original.clone();
-        self.embed_tagged(&tags, earlier, &mut galaxies);
+        self.sync_clusters_with_tags(&tags, earlier, &mut galaxies);
         self.embed_related(&tags, earlier, &mut galaxies);
         (galaxies != original).then_some(galaxies)
     }
 
     /// Gives an element's `galaxies` the newest cluster for each of its `tags`, and removes its other `earlier` clusters.
-    fn embed_tagged(&mut self, tags: &[String], earlier: &[CustomCluster], galaxies: &mut Vec<Fields>) {
+    fn sync_clusters_with_tags(&mut self, tags: &[String], earlier: &[CustomCluster], galaxies: &mut Vec<Fields>) {
         for cluster in earlier {
-            if tags.contains(&cluster.tag) && !cluster.is_related() {
-                cluster.insert_into(galaxies);
+            if tags.contains(&cluster.tag) && !cluster.is_relation_target() {
+                cluster.insert_if_absent_or_newer(galaxies);
             } else {
                 remove_cluster(galaxies, cluster);
             }
@@ -360,7 +361,7 @@ impl ClusterEmbedder<'_> {
             let is_update = earlier.iter().any(|known| known.uuid == cluster.uuid);
             if is_first_copy || is_update || self.bytes < COPIES_BYTES_MAX {
                 self.bytes += cluster.bytes;
-                cluster.insert_into(galaxies);
+                cluster.insert_if_absent_or_newer(galaxies);
             }
         }
     }
@@ -379,7 +380,7 @@ impl ClusterEmbedder<'_> {
                 let copies = earlier_copy.into_iter().chain(pushed_copy.as_deref());
                 for cluster in copies.filter(|cluster| !tags.contains(&cluster.tag)) {
                     self.bytes += cluster.bytes;
-                    cluster.to_related_copy(&level).insert_into(galaxies);
+                    cluster.to_related_copy(&level).insert_if_absent_or_newer(galaxies);
                 }
             }
         }
@@ -389,13 +390,13 @@ impl ClusterEmbedder<'_> {
 /// Reads one relation of a pushed `cluster`.
 fn read_pushed_relation(input: &Fields, cluster: &ObjectUuid, is_lowered: bool) -> Json {
     // MISP gives relations no UUID, and a hub needs one to find their marking again.
-    let target = Json::from(pick_fields(input, RELATION_FIELDS.split_at(2).0)).to_string();
-    let uuid = portable_uuid(&derived_uuid(&[b"relation", &cluster.0, target.as_bytes()]));
+    let target = Json::from(copy_selected_non_null_fields(input, RELATION_FIELDS.split_at(2).0)).to_string();
+    let uuid = portable_uuid(&derive_v8_uuid(&[b"relation", &cluster.0, target.as_bytes()]));
 
-    let mut relation = pick_fields(input, &RELATION_FIELDS);
+    let mut relation = copy_selected_non_null_fields(input, &RELATION_FIELDS);
     relation.insert("uuid".into(), uuid.hyphenated().into());
     relation.insert("default".into(), false.into());
-    raise_distribution(&mut relation, is_lowered);
+    restore_lowered_distribution(&mut relation, is_lowered);
     Json::from(relation)
 }
 
@@ -406,7 +407,7 @@ fn custom_clusters(galaxy: &Fields) -> impl Iterator<Item = CustomCluster> {
 /// The distribution of a cluster or relation, if nothing keeps it within the community.
 fn shareable_distribution(element: &Fields) -> Option<String> {
     let is_restricted = is_true(element.get("local"))
-        || members(element, "Tag").any(|tag| is_restriction(&scalar_to_string(tag.get("name"))));
+        || members(element, "Tag").any(|tag| is_stricter_than_green(&scalar_to_string(tag.get("name"))));
     Some(scalar_to_string(element.get("distribution")))
         .filter(|level| !is_restricted && ["2", "3"].contains(&level.as_str()))
 }

@@ -28,7 +28,7 @@ pub(super) fn conform_event(event: &mut Fields) {
 }
 
 /// Normalises `Tag` to a list of objects with a `name`, unwrapping `{"Tag": ..}` and wrapping bare strings.
-pub(super) fn conform_tags(element: &mut Fields) {
+pub(super) fn normalise_tag_list(element: &mut Fields) {
     for tag in element.get_mut("Tag").and_then(Value::as_array_mut).into_iter().flatten() {
         if tag.is_string() {
             *tag = json!({ "name": tag.take() });
@@ -51,12 +51,12 @@ fn repair_element(element: &mut Fields, kind: RecordSchema, timestamp: u64) -> b
     // Repair each field by its rule, descending into nested records.
     let mut is_usable = true;
     for (key, rule) in kind.rules() {
-        is_usable &= apply_rule(element, key, *rule, timestamp);
+        is_usable &= repair_member_by_rule(element, key, *rule, timestamp);
     }
 
     // Some rules concern several fields together.
     match kind {
-        RecordSchema::Attribute => repair_type(element),
+        RecordSchema::Attribute => repair_type_and_category(element),
         // A relation needs its cluster's UUID as its source.
         RecordSchema::Cluster if element.get("uuid").is_none_or(|uuid| uuid == "") => {
             replace_field(element, "GalaxyClusterRelation", None);
@@ -76,9 +76,9 @@ fn remove_reserved_fields(element: &mut Fields, kind: RecordSchema) {
 }
 
 /// Repairs one field, list or nested record. Returns whether the element stays usable.
-fn apply_rule(element: &mut Fields, key: &str, rule: FieldRule, timestamp: u64) -> bool {
+fn repair_member_by_rule(element: &mut Fields, key: &str, rule: FieldRule, timestamp: u64) -> bool {
     match rule {
-        FieldRule::List(RecordSchema::Tag) => conform_tags(element),
+        FieldRule::List(RecordSchema::Tag) => normalise_tag_list(element),
         FieldRule::List(member_kind) => repair_list(element, key, member_kind, timestamp),
         FieldRule::One(inner_kind) => match element.get_mut(key) {
             None => {}
@@ -97,7 +97,7 @@ fn repair_list(element: &mut Fields, key: &str, kind: RecordSchema, timestamp: u
         |member: &mut Value| !member.as_object_mut().is_some_and(|member| repair_element(member, kind, timestamp));
     let unusable: Vec<Value> = members.extract_if(.., is_unusable).collect();
     if !unusable.is_empty() {
-        keep_original(element, key, unusable.into());
+        record_original_value(element, key, unusable.into());
     }
 }
 
@@ -176,8 +176,8 @@ fn choose_repair(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRepair 
             FieldRepair::valid_or(text.is_some_and(is_template_name), FieldRepair::replace_with("unknown"))
         }
         FieldRule::Base64 => FieldRepair::valid_or(text.is_some_and(is_base64), Replaced(None)),
-        FieldRule::Model => FieldRepair::valid_or(text.is_some_and(schema::is_model), Replaced(None)),
-        FieldRule::RequiredModel => FieldRepair::valid_or(text.is_some_and(schema::is_model), Unusable),
+        FieldRule::Model => FieldRepair::valid_or(text.is_some_and(schema::accepts_analyst_data), Replaced(None)),
+        FieldRule::RequiredModel => FieldRepair::valid_or(text.is_some_and(schema::accepts_analyst_data), Unusable),
 
         // Flags and numbers.
         FieldRule::Flag => FieldRepair::valid_or(value.is_boolean(), Converted(is_true(Some(value)).into())),
@@ -208,10 +208,10 @@ fn choose_time_repair(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRe
             None => FieldRepair::replace_with(&timestamp.to_string()),
         },
         FieldRule::Date => match text.and_then(|text| text.get(..10)) {
-            Some(day) if timestamps::is_iso(day) => FieldRepair::respell(value, day.to_owned()),
+            Some(day) if timestamps::is_portable_iso_8601(day) => FieldRepair::respell(value, day.to_owned()),
             _ => FieldRepair::replace_with(&timestamps::format_utc_date(timestamp)),
         },
-        FieldRule::Seen if text.is_some_and(timestamps::is_iso) => Valid,
+        FieldRule::Seen if text.is_some_and(timestamps::is_portable_iso_8601) => Valid,
         FieldRule::Seen => Replaced(Some(timestamps::parse_event_time(value).map(timestamps::format_iso_time).into())),
         FieldRule::LocalTime if text.is_some_and(timestamps::is_local_time) => Valid,
         FieldRule::LocalTime => {
@@ -222,13 +222,14 @@ fn choose_time_repair(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRe
 }
 
 /// Gives an attribute a type and a category that MISP knows.
-fn repair_type(attribute: &mut Fields) {
+fn repair_type_and_category(attribute: &mut Fields) {
     let text = |key: &str| attribute.get(key).and_then(Value::as_str).unwrap_or_default();
     let stated = text("type");
     let has_category = is_category(text("category"));
 
-    let is_usable =
-        |name: &str| default_category(name).is_some() && (name != "datetime" || timestamps::is_iso(text("value")));
+    let is_usable = |name: &str| {
+        default_category(name).is_some() && (name != "datetime" || timestamps::is_portable_iso_8601(text("value")))
+    };
     let replacement = (!is_usable(stated)).then(|| {
         let spellings = [stated.trim().to_lowercase(), stated.trim().to_uppercase()];
         spellings.into_iter().find(|name| is_usable(name)).unwrap_or_else(|| "other".to_owned())
@@ -249,11 +250,11 @@ fn replace_field(element: &mut Fields, key: &str, value: Option<Value>) {
         None => element.remove(key),
     };
     if let Some(original) = original.filter(|original| !original.is_null()) {
-        keep_original(element, key, original);
+        record_original_value(element, key, original);
     }
 }
 
-fn keep_original(element: &mut Fields, key: &str, original: Value) {
+fn record_original_value(element: &mut Fields, key: &str, original: Value) {
     match element.get_mut(ORIGINAL) {
         Some(Value::Object(originals)) => drop(originals.insert(key.to_owned(), original)),
         _ => drop(element.insert(ORIGINAL.to_owned(), Fields::from_iter([(key.to_owned(), original)]).into())),

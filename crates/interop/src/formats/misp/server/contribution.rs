@@ -8,7 +8,7 @@ use serde_json::json;
 use super::Organisation;
 use super::draft::STANDING;
 use super::new_elements::NewElementWriter;
-use super::number::new_uuid;
+use super::number::derive_v4_uuid;
 use super::raw_writer::RawJsonWriter;
 use super::values::{read_timestamp, strip_event_wrapper, uuid_of};
 use crate::formats::format::ParseError;
@@ -74,7 +74,7 @@ impl Contribution {
         // Decide the fields that the server sets.
         let uuid = match event.get("uuid") {
             Some(_) => uuid_of(event).ok_or(ParseError::NoUuid("event"))?,
-            None => new_uuid(&[b"event", &uuid_seed.0]),
+            None => derive_v4_uuid(&[b"event", &uuid_seed.0]),
         };
         let timestamp = read_timestamp(event).filter(|timestamp| (1..now.0).contains(timestamp)).unwrap_or(now.0);
         let creator = creator.choose_replacement(event);

@@ -17,7 +17,7 @@ use super::{
     text_field,
 };
 use attributes::AttributeCriteria;
-use parameters::{FlagFilter, TimeFilter, UNSUPPORTED, is_on, passes_filter, read_terms};
+use parameters::{FlagFilter, TimeFilter, UNSUPPORTED, is_parameter_enabled, passes_filter, read_terms};
 
 pub use order::{ResultOrder, SortKey};
 pub use parameters::{Page, RestSearchScope, refuse_unknown};
@@ -61,8 +61,8 @@ struct EventCriteria {
 
 impl EventCriteria {
     fn matches_identity(&self, event: &Fields) -> bool {
-        matches_any_name(&self.id, Some(event))
-            && matches_any_name(&self.organisation, event.get("Orgc").and_then(Value::as_object))
+        matches_id_uuid_or_name(&self.id, Some(event))
+            && matches_id_uuid_or_name(&self.organisation, event.get("Orgc").and_then(Value::as_object))
             && passes_filter(&self.uuid, [text_field(event, "uuid")])
             && passes_filter(&self.extends, [text_field(event, "extends_uuid")])
     }
@@ -88,7 +88,7 @@ impl EventCriteria {
 }
 
 /// Whether an event or organisation passes `filter` by its ID, legacy ID, UUID or name.
-fn matches_any_name(filter: &Option<FilterTerms>, element: Option<&Fields>) -> bool {
+fn matches_id_uuid_or_name(filter: &Option<FilterTerms>, element: Option<&Fields>) -> bool {
     let Some(filter) = filter else { return true };
     let legacy_id = element.and_then(uuid_of).map(|uuid| legacy_number_of(&uuid).to_string());
     let names = ["id", "uuid", "name"].into_iter().filter_map(|key| element?.get(key)?.as_str());
@@ -131,7 +131,7 @@ impl SearchCriteria {
         now: u64,
     ) -> Result<Self, CriteriaError> {
         // Ignoring a filter would return too many results, so refuse it.
-        if let Some(field) = UNSUPPORTED.into_iter().find(|field| query.get(*field).is_some_and(is_on)) {
+        if let Some(field) = UNSUPPORTED.into_iter().find(|field| query.get(*field).is_some_and(is_parameter_enabled)) {
             return Err(CriteriaError::Unsupported(field));
         }
 
@@ -143,7 +143,7 @@ impl SearchCriteria {
         }
 
         let metadata = is_true(query.get("metadata"));
-        let page = parameters::read_page(query)?;
+        let page = parameters::parse_pagination(query)?;
         Ok(Self { event, attribute, metadata, page, order: ResultOrder::read(query, scope)? })
     }
 
@@ -234,7 +234,7 @@ impl SearchCriteria {
 
     /// Whether the search is [plain](Self::is_plain), and `uuid` does not single out attributes of this event.
     pub fn is_plain_for(&self, event: &ObjectUuid) -> bool {
-        self.is_plain() && self.attribute.selects_all_of(&event.hyphenated())
+        self.is_plain() && self.attribute.uuid_filter_selects_whole_event(&event.hyphenated())
     }
 
     /// Whether an attribute matches a [plain](Self::is_plain_for) search.
@@ -252,7 +252,7 @@ impl SearchCriteria {
 
     /// Whether an attribute passes the type and category filters.
     pub fn accept_type(&self, attribute: &Fields) -> bool {
-        self.attribute.matches_type(attribute)
+        self.attribute.matches_type_and_category(attribute)
     }
 
     /// Whether an attribute is kept in a matching event or object. As in MISP, `deleted`, `to_ids` and excluded tags remove

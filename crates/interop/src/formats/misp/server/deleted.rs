@@ -98,12 +98,14 @@ pub fn forget_all(document: &[u8], now: UnixSeconds) -> Result<Vec<u8>, ParseErr
     let mut out = RawJsonWriter::begin_event();
     out.write_text_field("info", DELETED);
     out.write_text_field("timestamp", &now.to_string());
-    let remaining = event.fields().filter(|(key, _)| EVENT.contains(key) || is_label(key) || DELETABLE.contains(key));
+    let remaining = event
+        .fields()
+        .filter(|(key, _)| EVENT.contains(key) || is_distribution_or_tag_key(key) || DELETABLE.contains(key));
     remaining.for_each(|(key, value)| write_field(key, value, ChildDeletion::GoesAt(now), &mut out));
     Ok(out.end_event().finish())
 }
 
-fn is_label(key: &str) -> bool {
+fn is_distribution_or_tag_key(key: &str) -> bool {
     REACH.contains(&key) || TAG_KEYS.contains(&key)
 }
 
@@ -125,16 +127,16 @@ fn write_field(key: &str, value: &Value<'_>, content: ChildDeletion<'_>, out: &m
     out.write_key(key);
     match value.kind {
         Kind::Array(_) | Kind::Long(_) if DELETABLE.contains(&key) || REFERRING.contains(&key) => {
-            out.open('[');
-            value.members().for_each(|member| write_member(key, &member, content, out));
-            out.close(']');
+            out.write_opening_bracket('[');
+            value.members().for_each(|member| write_member_erasing_deleted(key, &member, content, out));
+            out.write_closing_bracket(']');
         }
         _ => out.write_value(value.raw),
     }
 }
 
 /// Writes one member of `list`, erasing its content if it or its parent is deleted.
-fn write_member(list: &str, member: &Value<'_>, deletion: ChildDeletion<'_>, out: &mut RawJsonWriter) {
+fn write_member_erasing_deleted(list: &str, member: &Value<'_>, deletion: ChildDeletion<'_>, out: &mut RawJsonWriter) {
     let ChildDeletion::Stays(deleted_uuids) = deletion else {
         return write_deleted_member(list, member, deletion, out);
     };
@@ -147,19 +149,19 @@ fn write_member(list: &str, member: &Value<'_>, deletion: ChildDeletion<'_>, out
 
     // A reference embeds a copy of its target, which would reveal what was deleted.
     let refers_to_deleted = embedded_uuids(member).any(|uuid| deleted_uuids.contains(&uuid));
-    out.open('{');
+    out.write_opening_bracket('{');
     for (key, value) in member.fields() {
         if refers_to_deleted && COPIES.contains(&key) {
             continue;
         }
         write_field(key, value, deletion, out);
     }
-    out.close('}');
+    out.write_closing_bracket('}');
 }
 
 /// Writes only the identity and labels of a deleted member of `list`, with placeholders for its content.
 fn write_deleted_member(list: &str, member: &Value<'_>, deletion: ChildDeletion<'_>, out: &mut RawJsonWriter) {
-    out.open('{');
+    out.write_opening_bracket('{');
     for (key, value) in member.fields() {
         let is_object_structure = list == "Object" && (key == "Attribute" || TEMPLATE.contains(&key));
         if key == "timestamp"
@@ -168,7 +170,7 @@ fn write_deleted_member(list: &str, member: &Value<'_>, deletion: ChildDeletion<
             // MISP ignores an element that is not newer than its copy.
             let previous = value.text_or_number().and_then(|text| text.parse::<u64>().ok()).unwrap_or_default();
             out.write_text_field(key, &now.0.max(previous.saturating_add(1)).to_string());
-        } else if IDENTITY.contains(&key) || is_label(key) || is_object_structure {
+        } else if IDENTITY.contains(&key) || is_distribution_or_tag_key(key) || is_object_structure {
             write_field(key, value, deletion, out);
         }
     }
@@ -176,7 +178,7 @@ fn write_deleted_member(list: &str, member: &Value<'_>, deletion: ChildDeletion<
     for (key, value) in nothing_said(list) {
         out.write_field(&key, &value.to_string());
     }
-    out.close('}');
+    out.write_closing_bracket('}');
 }
 
 #[cfg(test)]

@@ -79,11 +79,11 @@ impl ElementAddition {
     fn write_update(elements: &[Value<'_>], list: ElementKind, mut element_writer: NewElementWriter) -> Vec<u8> {
         let mut out = RawJsonWriter::begin_event();
         out.write_key(list.key());
-        out.open('[');
+        out.write_opening_bracket('[');
         for element in elements {
-            element_writer.write(element, &mut out);
+            element_writer.write_with_uuids_and_timestamps(element, &mut out);
         }
-        out.close(']');
+        out.write_closing_bracket(']');
         out.end_event().finish()
     }
 }
@@ -162,7 +162,7 @@ impl Element<'_> {
     /// The new fields are not a strict JSON object.
     pub fn change(&self, edit: ElementEdit<'_>) -> Result<Vec<u8>, ParseError> {
         let mut out = RawJsonWriter::begin_event();
-        self.open_path(&mut out);
+        self.write_ancestor_openings(&mut out);
 
         match edit {
             ElementEdit::Fields(body) => self.write_changed_fields(body, &mut out)?,
@@ -172,18 +172,18 @@ impl Element<'_> {
         }
 
         for _ in &self.path {
-            out.close('}');
-            out.close(']');
+            out.write_closing_bracket('}');
+            out.write_closing_bracket(']');
         }
         Ok(out.end_event().finish())
     }
 
     /// Opens each list and element on the way down to this one, since an update has the shape of the event.
-    fn open_path(&self, out: &mut RawJsonWriter) {
+    fn write_ancestor_openings(&self, out: &mut RawJsonWriter) {
         for (list, uuid) in &self.path {
             out.write_key(list.key());
-            out.open('[');
-            out.open('{');
+            out.write_opening_bracket('[');
+            out.write_opening_bracket('{');
             out.write_text_field("uuid", &uuid.hyphenated());
             let is_ancestor = self.path.last().is_some_and(|last| *last != (*list, *uuid));
             if is_ancestor {

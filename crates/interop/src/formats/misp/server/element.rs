@@ -3,10 +3,10 @@
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
-use super::conform::conform_tags;
+use super::conform::normalise_tag_list;
 use super::fields::{uuid_at, uuid_of};
 use super::markings::{ElementLabels, EventLabels};
-use super::number::{Numbering, derived_uuid, number_of_name};
+use super::number::{Numbering, derive_v8_uuid, number_of_name};
 use super::{Fields, members_mut};
 
 /// The context that an element inherits from its event and object.
@@ -60,7 +60,7 @@ fn complete_common_fields<'m>(
     let labels = markings.get_for_attribute_or_object(own_uuid.as_ref());
     let uuid = own_uuid.unwrap_or_else(|| {
         let content = Value::Object(element.clone()).to_string();
-        derived_uuid(&[b"element", &parent.event.0, content.as_bytes()])
+        derive_v8_uuid(&[b"element", &parent.event.0, content.as_bytes()])
     });
 
     set_local_fields(element, uuid, labels, parent);
@@ -77,7 +77,7 @@ fn set_local_fields(element: &mut Fields, uuid: ObjectUuid, labels: &ElementLabe
         ("uuid", uuid.hyphenated().into()),
         ("id", parent.numbering.number_of(&uuid).to_string().into()),
         ("event_id", parent.event_id.to_string().into()),
-        ("distribution", labels.level_inside(parent.labels).into()),
+        ("distribution", labels.distribution_level_within_parent(parent.labels).into()),
         ("sharing_group_id", "0".into()),
     ];
     element.extend(overrides.map(|(key, value)| (key.to_owned(), value)));
@@ -99,7 +99,7 @@ fn set_common_defaults(element: &mut Fields, parent: &ElementContext<'_>) {
 
 /// Adds a tag for each label that a client would otherwise miss, and fills in tag defaults. `event` is `None` for the event itself.
 pub(super) fn add_label_tags(element: &mut Fields, labels: &ElementLabels, event: Option<&ElementLabels>) {
-    conform_tags(element);
+    normalise_tag_list(element);
     let has_list = element.contains_key("Tag");
     let tags = element.entry("Tag").or_insert_with(|| Value::Array(Vec::new()));
     let Some(tags) = tags.as_array_mut() else { return };
@@ -134,7 +134,8 @@ fn find_missing_labels<'l>(
         // TLP 1.0 called CLEAR "white".
         let is_present =
             own_tags.contains(&label.as_str()) || (label == "tlp:clear" && own_tags.contains(&"tlp:white"));
-        let is_needed = !is_inherited(label, event) || repeated.iter().any(|prefix| has_prefix(label, prefix));
+        let is_needed =
+            !is_inherited(label, event) || repeated.iter().any(|prefix| has_prefix_ignoring_case(label, prefix));
         if is_needed && !is_present {
             missing.push(label.as_str());
         }
@@ -157,8 +158,8 @@ fn list_schemes_to_repeat(
     event: Option<&ElementLabels>,
 ) -> &'static [&'static str] {
     let has_own = |prefix: &str| {
-        own_tags.iter().any(|name| has_prefix(name, prefix))
-            || labels.tags.iter().any(|label| has_prefix(label, prefix) && !is_inherited(label, event))
+        own_tags.iter().any(|name| has_prefix_ignoring_case(name, prefix))
+            || labels.tags.iter().any(|label| has_prefix_ignoring_case(label, prefix) && !is_inherited(label, event))
     };
 
     // Clients prefer an element's own label to the event's, even if it is wider. Some drop the event's TLP for any
@@ -172,7 +173,7 @@ fn list_schemes_to_repeat(
     }
 }
 
-fn has_prefix(tag: &str, prefix: &str) -> bool {
+fn has_prefix_ignoring_case(tag: &str, prefix: &str) -> bool {
     tag.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix))
 }
 

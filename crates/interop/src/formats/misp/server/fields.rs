@@ -17,7 +17,7 @@ pub(super) fn uuid_at(element: &Fields, key: &str) -> Option<ObjectUuid> {
 }
 
 /// The value itself if it is an object, or the objects in it if it is an array.
-pub(super) fn objects_in(value: &mut Value) -> impl Iterator<Item = &mut Fields> {
+pub(super) fn json_objects_mut(value: &mut Value) -> impl Iterator<Item = &mut Fields> {
     let values = match value {
         Value::Array(members) => members.as_mut_slice(),
         one => std::slice::from_mut(one),

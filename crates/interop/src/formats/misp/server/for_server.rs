@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::element::set_defaults;
 use super::fields::uuid_of;
 use super::markings::{ElementLabels, EventLabels};
-use super::number::derived_uuid;
+use super::number::derive_v8_uuid;
 use super::portable::{make_uuids_portable, portable_uuid};
 use super::served_event::GroupDescriptions;
 use super::{DELETABLE, Fields, ServedEvent, is_true, members, members_mut, retain_members, text_field};
@@ -26,7 +26,7 @@ impl ServedEvent {
         }
         fields.insert("CryptographicKey".into(), Value::Array(Vec::new()));
 
-        members_mut(fields, "Object").for_each(complete_template);
+        members_mut(fields, "Object").for_each(add_required_template_fields);
         for report in members_mut(fields, "EventReport") {
             complete_report_distribution(report, markings);
         }
@@ -53,14 +53,14 @@ impl ServedEvent {
         if let Some(group) = group {
             restore.set_group(&mut self.fields, group);
         }
-        restore.restore_children(&mut self.fields, group);
+        restore.restore_descendant_sharing_groups(&mut self.fields, group);
     }
 }
 
 /// Gives a report without a distribution that of its marking, or the narrowest if that is unknown.
 fn complete_report_distribution(report: &mut Fields, markings: &EventLabels) {
     let level = match uuid_of(report).and_then(|uuid| markings.find_by_uuid(&uuid)) {
-        Some(labels) => labels.level_inside(markings.container()),
+        Some(labels) => labels.distribution_level_within_parent(markings.container()),
         None => Distribution::Organisation.to_level_string(),
     };
     set_defaults(report, [("distribution", level.into())]);
@@ -81,8 +81,8 @@ pub(super) fn remove_attribute_timestamps(object: &mut Fields) {
 }
 
 /// Adds the fields without which MISP drops an object.
-fn complete_template(object: &mut Fields) {
-    let template = derived_uuid(&[b"template", text_field(object, "name").as_bytes()]).hyphenated();
+fn add_required_template_fields(object: &mut Fields) {
+    let template = derive_v8_uuid(&[b"template", text_field(object, "name").as_bytes()]).hyphenated();
     set_defaults(
         object,
         [("meta-category", "misc".into()), ("template_uuid", template.into()), ("template_version", "1".into())],
@@ -116,13 +116,13 @@ impl GroupRestorer<'_> {
     }
 
     /// Restores the groups of all elements below `parent`.
-    fn restore_children(&self, parent: &mut Fields, parent_group: Option<GroupId>) {
+    fn restore_descendant_sharing_groups(&self, parent: &mut Fields, parent_group: Option<GroupId>) {
         for (list, value) in parent {
             let Value::Array(members) = value else { continue };
             for element in members.iter_mut().filter_map(Value::as_object_mut) {
                 let group = self.find_member_group(list, element);
                 self.restore_distribution(element, group, parent_group);
-                self.restore_children(element, group.or(parent_group));
+                self.restore_descendant_sharing_groups(element, group.or(parent_group));
             }
         }
     }

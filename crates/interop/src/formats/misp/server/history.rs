@@ -218,7 +218,7 @@ impl EventHistory {
         for portion in portions {
             let mut portion = portion?;
             mark_removed_tags(&mut portion.fields, &self.event_tags);
-            self.write_elements(&mut portion.fields, &mut next_list, &mut document)?;
+            self.write_elements_and_tombstones(&mut portion.fields, &mut next_list, &mut document)?;
 
             // Only the event-level fields are left in the portion.
             document.add(portion)?;
@@ -232,7 +232,7 @@ impl EventHistory {
     ///
     /// Elements arrive in the order of `CONTENT`, and a list cannot be reopened. So the tombstones of a list are
     /// written just before the first element of that list or of a later one.
-    fn write_elements(
+    fn write_elements_and_tombstones(
         &self,
         portion: &mut Fields,
         next_list: &mut usize,

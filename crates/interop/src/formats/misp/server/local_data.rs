@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::fields::objects_in;
+use super::fields::json_objects_mut;
 use super::{Fields, ServedEvent, is_true};
 use crate::formats::misp::schema::is_server_local_field;
 
@@ -26,7 +26,7 @@ fn remove_local_data(fields: &mut Fields) {
             Value::Array(members) if LABELS.contains(&key.as_str()) => members.retain(|label| !is_unexported(label)),
             _ => {}
         }
-        objects_in(value).for_each(remove_local_data);
+        json_objects_mut(value).for_each(remove_local_data);
     }
 }
 

@@ -7,7 +7,7 @@ use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::units::Units;
 
-use super::restricted_parts::restrict_by_parts;
+use super::restricted_parts::tighten_markings_from_parts;
 use crate::formats::misp::{Distribution, MispReceiver, write_labels};
 use crate::values::labelling::condition_tags;
 
@@ -26,7 +26,7 @@ impl ElementLabels {
     }
 
     /// The MISP distribution level. Groups of hubs do not exist in MISP, so their content stays with the reader's organisation.
-    pub(super) fn level(&self) -> String {
+    pub(super) fn distribution_level(&self) -> String {
         match self.distribution {
             Distribution::SharingGroup(_) => Distribution::Organisation.to_level_string(),
             other => other.to_level_string(),
@@ -44,13 +44,17 @@ impl ElementLabels {
 
     /// Whether these labels are at least as strict as `other`.
     pub(super) fn is_at_least_as_strict_as(&self, other: &Self) -> bool {
-        self.all_tags() == other.all_tags() && self.level() <= other.level()
+        self.all_tags() == other.all_tags() && self.distribution_level() <= other.distribution_level()
             || self.marking.merge(&other.marking) == self.marking
     }
 
     /// The distribution level inside the parent `around`: "inherit" if both levels are equal.
-    pub(super) fn level_inside(&self, around: &Self) -> String {
-        if self.level() == around.level() { Distribution::Inherit.to_level_string() } else { self.level() }
+    pub(super) fn distribution_level_within_parent(&self, around: &Self) -> String {
+        if self.distribution_level() == around.distribution_level() {
+            Distribution::Inherit.to_level_string()
+        } else {
+            self.distribution_level()
+        }
     }
 }
 
@@ -91,7 +95,7 @@ impl EventLabels {
         }
 
         // MISP cannot label a title, comment or tag separately, so a restricted one restricts its whole element.
-        let event = restrict_by_parts(units, container, &mut elements, &mut others, &mut nameless);
+        let event = tighten_markings_from_parts(units, container, &mut elements, &mut others, &mut nameless);
         Self::from_markings(&event, &nameless, &elements, &others)
     }
 

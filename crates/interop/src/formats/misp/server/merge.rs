@@ -13,12 +13,12 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use serde_json::Value as Json;
 use thiserror::Error;
 
-use change::{SenderView, apply_tag_changes, is_change};
+use change::{SenderView, apply_tag_changes, replaces_stored_value};
 use members::{IncomingMembers, ServedMembers};
 
 use super::ServedEvent;
 use super::new_elements::{NewElementWriter, is_element_list};
-use super::packed::{LISTS, PackedEvent, PackedServedEvent, reparse};
+use super::packed::{LISTS, PackedEvent, PackedServedEvent, reparse_with_list_members};
 use super::raw_writer::RawJsonWriter;
 use super::values::read_timestamp;
 use crate::formats::format::ParseError;
@@ -88,7 +88,7 @@ pub fn merge(
     sender: UpdateSender<'_>,
     context: MergeContext,
 ) -> Result<MergedEvent, MergeError> {
-    let (merged, out) = merge_into_tokens(document, change, sender, None, context)?;
+    let (merged, out) = merge_update_if_newer(document, change, sender, None, context)?;
     Ok(MergedEvent { document: out.finish(), ..merged })
 }
 
@@ -102,7 +102,7 @@ pub fn merge_packed(
 ) -> Result<MergedEvent, MergeError> {
     let sender = if is_push { UpdateSender::Server(shown.outline()) } else { UpdateSender::Client(shown.outline()) };
     let (merged, out) =
-        merge_into_tokens(stored.outline(), &change, sender, Some(PackedMembers { stored, shown }), context)?;
+        merge_update_if_newer(stored.outline(), &change, sender, Some(PackedMembers { stored, shown }), context)?;
     Ok(MergedEvent { document: out.finish_into_buffer(change), ..merged })
 }
 
@@ -110,7 +110,7 @@ pub fn merge_packed(
 ///
 /// The merged text is returned in the writer, so that the caller can choose its buffer. `MergedEvent::document` is
 /// empty.
-fn merge_into_tokens(
+fn merge_update_if_newer(
     document: &[u8],
     change: &[u8],
     sender: UpdateSender<'_>,
@@ -145,7 +145,7 @@ fn merge_into_tokens(
 /// Returns the title of the update if it changes that, or else the stored one.
 fn choose_title(versions: ElementVersions<'_, '_>) -> String {
     let ElementVersions { old, new, shown } = versions;
-    let title = new.get("info").filter(|title| is_change("info", title, shown)).or_else(|| old.get("info"));
+    let title = new.get("info").filter(|title| replaces_stored_value("info", title, shown)).or_else(|| old.get("info"));
     title.and_then(Value::text).unwrap_or_default().into_owned()
 }
 
@@ -155,7 +155,7 @@ fn parse_all_but_long_lists<'a>(event: &Value<'a>) -> Value<'a> {
     if let Kind::Object(fields) = &mut event.kind {
         for (key, value) in fields {
             if !(LISTS.contains(&key.as_ref()) && matches!(value.kind, Kind::Long(_))) {
-                *value = reparse(value.raw);
+                *value = reparse_with_list_members(value.raw);
             }
         }
     }
@@ -255,7 +255,7 @@ impl EventMerger {
             self.merge_tags(key, Some(value), change, shown);
         } else if is_updated
             && let Some(change) = change
-            && is_change(key, change, shown)
+            && replaces_stored_value(key, change, shown)
         {
             self.out.write_field(key, change.raw);
         } else {
@@ -282,7 +282,7 @@ impl EventMerger {
             self.merge_list(key, None, Some(value), shown, packed);
         } else if is_updated && key == "Tag" {
             self.merge_tags(key, None, Some(value), shown);
-        } else if is_updated && !TAG_KEYS.contains(&key) && is_change(key, value, shown) {
+        } else if is_updated && !TAG_KEYS.contains(&key) && replaces_stored_value(key, value, shown) {
             self.out.write_field(key, value.raw);
         }
     }
@@ -310,23 +310,23 @@ impl EventMerger {
         }
 
         self.out.write_key(key);
-        self.out.open('[');
+        self.out.write_opening_bracket('[');
 
         // A large event keeps its stored members in `packed` instead of `old`.
         for stored in old.and_then(Value::as_slice).unwrap_or_default() {
             self.merge_member(stored, &mut incoming, &served, shown);
         }
         if let Some(packed) = packed {
-            packed
-                .stored
-                .for_each_member(key, &mut |text| self.merge_member(&reparse(text), &mut incoming, &served, shown));
+            packed.stored.for_each_compressed_member(key, &mut |text| {
+                self.merge_member(&reparse_with_list_members(text), &mut incoming, &served, shown)
+            });
         }
 
         // What is left of the update matches no stored element, and is appended.
         for text in incoming.into_new_members(&served) {
-            self.new_elements.write(&reparse(text), &mut self.out);
+            self.new_elements.write_with_uuids_and_timestamps(&reparse_with_list_members(text), &mut self.out);
         }
-        self.out.close(']');
+        self.out.write_closing_bracket(']');
     }
 
     /// Writes one `stored` member of a list, merged with its update if `incoming` has one.
@@ -350,7 +350,7 @@ impl EventMerger {
             self.merge_element(ElementVersions { old: stored, new: &change, shown });
         } else if parent.is_to_server && read_timestamp(&change) > read_timestamp(stored) {
             // The author changed the hidden element on their server, perhaps to relax a label, so replace it entirely.
-            self.new_elements.write(&change, &mut self.out);
+            self.new_elements.write_with_uuids_and_timestamps(&change, &mut self.out);
         } else {
             // The element is hidden from the sender, who can replace its content but not relax its labels.
             self.merge_hidden_element(stored, &change);
@@ -360,12 +360,12 @@ impl EventMerger {
     fn write_unchanged_list(&mut self, key: &str, old: Option<&Value<'_>>, packed: Option<PackedMembers<'_>>) {
         let Some(old) = old else { return };
         self.out.write_key(key);
-        let Some(packed) = packed.filter(|packed| packed.stored.has_members(key)) else {
+        let Some(packed) = packed.filter(|packed| packed.stored.has_compressed_members(key)) else {
             return self.out.write_value(old.raw);
         };
-        self.out.open('[');
-        packed.stored.for_each_member(key, &mut |text| self.out.write_value(text));
-        self.out.close(']');
+        self.out.write_opening_bracket('[');
+        packed.stored.for_each_compressed_member(key, &mut |text| self.out.write_value(text));
+        self.out.write_closing_bracket(']');
     }
 
     fn merge_element(&mut self, versions: ElementVersions<'_, '_>) {
@@ -384,9 +384,9 @@ impl EventMerger {
             return self.out.write_value(old.raw);
         }
 
-        self.out.open('{');
+        self.out.write_opening_bracket('{');
         self.merge_fields(versions, time, None);
-        self.out.close('}');
+        self.out.write_closing_bracket('}');
     }
 
     /// Merges a tag list. Clients add tags and remove them explicitly, while a server's list replaces the stored one.

@@ -98,7 +98,7 @@ pub use revision::{Revision, stated_version};
 pub use served_event::ServedEvent;
 pub use sighting::{ServedSighting, SightingReport, SightingReportSubject, SightingsByAttribute, pushed_sightings};
 pub use split::{EventMember, SplitEvent, join_event, member_of};
-pub(crate) use suricata::{RULE_VALUE_TYPES, RULES_PREFIX_MIN, has_rules, rules_for_value};
+pub(crate) use suricata::{RULE_VALUE_TYPES, RULES_PREFIX_MIN, can_build_rules, rules_for_value};
 pub use suricata::{RULES_HEADING, suricata_rules};
 pub use table::CsvColumns;
 pub use taxonomy::{Taxonomy, TaxonomyError};
@@ -152,7 +152,7 @@ impl ServedEvent {
         let mut event = Self { uuid: share.uuid, fields, markings: markings.clone(), groups, numbering };
         event.complete_event_fields(context, share.version, &markings);
         event.complete_elements(&markings);
-        event.renumber_other_elements();
+        event.replace_source_element_ids();
         conform::conform_event(&mut event.fields);
         Ok(event)
     }
@@ -225,7 +225,7 @@ impl ServedEvent {
         // In MISP, `Org` is the organisation that hosts an event, and `Orgc` the one that created it.
         let mut host = organisation_to_fields(context.host);
         let fields = &mut self.fields;
-        let mut creator = take_creator(fields, context.creator);
+        let mut creator = take_creator_or_fallback(fields, context.creator);
         let is_foreign = creator.get("uuid") != host.get("uuid");
         host.insert("local".into(), true.into());
         creator.insert("local".into(), (!is_foreign).into());
@@ -243,7 +243,7 @@ impl ServedEvent {
             // Whatever the hub serves was published; this is when it was stored here.
             ("published", true.into()),
             ("publish_timestamp", context.published.to_string().into()),
-            ("distribution", markings.container().level().into()),
+            ("distribution", markings.container().distribution_level().into()),
             ("sharing_group_id", "0".into()),
             // Only the creator may edit the event.
             ("locked", is_foreign.into()),
@@ -277,7 +277,7 @@ impl ServedEvent {
 }
 
 /// Removes the event's creator and returns it with this server's ids, or `fallback` if it has no name.
-fn take_creator(event: &mut Fields, fallback: &Organisation) -> Fields {
+fn take_creator_or_fallback(event: &mut Fields, fallback: &Organisation) -> Fields {
     match event.remove("Orgc") {
         Some(Value::Object(creator)) if creator.get("name").is_some_and(Value::is_string) => {
             assign_organisation_ids(creator)
@@ -335,7 +335,7 @@ fn organisation_to_fields(organisation: &Organisation) -> Fields {
 /// Gives an organisation named in the event a valid UUID and a numeric ID.
 fn assign_organisation_ids(mut organisation: Fields) -> Fields {
     let uuid = uuid_of(&organisation)
-        .unwrap_or_else(|| number::derived_uuid(&[b"organisation", text_field(&organisation, "name").as_bytes()]));
+        .unwrap_or_else(|| number::derive_v8_uuid(&[b"organisation", text_field(&organisation, "name").as_bytes()]));
     // Stored events may name a hub by its id.
     let uuid = portable_uuid(&uuid);
     organisation.insert("uuid".into(), uuid.hyphenated().into());

@@ -2,7 +2,7 @@
 //! alone, and ignores their tags and original restrictions.
 
 use super::Fields;
-use super::fields::{objects_in, uuid_of};
+use super::fields::{json_objects_mut, uuid_of};
 use super::markings::EventLabels;
 use super::tree::scalar_to_string;
 use crate::formats::misp::Distribution;
@@ -12,7 +12,7 @@ pub(super) fn set_nested_distributions(fields: &mut Fields, markings: &EventLabe
     for (key, value) in fields.iter_mut() {
         // Attributes and objects already have their level, but their children may not.
         let has_level = value.is_array() && ["Attribute", "Object"].contains(&key.as_str());
-        for member in objects_in(value) {
+        for member in json_objects_mut(value) {
             if !has_level {
                 set_distribution_from_marking(member, markings);
             }
@@ -26,7 +26,8 @@ fn set_distribution_from_marking(element: &mut Fields, markings: &EventLabels) {
     let labels = uuid_of(element).and_then(|uuid| markings.find_by_uuid(&uuid));
 
     // Without a level MISP would apply its own default.
-    let is_stricter = || labels.is_some_and(|labels| labels.level() < markings.container().level());
+    let is_stricter =
+        || labels.is_some_and(|labels| labels.distribution_level() < markings.container().distribution_level());
     if !element.contains_key("distribution") && !is_stricter() {
         return;
     }
@@ -34,8 +35,8 @@ fn set_distribution_from_marking(element: &mut Fields, markings: &EventLabels) {
     let inherits = scalar_to_string(element.get("distribution")) == Distribution::Inherit.to_level_string();
     let level = match labels {
         // Not every kind of element supports "inherit", so keep it only where the author used it.
-        Some(labels) if inherits => labels.level_inside(markings.container()),
-        Some(labels) => labels.level(),
+        Some(labels) if inherits => labels.distribution_level_within_parent(markings.container()),
+        Some(labels) => labels.distribution_level(),
         // The marking is unknown, so use the strictest level.
         None => Distribution::Organisation.to_level_string(),
     };

@@ -2,7 +2,7 @@
 
 use cresset_protocol::ids::ObjectUuid;
 
-use super::number::new_uuid;
+use super::number::derive_v4_uuid;
 use super::raw_writer::RawJsonWriter;
 use crate::values::json::{Kind, Value};
 
@@ -30,16 +30,16 @@ impl NewElementWriter {
         out.write_key(key);
         match &value.kind {
             Kind::Array(_) | Kind::Long(_) if is_element_list(key) => {
-                out.open('[');
-                value.members().for_each(|element| self.write(&element, out));
-                out.close(']');
+                out.write_opening_bracket('[');
+                value.members().for_each(|element| self.write_with_uuids_and_timestamps(&element, out));
+                out.write_closing_bracket(']');
             }
             _ => out.write_value(value.raw),
         }
     }
 
     /// Writes an element and its children, giving each a UUID and a timestamp if it has none.
-    pub(super) fn write(&mut self, element: &Value<'_>, out: &mut RawJsonWriter) {
+    pub(super) fn write_with_uuids_and_timestamps(&mut self, element: &Value<'_>, out: &mut RawJsonWriter) {
         let Kind::Object(fields) = &element.kind else {
             // Not an element. It is held for review when the event is parsed.
             return out.write_value(element.raw);
@@ -49,7 +49,7 @@ impl NewElementWriter {
         let needs_uuid = lacks("uuid");
         let needs_timestamp = lacks("timestamp");
 
-        out.open('{');
+        out.write_opening_bracket('{');
         if needs_uuid {
             out.write_text_field("uuid", &self.derive_next_uuid().hyphenated());
         }
@@ -61,12 +61,12 @@ impl NewElementWriter {
         for (key, value) in fields.iter().filter(|(key, _)| !is_replaced(key)) {
             self.write_field(key, value, out);
         }
-        out.close('}');
+        out.write_closing_bracket('}');
     }
 
     /// Derives a new UUID from the seed and a counter.
     fn derive_next_uuid(&mut self) -> ObjectUuid {
         self.uuid_count += 1;
-        new_uuid(&[&self.uuid_seed.0, &self.uuid_count.to_be_bytes()])
+        derive_v4_uuid(&[&self.uuid_seed.0, &self.uuid_count.to_be_bytes()])
     }
 }

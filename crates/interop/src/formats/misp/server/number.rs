@@ -39,7 +39,7 @@ pub fn first_uuid(number: u64) -> Option<ObjectUuid> {
 
 /// The id of something that has a name and no UUID, for example a tag.
 pub fn number_of_name(name: &str) -> u64 {
-    legacy_number_of(&derived_uuid(&[b"name", name.as_bytes()])) >> 17
+    legacy_number_of(&derive_v8_uuid(&[b"name", name.as_bytes()])) >> 17
 }
 
 /// The ids of one server: [`number_of`], except for UUIDs whose first candidate collided. Clones share their state.
@@ -67,7 +67,7 @@ impl PartialEq for Numbering {
 }
 
 /// Derives a deterministic version 8 UUID (RFC 9562) from `parts`.
-pub(super) fn derived_uuid(parts: &[&[u8]]) -> ObjectUuid {
+pub(super) fn derive_v8_uuid(parts: &[&[u8]]) -> ObjectUuid {
     let mut hash = Sha256::new();
     for part in parts {
         hash.update((part.len() as u64).to_be_bytes());
@@ -78,8 +78,8 @@ pub(super) fn derived_uuid(parts: &[&[u8]]) -> ObjectUuid {
 }
 
 /// Like `derived_uuid`, but version 4, for elements that are stored and shared. MISP drops version 8 UUIDs.
-pub(super) fn new_uuid(parts: &[&[u8]]) -> ObjectUuid {
-    ObjectUuid(uuid::Builder::from_random_bytes(derived_uuid(parts).0).into_uuid().into_bytes())
+pub(super) fn derive_v4_uuid(parts: &[&[u8]]) -> ObjectUuid {
+    ObjectUuid(uuid::Builder::from_random_bytes(derive_v8_uuid(parts).0).into_uuid().into_bytes())
 }
 
 #[cfg(test)]
@@ -109,9 +109,9 @@ mod tests {
 
     #[test]
     fn derived_uuids_are_stable_and_well_formed() {
-        let derived = derived_uuid(&[b"a", b"b"]);
-        assert_eq!(derived, derived_uuid(&[b"a", b"b"]));
-        assert_ne!(derived, derived_uuid(&[b"ab", b""]));
+        let derived = derive_v8_uuid(&[b"a", b"b"]);
+        assert_eq!(derived, derive_v8_uuid(&[b"a", b"b"]));
+        assert_ne!(derived, derive_v8_uuid(&[b"ab", b""]));
         assert_eq!(derived.hyphenated().as_bytes()[14], b'8');
     }
 }

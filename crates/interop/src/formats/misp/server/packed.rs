@@ -15,7 +15,7 @@ use super::values::strip_event_wrapper;
 use super::{ElementKind, Fields, ServedEvent};
 use crate::formats::format::{Format, ParseError, RebuildError};
 use crate::formats::misp::portions::{CONTENT, PortionPlan};
-use crate::formats::misp::{MispFormat, check_format};
+use crate::formats::misp::{MispFormat, require_misp_media_type};
 use crate::values::json::{Value, parse, parse_large};
 
 /// The lists of an event that are packed.
@@ -44,7 +44,7 @@ impl PackedEvent {
     /// # Errors
     /// As [`Format::rebuild`].
     pub fn of_view(view: &VerifiedView) -> Result<Self, RebuildError> {
-        check_format(view)?;
+        require_misp_media_type(view)?;
         Self::from_plan(view, &PortionPlan::from_view(view)?)
     }
 
@@ -56,7 +56,7 @@ impl PackedEvent {
         let mut packer = EventPacker::default();
         for portion in 0..plan.len() {
             let document = plan.build_document(view, portion)?.finish().unwrap_or_else(|| b"{}".to_vec());
-            packer.add(&parse_large(&document).map_err(|_| RebuildError::Overfull)?);
+            packer.pack_document(&parse_large(&document).map_err(|_| RebuildError::Overfull)?);
         }
         Ok(packer.finish())
     }
@@ -70,7 +70,7 @@ impl PackedEvent {
             return Ok(self);
         }
         let mut packer = EventPacker::default();
-        packer.add(&parse_large(&self.outline)?);
+        packer.pack_document(&parse_large(&self.outline)?);
         Ok(packer.finish())
     }
 
@@ -101,22 +101,22 @@ impl PackedEvent {
     }
 
     /// Whether a list has compressed members, which the outline omits.
-    pub(super) fn has_members(&self, list: &str) -> bool {
-        self.members(list).is_some_and(|runs| runs.len() > 0)
+    pub(super) fn has_compressed_members(&self, list: &str) -> bool {
+        self.compressed_members(list).is_some_and(|runs| runs.len() > 0)
     }
 
     /// Visits the JSON text of each compressed member of a list, in order.
-    pub(super) fn for_each_member(&self, list: &str, visit: &mut dyn FnMut(&str)) {
-        let Some(runs) = self.members(list) else { return };
+    pub(super) fn for_each_compressed_member(&self, list: &str, visit: &mut dyn FnMut(&str)) {
+        let Some(runs) = self.compressed_members(list) else { return };
         (0..runs.len()).for_each(|number| runs.read_at(number, &mut *visit));
     }
 
-    fn members(&self, list: &str) -> Option<&CompressedStrings> {
+    fn compressed_members(&self, list: &str) -> Option<&CompressedStrings> {
         self.lists.get(packed_list_index(list)?)
     }
 
     fn is_packed(&self) -> bool {
-        LISTS.iter().any(|list| self.has_members(list))
+        LISTS.iter().any(|list| self.has_compressed_members(list))
     }
 
     /// Writes the document with those compressed members whose JSON text `keep` accepts.
@@ -129,14 +129,14 @@ impl PackedEvent {
         let mut out = RawJsonWriter::begin_event();
         for (key, value) in strip_event_wrapper(&outline).fields() {
             out.write_key(key);
-            if self.has_members(key) {
-                out.open('[');
-                self.for_each_member(key, &mut |member| {
+            if self.has_compressed_members(key) {
+                out.write_opening_bracket('[');
+                self.for_each_compressed_member(key, &mut |member| {
                     if keep(member) {
                         out.write_value(member);
                     }
                 });
-                out.close(']');
+                out.write_closing_bracket(']');
             } else {
                 out.write_value(value.raw);
             }
@@ -157,7 +157,7 @@ struct EventPacker {
 }
 
 impl EventPacker {
-    fn add(&mut self, document: &Value<'_>) {
+    fn pack_document(&mut self, document: &Value<'_>) {
         let mut own = self.event_fields.is_none().then(RawJsonWriter::begin_event);
         for (key, value) in strip_event_wrapper(document).fields() {
             if let Some(list) = CONTENT.into_iter().find(|list| value.is_array() && *list == key) {
@@ -296,7 +296,7 @@ impl CompressedStrings {
 }
 
 /// Parses a part of a document again, this time with the members of all its lists.
-pub(super) fn reparse(text: &str) -> Value<'_> {
+pub(super) fn reparse_with_list_members(text: &str) -> Value<'_> {
     parse(text.as_bytes()).expect("a part of a parsed document is valid")
 }
 

@@ -5,7 +5,7 @@ use std::borrow::Borrow;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use serde_json::{Value, json};
 
-use super::number::derived_uuid;
+use super::number::derive_v8_uuid;
 use super::{DELETED, Fields, ServedEvent, ServerContext, is_true, members, number_of, portable_uuid, text_field};
 use crate::values::timestamps::format_utc_date;
 
@@ -30,7 +30,7 @@ impl ServedEvent {
     /// keep its old copy.
     pub fn add_last_word(&mut self) {
         // A derived UUID, so that every pull yields the same attribute.
-        let uuid = portable_uuid(&derived_uuid(&[b"last word", &self.uuid.0]));
+        let uuid = portable_uuid(&derive_v8_uuid(&[b"last word", &self.uuid.0]));
         let timestamp = text_field(&self.fields, "timestamp");
 
         // The text must stay true if the event gets new content, because servers keep attributes that a later version omits.

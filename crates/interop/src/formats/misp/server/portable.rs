@@ -5,7 +5,7 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 use super::Fields;
-use super::fields::objects_in;
+use super::fields::json_objects_mut;
 
 /// Leading bytes that [`portable_uuid`] keeps: a range scan over them finds the stored UUID again.
 pub const PORTABLE_PREFIX_BYTES: usize = 6;
@@ -39,7 +39,7 @@ pub(super) fn make_uuids_portable(fields: &mut Fields) {
                     *text = portable_uuid(&uuid).hyphenated();
                 }
             }
-            other => objects_in(other).for_each(make_uuids_portable),
+            other => json_objects_mut(other).for_each(make_uuids_portable),
         }
     }
 }

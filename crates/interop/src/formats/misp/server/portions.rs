@@ -11,7 +11,7 @@ use super::markings::EventLabels;
 use super::{IndexEntry, Numbering, Organisation, ServedEvent, ServerContext, is_true};
 use crate::formats::format::RebuildError;
 use crate::formats::misp::portions::{CONTENT, PortionPlan};
-use crate::formats::misp::{WRAPPER, check_format};
+use crate::formats::misp::{WRAPPER, require_misp_media_type};
 
 /// Builds a served event one portion at a time.
 ///
@@ -35,7 +35,7 @@ impl EventPortions {
     /// The view has another format, or cannot be written as readable JSON. Conflicting paths are detected only when their portion
     /// is built.
     pub fn new(view: VerifiedView, context: ServerContext<'_>) -> Result<Self, RebuildError> {
-        check_format(&view)?;
+        require_misp_media_type(&view)?;
         let plan = PortionPlan::from_view(&view)?;
         Self::from_plan(view, plan, context)
     }
@@ -101,14 +101,14 @@ impl EventPortions {
 
     /// The event's entry in the index. The values of a large list add only their number to it, so they are not rebuilt.
     pub(super) fn index_entry(&self) -> Result<IndexEntry, RebuildError> {
-        if !self.is_one() && self.is_plain_list() {
+        if !self.is_one() && self.has_only_bare_attributes() {
             return Ok(IndexEntry::from(&self.metadata()?));
         }
         IndexEntry::of(self.iter())
     }
 
     /// Whether every element is an attribute that is served without tags or other parts.
-    fn is_plain_list(&self) -> bool {
+    fn has_only_bare_attributes(&self) -> bool {
         let event_tags = &self.markings.container().tags;
         let mut labels = self.markings.distinct.iter().chain([&self.markings.without_uuid]);
         let attributes = self.view.units().of_kind(UnitKind::Attribute);

@@ -26,21 +26,21 @@ impl RawJsonWriter {
         self
     }
 
-    pub(super) fn open(&mut self, bracket: char) {
+    pub(super) fn write_opening_bracket(&mut self, bracket: char) {
         self.write_comma_if_needed();
         self.compress_if_full();
         self.text.push(bracket);
     }
 
-    pub(super) fn close(&mut self, bracket: char) {
+    pub(super) fn write_closing_bracket(&mut self, bracket: char) {
         self.text.push(bracket);
     }
 
     /// Writes an array of values that are already JSON.
     pub(super) fn write_array<'v>(&mut self, members: impl IntoIterator<Item = &'v str>) {
-        self.open('[');
+        self.write_opening_bracket('[');
         members.into_iter().for_each(|member| self.write_value(member));
-        self.close(']');
+        self.write_closing_bracket(']');
     }
 
     pub(super) fn write_key(&mut self, key: &str) {

@@ -14,7 +14,7 @@ use cresset_protocol::object::units::Units;
 ///
 /// `elements` holds the markings of attributes and objects, and `others` those of reports, notes and the like. All
 /// elements that have no UUID share `without_uuid`.
-pub(super) fn restrict_by_parts(
+pub(super) fn tighten_markings_from_parts(
     units: &Units,
     container: &Marking,
     elements: &mut HashMap<ObjectUuid, Marking>,
@@ -28,7 +28,7 @@ pub(super) fn restrict_by_parts(
         }
 
         // Find the marking of the element that this part belongs to.
-        let owner_marking = match find_owner(&unit) {
+        let owner_marking = match find_ancestor_with_distribution(&unit) {
             None => Some(&mut event),
             Some(PathStep::Uuid(uuid)) => {
                 let uuid = ObjectUuid(*uuid);
@@ -53,7 +53,9 @@ fn is_forwarded_part(unit: &Unit) -> bool {
     if unit.kind != UnitKind::Tag {
         let is_of_event = |name: &str| matches!(name, "info" | "Orgc");
         let name = unit.type_name.as_str();
-        return unit.uuid.is_none() && TEXTS.contains(&name) && is_of_event(name) == find_owner(unit).is_none();
+        return unit.uuid.is_none()
+            && TEXTS.contains(&name)
+            && is_of_event(name) == find_ancestor_with_distribution(unit).is_none();
     }
 
     // MISP never forwards local and non-exportable tags.
@@ -68,7 +70,7 @@ fn is_forwarded_part(unit: &Unit) -> bool {
 }
 
 /// The path step of the unit's nearest ancestor that has a distribution; `None` for the event.
-fn find_owner(unit: &Unit) -> Option<&PathStep> {
+fn find_ancestor_with_distribution(unit: &Unit) -> Option<&PathStep> {
     const WITHOUT_DISTRIBUTION: [&str; 6] =
         ["Tag", "EventTag", "AttributeTag", "GalaxyClusterRelationTag", "ObjectReference", "ShadowAttribute"];
     unit.attributes.first()?.path.windows(2).rev().find_map(|steps| match steps {

@@ -91,16 +91,16 @@ impl Revision {
     pub fn apply(&self, document: &[u8]) -> Result<Vec<u8>, ParseError> {
         let document = parse_large(document)?;
         let mut out = RawJsonWriter::default();
-        out.open('{');
+        out.write_opening_bracket('{');
         out.write_key(WRAPPER);
         self.write_element(EVENT, strip_event_wrapper(&document), &mut out);
-        out.close('}');
+        out.write_closing_bracket('}');
         Ok(out.finish())
     }
 
     /// Writes an element of the stored document and its children, with this revision's changes applied.
     fn write_element(&self, key: ElementKey, element: &Value<'_>, out: &mut RawJsonWriter) {
-        out.open('{');
+        out.write_opening_bracket('{');
 
         // Copy the fields that stay, then write the updated ones.
         for (name, value) in element.fields().filter(|(name, _)| !self.is_updated(key, name)) {
@@ -113,7 +113,7 @@ impl Revision {
         }
 
         self.write_new_lists(key, element, out);
-        out.close('}');
+        out.write_closing_bracket('}');
     }
 
     /// Copies a field of the element `key`, descending into a list of child elements.
@@ -163,7 +163,7 @@ impl Revision {
         let added = added.iter().filter(|((added_kind, _), _)| *added_kind == kind);
         let mut missing: HashSet<ElementKey> = added.clone().map(|(key, _)| *key).collect();
 
-        out.open('[');
+        out.write_opening_bracket('[');
         for member in list.into_iter().flat_map(Value::members) {
             match read_element_key(kind, &member) {
                 Some(key) if self.removed.contains(&key) => {}
@@ -181,7 +181,7 @@ impl Revision {
                 out.write_value(text);
             }
         }
-        out.close(']');
+        out.write_closing_bracket(']');
     }
 }
 

@@ -25,7 +25,7 @@ pub struct ServedEvent {
 }
 
 impl ServedEvent {
-    pub(crate) fn marking(&self) -> &Marking {
+    pub(crate) fn container_marking(&self) -> &Marking {
         &self.markings.container().marking
     }
 

@@ -62,7 +62,7 @@ impl<'a> SplitEvent<'a> {
                     outline.write_field(key, "[]");
                     members.extend(value.members().map(|member| EventMember {
                         list,
-                        names_target: AttackTargets::are_named_by(&member),
+                        names_target: AttackTargets::object_names_target(&member),
                         uuid: uuid_of(&member),
                         text: member.raw,
                     }));

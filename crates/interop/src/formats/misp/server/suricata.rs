@@ -10,7 +10,7 @@ use cresset_protocol::ids::ObjectUuid;
 use serde_json::Value;
 
 use super::fields::uuid_of;
-use super::number::derived_uuid;
+use super::number::derive_v8_uuid;
 use super::{Fields, is_true};
 use crate::values::observable::plain_value;
 
@@ -54,14 +54,14 @@ pub(crate) const RULE_VALUE_TYPES: [&str; 12] = [
     "email-attachment",
 ];
 
-pub(crate) fn has_rules(type_name: &str, value: &str) -> bool {
+pub(crate) fn can_build_rules(type_name: &str, value: &str) -> bool {
     build_signatures(type_name, value).is_some()
 }
 
 /// The rules for a plain value of a MISP type. They are the same whoever reports it.
 pub(crate) fn rules_for_value(type_name: &str, value: &str) -> Option<String> {
     let signatures = build_signatures(type_name, value)?;
-    let id = derived_uuid(&[type_name.as_bytes(), value.as_bytes()]);
+    let id = derive_v8_uuid(&[type_name.as_bytes(), value.as_bytes()]);
     Some(write_rules(signatures, "Cresset", value, "", &id))
 }
 
@@ -337,7 +337,7 @@ const SIDS: u32 = 10;
 
 /// The `gid` and first `sid` of an attribute's rules. Deriving both avoids collisions between result pages and hubs.
 fn derive_rule_ids(attribute: &ObjectUuid) -> (u32, u32) {
-    let [a, b, c, d, .., e, f, g, h] = derived_uuid(&[b"suricata", attribute.as_bytes()]).0;
+    let [a, b, c, d, .., e, f, g, h] = derive_v8_uuid(&[b"suricata", attribute.as_bytes()]).0;
     let group = u32::from_be_bytes([a, b, c, d]);
     let number = u32::from_be_bytes([e, f, g, h]);
     (1 << 30 | group >> 2, SID_FIRST + (number >> 6) * SIDS)

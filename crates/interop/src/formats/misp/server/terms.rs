@@ -43,7 +43,7 @@ impl FilterTerms {
             Value::String(text) if text.contains("||") || text.contains("&&") => terms.add_alternatives(text, mode)?,
             list => {
                 for text in read_term_texts(list)? {
-                    terms.add(&text, mode)?;
+                    terms.add_included_or_excluded_term(&text, mode)?;
                 }
             }
         }
@@ -69,7 +69,7 @@ impl FilterTerms {
     /// Adds the terms of `a||b` or `a&&b`. MISP reads both separators as "or".
     fn add_alternatives(&mut self, text: &str, mode: MatchMode) -> Result<(), CriteriaError> {
         for term in text.split("||").flat_map(|part| part.split("&&")) {
-            self.add(term.trim(), mode)?;
+            self.add_included_or_excluded_term(term.trim(), mode)?;
         }
 
         // Also match the unsplit text, because a command line or URL may contain the separators.
@@ -79,7 +79,7 @@ impl FilterTerms {
         Ok(())
     }
 
-    fn add(&mut self, term: &str, mode: MatchMode) -> Result<(), CriteriaError> {
+    fn add_included_or_excluded_term(&mut self, term: &str, mode: MatchMode) -> Result<(), CriteriaError> {
         match term.strip_prefix('!') {
             _ if term.is_empty() => Ok(()),
             Some(term) => self.none.add(term, mode),
@@ -173,7 +173,7 @@ impl TermPatterns {
         }
 
         if is_observable {
-            self.exact.insert(Observable::read_value(text).to_string().to_lowercase());
+            self.exact.insert(Observable::parse_possibly_composite(text).to_string().to_lowercase());
         }
         self.has_number |= folded.parse::<u64>().is_ok();
         self.exact.insert(folded);

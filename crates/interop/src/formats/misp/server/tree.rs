@@ -4,7 +4,7 @@ use cresset_protocol::ids::ObjectUuid;
 use serde_json::Value;
 
 use super::fields::uuid_of;
-use super::number::derived_uuid;
+use super::number::derive_v8_uuid;
 use super::{EventName, Fields, ServedEvent, is_true, members, members_mut, number_of};
 
 /// An element of an event, or the event itself.
@@ -91,7 +91,14 @@ impl ElementKind {
         }
         let [type_name, value, comment] = ["type", "value", "comment"].map(|key| scalar_to_string(fields.get(key)));
         let flags = ["to_ids", "proposal_to_delete"].map(|key| u8::from(is_true(fields.get(key))));
-        Some(derived_uuid(&[b"proposal", &uuid.0, type_name.as_bytes(), value.as_bytes(), comment.as_bytes(), &flags]))
+        Some(derive_v8_uuid(&[
+            b"proposal",
+            &uuid.0,
+            type_name.as_bytes(),
+            value.as_bytes(),
+            comment.as_bytes(),
+            &flags,
+        ]))
     }
 }
 
@@ -104,7 +111,7 @@ pub(super) fn scalar_to_string(value: Option<&Value>) -> String {
     }
 }
 
-pub(super) fn pick_fields(fields: &Fields, keys: &[&str]) -> Fields {
+pub(super) fn copy_selected_non_null_fields(fields: &Fields, keys: &[&str]) -> Fields {
     let picked = keys.iter().filter_map(|key| fields.get_key_value(*key)).filter(|(_, value)| !value.is_null());
     picked.map(|(key, value)| (key.clone(), value.clone())).collect()
 }
@@ -132,7 +139,7 @@ impl ServedEvent {
 
     /// Gives the event's reports, references, proposals and notes their numeric ids on this server. MISP's ids are
     /// local to a server, so those from the source would name other elements here.
-    pub(super) fn renumber_other_elements(&mut self) {
+    pub(super) fn replace_source_element_ids(&mut self) {
         let numbering = self.numbering.clone();
         let id_of = |uuid: &ObjectUuid| Value::from(numbering.number_of(uuid).to_string());
         let event_id = id_of(&self.uuid);

@@ -62,7 +62,7 @@ impl EntryMatcher {
                 (networks.len(), Self::Network(Networks::new(networks)))
             }
             ListKind::Regex => {
-                let expressions = compile_expressions(list);
+                let expressions = compile_valid_regexes(list);
                 (expressions.len(), Self::Expression(expressions))
             }
         };
@@ -80,7 +80,7 @@ impl EntryMatcher {
         networks.into_iter().flatten().copied()
     }
 
-    pub(super) fn find(&self, value: &ValueForms) -> Option<String> {
+    pub(super) fn find_matching_entry(&self, value: &ValueForms) -> Option<String> {
         match self {
             Self::Whole(entries) => value.texts.iter().find(|text| entries.contains(*text)).cloned(),
             Self::Part(parts, search) => {
@@ -104,7 +104,7 @@ impl EntryMatcher {
 }
 
 /// Compiles the entries up to the limit, and leaves out the invalid ones.
-fn compile_expressions(list: Vec<String>) -> Vec<(String, Regex)> {
+fn compile_valid_regexes(list: Vec<String>) -> Vec<(String, Regex)> {
     list.into_iter()
         .take(EXPRESSIONS_MAX)
         .filter_map(|entry| compile_php_regex(&entry).map(|regex| (entry, regex)))

@@ -58,7 +58,7 @@ struct WarningListJson {
     description: String,
     #[serde(default)]
     version: u64,
-    #[serde(default = "false_positive")]
+    #[serde(default = "false_positive_category")]
     category: String,
     #[serde(rename = "type")]
     kind: ListKind,
@@ -67,7 +67,7 @@ struct WarningListJson {
     list: Vec<String>,
 }
 
-fn false_positive() -> String {
+fn false_positive_category() -> String {
     "false_positive".to_owned()
 }
 
@@ -127,7 +127,7 @@ impl WarningList {
     /// The first of `lists` that contains `text`, a value in canonical form.
     pub(crate) fn first_with_text(lists: &[Arc<Self>], text: String) -> Option<&Self> {
         let value = ValueForms::from_canonical_text(text);
-        lists.iter().map(Arc::as_ref).find(|list| list.entries.find(&value).is_some())
+        lists.iter().map(Arc::as_ref).find(|list| list.entries.find_matching_entry(&value).is_some())
     }
 
     /// The entry that matches the value of a MISP attribute.
@@ -144,7 +144,7 @@ impl WarningList {
     }
 
     fn find_entry(&self, values: &[ValueForms]) -> Option<String> {
-        values.iter().find_map(|value| self.entries.find(value))
+        values.iter().find_map(|value| self.entries.find_matching_entry(value))
     }
 }
 
@@ -202,6 +202,8 @@ impl WarningLists {
     /// The lists that match a value of unknown type.
     pub fn find_untyped(&self, value: &str) -> Vec<WarningListMatch<'_>> {
         let value = ValueForms::from_untyped(value);
-        self.iter().filter_map(|list| Some(WarningListMatch { list, entry: list.entries.find(&value)? })).collect()
+        self.iter()
+            .filter_map(|list| Some(WarningListMatch { list, entry: list.entries.find_matching_entry(&value)? }))
+            .collect()
     }
 }

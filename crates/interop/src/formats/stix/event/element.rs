@@ -54,7 +54,7 @@ pub(super) fn format_stix_time(moment: Timestamp) -> Value {
 }
 
 /// An element's tags, except handling labels, which become markings, and local tags.
-pub(super) fn ordinary_tags(element: &Fields) -> impl Iterator<Item = String> {
+pub(super) fn non_local_descriptive_tags(element: &Fields) -> impl Iterator<Item = String> {
     let tags = element.get("Tag").and_then(Value::as_array).into_iter().flatten().filter(|tag| !is_unexported(tag));
     let names = tags.filter_map(|tag| tag.get("name")?.as_str());
     names.filter(|name| Label::from_tag(name) == Label::Other).map(str::to_owned)

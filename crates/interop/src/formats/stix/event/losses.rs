@@ -31,7 +31,7 @@ impl StixObjectWriter<'_> {
     }
 
     /// Adds a note that lists the losses. It can mention any part of the event, so it gets the strictest marking.
-    pub(super) fn write_losses(&mut self, report: &str) {
+    pub(super) fn write_loss_note(&mut self, report: &str) {
         if self.losses.is_empty() {
             return;
         }

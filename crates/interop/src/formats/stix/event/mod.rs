@@ -31,7 +31,8 @@ use crate::formats::misp::server::{Fields, ServedEvent, is_true, members, uuid_o
 use crate::values::observable::plain_value;
 use bundle::{SPEC_VERSION, build_identity};
 use element::{
-    build_object, derive_element_uuid, field_as_text, format_stix_id, format_stix_time, ordinary_tags, read_time_field,
+    build_object, derive_element_uuid, field_as_text, format_stix_id, format_stix_time, non_local_descriptive_tags,
+    read_time_field,
 };
 use observed::CyberObservable;
 
@@ -72,7 +73,7 @@ impl EventConverter {
         members(portion.fields(), "Attribute").for_each(|attribute| writer.write_attribute(attribute));
         portion.objects().for_each(|object| writer.write_grouping(object));
         writer.record_losses(portion.fields());
-        let own = writer.add_marking_definitions(portion.marking());
+        let own = writer.add_marking_definitions(portion.container_marking());
         self.references.add(&writer.objects, &own);
         self.losses.append(&mut writer.losses);
         self.add_shared_objects(writer.shared);
@@ -139,7 +140,7 @@ impl<'e> StixObjectWriter<'e> {
         let name = creator.map(|creator| field_as_text(creator, "name")).unwrap_or_default();
         let mut identity = build_identity(&creator.and_then(uuid_of).unwrap_or(*event.uuid()), &name);
         // The creator's name is as confidential as the event.
-        identity.insert("object_marking_refs".into(), writer.add_marking_definitions(event.marking()).into());
+        identity.insert("object_marking_refs".into(), writer.add_marking_definitions(event.container_marking()).into());
         writer.creator = field_as_text(&identity, "id");
         writer.shared.push(identity.into());
         writer
@@ -159,16 +160,16 @@ impl<'e> StixObjectWriter<'e> {
 
     fn write_report(&mut self, references: References) {
         let event = self.event;
-        let mut report = self.build_common_properties("report", event.fields(), event.marking(), &[]);
+        let mut report = self.build_common_properties("report", event.fields(), event.container_marking(), &[]);
         report.insert("name".into(), field_as_text(event.fields(), "info").into());
         report.insert(
             "published".into(),
             format_stix_time(read_time_field(event.fields(), "publish_timestamp").unwrap_or_default()),
         );
-        references.write(&mut report, &self.creator);
+        references.write_references_or_creator(&mut report, &self.creator);
         let id = field_as_text(&report, "id");
         self.objects.push(report.into());
-        self.write_losses(&id);
+        self.write_loss_note(&id);
     }
 
     fn write_grouping(&mut self, element: &Fields) {
@@ -184,7 +185,7 @@ impl<'e> StixObjectWriter<'e> {
         let mut references = References::default();
         let own = self.add_marking_definitions(self.event.marking_of(element));
         references.add(self.objects.get(first_member..).unwrap_or_default(), &own);
-        references.write(&mut grouping, &self.creator);
+        references.write_references_or_creator(&mut grouping, &self.creator);
         self.objects.push(grouping.into());
         self.record_losses(element);
     }
@@ -329,6 +330,6 @@ fn collect_labels(element: &Fields, label_keys: &[&str]) -> Vec<String> {
             labels.push(format!("misp:{key}=\"{value}\""));
         }
     }
-    labels.extend(ordinary_tags(element));
+    labels.extend(non_local_descriptive_tags(element));
     labels
 }

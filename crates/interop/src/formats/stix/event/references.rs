@@ -33,7 +33,7 @@ impl References {
     }
 
     /// Writes the references into `holder`. Without any, refers to the creator, because STIX forbids empty lists.
-    pub(super) fn write(self, holder: &mut Fields, creator: &str) {
+    pub(super) fn write_references_or_creator(self, holder: &mut Fields, creator: &str) {
         let Self { ids, stricter } = self;
         holder.insert("object_refs".into(), if ids.is_empty() { json!([creator]) } else { ids.into() });
         if stricter.values().map(Vec::len).sum::<usize>() > SELECTORS_MAX {

@@ -9,7 +9,7 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::units::{UnitRef, Units};
 
 use super::class::is_provisional;
-use super::node::{hash_field, is_value, original_fields, rebuild_object_json};
+use super::node::{hash_field, is_extracted_value_unit, original_fields, rebuild_object_json};
 use super::scope::{IgnoredParts, InheritanceScope};
 use super::{Graph, Link, Node};
 use crate::formats::format::{ParseError, ParsedObject, Warning, new_unit};
@@ -83,7 +83,7 @@ impl<'g> MarkingContext<'g> {
     /// Records the least strict marking that a trusted document gives an id. Call for all of them before adding objects.
     pub fn observe(&mut self, graph: &Graph, link: Link) {
         if self.scope.is_relevant_link(link) {
-            self.scope.record_widest_marking(graph, link);
+            self.scope.record_copies_and_listing_reports(graph, link);
         }
     }
 
@@ -131,7 +131,7 @@ impl<'g> MarkingContext<'g> {
         }
 
         // Many documents repeat an object, and one copy under each marking is enough.
-        let floor = if ignored.marking { None } else { self.imposed_marking(node) };
+        let floor = if ignored.marking { None } else { self.imposed_minimum_marking(node) };
         if !self.seen.insert((node.digest, floor.clone(), ignored.references.clone())) {
             return;
         }
@@ -165,7 +165,7 @@ impl<'g> MarkingContext<'g> {
     }
 
     /// The marking that a stored object imposes as a minimum, if any.
-    fn imposed_marking(&self, node: &Node) -> Option<Marking> {
+    fn imposed_minimum_marking(&self, node: &Node) -> Option<Marking> {
         if node.is_definition() {
             return None;
         }
@@ -241,7 +241,7 @@ impl<'g> MarkingContext<'g> {
         let graph = Graph::of(units);
         let is_corrected =
             |unit: &Unit| graph.find_node_for_unit(unit).is_some_and(|node| self.corrected.contains(&node.digest));
-        let remaining = take(units).into_iter().filter(|unit| !(is_value(unit) && is_corrected(unit)));
+        let remaining = take(units).into_iter().filter(|unit| !(is_extracted_value_unit(unit) && is_corrected(unit)));
         units.extend(remaining);
     }
 
@@ -249,7 +249,7 @@ impl<'g> MarkingContext<'g> {
     fn has_tightened_object(&self, units: &Units) -> bool {
         let graph = Graph::of(units);
         let mut pairs = graph.nodes.iter().zip(&self.own.nodes);
-        pairs.any(|(now, alone)| !alone.marking.at_least_as_strict_as(&now.marking) && now.restricts_others())
+        pairs.any(|(now, alone)| !alone.marking.at_least_as_strict_as(&now.marking) && now.is_explicitly_restricted())
     }
 
     /// Runs `examine` on the document plus the related restricted objects, so that it detects repeats of their values.
@@ -305,7 +305,7 @@ impl<'g> MarkingContext<'g> {
             && parsed.object.units.markings().all(|marking| restricting_tlp(marking).is_none())
             && parse_header(document).is_none_or(|header| header.get(skipped::MEMBER).is_none())
         {
-            return references::restrict_referrers(&mut parsed.object.units);
+            return references::restrict_dependent_units(&mut parsed.object.units);
         }
         StixFormat.restrict_with(document, &self.stored, std::slice::from_mut(parsed))
     }
@@ -315,8 +315,8 @@ impl<'g> MarkingContext<'g> {
 fn can_affect_markings(node: &Node, trust: StoredObjectTrust) -> bool {
     match trust {
         StoredObjectTrust::Trusted => true,
-        StoredObjectTrust::Foreign => node.is_definition() || node.restricts_others() || node.victim.is_some(),
-        StoredObjectTrust::Previous => node.restricts_others() && !is_provisional(&node.marking),
+        StoredObjectTrust::Foreign => node.is_definition() || node.is_explicitly_restricted() || node.victim.is_some(),
+        StoredObjectTrust::Previous => node.is_explicitly_restricted() && !is_provisional(&node.marking),
     }
 }
 

@@ -11,7 +11,7 @@ use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, 
 
 use super::class::{IndexedMarkingClass, is_provisional};
 use super::{Graph, Node};
-use crate::formats::stix::lattice::{add_limits, restricting_tlp, with_fixed_deadline};
+use crate::formats::stix::lattice::{add_limits, restricting_tlp, with_normalised_destroy_by};
 
 /// How a document relates to a STIX id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -107,7 +107,7 @@ impl Graph {
 
     /// The index links for another hub's document, whose objects can only restrict local ones that refer to them.
     pub fn received_links(&self) -> BTreeSet<Link> {
-        let restricted = self.nodes().filter(|node| node.restricts_others() && !node.is_shared());
+        let restricted = self.nodes().filter(|node| node.is_explicitly_restricted() && !node.is_shared());
         restricted.map(|node| Link { id: node.uuid, relation: Relation::Received }).collect()
     }
 
@@ -160,7 +160,9 @@ impl Graph {
 impl Node {
     /// This object's markings under the index key `link`.
     pub fn variant(&self, link: Link) -> LinkVariant {
-        LinkVariant([&self.marking, self.references.get(&link.id).unwrap_or(&self.strictest)].map(with_fixed_deadline))
+        LinkVariant(
+            [&self.marking, self.references.get(&link.id).unwrap_or(&self.strictest)].map(with_normalised_destroy_by),
+        )
     }
 
     /// The links to stored objects whose markings may depend on this one. Omits referring objects if `is_marking_known`.
@@ -184,7 +186,7 @@ impl Node {
         for id in self.references.keys() {
             if self.victim == Some(*id) {
                 links.extend(Link::to_versions(*id));
-            } else if self.governed_ids.contains(id) || (self.restricts_others() && self.creator != Some(*id)) {
+            } else if self.governed_ids.contains(id) || (self.is_explicitly_restricted() && self.creator != Some(*id)) {
                 links.extend(weaker_classes().map(|other| Link { id: *id, relation: Relation::Has(other) }));
             }
         }
@@ -216,14 +218,16 @@ impl Node {
         // Another version of the same object.
         if self.uuid == other.uuid {
             let has_stricter_part = self.strictest != self.marking && self.digest != other.digest;
-            return would_change(&self.marking, &other.marking)
+            return is_stricter_or_finalises_target(&self.marking, &other.marking)
                 || has_stricter_part
                 || (self.corrects(other) && other.has_values);
         }
 
         // An object that refers to this one, or that this one reveals as a victim.
-        let changes_reference =
-            other.references.get(&self.uuid).is_some_and(|reference| would_change(&self.marking, reference));
+        let changes_reference = other
+            .references
+            .get(&self.uuid)
+            .is_some_and(|reference| is_stricter_or_finalises_target(&self.marking, reference));
         let is_new_victim =
             self.victim == Some(other.uuid) && other.marking.identifier_role != Some(IdentifierRole::Victim);
         changes_reference || is_new_victim || self.may_pass_marking_to(other)
@@ -238,17 +242,17 @@ impl Node {
             return true;
         }
         if self.governed_ids.contains(&other.uuid) {
-            return would_change(&self.marking, &other.marking);
+            return is_stricter_or_finalises_target(&self.marking, &other.marking);
         }
 
         // Only containers propagate terms of use. Otherwise each relationship to ATT&CK would affect the other end's documents.
         let own_licences = HandlingRules { licences: self.marking.licences.clone(), ..HandlingRules::new(Tlp::Clear) };
-        would_change(&self.marking, &add_limits(&other.marking, own_licences))
+        is_stricter_or_finalises_target(&self.marking, &add_limits(&other.marking, own_licences))
     }
 }
 
 /// Whether `source` is stricter than `target` in some respect, or is final while `target` is provisional.
-fn would_change(source: &Marking, target: &Marking) -> bool {
+fn is_stricter_or_finalises_target(source: &Marking, target: &Marking) -> bool {
     !target.at_least_as_strict_as(source) || (is_provisional(target) && !is_provisional(source))
 }
 

@@ -32,7 +32,7 @@ pub use restate::{
 };
 
 use super::document::{LABELLED, OBJECTS, parse_header, read_string_list};
-use super::lattice::with_fixed_deadline;
+use super::lattice::with_normalised_destroy_by;
 use crate::values::json::keys;
 
 pub use self::{
@@ -81,7 +81,7 @@ impl Graph {
 
     /// Indexes the nodes by their own ids, and by the ids that they refer to.
     fn index_nodes(&mut self) {
-        for (position, node) in self.nodes.iter().enumerate().filter(|(_, node)| node.is_linked()) {
+        for (position, node) in self.nodes.iter().enumerate().filter(|(_, node)| node.can_affect_other_documents()) {
             self.versions.entry(node.uuid).or_default().push(position);
             for target in node.references.keys().chain(&node.definitions) {
                 self.referrers.entry(*target).or_default().push(position);
@@ -109,7 +109,7 @@ impl Graph {
 
     /// The objects that other documents can depend on, in document order.
     pub fn nodes(&self) -> impl Iterator<Item = &Node> {
-        self.nodes.iter().filter(|node| node.is_linked())
+        self.nodes.iter().filter(|node| node.can_affect_other_documents())
     }
 
     /// The versions of an object.
@@ -192,7 +192,7 @@ pub fn are_marked_alike(one: &Units, other: &Units) -> bool {
         (one.kind, &one.type_name, one.uuid, &one.attributes)
             == (other.kind, &other.type_name, other.uuid, &other.attributes)
             && (one.marking == other.marking
-                || with_fixed_deadline(&one.marking) == with_fixed_deadline(&other.marking))
+                || with_normalised_destroy_by(&one.marking) == with_normalised_destroy_by(&other.marking))
     };
     one.len() == other.len() && one.iter().zip(other.iter()).all(|(one, other)| are_alike(&one, &other))
 }
@@ -203,7 +203,7 @@ fn markings_by_field(units: &Units) -> HashMap<(u64, u64), Marking> {
     let mut markings = HashMap::<_, Marking>::new();
     for unit in units.iter() {
         let Some(node) = graph.find_node_for_unit(&unit) else { continue };
-        let fields: Vec<u64> = match node::is_value(&unit) {
+        let fields: Vec<u64> = match node::is_extracted_value_unit(&unit) {
             true => unit.attributes.iter().take(1).map(node::hash_field).collect(),
             false => node::original_fields(&unit).map(node::hash_field).collect(),
         };

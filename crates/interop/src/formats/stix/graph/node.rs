@@ -109,7 +109,7 @@ impl Node {
 
     pub(super) fn add_unit(&mut self, number: usize, unit: &Unit) {
         self.units.push(number);
-        self.has_values |= is_value(unit);
+        self.has_values |= is_extracted_value_unit(unit);
 
         if let Some(id) = read_property_text(unit, "id")
             && let Some((_, uuid)) = split_id(&id)
@@ -210,7 +210,7 @@ impl Node {
     }
 
     /// Whether other documents can depend on it. Well-known definitions and unmarked extensions are common and have no effect.
-    pub(super) fn is_linked(&self) -> bool {
+    pub(super) fn can_affect_other_documents(&self) -> bool {
         let is_plain_extension = self.id.starts_with(EXTENSION) && !self.has_colour;
         let is_standard = self.is_definition() && is_well_known(&self.id);
         !self.id.is_empty() && !is_plain_extension && !is_standard
@@ -265,7 +265,7 @@ impl Node {
     }
 
     /// Whether the object is background knowledge, such as a malware family, rather than evidence from one case.
-    pub(super) fn is_knowledge(&self) -> bool {
+    pub(super) fn is_background_knowledge(&self) -> bool {
         self.is_catalog_entry() || KNOWLEDGE_TYPES.contains(&self.type_name())
     }
 
@@ -275,7 +275,7 @@ impl Node {
     }
 
     /// Whether it is explicitly restricted, rather than just unlabelled.
-    pub(super) fn restricts_others(&self) -> bool {
+    pub(super) fn is_explicitly_restricted(&self) -> bool {
         !self.is_definition() && !self.marking.tlp_is_default && IndexedMarkingClass::of(&self.marking).is_restricted()
     }
 
@@ -321,7 +321,7 @@ pub(super) fn original_fields(unit: &Unit) -> impl Iterator<Item = &Attribute> {
 }
 
 /// Whether a unit is a value that was taken from a pattern or an observable.
-pub(super) fn is_value(unit: &Unit) -> bool {
+pub(super) fn is_extracted_value_unit(unit: &Unit) -> bool {
     unit.kind == UnitKind::Attribute
 }
 

@@ -58,7 +58,8 @@ pub fn renamed(native: &[u8], uuids: &[ObjectUuid]) -> Result<Vec<u8>, ParseErro
     for (value, uuid) in json::parse_sequence(native)?.zip(uuids) {
         let value = value?;
         let document = StixDocument::from_json(&value)?;
-        DocumentHeader { uuid: *uuid, ..document.read_header(NO_SECRET) }.write(&mut out, document.content.raw);
+        DocumentHeader { uuid: *uuid, ..document.read_header(NO_SECRET) }
+            .append_document_with_header(&mut out, document.content.raw);
     }
     Ok(out)
 }
@@ -102,7 +103,7 @@ fn build_next_version(
         ..DocumentHeader::new(view.share().uuid, Some(version.0))
     };
     let mut out = Vec::with_capacity(content.len() + 256);
-    header.write(&mut out, &content);
+    header.append_document_with_header(&mut out, &content);
     Ok(out)
 }
 
@@ -149,7 +150,7 @@ pub fn uuid_and_version(document: &[u8]) -> Option<(ObjectUuid, ObjectVersion)> 
     stated.or_else(|| {
         let value = json::parse_large(document).ok()?;
         let document = StixDocument::from_json(&value).ok()?;
-        Some((document.uuid(NO_SECRET), ObjectVersion(document.version()?)))
+        Some((document.read_or_derive_uuid(NO_SECRET), ObjectVersion(document.version()?)))
     })
 }
 
@@ -170,7 +171,7 @@ fn rewrite_header(document: &[u8], change: impl FnOnce(&mut DocumentHeader)) -> 
     let document = StixDocument::from_json(&value)?;
     let mut header = document.read_header(NO_SECRET);
     change(&mut header);
-    header.write(&mut out, document.content.raw);
+    header.append_document_with_header(&mut out, document.content.raw);
     Ok(out)
 }
 

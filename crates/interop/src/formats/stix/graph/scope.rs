@@ -50,7 +50,7 @@ impl ReferenceRoles {
     }
 
     fn is_marked_independently(&self, graph: &Graph, node: &Node) -> bool {
-        let is_reusable = node.is_knowledge() || self.creators.contains(&node.uuid);
+        let is_reusable = node.is_background_knowledge() || self.creators.contains(&node.uuid);
         if self.reported.contains(&node.uuid) {
             return is_reusable || node.is_labelled();
         }
@@ -89,7 +89,7 @@ impl Graph {
 
     /// Whether unrelated documents are expected to repeat an object.
     pub(super) fn is_reusable(&self, node: &Node) -> bool {
-        node.is_knowledge() || self.roles().creators.contains(&node.uuid)
+        node.is_background_knowledge() || self.roles().creators.contains(&node.uuid)
     }
 
     fn roles(&self) -> &ReferenceRoles {
@@ -119,23 +119,23 @@ impl<'g> InheritanceScope<'g> {
         Self { own, widest: HashMap::new(), is_reassessing: false }
     }
 
-    /// Whether stored documents found under this index key are relevant to [`Self::record_widest_marking`].
+    /// Whether stored documents found under this index key are relevant to [`Self::record_copies_and_listing_reports`].
     pub(super) fn is_relevant_link(&self, link: Link) -> bool {
         let roles = self.own.roles();
         match (link.relation, self.own.versions(&link.id).next()) {
             (Relation::Has(_), None) => !roles.translated.contains(&link.id),
             (Relation::Governs(_), Some(own)) => {
-                !roles.reported.contains(&link.id) && (own.is_knowledge() || own.type_name() == "identity")
+                !roles.reported.contains(&link.id) && (own.is_background_knowledge() || own.type_name() == "identity")
             }
             _ => false,
         }
     }
 
     /// Records copies of an object that the document only refers to, and reports that list one of its reusable objects.
-    pub(super) fn record_widest_marking(&mut self, graph: &Graph, link: Link) {
+    pub(super) fn record_copies_and_listing_reports(&mut self, graph: &Graph, link: Link) {
         let own = self.own.versions(&link.id).next();
         let releases = |node: &&Node| {
-            own.is_none_or(|own| node.is_report() && (own.is_knowledge() || node.creator == Some(link.id)))
+            own.is_none_or(|own| node.is_report() && (own.is_background_knowledge() || node.creator == Some(link.id)))
                 && !is_provisional(&node.marking)
                 && node.marking.groups.is_none()
         };
@@ -207,7 +207,7 @@ impl<'g> InheritanceScope<'g> {
             && node.references.keys().all(|target| !self.own.versions.contains_key(target))
             && referrers.all(|referrer| referrer.marking.at_least_as_strict_as(&node.strictest));
 
-        let is_listed = node.is_catalog_entry() || (node.is_knowledge() && roles.reported.contains(id));
+        let is_listed = node.is_catalog_entry() || (node.is_background_knowledge() && roles.reported.contains(id));
         adds_nothing
             || (is_listed && !roles.discussed.contains(id))
             || (roles.creators.contains(id) && graph.roles().creators.contains(id))
@@ -220,7 +220,7 @@ impl<'g> InheritanceScope<'g> {
         };
 
         // Who was attacked is a fact about the object, and not a marking of one copy.
-        if node.victim == Some(*id) && !own.is_knowledge() {
+        if node.victim == Some(*id) && !own.is_background_knowledge() {
             return false;
         }
 

@@ -56,11 +56,11 @@ impl Graph {
 
         let mut definitions = MarkingDefinitions::default();
         if node.is_definition() {
-            definitions.add(&object, &mut Vec::new());
+            definitions.add_if_marking_definition(&object, &mut Vec::new());
             return Some(ExplicitMarking::from_handling(definitions.resolve(&node.id, &mut Vec::new())));
         }
 
-        let producer_text = self.keep_producer_restrictions(node, &object, units);
+        let producer_text = self.strip_publisher_label_and_terms(node, &object, units);
         let producer_object = json::parse_large(producer_text.as_bytes()).ok()?;
         let markings = ObjectMarkings::from_object(&producer_object, "", &mut definitions, &mut Vec::new());
         let tlp = markings.whole.tlp.unwrap_or(Tlp::Clear);
@@ -79,7 +79,7 @@ impl Graph {
     }
 
     /// Returns the object's JSON without its references to the publisher's label and to mere terms of use.
-    fn keep_producer_restrictions(&self, node: &Node, object: &json::Value<'_>, units: &Units) -> String {
+    fn strip_publisher_label_and_terms(&self, node: &Node, object: &json::Value<'_>, units: &Units) -> String {
         let mut references = read_string_list(object, "object_marking_refs");
         let mut editor = ObjectEditor::from_object(object);
         if !references.is_empty() {

@@ -78,7 +78,7 @@ pub struct ImportedAccount {
 
 impl ImportReport {
     /// Takes the new keys out of the report, as CSV.
-    pub fn take_keys(&mut self) -> String {
+    pub fn take_new_keys_as_csv(&mut self) -> String {
         let mut text = "id,name,organisation,email,key\n".to_owned();
         for account in &mut self.accounts {
             let Some(key) = account.key.take() else { continue };

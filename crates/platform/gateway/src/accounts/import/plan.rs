@@ -12,7 +12,8 @@ use cresset_protocol::ids::{GroupId, ObjectUuid, UnixSeconds};
 use super::table::{AccountImportCell, AccountImportTable, RowError, fail_on_row_errors};
 use super::{ImportOptions, ImportReport, ImportedAccount};
 use crate::accounts::admin::{
-    compute_key_expiry, new_key, parse_email_address, parse_organisation_uuid, parse_sector, replace_keys, to_key_scope,
+    add_key_and_expire_old, compute_key_expiry, generate_key_with_lifetime, parse_email_address,
+    parse_organisation_uuid, parse_sector, to_key_scope,
 };
 use crate::accounts::api_key::ApiKey;
 use crate::accounts::columns::CsvColumn;
@@ -64,7 +65,7 @@ impl<'a> AccountImporter<'a> {
     }
 
     /// Applies all rows to `edit`, which must be discarded after an error.
-    pub(super) fn apply(mut self, edit: &mut AccountTransaction) -> Result<ImportReport, AccountError> {
+    pub(super) fn apply_all_rows(mut self, edit: &mut AccountTransaction) -> Result<ImportReport, AccountError> {
         compute_key_expiry(self.now, self.options.days)?;
         let table = self.table;
         let mut faults: Vec<RowError> = table.rows.iter().filter_map(|row| self.apply_row(edit, row).err()).collect();
@@ -84,7 +85,7 @@ impl<'a> AccountImporter<'a> {
         let row_error = |error: AccountError| RowError::new(row.line, error);
         let mut account = self.find_or_create_account(transaction.index(), row)?;
         let first_line = self.listed.get(&account.id).map(|listed| listed.line);
-        let assets = self.apply_cells(&mut account, row, first_line)?;
+        let assets = self.apply_cells_and_collect_assets(&mut account, row, first_line)?;
 
         // A new account always gets a key. An existing one gets it only on request, and only once.
         let mut key = None;
@@ -94,7 +95,7 @@ impl<'a> AccountImporter<'a> {
             key = Some(self.issue_key(&mut account).map_err(row_error)?);
         }
 
-        transaction.put(account.clone()).map_err(row_error)?;
+        transaction.validate_and_upsert(account.clone()).map_err(row_error)?;
         self.index_names(&account);
 
         let organisation = account.organisation.uuid;
@@ -105,15 +106,21 @@ impl<'a> AccountImporter<'a> {
 
     /// Gives the account a new API key, and returns the secret.
     fn issue_key(&self, account: &mut Account) -> Result<ApiKey, AccountError> {
-        let (secret, entry) = new_key(self.now, self.options.days, to_key_scope(self.options.read_only))?;
+        let (secret, entry) =
+            generate_key_with_lifetime(self.now, self.options.days, to_key_scope(self.options.read_only))?;
         let revoke_at_once = false;
-        replace_keys(account, entry, self.now, revoke_at_once);
+        add_key_and_expire_old(account, entry, self.now, revoke_at_once);
         Ok(secret)
     }
 
     /// Writes a row's cells into `account`, and returns the assets that the row lists. `first_line` is the line of an
     /// earlier row for the same account, if there is one.
-    fn apply_cells(&self, account: &mut Account, row: &Row, first_line: Option<usize>) -> Result<Vec<Asset>, RowError> {
+    fn apply_cells_and_collect_assets(
+        &self,
+        account: &mut Account,
+        row: &Row,
+        first_line: Option<usize>,
+    ) -> Result<Vec<Asset>, RowError> {
         let mut assets = Vec::new();
         for cell in self.table.cells(row) {
             // Only in an account's first row does an empty cell clear a value.
@@ -332,7 +339,7 @@ impl<'a> AccountImporter<'a> {
         // A dry run stores nothing, so it must not show new ids or keys.
         let dry_run = self.options.dry_run;
         let id = if dry_run && created { None } else { Some(account.id.to_string()) };
-        let key = if dry_run { None } else { listed.key.as_ref().map(|key| key.reveal().to_owned()) };
+        let key = if dry_run { None } else { listed.key.as_ref().map(|key| key.expose_plaintext().to_owned()) };
 
         ImportedAccount {
             line: listed.line,
@@ -378,9 +385,15 @@ fn parse_yes_no(text: &str) -> Result<bool, AccountError> {
 
 impl AccountAdmin {
     /// Imports a file on behalf of the operator with this Unix user id. This call blocks.
-    pub fn import(&self, uid: u32, file: Vec<u8>, options: &ImportOptions) -> Result<ImportReport, AccountError> {
+    pub fn import_accounts_file(
+        &self,
+        uid: u32,
+        file: Vec<u8>,
+        options: &ImportOptions,
+    ) -> Result<ImportReport, AccountError> {
         let table = AccountImportTable::read(file, &options.ignore_columns)?;
-        let apply = |edit: &mut AccountTransaction| AccountImporter::new(self, &table, options, edit).apply(edit);
+        let apply =
+            |edit: &mut AccountTransaction| AccountImporter::new(self, &table, options, edit).apply_all_rows(edit);
         if options.dry_run {
             return apply(&mut AccountTransaction::new(&self.accounts.snapshot()));
         }

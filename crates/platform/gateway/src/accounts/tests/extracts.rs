@@ -37,7 +37,7 @@ impl Extract for Values {
 }
 
 fn update(hub: &TestGateway) {
-    block_in_place(|| hub.context.access.update_extracts(&[Extractor::new::<Values>()])).unwrap();
+    block_in_place(|| hub.context.access.store_missing_extracts(&[Extractor::new::<Values>()])).unwrap();
 }
 
 fn readers<'h>(hub: &'h TestGateway, request: &Arc<()>) -> Vec<Reader<'h>> {
@@ -51,7 +51,7 @@ fn readers<'h>(hub: &'h TestGateway, request: &Arc<()>) -> Vec<Reader<'h>> {
 /// Checks that single reads, batches and the scan agree with the objects. Returns the number of rows.
 fn compare(reader: &Reader<'_>) -> usize {
     let formats = Formats::default();
-    let handles = Vec::from_iter(reader.scan(&Query::default()).map(Result::unwrap));
+    let handles = Vec::from_iter(reader.scan_candidates(&Query::default()).map(Result::unwrap));
     let mut expected = BTreeMap::new();
     for (handle, batched) in handles.iter().zip(reader.read_extracts::<Values>(&handles).unwrap()) {
         let rows = reader.open(handle).unwrap().map(|shown| {
@@ -195,7 +195,7 @@ async fn a_red_title_of_a_green_bundle_is_logged_for_those_who_see_it() {
     hub.publish(STIX_MEDIA_TYPE, bundle.to_string()).await;
     let request = Arc::new(());
     let cleared = readers(&hub, &request).remove(0);
-    let handle = cleared.scan(&Query::default()).next().unwrap().unwrap();
+    let handle = cleared.scan_candidates(&Query::default()).next().unwrap().unwrap();
     let logged = || hub.context.access.read_access_log(0, 10).unwrap().len();
     assert!(cleared.for_related_objects().read_extract::<Heading>(&handle).unwrap().is_some());
     assert_eq!(logged(), 0);
@@ -220,7 +220,7 @@ async fn a_tag_of_a_red_attribute_is_logged_but_its_label_alone_is_not() {
         hub.publish(MISP_MEDIA_TYPE, event.to_string()).await;
         let request = Arc::new(());
         let cleared = readers(&hub, &request).remove(0);
-        let handle = cleared.scan(&Query::default()).next().unwrap().unwrap();
+        let handle = cleared.scan_candidates(&Query::default()).next().unwrap().unwrap();
         assert!(cleared.for_related_objects().read_extract::<Heading>(&handle).unwrap().is_some());
         assert!(cleared.read_extract::<Heading>(&handle).unwrap().is_some());
         assert_eq!(hub.context.access.read_access_log(0, 10).unwrap().len(), reads);

@@ -24,7 +24,11 @@ fn assets(hub: &TestGateway, organisation: &str) -> AssetLists {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_import_creates_working_accounts_and_changes_nothing_when_it_is_repeated() {
     let hub = TestGateway::start().await;
-    let dry = admin(&hub).import(1_001, TABLE.into(), &ImportOptions { dry_run: true, ..ImportOptions::default() });
+    let dry = admin(&hub).import_accounts_file(
+        1_001,
+        TABLE.into(),
+        &ImportOptions { dry_run: true, ..ImportOptions::default() },
+    );
     let dry = dry.unwrap();
     assert_eq!((counts(&dry), dry.without_assets, hub.context.accounts.snapshot().count()), ([3, 0, 0], 1, 0));
     assert!(dry.accounts.iter().all(|account| account.key.is_none()));
@@ -40,7 +44,7 @@ async fn an_import_creates_working_accounts_and_changes_nothing_when_it_is_repea
         \"Cisco Systems, Inc. IOS;\";\r\n;;;;\r\nÖsterreich Grid; firewall ;energy;FALSCH;-\r\nBank;;banking;x\r\n";
     let utf16: Vec<u8> = format!("\u{feff}{saved}").encode_utf16().flat_map(u16::to_le_bytes).collect();
     let windows: Vec<u8> = saved.chars().map(|c| u8::try_from(c).unwrap()).collect();
-    let exported = admin(&hub).export(None).into_bytes();
+    let exported = admin(&hub).export_constituents_csv(None).into_bytes();
     let pasted = TABLE.replace("Österreich Grid", "O\u{308}sterreich\u{a0}Grid\u{200b}").into_bytes();
     for file in [TABLE.into(), pasted, format!("\u{feff}{saved}").into_bytes(), utf16, windows, exported] {
         let again = import(&hub, file).unwrap();
@@ -62,8 +66,11 @@ async fn an_update_touches_only_its_columns_and_widens_nothing_by_an_empty_cell(
     let empty = "organisation,name,disabled,networks,domains,products\nÖsterreich Grid,soc,,,,\nBank,,,,,";
     assert_eq!(counts(&import(&hub, empty).unwrap()), [0, 0, 2]);
 
-    let renewed =
-        admin(&hub).import(1_001, TABLE.into(), &ImportOptions { new_keys: true, ..ImportOptions::default() });
+    let renewed = admin(&hub).import_accounts_file(
+        1_001,
+        TABLE.into(),
+        &ImportOptions { new_keys: true, ..ImportOptions::default() },
+    );
     assert_eq!(renewed.unwrap().keys, 2, "the disabled account gets none");
 }
 
@@ -86,5 +93,8 @@ async fn a_faulty_table_names_its_places_and_changes_nothing() {
     }
     assert_eq!(hub.context.accounts.snapshot().count(), 0);
     let options = ImportOptions { ignore_columns: "Phone".into(), ..ImportOptions::default() };
-    assert_eq!(admin(&hub).import(1_001, "organisation,phone\nA,112".into(), &options).unwrap().created, 1);
+    assert_eq!(
+        admin(&hub).import_accounts_file(1_001, "organisation,phone\nA,112".into(), &options).unwrap().created,
+        1
+    );
 }

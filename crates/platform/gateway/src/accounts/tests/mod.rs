@@ -25,7 +25,7 @@ fn account(hub: &TestGateway, organisation: &str) -> Arc<Account> {
 }
 
 fn import(hub: &TestGateway, file: impl Into<Vec<u8>>) -> Result<ImportReport, String> {
-    admin(hub).import(1_001, file.into(), &ImportOptions::default()).map_err(|error| error.to_string())
+    admin(hub).import_accounts_file(1_001, file.into(), &ImportOptions::default()).map_err(|error| error.to_string())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -93,7 +93,7 @@ async fn accounts_are_found_by_name_or_asset_and_come_in_pages() {
     let hub = TestGateway::start().await;
     import(&hub, "organisation,networks,products\nGrid B,,nginx\nGrid A,198.51.100.0/24,\nBank,,").unwrap();
     let find = |search: Option<&str>, offset: usize, limit: Option<usize>| {
-        let list = admin(&hub).find(&AccountQuery {
+        let list = admin(&hub).list_matching_accounts(&AccountQuery {
             search: search.map(str::to_owned),
             offset,
             limit,
@@ -105,7 +105,9 @@ async fn accounts_are_found_by_name_or_asset_and_come_in_pages() {
     assert_eq!(find(Some("198.51.100.7"), 0, None).0, "Grid A");
     assert_eq!(find(Some("nginx"), 0, None).0, "Grid B");
     assert_eq!(find(None, 1, Some(1)), ("Grid A".to_owned(), Some(3)));
-    let expiring = |days| admin(&hub).find(&AccountQuery { expiring_days: Some(days), ..AccountQuery::default() });
+    let expiring = |days| {
+        admin(&hub).list_matching_accounts(&AccountQuery { expiring_days: Some(days), ..AccountQuery::default() })
+    };
     assert_eq!((expiring(300).accounts.len(), expiring(366).accounts.len()), (0, 3));
 }
 

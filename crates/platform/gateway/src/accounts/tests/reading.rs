@@ -48,7 +48,7 @@ fn addresses(reader: &Reader<'_>) -> Vec<&'static str> {
     let derived = reader.derive_cached(&handle, |shown| Some(values(shown.view()))).unwrap();
     assert_eq!(derived.map(|values| values.0.clone()).unwrap_or_default(), opened);
     let is_shown = |address: &&str| {
-        let found = reader.find(&[vec![SearchTerm::Value(SearchValue::read(address))]], 10).unwrap();
+        let found = reader.find_objects_by_values(&[vec![SearchTerm::Value(SearchValue::read(address))]], 10).unwrap();
         assert_eq!(found[0].results.len(), usize::from(opened.contains(*address)), "{address}");
         opened.contains(*address)
     };
@@ -160,7 +160,7 @@ async fn an_assistant_stays_below_amber_strict_and_policy_can_exclude_it() {
     let assistant = reader(OutputTarget::ASSISTANT);
     for variant in [
         assistant.with_current_policy(),
-        assistant.as_author(true),
+        assistant.unredacted_if_author(true),
         assistant.without_pap(),
         assistant.for_forwarding(),
     ] {

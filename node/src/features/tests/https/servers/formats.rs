@@ -12,7 +12,7 @@ const EVENTS: &str = include_str!("../../../../../../testnet/samples/intelmq.ndj
 impl Bench {
     fn serve_formats(&mut self, formats: &[EventFormat]) {
         let config = GatewayConfig { misp_formats: formats.into(), ..GatewayConfig::default() };
-        self.router = self.features(&config).router(None);
+        self.router = self.features(&config).build_router(None);
     }
 
     /// Returns the UUID of the document's first object.

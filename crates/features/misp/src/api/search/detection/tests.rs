@@ -26,7 +26,7 @@ impl Hub {
     async fn start() -> Self {
         let mut test = TestGateway::start().await;
         let context = test.context.clone();
-        let queue = context.storage.contributions();
+        let queue = context.storage.contribution_queue();
         let contributions = Arc::new(Contributions::new(context.hub.clone(), context.publisher.clone(), queue));
         let gateway = MispGateway::open(&context, contributions, test.directory(), None, Vec::new()).unwrap();
         test.mount(Arc::new(gateway));

@@ -71,7 +71,7 @@ async fn a_red_version_recalls_the_green_one_and_its_notes_and_keeps_the_rest() 
     assert!(answer.objects[0].warnings.iter().any(|warning| warning.contains(&first.hyphenated())), "{answer:?}");
     hubs.assert_serves(SET, &[&open]);
     hubs.until(|hubs| hubs.origin.services.withdrawals.find_record(&first).unwrap().is_some()).await;
-    assert!(hubs.origin.services.catalog.current(&first).unwrap().live().is_some());
+    assert!(hubs.origin.services.catalog.current_version(&first).unwrap().live().is_some());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -271,7 +271,7 @@ async fn what_a_reviewer_has_kept_stays_when_another_object_is_recalled() {
         let uuid = uuid_of(&hubs.publish(&[kept.clone(), shared.clone()], None).await);
         assert!(hubs.has_text("shared.example.org", false));
         let services = &hubs.origin.services;
-        let version = services.catalog.current(&uuid).unwrap().live().unwrap().object.version;
+        let version = services.catalog.current_version(&uuid).unwrap().live().unwrap().object.version;
         review::mark_reviewed(&services.review, &uuid, version).unwrap();
         for objects in &requests {
             hubs.publish(objects, None).await;
@@ -344,7 +344,7 @@ mod slow {
     /// Waits until the followers have handled every change, so that none of their work counts towards the next request.
     async fn counters_after_followers(hubs: &mut Hubs) -> CatalogCounters {
         let catalog = hubs.origin.services.catalog.clone();
-        let head = catalog.head().unwrap();
+        let head = catalog.feed_head().unwrap();
         for key in [
             "follower/cleanup",
             "follower/erased-values",
@@ -407,7 +407,7 @@ mod slow {
             cresset_tasks::spawn(
                 async move { recaller.publish(Some(1_001), bundle.to_string().into_bytes(), query).await },
             );
-        hubs.until(|_| catalog.current(&cause).unwrap().live().is_some()).await;
+        hubs.until(|_| catalog.current_version(&cause).unwrap().live().is_some()).await;
         settled_counters(&catalog).await;
 
         let other = SET.indicator(2, GREEN, "other.example.org");
@@ -464,7 +464,7 @@ mod slow {
         let catalog = &hubs.origin.services.catalog;
         settled_counters(catalog).await;
         // Recreate the state of release 0.2.0: indexed by format only, and without the row that marks the link backfill as done.
-        let record = catalog.current(&uuid).unwrap().live().unwrap();
+        let record = catalog.current_version(&uuid).unwrap().live().unwrap();
         remove_links(catalog, &record);
         catalog.store.cursors.remove_cursor("catalog/linked-since").unwrap();
 

@@ -29,7 +29,7 @@ impl Hubs {
     /// Counts the objects with withdrawn versions, and the withdrawals that await confirmation.
     fn withdrawals(&self, uuids: &[ObjectUuid]) -> (usize, usize) {
         let service = &self.origin.services.withdrawals;
-        block_in_place(|| service.examine_new_versions()).unwrap();
+        block_in_place(|| service.withdraw_overshared_in_next_page()).unwrap();
         (
             uuids.iter().filter_map(|uuid| service.find_record(uuid).unwrap()).count(),
             service.list_unconfirmed().unwrap().len(),
@@ -61,7 +61,8 @@ async fn a_dry_run_names_all_that_the_publish_changes() {
     let file = hubs.bundle(&[SET.indicator(6, GREEN, "derived.example.org")]).to_string();
     let derived = uuid_of(&hubs.send(file, query).await);
     let versions = |hubs: &Hubs| {
-        let current = |uuid| hubs.origin.services.catalog.current(uuid).unwrap().live().unwrap().object.version.0;
+        let current =
+            |uuid| hubs.origin.services.catalog.current_version(uuid).unwrap().live().unwrap().object.version.0;
         Vec::from_iter(uuids.iter().map(current))
     };
     let before = versions(&hubs);
@@ -95,7 +96,7 @@ async fn many_withdrawals_wait_for_a_confirmation_and_the_restriction_does_not()
     assert_eq!(answer.objects[0].affected.iter().filter(|it| it.needs_confirmation).count(), uuids.len());
     let hubs = hubs.restart().await;
     assert_eq!(hubs.withdrawals(&uuids), (0, uuids.len()));
-    assert_eq!(block_in_place(|| hubs.origin.services.withdrawals.confirm_too_wide()).unwrap(), uuids);
+    assert_eq!(block_in_place(|| hubs.origin.services.withdrawals.confirm_overshare_withdrawals()).unwrap(), uuids);
     assert_eq!(hubs.withdrawals(&uuids), (uuids.len(), 0));
 }
 

@@ -9,10 +9,10 @@ use thiserror::Error;
 use super::{Annotation, resolve_creator};
 use crate::formats::misp::Distribution;
 use crate::formats::misp::server::fields::uuid_of;
-use crate::formats::misp::server::tree::{pick_fields, scalar_to_string};
+use crate::formats::misp::server::tree::{copy_selected_non_null_fields, scalar_to_string};
 use crate::formats::misp::server::{ElementKind, Fields, Organisation};
 use crate::formats::misp::types::default_category;
-use crate::values::labelling::is_restriction;
+use crate::values::labelling::is_stricter_than_green;
 use crate::values::timestamps::format_without_offset;
 
 const ANALYST_FIELDS: [&str; 10] = [
@@ -44,13 +44,13 @@ pub struct Annotator<'a> {
 
 impl Annotator<'_> {
     /// Reads a field that only a server may set. It is ignored if a client sends it.
-    fn read_server_field<'f>(&self, input: &'f Fields, key: &str) -> Option<&'f Value> {
+    fn read_server_only_field<'f>(&self, input: &'f Fields, key: &str) -> Option<&'f Value> {
         if self.is_server { input.get(key) } else { None }
     }
 
     /// The time under `key` that a server sent, or else the current time.
     fn read_time_or_now(&self, input: &Fields, key: &str) -> Value {
-        match self.read_server_field(input, key) {
+        match self.read_server_only_field(input, key) {
             Some(time) if !time.is_null() => time.clone(),
             _ => format_without_offset(self.now.0).into(),
         }
@@ -93,14 +93,14 @@ impl NewAnnotation {
         annotator: Annotator<'_>,
         fallback_uuid: ObjectUuid,
     ) -> Result<Self, AnnotationError> {
-        require_field(input, choose_content_key(kind))?;
-        refuse_own_labels(input, None)?;
+        require_field(input, required_content_key(kind))?;
+        reject_restricting_tags(input, None)?;
         let uuid = read_uuid_or_fallback(input, fallback_uuid)?;
 
         // Copy only known fields, because the others are local to the source.
-        let mut fields = pick_fields(input, &ANALYST_FIELDS);
-        raise_distribution(&mut fields, annotator.is_server);
-        let creator = resolve_creator(annotator.read_server_field(input, "Orgc"), annotator.organisation);
+        let mut fields = copy_selected_non_null_fields(input, &ANALYST_FIELDS);
+        restore_lowered_distribution(&mut fields, annotator.is_server);
+        let creator = resolve_creator(annotator.read_server_only_field(input, "Orgc"), annotator.organisation);
         replace_personal_authors(&mut fields, &creator);
 
         // Add the fields that the hub sets itself.
@@ -131,20 +131,20 @@ impl NewAnnotation {
         fallback_uuid: ObjectUuid,
     ) -> Result<Self, AnnotationError> {
         // A proposal is shared as widely as its subject, so a restriction of its own would be lost.
-        refuse_own_labels(input, attribute)?;
-        refuse_own_distribution(input, attribute)?;
+        reject_restricting_tags(input, attribute)?;
+        reject_restricted_proposal_distribution(input, attribute)?;
         let mut fields = read_proposed_fields(input, attribute)?;
 
         // Add the fields that the hub sets itself. Only a MISP server may state its own time and organisation.
         let timestamp =
-            scalar_to_string(annotator.read_server_field(input, "timestamp")).parse().unwrap_or(annotator.now.0);
+            scalar_to_string(annotator.read_server_only_field(input, "timestamp")).parse().unwrap_or(annotator.now.0);
         let assigned_fields = [
             ("uuid", read_uuid_or_fallback(attribute.unwrap_or(input), fallback_uuid)?.hyphenated().into()),
             // The ID is local to the source. Other servers only check whether it is 0.
             ("old_id", u8::from(attribute.is_some()).to_string().into()),
             ("timestamp", timestamp.to_string().into()),
-            ("deleted", super::is_true(annotator.read_server_field(input, "deleted")).into()),
-            ("Org", resolve_creator(annotator.read_server_field(input, "Org"), annotator.organisation)),
+            ("deleted", super::is_true(annotator.read_server_only_field(input, "deleted")).into()),
+            ("Org", resolve_creator(annotator.read_server_only_field(input, "Org"), annotator.organisation)),
         ];
         fields.extend(assigned_fields.map(|(key, value): (&str, Value)| (key.to_owned(), value)));
         if let Some(attribute) = attribute
@@ -165,7 +165,7 @@ impl NewAnnotation {
 }
 
 /// Returns the key of the field without which analyst data of this kind says nothing.
-fn choose_content_key(kind: ElementKind) -> &'static str {
+fn required_content_key(kind: ElementKind) -> &'static str {
     match kind {
         ElementKind::Note => "note",
         ElementKind::Opinion => "opinion",
@@ -184,7 +184,7 @@ fn replace_personal_authors(fields: &mut Fields, creator: &Value) {
 impl Annotation {
     /// The fields that a client's edit changes. Values sent back as they were served are ignored.
     pub fn edited(&self, given: &Fields, now: UnixSeconds) -> Fields {
-        let mut fields = pick_fields(given, &ANALYST_FIELDS);
+        let mut fields = copy_selected_non_null_fields(given, &ANALYST_FIELDS);
         fields.retain(|key, value| {
             value.is_object() || scalar_to_string(Some(value)) != scalar_to_string(self.fields.get(key))
         });
@@ -196,14 +196,17 @@ impl Annotation {
     pub fn proposed(&self) -> Fields {
         match super::is_true(self.fields.get("proposal_to_delete")) {
             true => Fields::from_iter([("deleted".to_owned(), true.into())]),
-            false => pick_fields(&self.fields, &PROPOSED_FIELDS),
+            false => copy_selected_non_null_fields(&self.fields, &PROPOSED_FIELDS),
         }
     }
 
     /// This proposal after it is accepted or discarded. It is marked as deleted, so that other servers close it too.
     pub fn closed(&self, now: UnixSeconds) -> NewAnnotation {
-        let mut fields = pick_fields(&self.fields, &PROPOSED_FIELDS);
-        fields.extend(pick_fields(&self.fields, &["uuid", "old_id", "old_uuid", "proposal_to_delete", "Org"]));
+        let mut fields = copy_selected_non_null_fields(&self.fields, &PROPOSED_FIELDS);
+        fields.extend(copy_selected_non_null_fields(
+            &self.fields,
+            &["uuid", "old_id", "old_uuid", "proposal_to_delete", "Org"],
+        ));
         let later =
             scalar_to_string(self.fields.get("timestamp")).parse().map_or(0, |time: u64| time.saturating_add(1));
         fields.insert("timestamp".into(), later.max(now.0).to_string().into());
@@ -213,24 +216,24 @@ impl Annotation {
 }
 
 /// Restores "connected communities", which MISP lowers to "this community" before it pushes.
-pub(in crate::formats::misp::server) fn raise_distribution(fields: &mut Fields, is_lowered: bool) {
+pub(in crate::formats::misp::server) fn restore_lowered_distribution(fields: &mut Fields, is_lowered: bool) {
     if is_lowered && scalar_to_string(fields.get("distribution")) == Distribution::Community.to_level_string() {
         fields.insert("distribution".into(), Distribution::ConnectedCommunities.to_level_string().into());
     }
 }
 
 /// Rejects restricting tags, since annotations are stored without tags. The subject's `shown` tags apply anyway.
-fn refuse_own_labels(given: &Fields, shown: Option<&Fields>) -> Result<(), AnnotationError> {
+fn reject_restricting_tags(given: &Fields, shown: Option<&Fields>) -> Result<(), AnnotationError> {
     let names = |fields: Option<&Fields>| -> BTreeSet<String> {
         let tags = fields.and_then(|fields| fields.get("Tag")?.as_array()).into_iter().flatten();
         tags.map(|tag| scalar_to_string(Some(tag.get("name").unwrap_or(tag)))).collect()
     };
-    let restricts = names(Some(given)).difference(&names(shown)).any(|name| is_restriction(name));
+    let restricts = names(Some(given)).difference(&names(shown)).any(|name| is_stricter_than_green(name));
     if restricts { Err(AnnotationError::Restricted("Tag")) } else { Ok(()) }
 }
 
 /// Rejects a proposal for one organisation, community or sharing group, unless its `attribute` has the same level.
-fn refuse_own_distribution(input: &Fields, attribute: Option<&Fields>) -> Result<(), AnnotationError> {
+fn reject_restricted_proposal_distribution(input: &Fields, attribute: Option<&Fields>) -> Result<(), AnnotationError> {
     let level = scalar_to_string(input.get("distribution"));
     let is_narrow = ["0", "1", "4"].contains(&level.as_str());
     if is_narrow && level != scalar_to_string(attribute.and_then(|attribute| attribute.get("distribution"))) {
@@ -241,10 +244,11 @@ fn refuse_own_distribution(input: &Fields, attribute: Option<&Fields>) -> Result
 
 /// The proposed content. What `input` omits is taken from `attribute`, except for an attached file.
 fn read_proposed_fields(input: &Fields, attribute: Option<&Fields>) -> Result<Fields, AnnotationError> {
-    let mut fields = attribute.map(|attribute| pick_fields(attribute, &PROPOSED_FIELDS)).unwrap_or_default();
+    let mut fields =
+        attribute.map(|attribute| copy_selected_non_null_fields(attribute, &PROPOSED_FIELDS)).unwrap_or_default();
     fields.remove("data");
-    fields.extend(pick_fields(input, &PROPOSED_FIELDS));
-    fields.extend(pick_fields(input, &["proposal_to_delete"]));
+    fields.extend(copy_selected_non_null_fields(input, &PROPOSED_FIELDS));
+    fields.extend(copy_selected_non_null_fields(input, &["proposal_to_delete"]));
     fields.retain(|key, value| key != "data" || *value != "");
 
     require_field(&fields, "type")?;

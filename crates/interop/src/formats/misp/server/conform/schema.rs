@@ -242,7 +242,7 @@ pub(super) const RESERVED: [&str; 26] = [
 ];
 
 /// Whether analyst data can be about this kind of element.
-pub(super) fn is_model(name: &str) -> bool {
+pub(super) fn accepts_analyst_data(name: &str) -> bool {
     const MODELS: [&str; 11] = [
         "Attribute",
         "Event",

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::parameters::{FlagFilter, TimeFilter, is_on, read_terms};
+use super::parameters::{FlagFilter, TimeFilter, is_parameter_enabled, read_terms};
 use super::{RestSearchScope, passes_filter, text_field};
 use crate::formats::misp::server::conform::ORIGINAL;
 use crate::formats::misp::server::terms::{CriteriaError, FilterTerms, MatchMode};
@@ -59,7 +59,7 @@ impl AttributeCriteria {
             value = None;
             vec!["value", "attribute"]
         } else {
-            ANYWHERE.into_iter().filter(|name| query.get(*name).is_some_and(is_on)).collect()
+            ANYWHERE.into_iter().filter(|name| query.get(*name).is_some_and(is_parameter_enabled)).collect()
         };
         let anywhere = read_terms(query, &full_text_parameters, MatchMode::ObservableOrPart)?;
 
@@ -104,7 +104,7 @@ impl AttributeCriteria {
     }
 
     /// Whether `uuid` is absent, or selects every attribute of this event.
-    pub(super) fn selects_all_of(&self, event: &str) -> bool {
+    pub(super) fn uuid_filter_selects_whole_event(&self, event: &str) -> bool {
         self.uuid.clone().map(FilterTerms::split_exclusions).is_none_or(|(included, excluded)| {
             self.scope != RestSearchScope::Objects && excluded.is_none() && included.matches_values([event].into_iter())
         })
@@ -130,7 +130,7 @@ impl AttributeCriteria {
         let object_uuid = object.map(|object| text_field(object, "uuid")).unwrap_or_default();
 
         self.keeps_attribute(attribute)
-            && self.matches_type(attribute)
+            && self.matches_type_and_category(attribute)
             && passes_filter(&self.uuid, [text_field(attribute, "uuid"), object_uuid, event_uuid])
             && passes_filter(&self.relation, [text_field(attribute, "object_relation")])
             && passes_filter(&self.comment, [text_field(attribute, "comment")])
@@ -176,7 +176,7 @@ impl AttributeCriteria {
     }
 
     /// A type or category unknown to MISP also matches by its original spelling.
-    pub(super) fn matches_type(&self, attribute: &Fields) -> bool {
+    pub(super) fn matches_type_and_category(&self, attribute: &Fields) -> bool {
         let names = |key: &str| {
             let original = attribute.get(ORIGINAL).and_then(|original| original.get(key)?.as_str());
             [text_field(attribute, key), original.unwrap_or(text_field(attribute, key))]

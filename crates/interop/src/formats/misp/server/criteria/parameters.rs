@@ -124,7 +124,7 @@ pub fn refuse_unknown(query: &Fields, options: &[&str]) -> Result<(), CriteriaEr
 
 pub(super) fn refuse_unknown_parameters(query: &Fields, is_known: impl Fn(&str) -> bool) -> Result<(), CriteriaError> {
     const NAME_CHARS_MAX: usize = 64;
-    match query.iter().find(|(name, value)| is_on(value) && !is_known(name)) {
+    match query.iter().find(|(name, value)| is_parameter_enabled(value) && !is_known(name)) {
         Some((name, _)) => Err(CriteriaError::Unknown(name.chars().take(NAME_CHARS_MAX).collect())),
         None => Ok(()),
     }
@@ -272,12 +272,12 @@ fn is_empty_value(value: &Value) -> bool {
 }
 
 /// Whether a parameter that is off by default is on.
-pub(super) fn is_on(value: &Value) -> bool {
+pub(super) fn is_parameter_enabled(value: &Value) -> bool {
     !is_empty_value(value) && *value != false && value != 0 && value != "0" && value != "false"
 }
 
-pub(super) fn read_page(query: &Fields) -> Result<Page, CriteriaError> {
-    let number = |name: &'static str| match query.get(name).filter(|value| is_on(value)) {
+pub(super) fn parse_pagination(query: &Fields) -> Result<Page, CriteriaError> {
+    let number = |name: &'static str| match query.get(name).filter(|value| is_parameter_enabled(value)) {
         None => Ok(None),
         Some(Value::Number(number)) => number.as_u64().ok_or(CriteriaError::Number(name)).map(Some),
         Some(Value::String(text)) => text.parse().map(Some).map_err(|_| CriteriaError::Number(name)),

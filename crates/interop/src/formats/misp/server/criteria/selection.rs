@@ -67,7 +67,7 @@ impl IndexSelection {
     /// Events that may contain an element with this UUID or id.
     pub fn with_element(name: EventName) -> Self {
         match name {
-            EventName::Uuid(uuid) if is_derived(&uuid) => Self::default(),
+            EventName::Uuid(uuid) if is_derived_uuid(&uuid) => Self::default(),
             name => Self::any_of([IndexFeature::Element(name)]),
         }
     }
@@ -160,7 +160,7 @@ fn map_required_terms(
 }
 
 /// An element without a UUID is served under a derived one, of version 8, which no index has.
-fn is_derived(uuid: &ObjectUuid) -> bool {
+fn is_derived_uuid(uuid: &ObjectUuid) -> bool {
     uuid::Uuid::from_bytes(uuid.0).get_version_num() == 8
 }
 
@@ -172,7 +172,7 @@ fn features_for_event_name(term: &str) -> Option<Vec<IndexFeature>> {
 
 fn features_for_element_uuid(term: &str) -> Option<Vec<IndexFeature>> {
     match ObjectUuid::parse_hyphenated(term) {
-        Ok(uuid) if is_derived(&uuid) => None,
+        Ok(uuid) if is_derived_uuid(&uuid) => None,
         Ok(uuid) => Some(vec![IndexFeature::Element(EventName::Uuid(uuid))]),
         Err(_) => Some(Vec::new()),
     }

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::parameters::{TimeFilter, find_parameter, read_page, read_terms, refuse_unknown_parameters};
+use super::parameters::{TimeFilter, find_parameter, parse_pagination, read_terms, refuse_unknown_parameters};
 use super::{FilterTerms, MatchMode, Page, is_true, passes_filter};
 use crate::formats::misp::server::event_name::EventName;
 use crate::formats::misp::server::terms::CriteriaError;
@@ -55,7 +55,7 @@ impl SightingCriteria {
         let to = TimeFilter::read(query, &["to"], now)?;
         let beginning = from.from.unwrap_or(now.saturating_sub(DAYS * 86_400));
         let subjects = match find_parameter(query, &["uuid", "id"]) {
-            Some((_, value)) => Some(read_subjects(value)?),
+            Some((_, value)) => Some(parse_ids_or_uuids(value)?),
             None => None,
         };
 
@@ -63,7 +63,7 @@ impl SightingCriteria {
             subjects,
             with_attribute: is_true(query.get("includeAttribute")),
             with_event: is_true(query.get("includeEvent")),
-            page: read_page(query)?,
+            page: parse_pagination(query)?,
             organisation: read_terms(query, &["org_id"], MatchMode::Whole)?,
             kind: read_terms(query, &["type"], MatchMode::Whole)?,
             source: read_terms(query, &["source"], MatchMode::Whole)?,
@@ -93,7 +93,7 @@ impl SightingCriteria {
 }
 
 /// Reads one ID or UUID, or a list of them.
-fn read_subjects(parameter: &Value) -> Result<Vec<EventName>, CriteriaError> {
+fn parse_ids_or_uuids(parameter: &Value) -> Result<Vec<EventName>, CriteriaError> {
     let values = parameter.as_array().map_or(std::slice::from_ref(parameter), Vec::as_slice);
     if values.len() > SUBJECTS_MAX {
         return Err(CriteriaError::TooMany);

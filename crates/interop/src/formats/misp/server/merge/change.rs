@@ -47,7 +47,7 @@ pub(super) struct SenderView<'s> {
 }
 
 /// Whether a submitted field replaces the stored value.
-pub(super) fn is_change(key: &str, sent: &Value<'_>, shown: SenderView<'_>) -> bool {
+pub(super) fn replaces_stored_value(key: &str, sent: &Value<'_>, shown: SenderView<'_>) -> bool {
     let is_edited =
         || CHANGEABLE.contains(&key) && !shown.fields.get(key).is_some_and(|shown| is_same_value(sent, shown));
     !FIXED.contains(&key) && (shown.is_to_server || is_edited())

@@ -22,7 +22,7 @@ const OWN_ORGANISATION: &str = "\"0\"";
 impl EventMerger {
     /// Replaces the content of a hidden element, and keeps its labels and children.
     pub(super) fn merge_hidden_element(&mut self, old: &Value<'_>, new: &Value<'_>) {
-        self.out.open('{');
+        self.out.write_opening_bracket('{');
         if new.get("timestamp").is_none() {
             self.out.write_text_field("timestamp", &self.now.to_string());
         }
@@ -40,7 +40,7 @@ impl EventMerger {
                 _ => self.out.write_value(value.raw),
             }
         }
-        self.out.close('}');
+        self.out.write_closing_bracket('}');
     }
 
     fn write_tag_union(&mut self, old: &Value<'_>, sent: &Value<'_>) {
@@ -65,7 +65,7 @@ impl EventMerger {
             }
         }
 
-        self.out.open('[');
+        self.out.write_opening_bracket('[');
         for member in old_members {
             match uuid_of(member).and_then(|uuid| by_uuid.remove(&uuid)) {
                 Some(change) => self.merge_hidden_element(member, change),
@@ -74,8 +74,10 @@ impl EventMerger {
         }
 
         let mut is_new = |member: &&Value<'_>| uuid_of(member).is_none_or(|uuid| by_uuid.remove(&uuid).is_some());
-        sent.iter().filter(|member| is_new(member)).for_each(|member| self.new_elements.write(member, &mut self.out));
-        self.out.close(']');
+        sent.iter()
+            .filter(|member| is_new(member))
+            .for_each(|member| self.new_elements.write_with_uuids_and_timestamps(member, &mut self.out));
+        self.out.write_closing_bracket(']');
     }
 }
 

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use cresset_protocol::ids::ObjectUuid;
 
 use crate::formats::misp::server::fields::{Fields, members};
-use crate::formats::misp::server::packed::{PackedServedEvent, reparse};
+use crate::formats::misp::server::packed::{PackedServedEvent, reparse_with_list_members};
 use crate::formats::misp::server::values::uuid_of;
 use crate::values::json::Value;
 
@@ -37,7 +37,7 @@ impl<'a> IncomingMembers<'a> {
     pub(super) fn take_update_for(&mut self, stored: &Value<'_>) -> Option<(ObjectUuid, Value<'a>)> {
         let uuid = uuid_of(stored)?;
         let text = self.unmatched.remove(&uuid)?;
-        Some((uuid, reparse(text)))
+        Some((uuid, reparse_with_list_members(text)))
     }
 
     /// The members to add: first those without a UUID, then one for each UUID that was not matched.

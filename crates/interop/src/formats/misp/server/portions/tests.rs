@@ -206,7 +206,7 @@ fn only_a_list_of_plain_attributes_is_indexed_without_rebuilding_them() {
         }});
         let object = MispFormat.parse(event.to_string().as_bytes()).unwrap();
         let list = portions(&view_of(&ParsedObject { object, warnings: Vec::new() }, &|_| true), 1);
-        assert_eq!(list.is_plain_list(), is_plain, "{key}");
+        assert_eq!(list.has_only_bare_attributes(), is_plain, "{key}");
         assert_eq!(list.index_entry().unwrap(), IndexEntry::of(list.iter()).unwrap(), "{key}");
     }
 }
