@@ -54,7 +54,7 @@ fn uuid_of(object: &PublishedObject) -> ObjectUuid {
 impl Bench {
     async fn start() -> Self {
         let mut hub = TestGateway::start().await;
-        let feeds = Arc::new(FeedsGateway::new(&hub.context));
+        let feeds = Arc::new(FeedsGateway::with_pass_step(&hub.context, 2));
         hub.mount(feeds.clone());
         let key = hub.account(AccountKind::Organisation, &[]);
         Self { hub, lists: feeds.block_lists.clone(), key }
@@ -164,7 +164,7 @@ async fn another_hub_blocks_exactly_the_last_edition_and_stores_few() {
     let origin = &bench.hub.hub.services;
     let peer = bench.hub.hub.start_peer("LU", origin.catalog.formats.clone()).await;
     let context = GatewayContext::new(&peer, bench.hub.context.accounts.clone(), DefaultPap::default());
-    let feeds = Arc::new(FeedsGateway::new(&context));
+    let feeds = Arc::new(FeedsGateway::with_pass_step(&context, 2));
     let lists = feeds.block_lists.clone();
     let features: [Arc<dyn HubFeature>; 1] = [feeds];
     let router = cresset_gateway::build_api_router(&context, None, &features);

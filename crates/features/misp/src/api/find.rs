@@ -145,18 +145,17 @@ fn match_event(
     let mut summary = None;
 
     for portion in event.readable_portions() {
-        for (position, attribute) in match_attributes(&portion, matcher) {
+        visit_matching_attributes(&portion, matcher, |position, attribute| {
             let summary = summary.get_or_insert_with(|| summarise_event(reader, handle, &portion));
             matches.entry(position).or_insert_with(|| summary.clone()).add_attribute(attribute);
-        }
+        });
     }
 
     matches.into_iter().collect()
 }
 
-/// Pairs each matching attribute that is not deleted with the position of the searched value.
-fn match_attributes<'e>(event: &'e ServedEvent, matcher: &TermMatcher<'_>) -> Vec<(usize, &'e Fields)> {
-    let mut matches = Vec::new();
+/// Visits each matching attribute that is not deleted, with the position of the searched value.
+fn visit_matching_attributes(event: &ServedEvent, matcher: &TermMatcher<'_>, mut visit: impl FnMut(usize, &Fields)) {
     for (_, attribute) in event.attributes().filter(|(_, attribute)| !is_true(attribute.get("deleted"))) {
         let type_name = get_text(attribute, "type");
         let value = get_text(attribute, "value");
@@ -165,10 +164,9 @@ fn match_attributes<'e>(event: &'e ServedEvent, matcher: &TermMatcher<'_>) -> Ve
         let is_text = MispSchema::type_named(type_name).single() == Some(ValueKind::Text);
         let mentioned = in_text(get_text(attribute, "comment")).chain(in_text(if is_text { value } else { "" }));
         for position in matcher.match_observables(of_value(type_name, value).into_iter().chain(mentioned)) {
-            matches.push((position, attribute));
+            visit(position, attribute);
         }
     }
-    matches
 }
 
 impl MatchingEvent {

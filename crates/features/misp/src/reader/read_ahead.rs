@@ -58,7 +58,7 @@ struct RunningBatch<'scope> {
 }
 
 impl EventReader<'_> {
-    /// Visits each event in order, while worker threads load the [content](Self::content) of the following ones.
+    /// Visits each event in order, while worker threads load the [content](Self::load_content) of the following ones.
     /// `visit` gets `None` for content that was not loaded ahead. `expected` is how many events the caller probably
     /// needs.
     pub(super) fn visit_with_read_ahead(
