@@ -145,7 +145,7 @@ fn list_distinct_changes(inputs: &[DecisionInput], groups: &BTreeSet<GroupId>) -
     distinct.into_iter().collect()
 }
 
-/// Returns whether `changes` has all the changes of one of `solutions`, and so is not minimal.
+/// Returns whether `changes` has every kind of change in one of `solutions`, and so is not minimal.
 fn includes_known_solution(changes: &[SuggestedChange], solutions: &[Vec<SuggestedChange>]) -> bool {
     solutions.iter().any(|solution| solution.iter().all(|change| contains_same_change_variant(changes, change)))
 }

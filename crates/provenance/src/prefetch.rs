@@ -20,7 +20,7 @@ impl Store {
         self.db.prefetch(Cf::Object, uuids.into_iter().map(|uuid| uuid.0))
     }
 
-    /// Prefetches for [`current`](crate::catalog::Catalog::current_version) and [`details`](crate::catalog::Catalog::details).
+    /// Prefetches for [`current`](crate::catalog::Catalog::current) and [`details`](crate::catalog::Catalog::details).
     pub fn prefetch_current(&self, uuids: &[ObjectUuid]) -> Prefetch {
         let records = self.prefetch_records(uuids.iter().copied());
         let Some(databases) = self.db.databases() else { return records };

@@ -3,11 +3,15 @@
 //! A principal is an authenticated person or system. An object consists of units, such as attributes and tags, and each unit has
 //! a marking (TLP and other handling rules). See `protocol-spec/06-policy.md`, sections 4 to 6, for decisions and obligations.
 //!
+//! The caller brings a handle, which names one stored version. Look-ups such as [`Reader::get`] hand out only current versions
+//! that are neither held nor withdrawn; `open` does not check that again.
+//!
 //! # Steps
 //!
 //! 1. Load the object's profile: its distinct markings, from the catalog's summary.
 //! 2. Decide (`visibility.rs`, `decision.rs`). Each marking must pass the fixed limits of the output and then the policy engine.
-//!    If the principal has assets (its own networks and domains), victims outside them are hidden too. The result is a grant.
+//!    If the principal has assets (its own networks and domains), victims outside them are hidden too, which may need the
+//!    decrypted content already. The result is a grant.
 //! 3. Decrypt and verify the stored content.
 //! 4. Apply the grant: drop the hidden units, redact the rest as policy demands, and remove any attachment key.
 //! 5. Write to the access log if the result has a TLP:RED unit.
@@ -16,7 +20,8 @@
 //!
 //! - Only this module can build an [`AuthorisedView`], and only by applying a grant.
 //! - Every read asks the policy engine; the cache holds profiles, not grants. The one exception is an
-//!   [author](Reader::unredacted_if_author) who reads their own local document.
+//!   [author](Reader::unredacted_if_author) who reads their own local document, and to whom none of the rules below applies.
+//!   The caller must establish authorship, and an assistant is never an author.
 //! - The output and the assets can only narrow what policy permits.
 //! - An object that policy hides is not opened, unless its summary is missing and must be computed first.
 //! - If any visible unit must be anonymous, the whole object is.
@@ -25,6 +30,7 @@
 //!
 //! A unit is left out if:
 //!
+//! - it is under embargo, outside a transfer's boundary, or above an assistant's TLP ceiling;
 //! - policy denies it, or demands a second person's approval;
 //! - it is TLP:RED, and the caller has not [asked for that](Reader::with_red);
 //! - the output may not carry it, such as TLP:RED to a machine, or an exercise in a format that cannot say so;
@@ -35,7 +41,7 @@
 //! - its top-level unit is left out, or its origin is not in the roster;
 //! - it has an internal format, such as a partner's roster, that the reader was not made for;
 //! - it is raw telemetry for another organisation or an AI assistant, and names no victim within the principal's assets;
-//! - it is erased or damaged, or has a marking that its summary lacks.
+//! - it is erased or damaged, or it must be redacted and has a marking that its summary lacks.
 //!
 //! Each of these yields `None`, as an absent or withdrawn object does in [`Reader::get`], so the result does not tell whether the
 //! object exists. If the access log cannot be written, the read fails and returns no content.
@@ -94,7 +100,7 @@ impl AuthorisedView {
 }
 
 impl Reader<'_> {
-    /// Opens the current version of an object, and returns the part that the principal may see.
+    /// Opens the version that `handle` names, and returns the part that the principal may see.
     ///
     /// Returns `None` if the object is hidden, erased or damaged. Fails if the store does, including when a read of
     /// TLP:RED cannot be logged.

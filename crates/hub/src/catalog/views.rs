@@ -96,9 +96,8 @@ impl Catalog {
         })
     }
 
-    /// Lists the views in which a version was sent, with their recipients. A view is the version as redacted for
-    /// one group of hubs. The log has one RELEASE leaf for the version, which counts its views, and one leaf for
-    /// each view.
+    /// Lists the views of the release at one RELEASE leaf, with their recipients, or that leaf itself if it has none.
+    /// A view is the version as redacted for one group of hubs.
     pub(crate) fn views_of_release(&self, object: &ObjectRef) -> Result<Vec<ReleasedView>, StoreError> {
         let log = object.log;
         let release_index = object.index;

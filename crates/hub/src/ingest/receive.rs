@@ -10,8 +10,9 @@
 //!    were erased here for a data subject are removed. An envelope may instead carry a key, a patch or a contact card.
 //! 2. **Lock** out other batches and erasures.
 //! 3. **Decide** (`batch.rs`, `admit.rs`): admit each view, hold it for a reviewer, or refuse it. This hub's own views,
-//!    recovered from other hubs, need no decision.
-//! 4. **Commit** objects, keys, receipts, review cases and the envelopes to relay, in one synced write.
+//!    recovered from other hubs, get no decision, classification check or receipt.
+//! 4. **Commit** objects, keys, receipts, review cases and the envelopes to relay, in a synced write. A slice can take
+//!    several writes, for example if it has two versions of one object.
 //!
 //! # What is not admitted
 //!
@@ -21,7 +22,8 @@
 //!   cannot be removed, or was dropped by a reviewer before.
 //! - **Held** for review, and not served: a view from a forked log, with another hub's UUID, with other content for a
 //!   stored version, with an inconsistent marking, too many units, an unusable format or an unproven origin in a partner
-//!   consortium, and one for which the policy demands a review.
+//!   consortium, one under embargo, and one for which the policy demands a review. A conflicting view is held before the
+//!   ingress policy is asked.
 //! - **Retried** later: an envelope whose key or roster is missing, whose origin is blocked, for which the review queue
 //!   has no room, or that needs a later software version.
 //! - **Skipped**: what is withdrawn, erased, known or addressed to others, and everything while this hub is leaving.
@@ -31,7 +33,7 @@
 //! - Nothing is served before it is verified, admitted and durable.
 //! - Receiving an envelope again gives no second object or receipt.
 //! - Each decision gets a receipt, with the code of its reason but never the text of a national rule.
-//! - Classified or erased content is not kept for relaying once it is found.
+//! - An envelope with classified or erased content is not kept once it is decided. Until then, one that waits for a retry is.
 //!   A fetched envelope over 16 MiB is stored and relayed, encrypted, before it is checked.
 //! - A new version supersedes the earlier ones even if it is held or refused.
 

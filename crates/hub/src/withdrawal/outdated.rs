@@ -118,7 +118,7 @@ impl Withdrawals {
         Ok(readable.any(|copy| Some(copy.object.version) == version))
     }
 
-    /// Queues the withdrawal of all that is derived from these versions, with a class that hides and destroys nothing.
+    /// Queues the withdrawal of all that is derived from these versions, with a class that hides but does not destroy.
     fn queue_hiding_of_derived(
         &self,
         versions: &[ObjectRecord],

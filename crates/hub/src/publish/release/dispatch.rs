@@ -10,12 +10,13 @@
 //!    document that does not parse or is classified, a saved plan that no longer gives the same result, and an object that is marked
 //!    more openly than the inputs named for it. Nothing is planned unless the policy that the roster names is in force.
 //! 3. **Forecast.** An operator learns which stored STIX objects the document changes. If it withdraws versions of more than five,
-//!    those withdrawals wait for a confirmation; the publish does not.
+//!    those withdrawals wait for the operator's confirmation, but only where every holder gets the successor. The publish
+//!    does not wait, and nothing waits for other callers.
 //! 4. **Hold or commit.** During a hold window the publish is only stored, and can be cancelled; it is planned and checked again when
 //!    it is due. A commit opens review cases for unclear units, encrypts each view, and appends the leaves. It refuses an object
 //!    - that has erased or withdrawn content, or a withdrawn input;
 //!    - that belongs to another hub or came by transfer;
-//!    - whose version is withdrawn, outdated, or stored with other content;
+//!    - whose version is withdrawn, outdated, or stored with other content or a later destroy-by time;
 //!    - that lacks a second person's approval which policy requires, fails a quality requirement, or is too large;
 //!    - if releases are halted, the log accepts nothing, or the roster or the policy has changed since planning.
 //!
@@ -24,7 +25,8 @@
 //! - A hub gets only the units that policy permits, and the log records that decision ahead of the views, in the same append.
 //! - A version has one content. Publishing it again to the same hubs is harmless.
 //! - A new version supersedes the earlier ones, also for hubs that may not have it.
-//! - In a commit, a refused object releases nothing and does not block the document's other objects.
+//! - In a commit, a refused object releases nothing and does not block the document's other objects. A hold is all or
+//!   nothing: one refused object, or a window that is too long, refuses the whole document.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -162,6 +164,7 @@ pub(in crate::publish) fn publish_document(
     service.check_may_publish()?;
 
     // Later STIX documents must be able to tell an object's own marking from the label that the operator added.
+    // This record stays even if the document is refused.
     if related::applies_to_format(request.document_format(service)) {
         related::record_self_marked_objects(&service.store, &request.native.bytes())?;
     }

@@ -96,7 +96,7 @@ impl Journal {
         Ok(is_changed)
     }
 
-    /// Records every later write to the journal's folders and to the store's rows.
+    /// Records every later write to a file or row that the journal covers.
     fn observe_writes(self, store: &Arc<Store>) {
         // The observers hold weak references, or the journal and its folders would keep each other alive.
         let journal = Arc::new(self);

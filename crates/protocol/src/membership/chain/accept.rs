@@ -7,7 +7,8 @@
 //!
 //! # Steps
 //! [`RosterChain::accept`] is the entry for every version after the first.
-//! 1. Recognise a roster that the chain already holds. It changes nothing, unless it adds a valid rescue proof.
+//! 1. Recognise a roster that the chain already holds. It changes nothing, unless it adds a valid rescue proof to a
+//!    version that is not final. That discards the successors that only the old quorum has signed, and skips steps 2 to 5.
 //! 2. Decode the roster, and find its position in the chain from the predecessors that it lists.
 //! 3. Verify it for that position: its content, its changes, its signatures, and any change of the root certificate.
 //! 4. Check that the chain has room for it.
@@ -24,10 +25,10 @@
 //! # What is refused
 //! - An encoding that is not canonical or too large, or a body that breaks a rule, such as a key that is used twice.
 //! - The wrong version or consortium, an unknown predecessor, or only one of two twins as the predecessor.
-//! - A time of issue in the future, or before that of the predecessor.
+//! - A time of issue more than five minutes ahead, or before that of the predecessor.
 //! - Rewritten history: a missing hub, a removed hub that returns, a changed country, nonce or past log key, or a
 //!   sharing group that changes without a higher group version.
-//! - Too few signatures, any signature that is invalid, repeated or not by an officer, or an invalid rescue proof.
+//! - Too few signatures, any signature that is invalid, repeated, out of order or not by an officer, or an invalid rescue proof.
 //! - A new root certificate that the old root has not signed.
 //! - A roster that would take the chain over its size limit.
 
