@@ -285,7 +285,7 @@ pub enum PartnersError {
     #[error("consortium {0} is listed as a partner twice")]
     Twice(ConsortiumId),
     /// The partner's TLP ceiling is higher than its kind of link allows.
-    #[error("the ceiling of partner `{name}` is above {}, the highest for its {link}", .link.ceiling_max())]
+    #[error("the ceiling of partner `{name}` is above {}, the highest for its {link}", .link.max_allowed_tlp())]
     Ceiling {
         /// The partner.
         name: String,
