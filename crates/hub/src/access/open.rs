@@ -20,7 +20,7 @@
 //!
 //! - Only this module can build an [`AuthorisedView`], and only by applying a grant.
 //! - Every read asks the policy engine; the cache holds profiles, not grants. The one exception is an
-//!   [author](Reader::unredacted_if_author) who reads their own local document, and to whom none of the rules below applies.
+//!   [author](Reader::unredacted_if_author) who reads their own local document, without policy, output limits or assets.
 //!   The caller must establish authorship, and an assistant is never an author.
 //! - The output and the assets can only narrow what policy permits.
 //! - An object that policy hides is not opened, unless its summary is missing and must be computed first.
@@ -30,7 +30,9 @@
 //!
 //! A unit is left out if:
 //!
-//! - it is under embargo, outside a transfer's boundary, or above an assistant's TLP ceiling;
+//! - it is under embargo, and is read by another organisation, an assistant, or a third party's output without full markings;
+//! - it is outside a transfer's boundary;
+//! - an assistant reads, and the unit is above its TLP ceiling or for the organisation only;
 //! - policy denies it, or demands a second person's approval;
 //! - it is TLP:RED, and the caller has not [asked for that](Reader::with_red);
 //! - the output may not carry it, such as TLP:RED to a machine, or an exercise in a format that cannot say so;

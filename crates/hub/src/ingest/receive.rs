@@ -18,13 +18,14 @@
 //!
 //! - **Failed**, without a receipt: an envelope that does not match its header, or does not decrypt.
 //! - **Refused**, and not stored as an object: a view that does not verify, has a classification mark, is denied by the
-//!   ingress policy, comes from a hub outside the roster, has too many different markings, has an erased value that
-//!   cannot be removed, or was dropped by a reviewer before.
+//!   ingress policy, has too many different markings, has an erased value that
+//!   cannot be removed, or was dropped by a reviewer before. So is a malformed or oversized patch or contact card.
 //! - **Held** for review, and not served: a view from a forked log, with another hub's UUID, with other content for a
 //!   stored version, with an inconsistent marking, too many units, an unusable format or an unproven origin in a partner
 //!   consortium, one under embargo, and one for which the policy demands a review. A conflicting view is held before the
 //!   ingress policy is asked.
-//! - **Retried** later: an envelope whose key or roster is missing, whose origin is blocked, for which the review queue
+//! - **Retried** later: an envelope whose key or roster is missing, whose log is not in the roster, whose origin is blocked
+//!   (except key grants and direct deliveries), for which the review queue
 //!   has no room, or that needs a later software version.
 //! - **Skipped**: what is withdrawn, erased, known or addressed to others, and everything while this hub is leaving.
 //!
@@ -34,6 +35,7 @@
 //! - Receiving an envelope again gives no second object or receipt.
 //! - Each decision gets a receipt, with the code of its reason but never the text of a national rule.
 //! - An envelope with classified or erased content is not kept once it is decided. Until then, one that waits for a retry is.
+//!   A view that does not verify is not searched for such content, and its envelope is relayed.
 //!   A fetched envelope over 16 MiB is stored and relayed, encrypted, before it is checked.
 //! - A new version supersedes the earlier ones even if it is held or refused.
 

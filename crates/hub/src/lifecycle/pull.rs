@@ -8,7 +8,7 @@
 //! 1. Move the unsigned leaves from the log back into the queue.
 //! 2. Ask the connected peers for their newest tree head (signed size and root hash) of this log. Newer keys outrank a
 //!    larger size.
-//! 3. Check the newest head against the local leaves, and store it as the size to reach.
+//! 3. If the newest head is larger than the stored one, check it against the local leaves, and store it as the size to reach.
 //! 4. Fetch the missing leaves, and verify each package against a signed head.
 //! 5. Apply what the leaves record: erasures, completed publishes and the policy in force.
 //! 6. Schedule the search for the leaves' envelopes (the encrypted content).
@@ -20,8 +20,8 @@
 //! - What the log records as erased is erased again before the writer resumes.
 //!
 //! # What is refused
-//! - If the whole log was lost: going on before a majority of hubs (of two hubs, the other one) has answered, or if none has a copy.
-//! - A newest head that is larger, and was signed more than five seconds after this node started.
+//! - If the whole log was lost: going on before a majority of hubs (not counting this one; of two hubs, the other one) has answered, or if none has a copy.
+//! - A newest head that is larger, and was signed more than five seconds after this node started or resumed.
 //!   A second node has the same keys, so this one stops signing until
 //!   an operator acts. Every other refusal is retried, until an operator asks for a successor log; the writer then stays paused.
 //! - A head that does not extend the local leaves, and leaves that do not hash to the head: two histories exist.

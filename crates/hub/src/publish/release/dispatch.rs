@@ -18,15 +18,18 @@
 //!    - that belongs to another hub or came by transfer;
 //!    - whose version is withdrawn, outdated, or stored with other content or a later destroy-by time;
 //!    - that lacks a second person's approval which policy requires, fails a quality requirement, or is too large;
-//!    - if releases are halted, the log accepts nothing, or the roster or the policy has changed since planning.
+//!    - if releases are halted and it has recipients, or the log accepts nothing;
+//!    - if the roster or the policy has changed since planning, or a recipient was blocked.
 //!
 //! # Invariants
 //!
 //! - A hub gets only the units that policy permits, and the log records that decision ahead of the views, in the same append.
 //! - A version has one content. Publishing it again to the same hubs is harmless.
 //! - A new version supersedes the earlier ones, also for hubs that may not have it.
-//! - In a commit, a refused object releases nothing and does not block the document's other objects. A hold is all or
-//!   nothing: one refused object, or a window that is too long, refuses the whole document.
+//! - In a commit, a refused object releases nothing and does not block the document's other objects. Before a hold,
+//!   only content, inputs, destroy-by time, approval, quality and the window's length are checked, and one failure refuses the
+//!   whole document. A document that releases nothing is never held.
+//! - A version that is refused for erased content, but has a stricter TLP, still has the served version withdrawn.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -185,7 +188,7 @@ pub(in crate::publish) fn publish_document(
         // 4. Put the plans on hold, or check, encrypt and log them now.
         let mut response = hold_or_commit(service, request, draft)?;
 
-        // A refused object has changed nothing, so report the forecast only for the others.
+        // The forecast assumes that the object is published, so leave it out for a refused one.
         for (object, affected) in response.objects.iter_mut().zip(affected) {
             if object.refused.is_none() {
                 object.affected = affected;

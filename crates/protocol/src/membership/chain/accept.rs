@@ -3,12 +3,13 @@
 //!
 //! Rosters form a chain of versions, each signed by a quorum of the previous version's officers. Two valid rosters with
 //! the same version are *twins*, and prove misused keys or a mistake. A *rescue* stands in for a lost quorum: the root
-//! key, most active hubs and all of its own officers authorise it.
+//! key, most of at least three active hubs and all of its own officers authorise it.
 //!
 //! # Steps
 //! [`RosterChain::accept`] is the entry for every version after the first.
 //! 1. Recognise a roster that the chain already holds. It changes nothing, unless it adds a valid rescue proof to a
-//!    version that is not final. That discards the successors that only the old quorum has signed, and skips steps 2 to 5.
+//!    version that is not final. That proof is verified as in steps 2 and 3, and discards the successors that only the old
+//!    quorum has signed.
 //! 2. Decode the roster, and find its position in the chain from the predecessors that it lists.
 //! 3. Verify it for that position: its content, its changes, its signatures, and any change of the root certificate.
 //! 4. Check that the chain has room for it.
@@ -17,7 +18,8 @@
 //! # Invariants
 //! - Every roster in the chain was verified, back to version 0. A refusal leaves the chain unchanged.
 //! - While the newest version has twins, neither is in force. The version before them applies, without the hubs that
-//!   either twin deactivates, until a roster lists two of the twins as its predecessors.
+//!   either twin deactivates, until a roster lists two of the twins as its predecessors. That roster is checked against
+//!   the version before the twins.
 //! - A version is final once an ordinary successor builds on it. A twin of it is reported, but never stored.
 //! - The old quorum cannot resolve a conflict in which one twin is a rescue.
 //! - Expiry is not checked here, so that a chain still verifies years later.
@@ -30,7 +32,7 @@
 //!   sharing group that changes without a higher group version.
 //! - Too few signatures, any signature that is invalid, repeated, out of order or not by an officer, or an invalid rescue proof.
 //! - A new root certificate that the old root has not signed.
-//! - A roster that would take the chain over its size limit.
+//! - A new roster, even a twin, that would take the chain over its size limit.
 
 use std::sync::Arc;
 
