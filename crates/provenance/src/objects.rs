@@ -119,8 +119,11 @@ impl Objects {
         Ok(())
     }
 
-    /// Deletes the content of one version of an object and everything derived from it, and gives its record the
-    /// status `standing`. Does nothing if the version is unknown.
+    /// Deletes the content of one version of a shared document (an object) and everything derived from it, for
+    /// example after its owner has withdrawn it.
+    ///
+    /// Its record stays as a tombstone with the status `standing`, or `Dropped` if it was dropped before or is held under another hub's UUID.
+    /// Does nothing if the version is unknown.
     pub(crate) fn delete_content_and_set_status(
         &self,
         batch: &mut Batch<'_>,
@@ -130,21 +133,23 @@ impl Objects {
         let key = self.logs.object_key(object)?;
         let Some(mut record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(()) };
 
-        // `Withdrawn` would hide the whole object. A replaced copy, or a held one that claims another hub's UUID, must not do that.
+        // The status `Withdrawn` hides all versions of the object, and `Dropped` only this copy. A copy that was already
+        // replaced, or one that is held back and claims another hub's UUID, must not hide the genuine object.
         let standing = match record.standing {
             ObjectStatus::Dropped => ObjectStatus::Dropped,
             ObjectStatus::Held if self.catalog.has_other_owner(&record)? => ObjectStatus::Dropped,
             _ => standing,
         };
 
-        // Note the old state for the change feed, then delete extracts, search entry, payload and details.
+        // Note the old state for the feed that tells clients of changes. Then delete the cached derived data
+        // (extracts), the search entry, the content itself, and the details that the record carries.
         let before = ChangeKind::from_record(&record);
         extracts::delete_version_extracts(batch, &record);
         entry::delete_version_entry(batch, &key)?;
         batch.delete_stored_bytes(Cf::Payload, &key)?;
         VersionDetails::take_from_record(&mut record);
 
-        // The record stays, without its key and marking, to show what became of the object.
+        // Write the tombstone, without its encryption key's id and handling rules, and report the change.
         let cleared = ObjectRecord { data_key: None, marking: Vec::new(), standing, ..record };
         put_record_and_change(batch, &key, before, &cleared)
     }

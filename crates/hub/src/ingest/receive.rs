@@ -22,8 +22,8 @@
 //!   cannot be removed, or was dropped by a reviewer before. So is a malformed or oversized patch or contact card.
 //! - **Held** for review, and not served: a view from a forked log, with another hub's UUID, with other content for a
 //!   stored version, with an inconsistent marking, too many units, an unusable format or an unproven origin in a partner
-//!   consortium, one under embargo, and one for which the policy demands a review. A conflicting view is held before the
-//!   ingress policy is asked.
+//!   consortium, one under embargo, and one for which the policy demands a review. A conflict is found first, so such a view
+//!   is held even if the ingress policy or the limit on markings would refuse it.
 //! - **Retried** later: an envelope whose key or roster is missing, whose log is not in the roster, whose origin is blocked
 //!   (except key grants and direct deliveries), for which the review queue
 //!   has no room, or that needs a later software version.
@@ -34,7 +34,7 @@
 //! - Nothing is served before it is verified, admitted and durable.
 //! - Receiving an envelope again gives no second object or receipt.
 //! - Each decision gets a receipt, with the code of its reason but never the text of a national rule.
-//! - An envelope with classified or erased content is not kept once it is decided. Until then, one that waits for a retry is.
+//! - Another hub's envelope with classified or erased content is not kept once it is decided. Until then, one that waits for a retry is.
 //!   A view that does not verify is not searched for such content, and its envelope is relayed.
 //!   A fetched envelope over 16 MiB is stored and relayed, encrypted, before it is checked.
 //! - A new version supersedes the earlier ones even if it is held or refused.
@@ -120,9 +120,9 @@ impl<'a> DecryptedSlice<'a> {
         Self { ingest, releases, erased, keys, envelopes }
     }
 
-    /// Decides on each envelope, and adds the results to `batch`, which holds the ingest lock.
-    ///
-    /// The envelopes were decrypted without that lock, so whatever may have changed since is checked again.
+    /// Admits, holds or refuses each received envelope, adds it to `batch`, and returns the outcomes in order. The
+    /// slow decryption ran earlier, without the lock that `batch` now holds, so whatever other threads may have
+    /// changed in between is checked again.
     pub(super) fn decide_admission(self, batch: &mut IngestBatch<'_>) -> IngestResults {
         let Self { ingest, releases, erased, keys, envelopes } = self;
 
@@ -131,11 +131,12 @@ impl<'a> DecryptedSlice<'a> {
             return envelopes.iter().map(|_| Ok(IngestOutcome::NotForUs)).collect();
         }
 
-        // Another thread that held the lock may have stored a key, a withdrawal or one of these envelopes.
+        // If the lock's release count has moved, another thread held it meanwhile, and may have stored a key, a
+        // withdrawal or one of these envelopes.
         let is_stale = ingest.ingest_lock.release_count() != releases;
         batch.may_have_new_key = is_stale;
 
-        // A value is erased under the ingest lock, so the list cannot grow from here on.
+        // Has more personal data been erased meanwhile? Erasing needs this lock too, so checking once is enough.
         let erased_values_changed = !Arc::ptr_eq(&erased, &ingest.suppressions.erased_values());
 
         let mut results = Vec::with_capacity(envelopes.len());
@@ -147,6 +148,8 @@ impl<'a> DecryptedSlice<'a> {
 
             let outcome = match decrypted {
                 None => open::open_envelope(ingest, &keys, &received),
+
+                // If another thread has dealt with this envelope, that takes precedence.
                 Some(outcome) if is_stale => prefer_earlier_outcome(ingest, &received, outcome),
                 Some(outcome) => outcome,
             };

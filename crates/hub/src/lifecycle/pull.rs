@@ -24,7 +24,7 @@
 //! - A newest head that is larger, and was signed more than five seconds after this node started or resumed.
 //!   A second node has the same keys, so this one stops signing until
 //!   an operator acts. Every other refusal is retried, until an operator asks for a successor log; the writer then stays paused.
-//! - A head that does not extend the local leaves, and leaves that do not hash to the head: two histories exist.
+//! - A larger head that does not extend the local leaves, and leaves that do not hash to the head: two histories exist.
 //! - Finishing while leaves are still missing.
 
 use std::sync::Arc;

@@ -5,7 +5,7 @@
 //!
 //! # Steps, and what each refuses
 //!
-//! 1. **Check the hub.** Refuses everything while the first roster is unconfirmed, the hub is leaving, or the disk is full.
+//! 1. **Check the hub.** Refuses everything while the first roster is unconfirmed, the hub is unlisted or leaving, or the disk is full.
 //! 2. **Plan.** Each object is parsed into marked units, and policy decides which hub gets which of them: its *view*. Refuses a
 //!    document that does not parse or is classified, a saved plan that no longer gives the same result, and an object that is marked
 //!    more openly than the inputs named for it. Nothing is planned unless the policy that the roster names is in force.
@@ -18,7 +18,7 @@
 //!    - that belongs to another hub or came by transfer;
 //!    - whose version is withdrawn, outdated, or stored with other content or a later destroy-by time;
 //!    - that lacks a second person's approval which policy requires, fails a quality requirement, or is too large;
-//!    - if releases are halted and it has recipients, or the log accepts nothing;
+//!    - if releases are halted and it has recipients, or the log accepts nothing (a suspension only delays delivery);
 //!    - if the roster or the policy has changed since planning, or a recipient was blocked.
 //!
 //! # Invariants
@@ -29,7 +29,8 @@
 //! - In a commit, a refused object releases nothing and does not block the document's other objects. Before a hold,
 //!   only content, inputs, destroy-by time, approval, quality and the window's length are checked, and one failure refuses the
 //!   whole document. A document that releases nothing is never held.
-//! - A version that is refused for erased content, but has a stricter TLP, still has the served version withdrawn.
+//! - A version that is refused for erased content, but marks another of its existing units more strictly, still has the
+//!   served version withdrawn.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -258,7 +259,9 @@ fn hold_or_commit_once(
     put_on_hold(service, request, plans, &parameters, window_s)
 }
 
-/// Stores a planned document, to be released after `window_s` seconds unless it is cancelled.
+/// Delays a publish by `window_s` seconds, so that a mistake can still be cancelled. The document is stored with
+/// its `plans`, policy's decisions on which hub gets which parts. The response says what will be sent, and when. If
+/// any object fails its checks, nothing is queued.
 fn put_on_hold(
     service: &Publisher,
     request: &ReleaseRequest,
@@ -283,6 +286,8 @@ fn put_on_hold(
     };
     let (number, held) = queue::enqueue(service, &request.native.bytes(), saved_plan, window_s)?;
 
+    // Record now what the objects were made from, so that a later version that overtakes this one inherits those
+    // sources.
     if parameters.derived_from.is_some() {
         for planned in &plans {
             derived::record_inputs_on_hold(service, planned)?;

@@ -8,8 +8,8 @@
 //! # Steps
 //! [`RosterChain::accept`] is the entry for every version after the first.
 //! 1. Recognise a roster that the chain already holds. It changes nothing, unless it adds a valid rescue proof to a
-//!    version that is not final. That proof is verified as in steps 2 and 3, and discards the successors that only the old
-//!    quorum has signed.
+//!    version that is not final. That proof is verified as in steps 2 and 3, and discards all later versions unless
+//!    each direct successor is a rescue too.
 //! 2. Decode the roster, and find its position in the chain from the predecessors that it lists.
 //! 3. Verify it for that position: its content, its changes, its signatures, and any change of the root certificate.
 //! 4. Check that the chain has room for it.
@@ -28,7 +28,7 @@
 //! - An encoding that is not canonical or too large, or a body that breaks a rule, such as a key that is used twice.
 //! - The wrong version or consortium, an unknown predecessor, or only one of two twins as the predecessor.
 //! - A time of issue more than five minutes ahead, or before that of the predecessor.
-//! - Rewritten history: a missing hub, a removed hub that returns, a changed country, nonce or past log key, or a
+//! - Rewritten history: a missing hub, a hub that returns after its end, a changed country, nonce or past log key, or a
 //!   sharing group that changes without a higher group version.
 //! - Too few signatures, any signature that is invalid, repeated, out of order or not by an officer, or an invalid rescue proof.
 //! - A new root certificate that the old root has not signed.
@@ -86,11 +86,11 @@ impl RosterChain {
         Ok(RosterAcceptance::Newer(roster))
     }
 
-    /// Handles a roster (a signed member list) whose body the chain already holds.
+    /// Handles a second copy of a roster (the consortium's signed member list) that we already hold as `known`.
     ///
-    /// This changes nothing, unless the new copy adds a rescue proof: the consent of the root key and most hubs,
-    /// which outranks the officers' signatures. The proof is then adopted. Otherwise thieves of the officers' keys
-    /// could sign the rescue's body and then discard it through a conflict.
+    /// Officers normally sign a roster. If their keys are lost or stolen, the root key and most hubs authorise it
+    /// with a rescue proof, which outranks them. We adopt such a proof if our copy lacks it. Otherwise thieves of
+    /// the officers' keys could sign the same text first, and then discard it by signing a conflicting roster.
     fn accept_known_roster(
         &mut self,
         known: &VerifiedRoster,
@@ -98,18 +98,22 @@ impl RosterChain {
         now: UnixSeconds,
         verifier: &dyn SignatureVerifier,
     ) -> Result<RosterAcceptance, RosterError> {
+        // The usual case: a plain duplicate, which changes nothing.
         let adds_rescue_proof = signed.rescue.is_some() && !known.is_rescue();
         if !adds_rescue_proof {
             return Ok(RosterAcceptance::Known);
         }
 
-        // A final version keeps its proof, because its successor relies on it.
+        // A version is final once a later roster relies on it as it is. It then keeps the proof that it has.
         let Some(index) = self.find_non_final_version(known.version()) else {
             return Ok(RosterAcceptance::Known);
         };
 
-        // Verify the proof before anything changes, then put the new copy in place of the stored one.
+        // Verify the proof before anything changes.
         let rescued = Arc::new(self.verify_candidate(signed, now, verifier)?);
+
+        // Discard later rosters that only the old officers have signed. Then put the new copy in place of ours,
+        // among the rosters of that version.
         self.drop_quorum_signed_successors(index);
         if let Some(siblings) = self.later.get_mut(index) {
             siblings.replace_with_stronger_proof(&rescued);
