@@ -136,7 +136,9 @@ impl Formats {
         )
     }
 
-    /// Like [`Formats::import`], with options for a list.
+    /// Turns a file that a user wants to publish into a document that the hub can share, like [`Formats::import`].
+    /// If the file is a list of indicators, such as a CSV table, `list` says how to read it, and the result also
+    /// describes how its lines and columns were understood.
     ///
     /// # Errors
     /// As [`Formats::import_with_columns`]. Also fails if an encoding is given for a file that is not a list.

@@ -147,8 +147,10 @@ impl<'a> ListDocument<'a> {
         parsed.map(|attribute| attribute.value.into_owned()).collect()
     }
 
-    /// Derives the UUIDs, and leaves out each attribute whose value or comment `is_excluded`. `owner` is an organisation, or `None`
-    /// for the hub's operators. Returns `None` if the list was not imported as an edition.
+    /// Turns an imported list into an edition of a feed: a MISP event that replaces the previous one, as today's
+    /// block list replaces yesterday's. Its UUIDs are derived with `secret`, and each attribute whose value or
+    /// comment `is_excluded` is left out. `owner` is the publishing organisation, or `None` for the hub's
+    /// operators. Returns `None` if the list was not imported as an edition, or an attribute is malformed.
     pub fn into_edition(
         self,
         secret: &[u8; 32],
@@ -162,6 +164,7 @@ impl<'a> ListDocument<'a> {
         let owner = owner.map(|owner| owner.hyphenated()).unwrap_or_default();
         let uuid = derive_keyed_uuid(secret, &[owner.as_bytes(), header.name.as_bytes()]);
 
+        // Likewise, a value keeps its UUID in all editions. `values` has those UUIDs, and `members` adds the JSON.
         let EditionAttributes { values, members } =
             assign_stable_attribute_uuids(&attributes, secret, uuid, &is_excluded)?;
         let excluded = attributes.len() - members.len();
@@ -190,8 +193,9 @@ struct EditionAttributes<'a> {
     members: Vec<(ObjectUuid, &'a str)>,
 }
 
-/// Gives each attribute that is not excluded a UUID, derived from its value and the feed's `uuid`, so that it stays
-/// the same in every edition of the feed. Returns `None` if an attribute is malformed.
+/// Gives each MISP attribute that is not excluded a UUID, derived from `secret`, the feed's `uuid`, and its type
+/// and value. A feed is a list that is published again and again, and this way a value has the same UUID every
+/// time. Returns the set of UUIDs and each attribute's JSON with its UUID, or `None` if an attribute is malformed.
 fn assign_stable_attribute_uuids<'a>(
     attributes: &[&'a RawValue],
     secret: &[u8; 32],
@@ -207,7 +211,8 @@ fn assign_stable_attribute_uuids<'a>(
         }
 
         let mut id = derive_keyed_uuid(secret, &[uuid.0.as_slice(), type_name.as_bytes(), value.as_bytes()]);
-        // The importer can give one value twice, if it corrects the type of one of them. Each keeps its own labels.
+        // The importer can give one value twice, if it corrects the type of one of them. Each must keep its own
+        // labels, so mix the position into the second UUID.
         if values.contains(&id) {
             let id_and_position = [id.0.as_slice(), members.len().to_be_bytes().as_slice()].concat();
             id = derive_keyed_uuid(secret, &[&id_and_position]);

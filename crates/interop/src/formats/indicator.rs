@@ -62,7 +62,9 @@ pub fn indicators<'v>(schema: &'v dyn Schema, view: &'v VerifiedView) -> impl It
     located_indicators(schema, view).map(|(_, _, indicator)| indicator)
 }
 
-/// [`indicators`], each after the index of its unit and that of the enclosing unit whose times it inherits.
+/// Lists a document's [`indicators`], with where each was found among its units (its separately shareable parts).
+/// Each item is the index of the indicator's unit, the index of the enclosing unit whose times it inherits, if any,
+/// and the indicator. For example, a hash without a "first seen" time takes that of the MISP object around it.
 pub fn located_indicators<'v>(
     schema: &'v dyn Schema,
     view: &'v VerifiedView,
@@ -74,16 +76,19 @@ pub fn located_indicators<'v>(
     // Values inherit times from their MISP object or IntelMQ event, whose unit comes before theirs.
     let mut enclosing = HashMap::<PathStep, (usize, IndicatorTimes)>::new();
     view.units().iter().enumerate().filter_map(move |(number, unit)| {
+        // A unit without an indicator may still supply times, so it is only dropped on return, by `indicator?`.
         let indicator = read_unit_indicator(schema, view, &unit);
         let place = if is_misp || is_intelmq { find_enclosing_element(&unit) } else { None };
         let Some(place) = place else { return Some((number, None, indicator?)) };
 
+        // This unit is the object or event itself. Remember its times for the values that follow.
         let is_enclosing = if is_misp { unit.kind == UnitKind::Object } else { unit.uuid.is_some() };
         if is_enclosing {
             enclosing.insert(place.clone(), (number, IndicatorTimes::from_unit(&unit)));
             return Some((number, None, indicator?));
         }
 
+        // This unit lies inside one. Fill in the times that it lacks, if the enclosing unit was seen.
         match enclosing.get(place) {
             Some(&(parent, times)) => Some((number, Some(parent), times.fill_missing_times(indicator?))),
             None => Some((number, None, indicator?)),
@@ -174,8 +179,9 @@ fn can_name_host(type_name: &str, kind: ValueKind) -> bool {
         || default_category(type_name).is_none()
 }
 
-/// Reads a unit, one separately marked piece of a shared object, as an indicator or detection rule. Returns `None`
-/// if it is neither, is deleted, or its value is withheld.
+/// Reads a unit, one separately shareable piece of the document `view`, as an indicator or detection rule. This
+/// works for every format, because `schema` says which role each field plays, such as value or comment. Returns
+/// `None` if the unit is neither, is deleted, or its value is withheld from this reader.
 pub(crate) fn read_unit_indicator(schema: &dyn Schema, view: &VerifiedView, unit: &Unit) -> Option<Indicator> {
     let is_rule = RULE_TYPES.contains(&unit.type_name.as_str());
     let has_indicator_role = schema.unit_role(unit) == UnitRole::Indicator;
@@ -191,6 +197,7 @@ pub(crate) fn read_unit_indicator(schema: &dyn Schema, view: &VerifiedView, unit
         None => return None,
     };
 
+    // `share` describes the whole document. It supplies a UUID and a time of change where the unit has none.
     let share = view.share();
     let (type_name, observables) = classify_value(schema, unit, &value);
     let IndicatorTimes { first_seen, last_seen, valid_until } = fields.read_times(unit, &share.media_type);

@@ -18,19 +18,23 @@ pub(crate) enum HostRole {
 }
 
 impl HostRole {
-    /// Maps IntelMQ's `classification.type` to the role of the reported host. `None` for a type that IntelMQ does
-    /// not have.
+    /// Says what an abuse report's category (IntelMQ's `classification.type`) implies about the reported host. The
+    /// host of a `scanner` report attacks others, while that of an `infected-system` report is a victim, whose
+    /// address needs protection. Returns `None` for a category that IntelMQ does not have.
     pub(crate) fn from_classification(classification: &str) -> Option<Self> {
         Some(match classification {
             "brute-force" | "ddos" | "dos" | "exploit" | "ids-alert" | "sabotage" | "scanner" | "sniffing" | "spam" => {
                 Self::Attacker
             }
 
+            // The host serves an attack, for example with malware or a phishing page.
             "blacklist" | "c2-server" | "dga-domain" | "malware" | "malware-configuration" => Self::Infrastructure,
             "malware-distribution" | "masquerade" | "phishing" | "social-engineering" => Self::Infrastructure,
 
+            // Worth knowing about, but no attack in itself.
             "copyright" | "harmful-speech" | "proxy" | "tor" | "violence" => Self::Informational,
 
+            // The host has been harmed, or is open to attack.
             "application-compromise" | "burglary" | "data-leak" | "data-loss" | "ddos-amplifier" => Self::Victim,
             "infected-system" | "information-disclosure" | "misconfiguration" | "outage" => Self::Victim,
             "potentially-unwanted-accessible" | "privileged-account-compromise" | "system-compromise" => Self::Victim,

@@ -74,17 +74,19 @@ impl StatedDates {
         self.observed
     }
 
-    /// Reads the date that one field states, if any. A date of reporting is ranked by how much of the object it
-    /// speaks for.
+    /// Reads the date that one field of a document states, if any: either when its author reported it, or when the
+    /// activity was observed. A document can have many dates of reporting, so each gets a rank. The date of the
+    /// document itself (`OF_OBJECT`) beats the creation of a report in it (`OF_HEADING`), which beats that of any
+    /// other part.
     fn from_field(schema: &dyn Schema, unit: &Unit, field: &Attribute) -> Option<Self> {
         let type_name = unit.type_name.as_str();
-        // A generalised form of a time is not a date that the author stated.
+        // Ignore the vaguer copies of a time that the hub derives for redaction. The author did not state those.
         let time = || if field.coarser_of().is_some() { None } else { parse_plausible_time(&text(field)?) };
         let reported = |rank: u8, time: Option<u64>| Some(Self { reported: Some((rank, time?)), observed: None });
         let is_stix_property = || unit.kind == UnitKind::Object && is_stix_property(field);
 
         match keys(field).next_back()? {
-            // STIX.
+            // STIX. Objects such as identities are reused, so their creation says nothing about this document.
             "published" if type_name == "report" && is_stix_property() => reported(OF_OBJECT, time()),
             "created" if is_stix_property() && !STIX_REUSED.contains(&type_name) => {
                 let is_heading = matches!(type_name, "report" | "grouping" | "incident");
@@ -100,6 +102,8 @@ impl StatedDates {
             "first_seen" | "last_seen" | "first_observed" | "last_observed" | "date_sighting" | "time.source"
             | "aware_at" => {
                 let time = time().filter(|time| is_observation(unit, field, *time))?;
+
+                // Observations are kept as a period, here of a single instant.
                 Some(Self { reported: None, observed: Some((time, time)) })
             }
 

@@ -127,11 +127,13 @@ fn stix_object_path_step(unit: &Unit) -> Option<&PathStep> {
     }
 }
 
-/// Lists the values and topics of a unit, each with how strongly it relates the unit's object to others.
+/// Lists the features in one part (unit) of a document: the values and topics, such as an address or a threat
+/// actor, by which related documents are found. Each comes with its weight. `Relates` links two documents by
+/// itself, `Supports` needs further evidence, and `Counts` only adds to how common the feature is.
 fn collect_unit_features(schema: &dyn Schema, unit: &Unit) -> Vec<(ObjectFeature, OccurrenceEffect)> {
     let mut features = collect_stated_features(schema, unit);
 
-    // A value in prose is weak evidence, and a name there is usually that of a source.
+    // A value that is merely mentioned in prose is weak evidence, and a domain there is usually a cited source.
     for value in mentioned_in(schema, unit) {
         let effect = match value {
             Observable::Address(_) | Observable::Digest(_) | Observable::Vulnerability(_) => OccurrenceEffect::Supports,

@@ -72,7 +72,9 @@ impl Fingerprint {
     }
 }
 
-/// The fingerprints of a unit. The object's title is ignored, so that renaming a file does not change them.
+/// Computes the fingerprints of one part (unit) of a document. With them, the hub recognises content, such as
+/// something withdrawn, when it is sent again with other ids or in another format. `schema` says which role each
+/// field plays. The document's title is ignored, so that renaming a file does not change the result.
 pub fn in_unit(schema: &dyn Schema, unit: &Unit) -> Vec<Fingerprint> {
     // Unrelated documents share the entries of public catalogues.
     if CATALOGUE_TYPES.contains(&unit.type_name.as_str()) && unit.kind != UnitKind::Attribute {
@@ -90,6 +92,7 @@ pub fn in_unit(schema: &dyn Schema, unit: &Unit) -> Vec<Fingerprint> {
         } else if roles.has(FieldRoles::VALUE) {
             identity.value.get_or_insert(text);
         } else if !roles.has(FieldRoles::PUBLIC) || roles.has(FieldRoles::ATTACHMENT) {
+            // Public knowledge does not identify a document, but other texts and attached files do.
             fingerprints.extend(fingerprint_text(roles, &text));
         }
     }

@@ -65,7 +65,9 @@ pub struct IepTerms {
 /// The parts of a marking that IEP can express besides TLP.
 pub const SAYABLE: [MarkingPart; 2] = [MarkingPart::Pap, MarkingPart::Attribution];
 
-/// Converts a marking to IEP terms. Terms that the marking does not determine get the stricter value.
+/// Expresses the hub's handling rules (`marking`) in FIRST's Information Exchange Policy (IEP), for tools that use
+/// that standard. Terms that the marking does not determine get the stricter value. The result also lists as losses
+/// the rules that IEP cannot express.
 pub fn write_labels(marking: &Marking) -> WrittenLabels<IepTerms> {
     // A limit on recipients that IEP cannot express makes the TLP stricter instead.
     let tlp = choose_tlp_to_write(marking, &SAYABLE);
@@ -73,12 +75,15 @@ pub fn write_labels(marking: &Marking) -> WrittenLabels<IepTerms> {
     losses.extend(four_level_tlp_loss(tlp));
 
     let terms = IepTerms {
+        // IEP uses the four older TLP levels, without AMBER+STRICT and with "white" for CLEAR.
         tlp: match to_four_level_tlp(tlp) {
             "RED" => "red",
             "AMBER" => "amber",
             "GREEN" => "green",
             _ => "white",
         },
+
+        // PAP, the Permissible Actions Protocol, limits actions by whether an attacker could notice them.
         permitted_actions: match marking.pap {
             Pap::Red => "internally-visible-actions",
             Pap::Amber => "externally-visible-indirect-actions",

@@ -30,11 +30,16 @@ struct SiblingFields<'u> {
     technique_id: OnceCell<Option<Cow<'u, str>>>,
 }
 
-/// The passages of a unit, in the order of its fields. A deleted element has none.
+/// Returns the texts that full-text search should index for one part (unit) of a document, in the order of its
+/// fields. Each such passage has a kind, such as title or description. `schema` says which role each field plays in
+/// the document's format. A deleted element has no passages.
 pub fn passages<'u>(schema: &dyn Schema, unit: &'u Unit) -> Vec<Passage<'u>> {
     let mut found = Vec::new();
+
+    // A cache for lookups of the unit's other fields, on which a text's kind can depend.
     let siblings = SiblingFields::default();
 
+    // Skip the vaguer copies of values that the hub derives for redaction.
     for field in unit.attributes.iter().filter(|field| field.coarser_of().is_none()) {
         let key = keys(field).next_back().unwrap_or_default();
         if is_never_searched(field, key) {
@@ -50,10 +55,12 @@ pub fn passages<'u>(schema: &dyn Schema, unit: &'u Unit) -> Vec<Passage<'u>> {
         } else if let Some(place) = classify_field(unit, &siblings, field, key, roles)
             && let Some(text) = text(field)
         {
+            // STIX stores an attack technique's id, such as T1566, apart from its name. Index them together.
             found.push(Passage { place, text: append_technique_id(unit, &siblings, place, text) });
         }
     }
 
+    // Ask whether the element is deleted only if there is something to discard.
     if !found.is_empty() && !matches!(unit.kind, UnitKind::Container | UnitKind::Tag) && schema.is_deleted(unit) {
         found.clear();
     }
@@ -106,7 +113,10 @@ fn classify_field(
     classify_by_key(unit, siblings, field, key, roles)
 }
 
-/// Decides under which kind full-text search indexes a field that is no title, tag or value. `None` if it is skipped.
+/// Decides as what full-text search indexes a field that is no title, tag or value: for example as a description, a
+/// name, or a topic such as a malware family. Returns `None` if it is not indexed. `key` is the last key of the
+/// field's path, `roles` is what its format says about it, and `siblings` caches lookups of the other fields in
+/// `unit`.
 fn classify_by_key(
     unit: &Unit,
     siblings: &SiblingFields<'_>,
@@ -116,7 +126,7 @@ fn classify_by_key(
 ) -> Option<PassageKind> {
     let has_role = |role| roles.has(role);
 
-    // A field with all removable roles, including `TIME`, is of unknown content, such as a feed's raw field.
+    // Free text that also has the role `TIME` is a catch-all of unknown content, such as a feed's raw field.
     let is_prose = has_role(FieldRoles::PROSE) && has_role(FieldRoles::FREE_TEXT) && !has_role(FieldRoles::TIME);
     let is_creator = has_role(FieldRoles::ATTRIBUTION) && has_role(FieldRoles::PUBLIC);
     let is_of_stix_object = || unit.kind == UnitKind::Object && keys(field).eq(["objects", "name"]);
@@ -129,6 +139,8 @@ fn classify_by_key(
         // Names in STIX and MISP. The type of their element says what they name.
         "name" if is_of_stix_object() => classify_stix_name(&unit.type_name, roles),
         "name" if unit.type_name == "EventReport" => Some(PassageKind::Name),
+
+        // An entry of a MISP catalogue (galaxy), whose `type` says whether it is an actor, malware or the like.
         "value" if unit.type_name == "GalaxyCluster" && keys(field).nth_back(1) == Some("GalaxyCluster") => {
             let kind = *siblings.galaxy.get_or_init(|| kind_of_galaxy(&text(find_field_by_key(unit, "type")?)?));
             Some(kind.map_or(PassageKind::Name, PassageKind::Topic))
@@ -144,6 +156,7 @@ fn classify_by_key(
         "model_numbers" | "skus" => Some(PassageKind::Topic(TopicKind::Product)),
         "synonyms" | "x_mitre_aliases" | "external_id" => Some(PassageKind::Name),
 
+        // Any other proper name, except that of the document's own creator.
         _ if has_role(FieldRoles::NAME) && !has_role(FieldRoles::PROSE) && !is_creator => Some(PassageKind::Name),
         _ => None,
     }

@@ -74,7 +74,9 @@ pub fn searched_topics(schema: &dyn Schema, unit: &Unit) -> Vec<Topic> {
 }
 
 impl Topic {
-    /// Creates a topic from a name. `None` if the name has no word, or lacks the id that its kind needs.
+    /// Creates a topic, something that reports are about, such as a threat actor or a vulnerability. It has a name
+    /// to display, and a key under which different spellings meet, such as "Fancy Bear" and "fancy-bear". Returns
+    /// `None` if the name is too long, has no word, or lacks the id that its kind needs.
     pub fn new(kind: TopicKind, name: &str) -> Option<Self> {
         let name = name.trim();
         if name.len() > NAME_BYTES_MAX {
@@ -89,6 +91,7 @@ impl Topic {
             }
             TopicKind::Technique => Self::parse_technique(name)?,
             _ => {
+                // Drop what catalogues add to a name, such as the id in "APT28 - G0007".
                 let name = strip_name_affixes(kind, name);
                 let mut identity = String::new();
                 each_word(name, |word, _| identity.push_str(word));

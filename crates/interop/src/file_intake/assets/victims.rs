@@ -69,6 +69,7 @@ impl VictimUnits {
     pub fn of(schema: &dyn Schema, view: &VerifiedView, is_shown: impl Fn(usize, &Unit, &Attribute) -> bool) -> Self {
         let scope = VictimScope::from_view(view);
 
+        // An element is a group of units, such as a MISP object. Only elements with identifiers get a number.
         let mut element_numbers = HashMap::<ElementUuid, usize>::new();
         let mut candidates = Vec::new();
         for (number, unit) in view.units().iter().enumerate() {
@@ -89,6 +90,7 @@ impl VictimUnits {
                 elements = assign_element_numbers(std::mem::take(&mut enclosing), &mut element_numbers);
             }
 
+            // One element may list victims of several organisations. Record how much of this unit is shown then.
             let if_mixed = visibility_in_mixed_element(schema, &visible);
             candidates.push((VictimUnit { number, identifiers, elements, if_mixed }, enclosing));
         }

@@ -279,13 +279,18 @@ impl ListEventBuilder {
         labels
     }
 
-    /// Adds an attribute for each new value of a row. A repeated value is merged into its first occurrence.
+    /// Adds the values of one row of an indicator list to the MISP event being built, one attribute for each. A
+    /// value that an earlier row already had is merged into its first occurrence. `labels` are the row's handling
+    /// rules, such as TLP:AMBER, and `report_index` is its place in the import report. Fails if the event grows too
+    /// large.
     fn insert_values(&mut self, row: ParsedRow, labels: ListLabels, report_index: usize) -> Result<(), IntakeError> {
+        // All values of the row share its detection flag, comment and dates. A date line above is the fallback.
         let to_ids = row.to_ids;
         let comment = if row.is_benign && row.comment.is_empty() { BENIGN } else { &row.comment };
         let dates = row.resolve_dates(self.date.map(|(time, _)| time));
 
         for entry in row.entries {
+            // This is the index of the value's attribute or, for a new value, the next free index.
             let position = self.assign_position(&entry);
 
             // A repeated value keeps the restrictions of all its occurrences.
@@ -293,8 +298,8 @@ impl ListEventBuilder {
                 earlier.labels.add(labels);
                 earlier.labels.add(row.comment_signs);
                 earlier.merge_duplicate(&entry, to_ids, dates);
-                // The choice among a value's comments must not depend on the order of an edition's lines. Taking the shorter one
-                // keeps the text within its limit.
+                // A feed is imported again and again, and reordering its lines must not change which comment wins.
+                // Taking the shorter one also keeps the text within its limit.
                 if self.feed.is_some() {
                     earlier.keep_shorter_comment(comment);
                 }
@@ -302,6 +307,7 @@ impl ListEventBuilder {
                 continue;
             }
 
+            // The value is new. Count it against the size limits before adding it.
             self.reserve_attribute(entry.value.len() + comment.len())?;
             let comment = comment.to_owned();
             self.attributes.push(PendingAttribute { entry, to_ids, comment, labels, dates, report_index });

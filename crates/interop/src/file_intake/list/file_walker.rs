@@ -105,7 +105,9 @@ impl DecodedFileWalker<'_, '_> {
         Ok(())
     }
 
-    /// Passes one text or sheet of a file to the line reader, with the sheet's or the file's name as its first heading.
+    /// Passes one text or worksheet of a file to the line reader, which extracts its indicators. The name of the
+    /// sheet or file serves as the first heading, since a name such as "C2 domains" says what the values are.
+    /// `is_of_victims` means that the file lists attacked parties instead of attackers.
     fn read_sheet(
         &mut self,
         document: &DecodedFile,
@@ -128,8 +130,10 @@ impl DecodedFileWalker<'_, '_> {
             title = VICTIMS;
         }
 
+        // In a PDF or a mail, a label such as TLP:RED may cover more than the lines below it.
         self.apply_file_kind(document, sheet);
 
+        // The closure tells the reader which rows are hidden in the spreadsheet. Those are not shared.
         self.reader.read_sheet(title, &sheet.text, &|row| sheet.is_hidden || sheet.hidden_rows.contains(row))?;
 
         // Keep the full text, which the import returns beside the list.

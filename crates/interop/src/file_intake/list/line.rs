@@ -280,6 +280,7 @@ fn parse_after_prefix<'t>(
     let mut values =
         if states_type { cell::parse_typed_values(rest, hint) } else { cell::parse_leading_values(rest, hint) };
 
+    // After an arbitrary prefix, the first value must itself look like an indicator: a hash, or `evil[.]com`.
     let first = values.entries.first()?;
     if !is_victim && !prefix.can_introduce(first, named_type) {
         return None;

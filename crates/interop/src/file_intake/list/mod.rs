@@ -145,18 +145,23 @@ fn finish_list(
     Ok(ImportedList { kind, event, understood, other_lines, has_evident_value, notes, layout, text })
 }
 
-/// Holds the list for review if a part was undecodable, or fails if no value was found either.
+/// Decides what becomes of an imported list if some of its file, such as an encrypted attachment, could not be
+/// read. If indicators were found in the rest, the list is held, so that a person reviews it before it is shared.
+/// If none were found, the import fails with advice for the user.
 fn hold_or_reject_undecodable(
     decoder: &mut Decoder,
     kind: ListFileKind,
     reader: &mut ListReader<'_>,
 ) -> Result<(), IntakeError> {
     let event = &mut reader.event;
+
+    // A structured file, such as STIX 1 or OpenIOC, may hold only expressions too complex for a list.
     if event.is_empty() && kind == ListFileKind::Records {
         let cause = "it has no plain indicators: patterns, observations, and negated or combined terms are not read";
         return Err(IntakeError::new(cause, "`--format file` shares it unchanged as a signed file"));
     }
 
+    // `holds` has the decoder's reasons for asking for a review.
     if let Some(reason) = decoder.holds.first() {
         if event.is_empty() {
             let hint = "decrypt, unpack or convert that part and publish it; `--format file` shares any file unchanged";

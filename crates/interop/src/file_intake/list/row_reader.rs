@@ -58,7 +58,10 @@ pub(super) struct RowReader<'r> {
 }
 
 impl<'r> RowReader<'r> {
-    /// Finds what applies to the row as a whole: the role of its hosts, the type of its values, and whether it is aligned.
+    /// Prepares to read one table row, by finding what applies to all of its cells: whether its hosts are attackers
+    /// or victims, which type it states for its values, and whether its cells have slipped out of their columns.
+    /// `section` is what the headings above say. In an abuse report, any host may be a victim unless the row says
+    /// otherwise.
     pub(super) fn new(
         columns: &'r [Column],
         cells: &'r [String],

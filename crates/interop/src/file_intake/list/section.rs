@@ -59,11 +59,14 @@ impl SectionContext {
         self.victims.is_some()
     }
 
-    /// Updates what is known about the values below a heading: their type, and whose they are. Returns whether the
+    /// Reads a heading in a list of indicators, and remembers what it says about the values below it. "MD5 hashes"
+    /// gives their type, "Victims" says whose they are, and "Benign files" calls them harmless. Returns whether the
     /// heading names a type or victims, or leaves the values marked as harmless.
     pub(super) fn apply_heading(&mut self, line: &str) -> bool {
         let words = split_words(line);
         let depth = heading_depth(line);
+
+        // Record the type of value that the heading names, and whether it calls them harmless or the attacker's.
         let topic = TypeHint::from_keywords(&words);
         self.update_type_hint(topic);
         self.update_verdict(&words);

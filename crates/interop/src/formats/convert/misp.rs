@@ -104,8 +104,9 @@ pub(super) struct EventUnits {
 }
 
 impl EventUnits {
-    /// Converts the indicators of a view to the units of a MISP event, and lists what is lost. `None` if it has no
-    /// indicator.
+    /// Converts the indicators of a document in another format, such as STIX, to a MISP event, and lists what is
+    /// lost on the way. `view` is the visible part of the document. It and the result consist of units, small parts
+    /// that each carry their own handling rules (a marking). Returns `None` if the view has no indicator.
     pub(super) fn from_view(
         formats: &Formats,
         view: &VerifiedView,
@@ -113,6 +114,8 @@ impl EventUnits {
     ) -> Result<Option<Self>, RebuildError> {
         let format = formats.get(&view.share().media_type)?;
         let schema = format.schema();
+
+        // The container is the unit with the document's title and other general fields.
         let Some(container) = view.units().of_kind(UnitKind::Container).next() else { return Ok(None) };
         let is_for_server = target == ConversionTarget::Server;
 
@@ -158,10 +161,14 @@ struct EventBuilder<'a> {
 }
 
 impl EventBuilder<'_> {
-    /// Adds an attribute for each distinct indicator, and returns their number. Other units are counted for the loss report.
+    /// Adds a MISP attribute for each distinct indicator in the source document, and returns their number. The
+    /// source's other parts (units) are counted for the loss report, which tells the reader what the conversion
+    /// left out.
     fn add_attributes(&mut self) -> usize {
         let view = self.view;
         let event_uuid = view.share().uuid;
+
+        // Look ahead for the values that are marked for detection, since a duplicate may come before them.
         let detection_uuids = self.collect_detection_uuids();
 
         let mut added_uuids = HashSet::new();
@@ -302,9 +309,13 @@ fn build_header_units(schema: &dyn Schema, view: &VerifiedView, container: &Mark
     units.into()
 }
 
-/// Builds the unit of the MISP attribute for an indicator, with its fields below `path`.
+/// Converts an indicator to a MISP attribute. The result is a unit: the attribute's fields, placed at `path` in the
+/// event's JSON, together with the indicator's handling rules. `target` says whether the event is for a client that
+/// reads it or for a MISP server that stores it.
 fn build_attribute_unit(indicator: Indicator, path: &[PathStep], target: ConversionTarget) -> Unit {
     let Indicator { uuid, type_name, value, marking, .. } = indicator;
+
+    // Every attribute has these fields. `to_ids` tells detection systems to act on the value.
     let mut fields: Vec<(&str, Value)> = vec![
         ("uuid", uuid.hyphenated().into()),
         ("type", type_name.as_str().into()),
@@ -328,7 +339,7 @@ fn build_attribute_unit(indicator: Indicator, path: &[PathStep], target: Convers
         }
     }
 
-    // The names of vendors and products would link every advisory to every other.
+    // MISP links events that share a value. Vendor and product names would link every advisory to every other.
     if target == ConversionTarget::Server && type_name == "text" {
         fields.push(("disable_correlation", true.into()));
     }

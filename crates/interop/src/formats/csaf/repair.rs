@@ -56,7 +56,9 @@ fn fill_mandatory_metadata(document: &mut Value, view: &VerifiedView) {
     }
 }
 
-/// Builds the metadata that CSAF requires of an advisory, for use where policy has removed the original.
+/// Builds stand-ins for the metadata that every CSAF security advisory must have, such as its title and publisher.
+/// Sharing policy may remove the originals from a recipient's copy (`view`), and the recipient's tools would then
+/// reject the advisory as invalid.
 fn build_default_metadata(view: &VerifiedView, standard: CsafVersion) -> Value {
     // The id and the times come from the shared object. Everything else is a placeholder.
     let share = view.share();
@@ -77,7 +79,7 @@ fn build_default_metadata(view: &VerifiedView, standard: CsafVersion) -> Value {
         fill_defaults(&mut defaults, json!({ "$schema": standard.schema_url() }));
     }
 
-    // The first unit is the container, whose marking is that of the whole advisory.
+    // State the advisory's TLP level. The first part of a view carries the handling rules of the whole.
     if let Some(container) = view.units().first() {
         let label = write_labels(&container.marking, standard).labels.tlp;
         fill_defaults(&mut defaults, json!({ "document": { "distribution": { "tlp": { "label": label } } } }));

@@ -7,8 +7,9 @@ use super::CsafFormat;
 use crate::values::json::keys;
 
 impl Schema for CsafFormat {
-    /// Classifies a field of an advisory by its path, for policy, detectors and search. The first matching arm
-    /// wins.
+    /// Says what kind of information a field of a CSAF advisory holds, judging by its JSON path. These roles let
+    /// the rest of the hub work without knowing CSAF: search indexes a `VALUE`, hiding the source removes each
+    /// `ATTRIBUTION`, and the detectors of personal data skip what is `PUBLIC`. The first matching arm wins.
     fn roles(&self, unit: &Unit, field: &Attribute) -> FieldRoles {
         let path: Vec<&str> = keys(field).collect();
 
@@ -50,6 +51,8 @@ impl Schema for CsafFormat {
             [.., "url" | "source"] => FieldRoles::PLAIN | FieldRoles::DESCRIPTION,
             [.., last] if PRODUCT_KEYS.contains(last) => name,
             [.., last] if FIXED_KEYS.contains(last) => fixed,
+
+            // An unknown field could contain anything, so any redaction removes it.
             _ => FieldRoles::NONE,
         }
     }

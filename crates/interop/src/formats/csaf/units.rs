@@ -75,7 +75,9 @@ struct UnitRules<'a> {
 }
 
 impl UnitRules<'_> {
-    /// Returns the unit that the value at `path` becomes, or `None` if the value stays in its parent's unit.
+    /// Decides where to cut a CSAF advisory into units, the parts that can be shared or withheld separately. For
+    /// example, each note becomes a unit, so that one marked TLP:RED can be left out while the rest is shared.
+    /// Returns the unit that the JSON value at `path` becomes, or `None` if the value stays in its parent's unit.
     fn choose_unit(&mut self, path: &[Step<'_>], value: &Value<'_>) -> Result<Option<UnitSpec>, ParseError> {
         let unit = match path {
             // Parts with free text, in which the author may have written a stricter label.
@@ -104,6 +106,7 @@ impl UnitRules<'_> {
                 self.new_unit(kind, type_name)
             }
 
+            // What remains of these two stays in the container, the unit for the advisory as a whole.
             [Key("document" | "vulnerabilities")] => return Ok(None),
             // Keep `$schema` out of the container unit, so that detectors can withhold single fields of `document`.
             [Key(_)] => self.new_unit(UnitKind::Other, "member"),

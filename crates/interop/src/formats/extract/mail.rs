@@ -86,9 +86,13 @@ pub(super) fn decode_quoted_printable(bytes: &[u8]) -> Option<Vec<u8>> {
 }
 
 impl Mail {
-    /// Reads a message or one of its parts: the headers, and then either the nested parts or the content.
+    /// Reads a mail or one of its MIME parts, and adds its headers and decoded content to `self`. A multipart
+    /// entity is read recursively, with `depth` counting the levels. `role` says what its content counts as, such
+    /// as the mail's body. Fails if the mail is damaged or too large.
     fn read_entity(&mut self, bytes: &[u8], role: MimePartRole, depth: usize) -> Result<()> {
         let (head, body) = split_headers_and_body(bytes);
+
+        // Bound the work that a hostile mail can cause.
         self.header_bytes += head.len();
         if depth > DEPTH_MAX || self.parts.len() >= PARTS_MAX || self.header_bytes > HEADER_BYTES_MAX {
             return Err(ExtractionError::TooLarge);
@@ -100,23 +104,27 @@ impl Mail {
         let headers = parser.parse_headers(&terminated).ok_or(ExtractionError::Damaged)?;
         self.add_headers(&headers);
 
-        // The parser replaces bytes that are not UTF-8, so keep the raw headers for the search for labels.
+        // The parser replaces bytes that are not UTF-8. Keep the raw headers too, as they may restrict sharing.
         if std::str::from_utf8(head).is_err() {
             self.add_hidden_part(head);
         }
 
+        // Descend into nested parts. An encrypted multipart cannot be read, and is treated as a single part.
         let media_type = MediaType::from_headers(&headers);
         if media_type.kind == "multipart" && !media_type.is_encrypted() {
             return self.read_multipart(body, &media_type, role, depth);
         }
 
+        // Keep the content, unless it is only a PGP or S/MIME signature or key.
         if !SIGNATURES.contains(&media_type.subtype) {
             self.parts.push(decode_part(&headers, &media_type, body, role));
         }
         Ok(())
     }
 
-    /// Splits a multipart body at its boundary, and reads each part.
+    /// Splits the body of a multipart mail into its parts, and reads each into `self.parts`. In MIME, a line
+    /// `--BOUNDARY` begins each part, and `--BOUNDARY--` follows the last. The parts inherit `role`, and are one
+    /// level deeper than `depth`.
     fn read_multipart(
         &mut self,
         body: &[u8],
@@ -135,7 +143,7 @@ impl Mail {
         let sections = split_at_lines(inside, |line, _| is_delimiter(line, b""))?;
         let [preamble, entities @ ..] = sections.as_slice() else { return Err(ExtractionError::Damaged) };
 
-        // Mail programs do not show the text around the parts, but it may still hold a label.
+        // Mail programs do not show the text around the parts, but it may still hold a label such as TLP:RED.
         self.add_hidden_part(preamble);
         self.add_hidden_part(epilogue);
 
@@ -144,6 +152,7 @@ impl Mail {
             self.read_entity(entity, role, depth + 1)?;
         }
 
+        // Alternatives are one message in several forms. Prefer HTML, since plain text loses table headings.
         if media_type.subtype == "alternative" {
             hide_plain_text_alternatives(self.parts.get_mut(first..).unwrap_or_default());
         }

@@ -43,7 +43,9 @@ fn list_parts(package: &Archive<'_>) -> Vec<(usize, String)> {
     parts
 }
 
-/// Collects the text of each file in an office document's ZIP package. Returns whether any of them is a picture.
+/// Collects into `sink` the text of an office document, which is a ZIP package of files called parts. `cells` says
+/// whether to include spreadsheet cells, and `strings` holds the texts that Excel's cells refer to by number.
+/// Returns whether any part is a picture, since text in pictures is not read.
 fn read_parts(
     sink: &mut TextCollector,
     package: &mut Archive<'_>,
@@ -54,7 +56,7 @@ fn read_parts(
     let mut has_pictures = false;
 
     for (index, name) in &list_parts(package) {
-        // Thumbnails, caches and the like have no text of their own.
+        // Unpack within a shared size budget. Skip thumbnails, caches and the like, which have no text of their own.
         let bytes = package.inflate(*index, &mut sink.inflated_left)?;
         if bytes.is_empty() || DERIVED.iter().any(|derived| name.contains(derived)) {
             continue;
@@ -66,6 +68,8 @@ fn read_parts(
                 let text = decode_text(&bytes).ok_or(ExtractionError::Damaged)?;
                 let first = sink.found.pieces.len();
                 xml::collect_part_text(sink, &text, location_of_part(name), cells, strings)?;
+
+                // If this is the main part of a Word file, the text just added is the document's body.
                 if body == Some(*index) {
                     sink.mark_body(first);
                 }

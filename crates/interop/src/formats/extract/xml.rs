@@ -85,12 +85,16 @@ struct XmlTextWalker<'w> {
 }
 
 impl XmlTextWalker<'_> {
-    /// Walks through the XML from start to end, and writes its text to the innermost open scope.
+    /// Extracts the text from one XML file of an office document, in a single pass. Start and end tags decide where
+    /// text goes, for example to the body or to a comment, and the text between them is appended to the innermost
+    /// such destination. Fails if the XML is malformed.
     fn walk_document(&mut self, xml: &str) -> Result<()> {
         let mut reader = Reader::from_str(xml);
         let config = reader.config_mut();
+
+        // Report `<a/>` as a start and an end, so that it needs no case of its own.
         config.expand_empty_elements = true;
-        // Excel's VML has unclosed `<br>`.
+        // Tolerate mismatched tags: Excel's legacy drawing format (VML) has unclosed `<br>`.
         config.check_end_names = false;
 
         loop {
@@ -101,6 +105,8 @@ impl XmlTextWalker<'_> {
                 Event::Text(text) if text.contains('\n') && text.trim().is_empty() => {}
                 Event::Text(text) => self.append_text(&text)?,
                 Event::CData(text) => self.append_text(&text)?,
+
+                // A reference such as `&#228;` or `&amp;` stands for one character.
                 Event::GeneralRef(name) => match name.resolve_char_ref() {
                     Ok(Some(character)) => self.append_text(character.encode_utf8(&mut [0; 4]))?,
                     // DTD entities are not expanded, since a few can expand to gigabytes.
@@ -127,15 +133,15 @@ impl XmlTextWalker<'_> {
         Ok(())
     }
 
-    /// Decides where the text of an element goes, and tracks the column if it is a cell.
-    ///
-    /// Returns `None` if the text belongs to the enclosing element.
+    /// Decides where the text inside an XML element of an office document goes: to a fragment of its own, such as a
+    /// comment or page header, to Excel's string table, or nowhere. Returns `None` if the text simply continues
+    /// that of the enclosing element. For a spreadsheet cell, it also tracks the column.
     fn route_element(&mut self, name: &str, element: &BytesStart<'_>) -> Result<Option<TextDestination>> {
         let skips_cells = self.cells == CellHandling::Skip;
         Ok(match name {
             "encryption-data" => return Err(ExtractionError::Encrypted),
 
-            // In a properties part, an element is either a property or a wrapper around its value.
+            // In a file of document properties (title, author), an element is a property or wraps its value.
             _ if self.is_properties && VALUES.contains(&name) => None,
             _ if self.is_properties => {
                 let property_name = find_attribute(element, "name");
@@ -154,12 +160,15 @@ impl XmlTextWalker<'_> {
             "si" | "c" if skips_cells => None,
             "si" => Some(TextDestination::SharedString),
             "c" => self.start_excel_cell(element)?,
+
+            // OpenDocument writes a run of equal cells once, with a count.
             "table-cell" | "covered-table-cell" => {
                 let repeats = find_attribute(element, "number-columns-repeated").and_then(|count| count.parse().ok());
                 self.repeats = repeats.unwrap_or(1);
                 None
             }
 
+            // Positions and sizes are not text for people.
             _ if LAYOUT.contains(&name) => Some(TextDestination::Nothing),
             _ => None,
         })
@@ -188,7 +197,10 @@ impl XmlTextWalker<'_> {
         Ok(())
     }
 
-    /// Says where an attribute's value is filed, or `None` if it is not text for people.
+    /// Decides whether an XML attribute in an office document holds text for people, such as a watermark or a
+    /// picture's description. Returns the place under which to file that text, or `None` for mere markup. The
+    /// attribute is `key="value"` on the element `name`; `own_name` comes from the element's `name` attribute, if
+    /// it has one.
     fn choose_attribute_text_location(
         &self,
         name: &str,
@@ -204,11 +216,15 @@ impl XmlTextWalker<'_> {
             (_, "descr" | "alt" | "label" | "title" | "tooltip" | "prompt" | "author" | "displayName") => {
                 property_location(key)
             }
+
+            // A colon tells a URL from a path inside the document.
             ("Relationship", "Target") | ("a", "href") if value.contains(':') => property_location("link"),
 
             // A variable's value is filed under the variable's name, which is not collected itself.
             ("docVar" | "tag" | "user-field-decl", "val" | "string-value") => variable(),
             (_, "name") => return None,
+
+            // In a file of document properties, every attribute counts, except for URLs such as XML namespaces.
             (_, "val" | "value") if self.is_properties => variable(),
             _ if self.is_properties && !value.starts_with("http") => property_location(key),
             _ => return None,

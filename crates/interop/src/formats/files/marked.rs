@@ -83,14 +83,17 @@ impl MarkedFile {
         self.needs_review = is_unclear || (unread.is_some() && !is_accepted);
     }
 
-    /// Works out the handling of each part of a rule file, from its own fields and from the comments around it.
+    /// Works out how widely each part of a YARA or Sigma file (its header, an import, a rule) may be shared.
+    /// Authors say so in a rule's fields or in comments, with "signs" such as `TLP:AMBER` or "do not share".
+    /// Appends each part's result to `self.stated`, and merges what concerns the whole file into `self.container`.
     fn resolve_rule_part_handling(&mut self, text: &str) {
         let signs_in = |range: Range<usize>| signs::in_text(text.get(range).unwrap_or_default());
-        // A restriction in a comment applies to all later rules, or to all rules if it ends the file. Labelled rules are exempt.
+        // `inherited` gathers restrictions from comments. One at the end of the file applies to all rules.
         let footer = self.parts.last().map(|last| signs_in(last.body.end..last.range.end)).unwrap_or_default();
         let mut inherited = handling_from_signs("file", &mut self.warnings, keep_only_restrictions(footer));
 
         for part in &self.parts {
+            // Read the comments above the part's code. A header consists only of comments.
             let code_start = if part.kind == PartKind::Header { part.range.end } else { part.body.start };
             let above = signs_in(part.range.start..code_start);
 
@@ -98,11 +101,12 @@ impl MarkedFile {
             let found = part.signs.and(above).and(keep_only_restrictions(signs_in(code_start..part.range.end)));
             let handling = read_own_handling(part, found, &mut self.warnings);
 
-            // Comments above an import are about the file.
+            // Signs cover the whole file if they say so, or are in one of its first two parts and that is not a rule.
             if found.is_about_document || (part.kind != PartKind::Content && self.stated.len() < 2) {
                 self.container = self.container.merge(&handling);
             }
 
+            // A restriction above this part also covers all later ones, except those with a label of their own.
             inherited = inherited.merge(&handling_from_signs("file", &mut Vec::new(), keep_only_restrictions(above)));
             self.stated.push(restrict_part(part, handling, &inherited));
         }

@@ -118,11 +118,16 @@ impl RuleSet {
         given
     }
 
-    /// Renders the rules of a Sigma file under names that are unique in the set. An omitted rule becomes a comment.
+    /// Renders one Sigma file as a section of a combined rule set, which a detection tool loads as a whole. Rules
+    /// from different publishers may have the same name, so they get names that are unique in the set. A rule that
+    /// must be omitted becomes a comment with the reason. `items` are the parsed pieces of `text`, and `source`
+    /// says where the file came from.
     fn render_sigma_file(&mut self, uuid: ObjectUuid, source: &str, text: &str, items: &[sigma::SigmaItem]) -> String {
         // Claim all names first, since a rule can refer to a later one.
         let mut names = BTreeMap::new();
         let renames: Vec<Vec<Edit>> = items.iter().map(|item| self.claim_sigma_names(uuid, item, &mut names)).collect();
+
+        // Find the rules to omit, including those that depend on an omitted one.
         let parts: Vec<&FilePart> = items.iter().map(|item| &item.part).collect();
         let reasons = omit_dependents(&parts, parts.iter().map(|part| find_omission_reason(part)).collect());
 
@@ -139,6 +144,7 @@ impl RuleSet {
                 continue;
             }
 
+            // Make the rule's references to other rules use their new names.
             edits.extend(Self::rename_sigma_references(item, &names));
 
             // The file's header, with its licence, goes above the first rule that is included.
@@ -147,7 +153,7 @@ impl RuleSet {
             push_sigma_rule(&mut out, text, part, edits);
         }
 
-        // A template must not apply to the rules of the next file.
+        // A template (`action: global`) adds fields to all later rules. End it before those of the next file.
         if items.iter().any(|item| item.part.kind == PartKind::Template) {
             out.push_str("---\naction: reset\n");
         }
@@ -197,11 +203,17 @@ impl RuleSet {
         None
     }
 
-    /// Renders the rules of a YARA file under names that are unique in the set. An omitted rule becomes a comment.
+    /// Renders one YARA file as a section of a combined rule set, which a scanner compiles as a whole. Its rules
+    /// get names that are unique in the set, and a rule that must be omitted becomes a comment with the reason.
+    /// `items` are the parsed pieces of `text`, and `source` says where the file came from.
     fn render_yara_file(&mut self, uuid: ObjectUuid, source: &str, text: &str, items: &[yara::YaraItem]) -> String {
+        // For each item, find its new name and any reason to omit it, such as depending on an omitted rule.
         let names: Vec<String> = items.iter().map(|item| self.claim_yara_name(uuid, item)).collect();
         let parts: Vec<&FilePart> = items.iter().map(|item| &item.part).collect();
         let reasons = omit_dependents(&parts, items.iter().map(|item| self.find_yara_omission_reason(item)).collect());
+
+        // A `global` rule is a precondition for all others, and would affect other files' rules too. It is
+        // therefore made an ordinary rule, which this file's rules name in their conditions.
         let globals = find_global_rules(items);
 
         // A rule can only name earlier ones, so global rules come first, with all that they use.
@@ -218,6 +230,7 @@ impl RuleSet {
                 continue;
             }
 
+            // Copy the item's text with those edits. The items moved to the front cannot require the globals.
             let required_globals = if is_early { &[] } else { globals.as_slice() };
             let mut edits = build_yara_edits(item, name, &names, required_globals);
             edits.extend(self.remove_repeated_import(item));

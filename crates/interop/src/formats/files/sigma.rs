@@ -61,8 +61,10 @@ pub(super) fn parse_items(text: &str) -> Result<Vec<SigmaItem>, IntakeError> {
     Ok(items)
 }
 
-/// Builds an item for the comments at the top of a Sigma file, and one for each YAML document below them.
+/// Splits a file of Sigma detection rules into items that can be shared separately: one for the comments at the
+/// top, and one for each YAML document (usually a rule) below them. Each item records its byte range in `text`.
 fn parse_documents(text: &str) -> Result<Vec<SigmaItem>, IntakeError> {
+    // `start` is always the first byte that belongs to no item yet.
     let mut start = header_length(text);
     let mut references = 0;
     let mut file =
@@ -72,7 +74,8 @@ fn parse_documents(text: &str) -> Result<Vec<SigmaItem>, IntakeError> {
     }
 
     for document in split_documents(text, start) {
-        // A document of comments belongs to the next rule.
+        // Skip a document that has only comments. `start` stays, so they become part of the next rule.
+        // A syntax error is kept in `root`, for `build_item` to handle.
         let Some(root) = yaml::parse(text, document.clone(), &mut file.budget).transpose() else { continue };
 
         // The item includes the comments above the document. Its body begins at the first line of code.

@@ -19,18 +19,25 @@ const NEEDS_MAX: usize = 4 * REFERENCES_MAX;
 /// The identifier roles, most protected first.
 const ROLES: [IdentifierRole; 3] = [IdentifierRole::Victim, IdentifierRole::Bystander, IdentifierRole::Attacker];
 
-/// Builds one unit for the file and one for each part. Each is followed by its `cresset:identifier` tag, if it has one.
+/// Converts a file into units, the pieces that can be shared or withheld separately: one for the file as a whole,
+/// and one for each part, such as a YARA rule. `marked` has the parts and the labels stated for each. A unit is
+/// followed by its `cresset:identifier` tag, if it has one, which says whether its values are an attacker's or a
+/// victim's.
 pub(super) fn build_units(document: &WrappedFile, marked: &MarkedFile, uuid: ObjectUuid) -> Result<Units, ParseError> {
     let mut units = Units::default();
+
+    // The unit for the whole file comes first. It has an empty path, and no text to search for a tag.
     push_with_role_tag(&mut units, document, build_container(document, marked, uuid)?, &[], "");
 
+    // Derive all ids first, because a part lists the ids of the parts that it needs.
     let ids = derive_part_ids(&marked.parts, uuid);
     for ((part, stated), id) in marked.parts.iter().zip(&marked.stated).zip(&ids) {
         let place = [PathStep::Key("parts".into()), PathStep::Uuid(id.0)];
         let text = document.text.as_deref().and_then(|text| text.get(part.range.clone())).unwrap_or_default();
         let (kind, type_name) = classify_part(part.kind, document.kind);
 
-        // Invalid rules are not shared, so indexing their values would block other rules. Do that only above TLP:GREEN.
+        // "Mentions" are a rule's addresses and hashes, which less restricted rules may not repeat. An invalid rule
+        // is never shared, so its mentions would block valid rules. List them only if it is stricter than TLP:GREEN.
         let has_mentions = part.fault.is_none() || strictest_tlp(stated) > Some(Tlp::Green);
         let fields = [
             ("name", if part.kind == PartKind::Content { part.name.as_str() } else { "" }),
@@ -41,6 +48,7 @@ pub(super) fn build_units(document: &WrappedFile, marked: &MarkedFile, uuid: Obj
         ];
         let attributes = build_filled_attributes(&place, &fields);
 
+        // Give the unit its marking, the handling rules that decide who may receive it.
         let marking = marked.compute_part_marking(stated)?;
         let unit = Unit { kind, type_name: type_name.to_owned(), uuid: Some(*id), marking, attributes };
         push_with_role_tag(&mut units, document, unit, &place, text);
@@ -151,7 +159,9 @@ pub(super) fn rebuild(kind: FileKind, units: &Units) -> Result<(WrappedFile, usi
     Ok((document, omitted))
 }
 
-/// Restores a field as what its path says: the title, a part's tag, the file's tag, or a part's content.
+/// Puts one field back into a file that is being reassembled from its shared pieces. The field's path says what it
+/// is. The title, tags and binary content go into `document`, while the text and dependencies of each part, such as
+/// a rule, are gathered in `parts`. `object` is the UUID of the file as a whole. Unknown paths are ignored.
 fn restore_field(
     attribute: &Attribute,
     object: Option<ObjectUuid>,
@@ -161,12 +171,19 @@ fn restore_field(
     let value = fields::text(attribute).ok_or(RebuildError::Container)?;
     match attribute.path.as_slice() {
         [PathStep::Key(key)] if key == "title" => document.title = Some(value.into_owned()),
+
+        // `parts/ID/tags/0/tag` says whose values a part holds, such as a victim's. It is filed under the part's
+        // id.
         [_, PathStep::Uuid(id), _, _, PathStep::Key(key)] if key == "tag" => {
             document.answers.insert(ObjectUuid(*id).hyphenated(), value.into_owned());
         }
+
+        // `tags/0/tag` says the same of the whole file.
         [_, PathStep::Ordinal(_), PathStep::Key(key)] if key == "tag" => {
             document.answers.extend(object.map(|uuid| (uuid.hyphenated(), value.into_owned())));
         }
+
+        // `parts/ID/KEY` is a part's content, or the ids of the parts that it needs.
         [_, PathStep::Uuid(id), PathStep::Key(key)] => match key.as_str() {
             "text" => parts.texts.push((ObjectUuid(*id), value.into_owned())),
             "base64" if document.kind == FileKind::File => document.base64 = Some(value.into_owned()),

@@ -236,7 +236,9 @@ impl<'t> YamlReader<'t> {
         Ok(root.filter(|root: &YamlNode| !matches!(root.value, YamlValue::Null)))
     }
 
-    /// Returns the parser's next event with its byte offset in the file.
+    /// Returns the YAML parser's next event, such as a scalar or the start of a list, with its byte offset in the
+    /// file. The parser sees only one document of the file, which begins at `self.start`. On the way, this records
+    /// details of the source text that later checks need.
     fn next_event(&mut self) -> Result<(Event<'t>, usize), RuleError> {
         match self.parser.next_event() {
             Some(Ok((event, span))) => {
@@ -258,6 +260,9 @@ impl<'t> YamlReader<'t> {
             Some(Err(error)) => {
                 let at = self.find_byte_offset(error.marker());
                 let cause = error.info();
+
+                // Remember an indentation error, and whether it is in a quoted string, so that the lines there can
+                // be joined for another attempt.
                 self.misindented = cause.starts_with("invalid indentation").then_some((at, cause.contains("quoted")));
                 Err(invalid_yaml_error(self.start + at, &cause.escape_debug().to_string()))
             }
@@ -277,16 +282,21 @@ impl<'t> YamlReader<'t> {
         offset
     }
 
-    /// Reads the value that `event` begins at the offset `at`, with all that is nested in it.
+    /// Builds the tree for one YAML value, reading further parser events for all that is nested in it. `event` is
+    /// the value's first event, `at` its byte offset for error messages, and `depth` its level of nesting. A value
+    /// with an anchor (`&name`) is remembered, so that a later alias (`*name`) can copy it.
     fn read_node(&mut self, event: Event<'t>, at: usize, depth: usize) -> Result<YamlNode, RuleError> {
         check_depth(depth, at)?;
 
         let (value, anchor) = match event {
+            // Inside `[..]` or `{..}`, parsers disagree on where such an unquoted value ends.
             Event::Scalar(text, ScalarStyle::Plain, ..) if self.is_in_flow && dialect::ends_early_in_flow(&text) => {
                 return Err(invalid_yaml_error(at, "inside brackets, a value with `?` or a leading `:` needs quotes"));
             }
             // The type of an unquoted scalar follows from its form.
             Event::Scalar(text, ScalarStyle::Plain, anchor, None) => (parse_plain_scalar(text, at)?, anchor),
+
+            // Quoted text, block text and anything tagged `!!str` is a string.
             Event::Scalar(text, _, anchor, tag)
                 if tag.as_ref().is_none_or(|tag| tag.is_yaml_core_schema() && tag.suffix == "str") =>
             {
@@ -294,12 +304,14 @@ impl<'t> YamlReader<'t> {
             }
             Event::SequenceStart(anchor, None) => {
                 let items = self.read_children(depth)?;
+
+                // `<<` merges maps when it is a key, and is not valid as a list item.
                 items.iter().try_for_each(reject_unquoted_merge_marker)?;
                 (YamlValue::List(items), anchor)
             }
             Event::MappingStart(anchor, None) => (YamlValue::Map(self.read_members(depth)?), anchor),
             Event::Alias(anchor) => return self.expand_alias(anchor, at, depth),
-            // A tag can ask a careless loader to run code.
+            // What remains has a tag such as `!!python/object`, which can ask a careless loader to run code.
             _ => {
                 let hint = "put a value that begins with `!` in quotes";
                 return Err(RuleError::new(at, "YAML tags are not supported", hint));

@@ -110,8 +110,11 @@ pub(super) fn comments_around_rule(text: &str) -> String {
     [text.get(..code.start), text.get(code.end..)].map(Option::unwrap_or_default).join("\n")
 }
 
-/// Splits a file into parts, including invalid rules.
+/// Splits a YARA file into items that can be shared separately: its header comments, each import and each rule. An
+/// item records its byte range in `text`, including the comments above it. Invalid rules are returned too, marked
+/// with their fault.
 pub(super) fn parse_items(text: &str) -> Result<Vec<YaraItem>, IntakeError> {
+    // Refuse a file that is too large or contains a NUL character.
     check_size_and_characters(text, |c| c == '\0')?;
 
     // The comments at the top of the file become a part of their own.
@@ -135,6 +138,8 @@ pub(super) fn parse_items(text: &str) -> Result<Vec<YaraItem>, IntakeError> {
     if let Some(last) = file.items.last_mut() {
         last.part.range.end = text.len();
     }
+
+    // Make each rule depend on the file's `global` rules, and mark those that depend on an invalid rule.
     file.link_globals_and_propagate_errors()
 }
 
@@ -325,7 +330,9 @@ impl<'t> YaraFileParser<'t> {
         Ok(())
     }
 
-    /// Whether both YARA and YARA-X compile a rule whose names are resolved.
+    /// Checks that both scanners, YARA and YARA-X, would compile a rule, without running either. `rule` is its
+    /// syntax tree, `code` its tokens, and `within` its byte range in the file. `item` must already record what the
+    /// names in the rule's condition refer to.
     fn check_compiles(
         &self,
         item: &YaraItem,
@@ -337,14 +344,17 @@ impl<'t> YaraFileParser<'t> {
         lexical::check_names_and_literals(rule, code, within.start)?;
         strings::check_string_declarations(&rule.variables, source)?;
 
-        // A name in the condition is an earlier rule, an external variable or an imported module.
+        // The type checker asks `resolve` for the type of each name in the condition. `at` is its offset in the rule.
         let needs: BTreeSet<usize> = item.part.needs.iter().copied().collect();
         let resolve = |at: usize, name: &str| {
             if item.references.binary_search_by_key(&(within.start + at), |(range, _)| range.start).is_ok() {
+                // A reference to an earlier rule was recorded at this position.
                 Some(YaraType::Rule)
             } else if item.externals.contains(name) {
+                // A variable that the scanner supplies. Only the customary ones are known to be text.
                 Some(if USUAL_VARIABLES.contains(&name) { YaraType::Text } else { YaraType::Unknown })
             } else {
+                // Otherwise it must be a module, such as `pe`, whose import this rule depends on.
                 let is_module = self.imports.get(name).is_some_and(|import| needs.contains(import));
                 is_module.then(|| YaraType::Member(name.to_owned()))
             }
@@ -352,12 +362,15 @@ impl<'t> YaraFileParser<'t> {
         types::type_check_condition(&rule.condition, source, &resolve)
     }
 
-    /// Finds what each name in a condition stands for: a loop variable, a module, earlier rules, or else an external variable.
+    /// Finds what each name in a YARA rule's condition stands for: a loop variable, a module such as `pe`, earlier
+    /// rules, or else an external variable that the scanner supplies. The results are recorded in `item`. Rules are
+    /// shared one by one, so the hub must know which imports and other rules each one needs.
     fn resolve_names(&mut self, item: &mut YaraItem, condition: &[Token<'_>]) -> Result<(), RuleError> {
         let mut loop_variables = BTreeSet::new();
         let mut modules = BTreeSet::new();
 
         for (index, token) in condition.iter().enumerate() {
+            // Look at the token together with its neighbours, which decide what it means.
             let word = ConditionToken { condition, index, token };
             if word.is_misplaced_operator() {
                 return Err(syntax_error(token.start));
@@ -378,6 +391,7 @@ impl<'t> YaraFileParser<'t> {
                 break;
             }
 
+            // An imported name is a module, unless a wildcard (`pe*`) makes it a pattern for rule names.
             match self.imports.get(token.text) {
                 Some(&import) if word.find_wildcard().is_none() => {
                     self.link_module(item, token.text, import, &mut modules)

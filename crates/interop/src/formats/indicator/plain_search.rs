@@ -27,15 +27,19 @@ struct ListedFields {
     valid_until: Option<u64>,
 }
 
-/// The matching attributes of a [plain](SearchCriteria::is_plain_for) search in a MISP event, in the order in which they are served, without
-/// comments and markings. `None` if serving would rewrite one of them, so that the caller has to render the event.
+/// Runs a [plain](SearchCriteria::is_plain_for) search directly on the stored parts (units) of a MISP event, which
+/// is much cheaper than rendering the event as JSON first. Returns the matching attributes in the order in which
+/// they are served, without comments and markings. Returns `None` if serving would rewrite one of them; the caller
+/// then has to take the slow way and render the event.
 pub fn plain_matches(criteria: &SearchCriteria, view: &VerifiedView) -> Option<Vec<Indicator>> {
+    // A MISP object is a group of attributes. Each gets a rank, which is its position counted from 1.
     let mut objects = HashMap::<PathStep, (usize, ListedFields)>::new();
     let no_object = (0, ListedFields::default());
     let marking = Marking::unlabelled();
     let mut matches = Vec::new();
 
     for unit in view.units().iter() {
+        // Skip all but attributes and objects. Each `?` below gives up on the shortcut.
         let Some((object, depth)) = locate_element(&unit) else { continue };
         let fields = ListedFields::from_unit(&unit, depth)?;
 
@@ -46,6 +50,7 @@ pub fn plain_matches(criteria: &SearchCriteria, view: &VerifiedView) -> Option<V
             continue;
         }
 
+        // This is an attribute. Test it together with the object that it belongs to, if any.
         let (rank, object_fields) = match object {
             Some(step) => objects.get(step)?,
             None => &no_object,

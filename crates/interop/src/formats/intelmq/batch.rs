@@ -53,8 +53,9 @@ impl Batch {
         self.write_with_skipped(events, None)
     }
 
-    /// Serialises the batch with its `events`, and with `skipped`, a JSON array that lists the file's invalid
-    /// events.
+    /// Writes a batch of IntelMQ events as one JSON document: first the batch's metadata, then the events. `events`
+    /// holds their JSON objects, already joined by commas. `skipped` is a JSON array that lists the invalid events
+    /// of the imported file. Both are copied as they are.
     pub(super) fn write_with_skipped(&self, events: &str, skipped: Option<&str>) -> String {
         let mut document = ObjectWriter::default();
         document.write_string_field("__type", "Batch");
@@ -67,9 +68,12 @@ impl Batch {
             document.write_string_field("feed", feed);
         }
 
+        // The label for events that have none, written as `AMBER` instead of `TLP:AMBER`.
         if let Some(tlp) = self.default_tlp {
             document.write_string_field("default_tlp", tlp.label().trim_start_matches("TLP:"));
         }
+
+        // A batch that reports victims names their country, whose hubs alone can receive it.
         if let Some(country) = self.notify {
             document.write_string_field("notify", country.as_str());
             // Recipients derive an object's kind from its tags.

@@ -108,11 +108,14 @@ fn harmonise_field<'j>(key: &str, json: &'j str) -> Option<Cow<'j, str>> {
 }
 
 /// Returns a value as JSON that IntelMQ accepts for the field `key`, or `None` if there is no such spelling.
-///
-/// `json` is the value as it was written, and `text` the same without quotes and escapes.
+/// IntelMQ, a Python tool, validates each field of the events that it reads; a domain, for example, must be in
+/// ASCII. `json` is the value as it was written, and `text` the same without quotes and escapes.
 fn harmonise_scalar<'j>(field_type: FieldType, key: &str, text: &str, json: &'j str) -> Option<Cow<'j, str>> {
+    // The last part of the key, such as `port` in `source.port`.
     let name = key.rsplit('.').next().unwrap_or_default();
     let is_string = json.starts_with('"');
+
+    // Reuse the original JSON if the spelling has not changed.
     let to_json = |respelled: String| {
         if respelled == text { Cow::Borrowed(json) } else { Cow::Owned(quote_json_string(&respelled)) }
     };

@@ -110,16 +110,21 @@ fn classify_batch_field(key: &str) -> FieldRoles {
     }
 }
 
-/// The roles of an event's field, by its key (`group.name` or a bare name). The first matching arm wins.
+/// Says what kind of information a field of an IntelMQ event holds, by its key (`source.ip`, or a bare name). These
+/// roles let the rest of the hub work without knowing IntelMQ: hiding the source removes each `ATTRIBUTION`,
+/// `PROSE` may mention indicators, and `PUBLIC` is not searched for personal data. The first matching arm wins.
 fn classify_event_field(key: &str) -> FieldRoles {
     let structure = FieldRoles::STRUCTURE | FieldRoles::VOCABULARY;
     // Fields with arbitrary content are removed whenever policy strips free text, sources or times.
     let anything = FieldRoles::FREE_TEXT | FieldRoles::ATTRIBUTION | FieldRoles::TIME;
     let time = FieldRoles::TIME | FieldRoles::VOCABULARY | FieldRoles::PUBLIC;
 
+    // Split the key into group and name. A bare name gets an empty group.
     match key.split_once('.').unwrap_or(("", key)) {
         _ if key == TAGS => structure | FieldRoles::LABEL,
         ("extra", _) | ("", "output") => anything | FieldRoles::PROSE,
+
+        // A key that IntelMQ does not define has no role, so any redaction removes it.
         _ if FieldType::from_key(key).is_none() => FieldRoles::NONE,
         ("", "raw") => anything | FieldRoles::ATTACHMENT,
 

@@ -96,7 +96,9 @@ impl<'b> EventLabeller<'b> {
     }
 }
 
-/// Converts a batch of IntelMQ events into an object, with marked units for the batch and for each event.
+/// Converts a JSON batch of IntelMQ events into the form in which the hub shares it, with warnings for the
+/// publisher. Each event becomes one or more units: pieces with their own handling rules (a marking), which can be
+/// withheld separately. One more unit, the container, holds the fields of the batch itself.
 pub(super) fn parse_batch(document: &Value<'_>) -> Result<ParsedObject, ParseError> {
     let (batch, events) = Batch::read(document)?;
 
@@ -109,11 +111,14 @@ pub(super) fn parse_batch(document: &Value<'_>) -> Result<ParsedObject, ParseErr
 
     let warnings = add_batch_warnings(labeller.warnings, document, &batch);
 
+    // A batch is either a notification to a country about its victims, or ordinary intelligence from a feed.
     let (kind, source) = match batch.notify {
         // A notification names no source, so that the feed's default TLP cannot relax its marking.
         Some(_) => (ObjectKind::VictimNotification, None),
         None => (ObjectKind::Intelligence, batch.feed.clone()),
     };
+
+    // Assemble the object, with the container as its first unit and the batch's time as its version.
     let version = ObjectVersion(batch.timestamp.unwrap_or_default());
     let object = CtiObject {
         kind,
@@ -308,11 +313,14 @@ fn build_tag_units(path: &mut Path, tags: &Value<'_>, marking: &Marking) -> Resu
     Ok(units)
 }
 
-/// Adds each scalar, empty object and empty array in `value` to `unit`, as an attribute with its full path.
-///
-/// `key_bytes` sums the sizes of these paths. Fails if that sum or the unit grows beyond its limit.
+/// Flattens a JSON value into pairs of path and value, and adds them to `unit` as attributes. For example, `{"a":
+/// [1, {}]}` gives `a/0 = 1` and `a/1 = {}`: empty objects and arrays count as leaves, like scalars. `path` leads
+/// to `value`, and `key_bytes` sums the sizes of all added paths. Fails if that sum or the unit grows beyond its
+/// limit.
 fn add_leaves(unit: &mut Unit, path: &mut Path, value: &Value<'_>, key_bytes: &mut usize) -> Result<(), ParseError> {
     let count_before = unit.attributes.len();
+
+    // Descend into the children. `leaf` is the text to store if there turn out to be none.
     let leaf = match &value.kind {
         Kind::Scalar => value.raw,
         Kind::Object(members) => {
@@ -339,6 +347,7 @@ fn add_leaves(unit: &mut Unit, path: &mut Path, value: &Value<'_>, key_bytes: &m
         unit.attributes.push(Attribute { path: path.clone(), value: leaf.to_owned() });
     }
 
+    // Every leaf repeats its whole path, so a small document could otherwise take a lot of memory.
     if unit.attributes.len() > UNIT_ATTRIBUTES_MAX || *key_bytes > KEY_BYTES_MAX {
         return Err(ParseError::Overfull);
     }

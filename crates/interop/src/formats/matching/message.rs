@@ -154,9 +154,13 @@ impl MatchMessage {
         })
     }
 
-    /// The first validation error, if any.
+    /// Returns what is wrong with a message of private matching, or `None` if it is well-formed. In that protocol,
+    /// a hub learns whether another knows a value without revealing the value. One hub offers keyed hashes of its
+    /// values (`tags`), and the other sends a query of blinded values (`elements`), which is answered or refused.
     pub(super) fn first_validation_error(&self) -> Option<&'static str> {
         match &self.body {
+            // Only a few sizes are allowed, here and for queries, so a message does not show its exact number of
+            // values.
             MatchBody::Offer { tags, .. }
                 if !tags.len().is_power_of_two() || !(TAGS_MIN..=TAGS_MAX).contains(&tags.len()) =>
             {
@@ -172,6 +176,7 @@ impl MatchMessage {
                 Some("the number of `elements` is not 16, 128 or 1,024")
             }
 
+            // A reply's id shares a prefix with its query's, so all replies to a query lie in one range of ids.
             MatchBody::Answer { query, .. } | MatchBody::Refusal { query, .. }
                 if !answer_ids(query).contains(&self.id) =>
             {

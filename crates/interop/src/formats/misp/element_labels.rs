@@ -39,7 +39,9 @@ pub(super) const fn unit_kind(model: MispModel) -> UnitKind {
     }
 }
 
-/// The labels of a list member, combined with those that it inherits.
+/// Works out the sharing restrictions of one member of a list in a MISP event, such as an attribute or a tag. They
+/// combine its own labels, such as `tlp:amber`, with those of the `parent` that contains it. `model` is the kind of
+/// member, and `place` names it in `warnings`.
 pub(super) fn read_member_labels(
     member: &Value<'_>,
     model: MispModel,
@@ -48,6 +50,7 @@ pub(super) fn read_member_labels(
     warnings: &mut Vec<Warning>,
 ) -> Result<StatedHandling, ParseError> {
     let mut labels = match (model, &member.kind) {
+        // A tag is exactly as restricted as the element that it is attached to.
         (MispModel::Tag, _) => parent.labels.clone(),
         (_, Kind::Object(_)) => labels::read_element_labels(member, place, parent.labels, warnings)?,
         _ => {
@@ -57,10 +60,10 @@ pub(super) fn read_member_labels(
         }
     };
 
-    // The more protected role wins.
+    // The role says whose value this is. The more protected one wins, such as victim over attacker.
     labels.role = labels.role.max(find_member_role(member, model, parent));
 
-    // MISP shows a galaxy only to those who see one of its clusters.
+    // A galaxy is a catalogue, and clusters are its entries. MISP shows it only to those who see one of them.
     if model == MispModel::Galaxy {
         let galaxy = ListContext { element: member, labels: &labels, event: None, ..*parent };
         if let Some(cluster_labels) = find_common_cluster_labels(&galaxy)? {
@@ -68,7 +71,7 @@ pub(super) fn read_member_labels(
         }
     }
 
-    // Do not share what MISP itself would keep, or what the event's marking does not cover.
+    // Do not share what MISP itself never sends to other servers, or what does not belong to this event.
     let is_local = is_never_synchronised(member, model) || parent.foreign_reason(member, model).is_some();
     Ok(if is_local { labels.limit_to_own_organisation() } else { labels })
 }

@@ -90,8 +90,11 @@ impl PortionPlan {
         Self::with_budget(view, PORTION_BYTES)
     }
 
-    /// Assigns the units of a view to portions of about `budget` bytes. The units of one element stay together.
+    /// Plans how to rebuild a large MISP event in portions of about `budget` bytes, since rebuilding it at once
+    /// takes too much memory. The event (`view`) is stored as small pieces called units. Those of one element, such
+    /// as an attribute and its tags, stay in one portion, and the event's own fields are repeated in every portion.
     pub(super) fn with_budget(view: &VerifiedView, budget: usize) -> Result<Self, RebuildError> {
+        // Record whether the JSON has the outer `{"Event": ...}`, which adds a step to every path.
         let is_wrapped = is_wrapped(view.units());
         let mut event_units = Units::default();
         let mut event_bytes = 0;
@@ -101,10 +104,12 @@ impl PortionPlan {
 
         // Find the element that each unit belongs to, and measure the elements.
         for (unit_index, unit) in (0..).zip(view.units().iter()) {
+            // On the way, note any number that does not fit an `f64`.
             has_strange_number |= unit.attributes.iter().any(|attribute| is_out_of_range_number(&attribute.value));
             let bytes = unit.attributes.iter().map(|attribute| VALUE_BYTES + attribute.value.len()).sum::<usize>();
 
             let Some((list, step)) = locate_unit(&unit, is_wrapped)? else {
+                // The unit is in no element, so it belongs to the event itself.
                 event_bytes += bytes;
                 event_units.push(unit.into_owned());
                 continue;
@@ -116,7 +121,7 @@ impl PortionPlan {
         // Grow the budget, so that the repeated event-level fields are at most half of a portion.
         let portions = assign_portions(&elements.sizes, budget.max(event_bytes));
 
-        // Replace each unit's element by that element's portion.
+        // Turn each (element, unit) pair into (portion, unit), and sort to bring each portion's units together.
         for (place, _) in &mut placements {
             *place = portions.get(*place as usize).copied().unwrap_or_default();
         }

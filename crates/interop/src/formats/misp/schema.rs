@@ -83,7 +83,9 @@ impl MispModel {
         }
     }
 
-    /// What a key holds in this model; `None` for lists of elements and for unknown keys.
+    /// Says what MISP's format expects under the JSON `key` in this kind of record. In an event, for example,
+    /// `info` is a single value and `Orgc` a nested record of an organisation. Returns `None` for lists of
+    /// elements, such as an event's attributes, and for unknown keys.
     pub(super) fn field_kind(self, key: &str) -> Option<MispFieldKind> {
         if self.scalar_fields().contains(&key) || COMMON.contains(&key) {
             return Some(MispFieldKind::Scalar);

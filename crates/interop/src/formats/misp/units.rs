@@ -78,9 +78,10 @@ impl EventSplitter {
         (if let Some(container) = container { done.behind(container) } else { done }, self.warnings)
     }
 
-    /// Cuts a whole document into units, and returns the event's marking.
-    ///
-    /// `event` is the value of the document's `Event` wrapper, or `document` itself if there is no wrapper.
+    /// Cuts a MISP event into units: parts, such as attributes and tags, that can be shared or withheld separately.
+    /// They are collected in `self`. Returns the event's marking, the handling rules that follow from labels such
+    /// as `tlp:amber`. `event` is the value of the document's `Event` wrapper, or `document` itself if there is
+    /// none, and `identity` has the ids by which its elements refer to it.
     pub(super) fn split_document(
         &mut self,
         document: &Value<'_>,
@@ -101,7 +102,7 @@ impl EventSplitter {
         self.identity = identity;
         self.index_targets_and_referenced_labels(event, &labels)?;
 
-        // The container unit takes the event's own fields.
+        // The first unit, the container, takes the event's own fields. Adding them descends into all nested elements.
         let marking = labels.to_marking()?;
         let unit = self.open_unit(UnitKind::Container, "event".to_owned(), Some(uuid), &marking);
         let model = MispModel::Event;
@@ -155,15 +156,16 @@ impl EventSplitter {
         Ok(())
     }
 
-    /// Assigns one field of `parent` to a unit, by comparing its JSON type with what MISP's format has under this
-    /// `key`.
-    ///
-    /// Whatever the format does not describe is held for review, or stays within the owning organisation.
+    /// Assigns one field of the MISP element `parent` to a unit, a part of the event that is shared or withheld as
+    /// a whole. The choice depends on whether the value has the JSON type that MISP's format expects under `key`.
+    /// Whatever the format does not describe could contain anything, so it waits for a person's review or stays
+    /// within the owning organisation.
     fn add_field(&mut self, value: &Value<'_>, key: &str, parent: &CurrentElement<'_>) -> Result<(), ParseError> {
         let expected = parent.model.field_kind(key);
         let list_model = MispModel::from_list_key(key);
         let is_group = key == "SharingGroup";
 
+        // The author's mail address or login identifies a person, and is not shared.
         if is_creator_email_or_login(parent.model, key, value) {
             return self.add_local_field(value, key, parent);
         }
@@ -174,14 +176,18 @@ impl EventSplitter {
         }
 
         match (&value.kind, expected, list_model) {
-            // The value has the form that the format expects.
+            // A simple value joins its element's unit.
             (Kind::Scalar, Some(MispFieldKind::Scalar | MispFieldKind::Record(_)), None) => {
                 self.add_value_to_unit(value, parent.unit)
             }
             (_, Some(MispFieldKind::Open), _) => self.add_free_form_field(value, key, parent),
+
+            // A list of elements, such as attributes: each gets a unit. An embedded record may only list tags.
             (Kind::Array(_) | Kind::Long(_), _, Some(model)) if !parent.is_part || model == MispModel::Tag => {
                 self.add_element_list(value, key, model, parent)
             }
+
+            // Embedded records, such as the creating organisation or a copy of a referenced attribute.
             (Kind::Object(_), Some(MispFieldKind::Record(model)), _) => {
                 self.add_record(value, key, model, None, parent)
             }
@@ -259,9 +265,10 @@ impl EventSplitter {
         self.add_value_to_unit(member, unit)
     }
 
-    /// Adds an embedded record, which gets its own unit only if it is more restricted.
-    ///
-    /// `copy_labels` are the record's own labels, if it is a copy of another element.
+    /// Adds a record that is embedded in the MISP element `outer`, such as its organisation. Normally its fields
+    /// join the unit of `outer`, and are shared or withheld with it. If labels such as `tlp:red` make it more
+    /// restricted, it gets a unit of its own. `copy_labels` are the record's own labels, if it is a copy of another
+    /// element.
     fn add_record(
         &mut self,
         member: &Value<'_>,
@@ -271,14 +278,19 @@ impl EventSplitter {
         outer: &CurrentElement<'_>,
     ) -> Result<(), ParseError> {
         let part = CurrentElement { value: member, model, is_part: true, ..*outer };
+
+        // Look for tags anywhere inside the record. "field" is what warnings call this place.
         let nested_labels = labels::read_nested_labels(
             member,
             "field",
             copy_labels.as_ref().unwrap_or(outer.labels),
             &mut self.warnings,
         )?;
+
+        // Without any labels, the record is simply part of its element.
         let Some(labels) = nested_labels.or(copy_labels) else { return self.add_fields(&part) };
 
+        // The same holds if the labels change nothing. Only the event's own unit never takes a labelled record.
         let marking = labels.to_marking()?;
         if marking == *outer.marking && outer.unit != CONTAINER {
             return self.add_fields(&part);
@@ -307,8 +319,9 @@ impl EventSplitter {
         Ok(())
     }
 
-    /// Gives each member of a list of elements, such as `Attribute`, a unit with its own marking, and descends into
-    /// it.
+    /// Turns each member of a list in a MISP event, such as `Attribute`, into a unit that can be shared or withheld
+    /// separately, and descends into it. Each unit gets a marking: the handling rules from its own labels and those
+    /// of `parent`. `model` is the kind of the members.
     fn add_element_list(
         &mut self,
         list: &Value<'_>,
@@ -318,6 +331,8 @@ impl EventSplitter {
     ) -> Result<(), ParseError> {
         let mut steps = MispStepAllocator::default();
         let kind = unit_kind(model);
+
+        // What warnings call a member of this list.
         let place = if kind == UnitKind::Other { key.to_lowercase() } else { model.name().to_owned() };
 
         for member in list.members() {
@@ -326,7 +341,7 @@ impl EventSplitter {
             let labels = self.resolve_member_labels(member, model, &place, parent)?;
             let marking = reuse_if_equal(labels.to_marking()?, parent.marking);
 
-            // Open the member's unit, and add its fields below its own path.
+            // Open the member's unit, and add its fields below its own path. The path names it by its UUID if possible.
             let step = steps.allocate_step(member, &marking, Some(parent.marking));
             let uuid = labels::uuid_at(member, "uuid");
             let unit = self.open_unit(kind, type_name(member, key, kind), uuid, &marking);
@@ -336,7 +351,8 @@ impl EventSplitter {
             self.add_fields(&element)?;
             self.path.pop();
 
-            // A top-level element is complete now, so its units can receive no more fields.
+            // A direct child of the event is complete now. Close all units but the event's own (the container), and
+            // restart the count of path bytes, which is limited for each such child.
             if parent.unit == CONTAINER {
                 self.finished_units.extend(self.open.drain(CONTAINER + 1..));
                 self.paths_done = self.paths;
@@ -356,7 +372,9 @@ impl EventSplitter {
         Ok(())
     }
 
-    /// Combines a list member's own labels with those of its parent and of the elements that it refers to.
+    /// Works out the sharing restrictions of one member of a list in a MISP event, such as an attribute or note.
+    /// They combine its own labels, such as `tlp:amber`, with those of its `parent` and of the elements that it
+    /// refers to. `model` is the kind of member, and `place` names it in warnings.
     fn resolve_member_labels(
         &mut self,
         member: &Value<'_>,
@@ -364,12 +382,13 @@ impl EventSplitter {
         place: &str,
         parent: &CurrentElement<'_>,
     ) -> Result<StatedHandling, ParseError> {
+        // Only direct children of the event (the container) are compared with the event's ids.
         let event = if parent.unit == CONTAINER { Some(&self.identity) } else { None };
         let context =
             ListContext { element: parent.value, labels: parent.labels, attack_targets: &self.attack_targets, event };
         let labels = read_member_labels(member, model, place, &context, &mut self.warnings)?;
 
-        // Warn about members that belong elsewhere, once for each reason.
+        // An export can contain members that belong elsewhere, such as to another event. Warn once for each reason.
         if let Some(reason) = context.foreign_reason(member, model)
             && self.foreign.insert(reason)
         {

@@ -40,7 +40,9 @@ pub(super) fn not_misp_error(reason: &'static str) -> ParseError {
     ParseError::NotThisFormat { format: "MISP", reason }
 }
 
-/// Rebuilds a MISP event from `units` of a view, inside an `Event` wrapper if `is_wrapped` is set.
+/// Reassembles the JSON of a MISP event from `units`, the separately shared pieces into which it was cut. `view` is
+/// the reader's copy of the event. If pieces were withheld from it, the fields that MISP cannot do without are
+/// filled in. With `is_wrapped`, the event stands inside `{"Event": ...}`.
 pub(super) fn build_event_document<'u>(
     view: &VerifiedView,
     is_wrapped: bool,
@@ -54,17 +56,19 @@ pub(super) fn build_event_document<'u>(
     let mut document = DocumentBuilder::default();
     let share = view.share();
     if !view.is_full() {
-        // A redacted copy always gets the UUID and version, which the share discloses anyway and readers need to store it.
+        // Readers need the UUID and version to store the event, and every copy's metadata (`share`) has them anyway.
         document.insert(&path_of("uuid"), &format!("\"{}\"", share.uuid.hyphenated()))?;
         document.insert(&path_of("timestamp"), &format!("\"{}\"", share.version))?;
     }
 
+    // Insert each unit's fields. A withheld value may be replaced by a vaguer form, such as an address's network.
     let mut has_container = false;
     for unit in units {
         has_container |= unit.kind == UnitKind::Container;
         GeneralisedValues::from_unit(&unit).insert_fields(&unit, &mut document)?;
     }
 
+    // The container is the unit with the event's own fields, of which `info` is the title.
     let title_path = path_of("info");
     if !view.is_full() && has_container && !document.contains(&title_path) {
         // MISP rejects an event without a title.

@@ -136,12 +136,14 @@ impl<'f> RestrictionScanner<'f> {
         Self { format, schema: format.schema(), keys: KEYS.take(), attachments: AttachmentExtractor::default() }
     }
 
-    /// The findings in a unit, and the positions of its fields whose keys name a victim.
+    /// Searches one part (unit) of a document for hints that restrict sharing, such as "do not share" in a comment.
+    /// Returns a finding for each field with hints, including the path of the element that they restrict. The
+    /// second list has the positions of fields whose keys name a victim.
     pub(super) fn scan_unit(&mut self, unit: &Unit) -> (Vec<RestrictionFinding>, Vec<usize>) {
         let mut findings = Vec::new();
         let mut victims = Vec::new();
         let element = find_element_path(unit);
-        // Computed at most once, since the format may have to read all of the unit's text.
+        // Whether this unit's hints cover the whole document. Computed at most once, as it may read all of its text.
         let mut speaks_for_document = None;
 
         for (index, field) in unit.attributes.iter().enumerate().filter(|(_, field)| !is_derived(field)) {
@@ -156,6 +158,8 @@ impl<'f> RestrictionScanner<'f> {
                 || *speaks_for_document.get_or_insert_with(|| self.format.speaks_for_document(unit));
             let governed = match element {
                 _ if is_for_document => &[],
+
+                // A tag, for example, restricts the element that it is attached to.
                 [outer @ .., _] if is_for_parent || unit.kind == UnitKind::Tag => innermost_list_member_path(outer),
                 _ => element,
             };
@@ -170,19 +174,24 @@ impl<'f> RestrictionScanner<'f> {
         (findings, victims)
     }
 
-    /// Searches a field for restriction hints in three ways: by its key, by a sibling that names it, and in its content.
+    /// Searches one field of a document for hints that restrict sharing, and notes whether it names a victim. A
+    /// hint can come from the key (`"tlp": "red"`), from a sibling that names the field (`"name": "tlp", "value":
+    /// "red"`), or from the content ("do not share"). `element` is the path of the element that the field belongs
+    /// to.
     fn scan_field<'u>(&mut self, unit: &Unit, element: &[PathStep], field: &'u Attribute) -> ScannedField<'u> {
         let (name, key, is_under_victim) = self.classify_path(field.path.get(element.len()..).unwrap_or_default());
         let text = fields::text(field);
         let value = text.as_deref().unwrap_or(field.value.as_str());
 
-        // Most fields have no hint, so the schema is asked only about the others.
+        // Most fields have no hint, so return early. Base64 needs a closer look, since it could hide one.
         let mut by_key = key.find_signs(name, value);
         let by_sibling = find_signs_in_name_value_pair(unit, name, value);
         let by_text = in_text(value);
         if by_key.and(by_sibling).and(by_text).is_empty() && !is_under_victim && !may_be_base64(value) {
             return ScannedField::default();
         }
+
+        // Ask the format what the field is for. Text that only describes a label or a group restricts nothing.
         let roles = self.schema.roles(unit, field);
         if self.describes_marking_group_or_background(unit, roles) {
             return ScannedField::default();

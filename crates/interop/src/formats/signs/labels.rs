@@ -27,7 +27,9 @@ pub(super) struct LabelMatch {
     pub(super) is_marking: bool,
 }
 
-/// Reads the label that begins with `TLP` or `PAP` at the range `scheme`, and judges how clearly it marks the text.
+/// Reads a label such as `TLP:AMBER` or `PAP:RED` in free text, and judges whether it restricts that text or is
+/// only being talked about. `scheme` is the byte range of the word `TLP` or `PAP`, and `is_in_list` says that the
+/// text comes from a list of indicators. Returns `None` if no label begins there.
 pub(super) fn read_label(text: &str, scheme: Range<usize>, is_pap: bool, is_in_list: bool) -> Option<LabelMatch> {
     let Some((colour, end)) = find_following_colour(text, scheme.end) else {
         return if is_pap { None } else { read_tlp_without_colour(text, scheme, is_in_list) };
@@ -39,21 +41,28 @@ pub(super) fn read_label(text: &str, scheme: Range<usize>, is_pap: bool, is_in_l
     let is_alone = context.begins_clause() && context.ends_clause();
     let is_marking = is_alone || subject.is_some();
 
-    // The clearer the use, the more weight the colour gets. A PAP that relaxes the default must stand alone.
+    // The clearer the use, the more weight the colour gets. A PAP (what readers may do with the information) that
+    // relaxes the default must stand alone.
     let is_relaxing_pap = is_pap && colour < Tlp::Amber;
     let signs = if is_only_mentioned(context, colour, is_marking) || (is_relaxing_pap && !is_alone) {
         RestrictionSigns::default()
     } else if is_pap {
         RestrictionSigns::from_pap_colour(colour)
     } else if is_alone {
+        // This can serve as the label of an element that has none.
         RestrictionSigns::from_label(colour)
     } else if is_marking || ends_title_or_row(context) || context.begins_clause() {
+        // This can only make the handling stricter.
         RestrictionSigns::from_stated_tlp(colour)
     } else {
+        // A colour in running text is only a suspicion.
         RestrictionSigns::from_suspected_tlp(colour)
     };
 
+    // "This report is TLP:RED" covers the whole document.
     let is_about_document = subject == Some(StatementSubject::Document) && colour > Tlp::Clear && !signs.is_empty();
+
+    // "TLP:RED: for named recipients only" may be part of a legend that explains the colours.
     let defined = (subject.is_none() && is_followed_by_definition(text, context, colour, end)).then_some(colour);
     Some(LabelMatch { signs: RestrictionSigns { is_about_document, ..signs }, end, defined, is_marking })
 }

@@ -296,7 +296,10 @@ impl<'v> RestrictionPass<'v> {
         limit.tlp > stated.tlp || limit.pap > stated.pap || is_new_condition
     }
 
-    /// Corrects a limit by the reviewer's verdict. Until there is one, the element is held at the strictest level.
+    /// Applies a reviewer's verdict on a doubtful hint, such as "TLP:RED" in a comment that may only be a
+    /// quotation. `id` identifies the hint, and `signs` is what it says. `limit` is the restriction that it would
+    /// add to its element, and is corrected in place. `contradicts` means that the text states a stricter TLP than
+    /// the element's label.
     fn apply_verdict_or_hold(
         &mut self,
         id: Fingerprint,
@@ -304,6 +307,7 @@ impl<'v> RestrictionPass<'v> {
         contradicts: bool,
         limit: &mut HandlingRules,
     ) {
+        // No verdict yet: record the open question, and keep the element back at the strictest level.
         let Some(verdict) = self.verdicts.get(&id) else {
             self.open.insert(id);
             limit.tlp = Tlp::Red;
@@ -313,6 +317,7 @@ impl<'v> RestrictionPass<'v> {
 
         self.answered.insert(id);
         match verdict {
+            // The reviewer has said which level the hint means.
             SignVerdict::Label(tlp) => {
                 limit.tlp = limit.tlp.max(*tlp);
                 // Assigning a label does not dismiss a named victim.
@@ -320,6 +325,8 @@ impl<'v> RestrictionPass<'v> {
             }
             // The reviewer was not asked about a clearly stated level, so it still applies.
             SignVerdict::FalseAlarm if !contradicts => {}
+
+            // The stated level itself was dismissed. TLP:CLEAR adds no restriction to the element's own label.
             SignVerdict::FalseAlarm => limit.tlp = Tlp::Clear,
         }
     }

@@ -20,6 +20,7 @@ pub(super) fn read_request_or_stamp(
     is_whole: bool,
     is_in_list: bool,
 ) -> Option<RestrictionSigns> {
+    // Ignore a term that is only a piece of some longer value.
     let is_phrase = split_words(context.term).nth(1).is_some();
     if is_inside_value(context, is_phrase) {
         return None;
@@ -28,6 +29,8 @@ pub(super) fn read_request_or_stamp(
     // The term restricts if it stands where a marking would, or if a sentence applies it to this text.
     let subject = context.find_subject();
     let ends = context.ends_clause();
+
+    // A word such as "outside" or "this" may carry the term on, as in "do not share outside the team".
     let continues = has_continuation(context);
     let (tlp, is_marking) = classify_term(term, context, is_phrase, is_whole)?;
     let is_statement = subject.is_some() && (ends || continues);
@@ -42,6 +45,7 @@ pub(super) fn read_request_or_stamp(
     let takes_audience = continues || (is_mid_sentence && !ends && tlp < Tlp::Red);
     let level = if takes_audience && names_public_audience(context) { Tlp::Green } else { tlp };
 
+    // "This report is confidential" covers the whole document. Words are no label, so the level is only suspected.
     let is_about_document = subject == Some(StatementSubject::Document) || context.is_followed_by_document();
     Some(RestrictionSigns { is_about_document, ..RestrictionSigns::from_suspected_tlp(level) })
 }

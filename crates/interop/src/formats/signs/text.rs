@@ -191,7 +191,9 @@ fn report_restriction_hints(text: &str, options: ScanOptions, report: &mut dyn F
     }
 }
 
-/// Reads the hint that a known term may begin. The term runs from its first `word` to `end`.
+/// Decides whether a keyword found in free text, such as "TLP" or "confidential", really restricts sharing, by
+/// passing it to the reader for its kind. The keyword (`term`) runs from its first `word` to the byte offset `end`.
+/// Returns what the hint says and where it ends, or `None` if there is no hint.
 fn read_hint(
     text: &str,
     term: HintKeyword,
@@ -207,11 +209,17 @@ fn read_hint(
             let is_pap = slice(text, word.clone()).starts_with(['p', 'P']);
             return labels::read_label(text, word.start..scheme_end, is_pap, options.is_in_list);
         }
+
+        // A colour by itself, as in `(RED)`.
         HintKeyword::Colour(_) => read_bracketed_colour(text, range, options)?,
+
+        // The name of a field about handling. The value after it has the restriction.
         HintKeyword::Handling => {
             find_signs_in_value(FieldKind::Handling, find_assigned_value(TermContext::new(text, range))?)
         }
         HintKeyword::Victim => read_victim_mention(text, range),
+
+        // "Do not share" or "confidential", unless it is quoted from an attacker's bait, such as a phishing mail.
         HintKeyword::Request(_) | HintKeyword::Stamp(_) | HintKeyword::WeakStamp(_) => {
             read_stamp_outside_lure(text, term, range, options)?
         }
@@ -220,6 +228,8 @@ fn read_hint(
     if signs.is_empty() {
         return None;
     }
+
+    // `is_marking` makes the hint count even inside a legend that explains the TLP colours.
     Some(LabelMatch { signs, end, defined: None, is_marking: signs.is_about_document || signs.victim })
 }
 

@@ -116,8 +116,10 @@ impl StixFormat {
         json::parse_sequence(native)?.map(|document| parse_document(&document?, stored)).collect()
     }
 
-    /// Like [`Format::restrict_dependents`], for the results of [`StixFormat::parse_with`]. Restrictions added since parsing also
-    /// propagate to referenced unlabelled objects, and through stored objects.
+    /// Spreads restrictions that were added after parsing, for example to a detected victim, to related STIX objects.
+    /// This is [`Format::restrict_dependents`] for the results of [`StixFormat::parse_with`], but it also reaches
+    /// referenced objects without a label, and follows references through the hub's `stored` objects. `native` is the
+    /// original JSON of the documents in `parsed`, whose markings (handling rules) are tightened in place.
     ///
     /// # Errors
     /// As [`Format::parse_all`].
@@ -142,6 +144,8 @@ impl StixFormat {
             let main_units = object.units.iter().filter(|unit| references::own_id(unit).is_some());
             let current_markings: Vec<Marking> = main_units.map(|unit| unit.marking.clone()).collect();
             let analysis = MarkingAnalysis::from_document(&document, &outside, &current_markings)?;
+
+            // Tighten the objects that inherit a TLP, tell the publisher, and then tighten whatever refers to them.
             apply_inherited_tlp(&mut object.units, &analysis);
             add_inheritance_warnings(warnings, &analysis);
             propagate_restrictions(&mut object.units, outside, &analysis)?;

@@ -123,7 +123,9 @@ impl InheritanceGraph {
         Self { vertices: vec![Vertex::default(); count], edges: Vec::new(), replaced: Vec::new() }
     }
 
-    /// Adds a version to the vertex `index`. `current_index` is the vertex of the current versions, and differs for a replaced one.
+    /// Adds one version of a STIX object, with its references, to the graph along which unlabelled objects inherit
+    /// restrictions. `index` is this version's vertex and `current_index` that of the object's current versions;
+    /// they differ if this version has been replaced. `links` pairs each reference with the vertex of its target.
     pub(super) fn add_version<'l, 'a: 'l>(
         &mut self,
         index: usize,
@@ -134,9 +136,11 @@ impl InheritanceGraph {
         let Some(vertex) = self.vertices.get_mut(index) else { return };
         vertex.merge_version(&node);
 
+        // Each reference becomes an edge, unless the object refers to itself.
         for (to, link) in links.filter(|(to, _)| *to != current_index) {
-            // A reference vouches for its target if it shows that the target may be known.
-            // A report lists everything in its bundle, and an unlabelled relationship says nothing about who may know its ends.
+            // An unrestricted reference can "vouch" for its target by showing that it may be known, so the target
+            // does not inherit from other references. Being listed in a report does not show that, since a report lists
+            // everything in its bundle. Nor does an unlabelled object show it, except for its creator.
             let vouches = link.relation == ReferenceKind::Creator
                 || (node.has_own_label && link.relation != ReferenceKind::Member);
             let StixReference { relation, restriction, .. } = *link;
@@ -148,6 +152,8 @@ impl InheritanceGraph {
                 continue;
             }
             self.edges.push(edge);
+
+            // An object that cannot do without this reference must be at least as restricted as its target.
             if link.is_required
                 && let Some(target) = self.vertices.get_mut(to)
             {
@@ -156,15 +162,20 @@ impl InheritanceGraph {
         }
     }
 
-    /// The outcome for each vertex. `intern` returns a shared copy, or refuses too many distinct markings.
+    /// Works out what each STIX object (a vertex of this graph) inherits from the others. An unlabelled indicator
+    /// in a TLP:RED report, for example, becomes TLP:RED. Each result has the labels from the object's containers,
+    /// the minimum TLP from objects that refer to it (`floor`), and its overall restriction. `intern` returns a
+    /// shared copy of a set of labels, or refuses too many distinct ones.
     pub(super) fn compute_inheritance_results(
         mut self,
         intern: Intern<'_>,
     ) -> Result<Vec<InheritanceResult>, ParseError> {
+        // First spread the objects' own restrictions along their references.
         self.finalise_edges();
         let mut states = RestrictionPropagation::compute_vertex_restrictions(&self);
 
-        // Treat an imposed restriction that references do not explain as the object's own, and propagate it.
+        // A restriction may also be imposed on an object from outside. If references do not already explain it, treat
+        // it as the object's own, and spread the restrictions once more.
         let mut is_changed = false;
         for (vertex, state) in self.vertices.iter_mut().zip(&states) {
             if vertex.imposed > state.strictest {
@@ -176,6 +187,7 @@ impl InheritanceGraph {
             states = RestrictionPropagation::compute_vertex_restrictions(&self);
         }
 
+        // Pair each object's result with the labels that its containers pass down.
         let outcome = |(state, inherited): (VertexState, _)| InheritanceResult {
             inherited,
             floor: state.floor,
@@ -224,8 +236,12 @@ impl InheritanceGraph {
         Ok(results)
     }
 
-    /// Passes the labels of containers to their members, and to the members of those. Returns the labels of every vertex.
+    /// Passes the labels of STIX containers, such as a TLP:AMBER report, down to their members and to the members
+    /// of those. Returns the resulting labels of every object, by its vertex in the graph. `intern` returns a
+    /// shared copy of a set of labels.
     fn propagate_to_members(&self, intern: Intern<'_>) -> Result<Vec<Rc<StatedHandling>>, ParseError> {
+        // Start from what each object states, and work through a queue until nothing changes. Labels only get
+        // stricter, so this ends even if containers contain each other.
         let mut labels: Vec<Rc<StatedHandling>> = self.vertices.iter().map(|vertex| vertex.stated.clone()).collect();
         let mut queue = VertexQueue::with_all_vertices(labels.len());
         let mut passes = 0;

@@ -180,20 +180,25 @@ fn analyse_for_labelling<'a>(
     MarkingAnalysis::from_document(document, &outside, &[])
 }
 
-/// Labels every eligible object and lists it in `header`. Returns the new content, or `None` if nothing changed.
+/// Adds the TLP `label` that the publisher has chosen to each object of a STIX document that can take it. Their ids
+/// are recorded in `header`, so that this label can later be told from one that the author wrote. Returns the
+/// document's new JSON, or `None` if nothing changed.
 fn label_and_record_eligible_objects(
     document: &StixDocument<'_, '_>,
     analysis: &MarkingAnalysis<'_>,
     label: Tlp,
     header: &mut DocumentHeader,
 ) -> Option<String> {
+    // In STIX, an object is labelled by referring to the id of a marking definition.
     let is_2_1 = document.objects().any(|object| is_stix_2_1(&object));
     let id = tlp_marking_ref(label, is_2_1);
 
-    // TLP definitions are well known, so they can be omitted in STIX 2.0 and outside bundles.
+    // Add that definition if it is missing. It is well known, so it can be omitted in STIX 2.0 and outside bundles.
     let missing_definition = if is_2_1 && !analysis.by_id.contains_key(id) { render_tlp_definition(id) } else { None };
 
     let mut is_changed = false;
+
+    // Called for each object. Returns its new JSON, or `None` to keep it.
     let add_label = |position, object: &Value<'_>| {
         // Leave an object as it is if it needs no label, or a stricter one.
         let facts = analysis.own_objects().get(position)?;

@@ -39,7 +39,8 @@ pub(super) fn restricting_tlp(marking: &Marking) -> Option<Tlp> {
     tlp.max(marking.groups.as_ref().map(|_| Tlp::AmberStrict)).filter(|tlp| *tlp >= Tlp::Amber)
 }
 
-/// The restrictions common to both markings, for data that every recipient of either needs.
+/// Returns the restrictions that two markings (sets of handling rules) have in common: TLP:GREEN and TLP:RED give
+/// TLP:GREEN. This is for data that every recipient of either needs, such as the bundle around two STIX objects.
 pub(super) fn common_restrictions(one: &Marking, other: &Marking) -> Marking {
     if one == other {
         return one.clone();
@@ -61,6 +62,8 @@ pub(super) fn common_restrictions(one: &Marking, other: &Marking) -> Marking {
         licences: &one.licences & &other.licences,
         exercise: one.exercise && other.exercise,
         strip_attribution: one.strip_attribution && other.strip_attribution,
+
+        // The earlier embargo and the later deadline apply, and only if both markings have one.
         not_before: one.not_before.min(other.not_before),
         destroy_by: one.destroy_by.zip(other.destroy_by).map(|(one, other)| one.max(other)),
         held: one.held.min(other.held),

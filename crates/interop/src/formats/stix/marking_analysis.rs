@@ -40,8 +40,10 @@ pub(super) struct MarkingAnalysis<'a> {
 }
 
 impl<'a> MarkingAnalysis<'a> {
-    /// Computes the marking of each object of a document, and of the objects outside it that affect it.
-    /// `imposed` holds the markings that the document's objects received after parsing, in document order.
+    /// Computes the marking (handling rules, such as the TLP level) of each object in a STIX document. Objects
+    /// restrict each other through references, so the related objects `outside` the document, such as those stored
+    /// earlier, are analysed too. `imposed` holds the markings that the document's objects received after parsing,
+    /// in document order.
     pub(super) fn from_document(
         document: &StixDocument<'_, 'a>,
         outside: &OutsideObjects<'a>,
@@ -51,6 +53,8 @@ impl<'a> MarkingAnalysis<'a> {
         let mut analyser = ObjectAnalyser::new(document, outside);
         let bundle_labels = analyser.read_bundle_labels(document);
         analyser.add_document_objects(document, &bundle_labels, imposed)?;
+
+        // Set aside what concerns the document alone, before outside objects are added to the same lists.
         let own = analyser.objects.len();
         let unreadable = analyser.definitions.take_unreadable_definition_ids();
         let mut warnings = std::mem::take(&mut analyser.warnings);
@@ -64,8 +68,13 @@ impl<'a> MarkingAnalysis<'a> {
         // Then work out what follows from the references between the objects.
         let mut analysis = Self::from_objects(analyser.objects, own, unreadable, warnings);
         analysis.propagate_markings(outside, &mut analyser.markings)?;
+
+        // A marking definition must reach everybody who gets an object that uses it. Likewise, record for each
+        // creator the least restricted reference to it.
         analysis.record_creators();
         analysis.derive_unlabelled_definition_markings(&analyser.mentions);
+
+        // Finally, flag the objects that identify a victim or may describe a person.
         analysis.assign_roles(&analyser.mentions);
         Ok(analysis)
     }
@@ -159,22 +168,27 @@ impl<'a> MarkingAnalysis<'a> {
     }
 
     /// Gives each STIX object that has no label of its own the restrictions of the objects that contain it or refer
-    /// to it. A `floor` is the lowest TLP that an object may get.
+    /// to it. An unlabelled indicator in a TLP:RED report, for example, becomes TLP:RED. A `floor` is the lowest
+    /// TLP that an object may get. `markings` is a cache through which objects share equal sets of rules.
     fn apply_inherited_markings(
         &mut self,
         versions: &VersionGroups,
         markings: &mut StatedMarkingCache,
     ) -> Result<(), ParseError> {
+        // Work out the inheritance on a graph of all references, then copy each outcome to its object.
         let graph = self.build_inheritance_graph(versions, markings)?;
         let outcomes = graph.compute_inheritance_results(&mut |stated| Ok(markings.intern(stated)?.0))?;
 
         for (position, object) in self.objects.iter_mut().enumerate() {
             let Some(outcome) = outcomes.get(versions.vertex_index(position)) else { continue };
             object.restriction = outcome.restriction;
+
+            // The author's own label stands, and marking definitions are handled separately.
             if object.has_own_label || object.is_definition() {
                 continue;
             }
 
+            // Add the labels of the containers, such as reports, that list the object.
             let mut stated = match &outcome.inherited {
                 Some(inherited) => object.stated.merge(inherited),
                 None => StatedHandling::clone(&object.stated),
@@ -190,6 +204,7 @@ impl<'a> MarkingAnalysis<'a> {
                 self.warnings.push(Warning::NamedByRestricted { place: escape_for_display(&object.id), floor });
             }
 
+            // Raise the floor to what referring objects require, and store the resulting marking.
             stated.floor = stated.floor.max(outcome.floor);
             object.floor = stated.floor.max(stated.tlp);
             (object.stated, object.marking) = markings.intern(&stated)?;

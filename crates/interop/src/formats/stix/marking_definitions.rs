@@ -106,13 +106,15 @@ fn is_hold_resolvable_by_review(stated: &StatedHandling) -> bool {
     stated.held.is_some_and(|reason| reason != HeldReason::Classified) && stated.classifications.is_empty()
 }
 
-/// Combines a definition's content with the meaning of its well-known id, so that TLP:RED cannot be redefined as white.
+/// Reads a STIX marking definition, which objects refer to by `id` to say how they may be shared, and returns the
+/// restrictions that it stands for. Some ids, such as those of the TLP levels, have a well-known meaning. That is
+/// combined with the definition's content and the stricter wins, so a document cannot redefine TLP:RED as public.
 fn read_definition(definition: &Value<'_>, id: &str, warnings: &mut Vec<Warning>) -> StatedHandling {
     let place = format!("marking definition {}", escape_for_display(id));
     let mut labels = LabelCollector::new(&place, warnings);
 
     let meaning = well_known::handling_for_id(id);
-    // Skip the built-in terms of use, because the definition has the exact wording.
+    // From a well-known id, take only the levels. For terms of use, the definition itself has the exact wording.
     if let Some(stated) = &meaning {
         labels.merge_handling(&StatedHandling { tlp: stated.tlp, pap: stated.pap, ..StatedHandling::default() });
     }
@@ -127,7 +129,8 @@ fn read_definition(definition: &Value<'_>, id: &str, warnings: &mut Vec<Warning>
     };
     let are_extensions_understood = read_extensions(definition, &mut labels);
 
-    // An unknown definition could mean anything, so it holds its objects for review.
+    // If there are extensions, all must be understood; otherwise the content or the id must be. An unknown definition
+    // could mean anything, so the objects that use it wait for a person's review.
     let is_understood = are_extensions_understood.unwrap_or(is_content_understood || meaning.is_some());
     if !is_understood {
         labels.merge_handling(&StatedHandling::held_for_review());

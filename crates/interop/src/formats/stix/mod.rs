@@ -76,7 +76,9 @@ pub(crate) fn is_stix(document: &Value<'_>) -> bool {
         || text("type").is_empty() && read_envelope_objects(first).is_some()
 }
 
-/// Reads the marking that each object of a document states, and that of each property with a granular marking.
+/// Lists the markings (handling rules, such as a TLP level) that a STIX document states: one for each object, and
+/// one for each property that a granular marking singles out. The document is a bundle or a single object. What
+/// objects would inherit from each other is not included.
 pub(crate) fn read_document(document: &Value<'_>) -> Result<MarkedDocument, ParseError> {
     let objects = objects_of(document)?;
     let mut warnings = Vec::new();
@@ -100,6 +102,8 @@ pub(crate) fn read_document(document: &Value<'_>) -> Result<MarkedDocument, Pars
     for object in objects {
         let name = escaped_id_or_type(object);
         let markings = ObjectMarkings::from_object(object, &name, &mut definitions, &mut warnings);
+
+        // The empty path selects the object as a whole.
         let whole = markings.marking_at(&[])?;
         if is_single_object {
             result.marking = Some(whole);

@@ -218,7 +218,9 @@ impl<'a> ObjectAnalyser<'a> {
         Ok(())
     }
 
-    /// Records an object's labels and references, and the marking that it has before any inheritance.
+    /// Reads what one STIX object says about itself, and appends these facts to `self.objects`: its labels, its
+    /// references, and whether it may identify a person or victim. The marking (handling rules) recorded here is
+    /// the starting point; a later step adds what the object inherits from others.
     fn add_object(&mut self, object: &Value<'a>, context: &ObjectContext<'_>) -> Result<(), ParseError> {
         let ObjectContext { bundle_labels, has_publisher_label, is_foreign, imposed } = *context;
         let id = read_text(object, "id").unwrap_or_default();
@@ -230,9 +232,11 @@ impl<'a> ObjectAnalyser<'a> {
         // The object's marking combines its own labels, the bundle's, and those of properties it cannot do without.
         let mut whole = add_floor_from_texts(explicit.whole.merge(bundle_labels), object);
         let is_labelled = whole.tlp.is_some() || whole.held.is_some();
+
+        // `parts` are the markings of single properties. One on a required property tightens `whole`.
         let parts = self.apply_granular_markings(&type_name, explicit.parts, &mut whole)?;
 
-        // A stated role enters the marking only if it protects somebody.
+        // The role says whose data this is. Only those above `Attacker`, such as a victim, need protection.
         let role = stated_role(object);
         if role > Some(IdentifierRole::Attacker) {
             whole.role = whole.role.max(role);
@@ -247,6 +251,8 @@ impl<'a> ObjectAnalyser<'a> {
             uuid: split_id(&id).map_or(ObjectUuid([0; 16]), |(_, uuid)| uuid),
             marking,
             is_labelled,
+
+            // A label that was added on publishing is not the author's, so inheritance can still tighten it.
             has_own_label: is_labelled && !has_publisher_label,
             floor: None,
             is_foreign,

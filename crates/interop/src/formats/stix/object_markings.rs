@@ -19,14 +19,18 @@ pub(super) struct ObjectMarkings {
 }
 
 impl ObjectMarkings {
-    /// Reads all markings that an object states. A malformed one holds it for review. `name` identifies the object
-    /// in warnings.
+    /// Reads all sharing restrictions that a STIX object states, for the object as a `whole` and for single
+    /// properties (`parts`). STIX states them as references to marking `definitions`, such as that of TLP:AMBER. If
+    /// one is malformed, the object is held until a person has reviewed it. `name` identifies the object in
+    /// warnings.
     pub(super) fn from_object(
         object: &Value<'_>,
         name: &str,
         definitions: &mut MarkingDefinitions,
         warnings: &mut Vec<Warning>,
     ) -> Self {
+        // Read the two standard lists: one for the whole object, and a "granular" one whose selectors name
+        // properties. Each result is `None` if its list is malformed.
         let referenced = resolve_marking_refs(object, definitions, warnings);
         let granular = resolve_granular_markings(object, definitions, warnings);
         let mut parts = group_by_selector(granular.as_deref().unwrap_or_default(), object, name, warnings);

@@ -134,9 +134,11 @@ impl<'t> Parser<'t> {
         Some(true)
     }
 
-    /// Parses a comparison such as `url:value = 'x'`, and records the values that it looks for.
-    /// Returns whether it narrows what the pattern matches, or `None` at a syntax error or a limit.
+    /// Parses one comparison in a STIX pattern, such as `url:value = 'x'`, and records the values that it looks
+    /// for. A test that names no such value, like `file:size > 9`, sets `has_other_terms` instead. Returns whether
+    /// the comparison narrows what the pattern matches, or `None` at a syntax error or a limit.
     fn parse_comparison(&mut self) -> Option<bool> {
+        // `EXISTS path` and `NOT EXISTS path` only test whether a property is present.
         let is_absence = self.consume_keyword("NOT");
         if self.consume_keyword("EXISTS") || is_absence {
             self.pattern.has_other_terms = true;
@@ -144,6 +146,7 @@ impl<'t> Parser<'t> {
             return Some(true);
         }
 
+        // All other comparisons have the form `type:property [NOT] operator values`.
         let (type_name, property) = self.parse_object_path()?;
         let is_negated = self.consume_keyword("NOT");
         let (is_equality, values) = self.parse_operator_and_values()?;
@@ -154,7 +157,7 @@ impl<'t> Parser<'t> {
             return Some(true);
         }
 
-        // Testing the type of a referenced object adds nothing to testing its value.
+        // `dst_ref.type = 'ipv4-addr'` adds nothing to the test of `dst_ref.value` that it accompanies.
         if property.ends_with("_ref.type") || property.ends_with("_refs.type") {
             return Some(false);
         }

@@ -30,13 +30,18 @@ pub(crate) enum DefaultTlpMode {
     Written,
 }
 
-/// Visits each valid object with the strictest marking of its disclosed parts. Returns losses for the invalid ones.
+/// Rebuilds the STIX objects in a reader's copy of a document (`view`), from which policy may have removed parts.
+/// Each object that is valid, if need be after repair, is passed to `visit` with the strictest marking (handling
+/// rules) of its disclosed parts. The others are left out, and returned as losses, counted by type.
 pub(crate) fn for_each_valid_object(
     view: &VerifiedView,
     defaults: DefaultTlpMode,
     mut visit: impl FnMut(&Value<'_>, Marking),
 ) -> Result<Vec<Loss>, RebuildError> {
     let object_markings = collect_object_markings(view);
+
+    // Other systems do not know the hub's defaults, so labels are written out for them. That includes PAP:RED, the
+    // strictest limit on what readers may do with an object.
     let mut labeller = match defaults {
         DefaultTlpMode::Written => RedPapLabeller::from_view(view)?,
         DefaultTlpMode::Implied => None,
@@ -53,6 +58,7 @@ pub(crate) fn for_each_valid_object(
             object = json::parse(text.as_bytes()).map_err(RebuildError::Value)?;
         }
 
+        // Add the PAP:RED label where it is needed. Each edit gives new text, which is parsed again.
         let labelled = match &mut labeller {
             Some(labeller) => labeller.add_label(&object, marking, &granular_marking_refs(&object)),
             None => None,
@@ -170,7 +176,9 @@ fn collect_object_markings(view: &VerifiedView) -> HashMap<PathStep, Marking> {
     markings
 }
 
-/// Adds placeholders, fixes selectors and tightens the label as needed. `None` if the object is unchanged.
+/// Makes a STIX object fit to hand to a reader, and returns its new JSON, or `None` if it is unchanged. Unless the
+/// reader's copy `is_full`, policy has removed parts, and the gaps are repaired. The object's label is also
+/// tightened to match `marking`, the handling rules that the hub has worked out for it.
 fn repair_and_relabel_object(
     object: &Value<'_>,
     marking: &Marking,
@@ -181,7 +189,8 @@ fn repair_and_relabel_object(
     let mut changes = Vec::new();
     let mut granular = granular_marking_refs(object);
 
-    // Redaction may have removed required properties, and the targets of selectors.
+    // Put placeholders where required properties were removed, and fix the granular (per-property) markings that
+    // point at removed ones.
     if !is_full {
         changes = list_placeholders(object, &type_name)?;
         if let Some(list) = object.get("granular_markings") {
@@ -189,6 +198,7 @@ fn repair_and_relabel_object(
         }
     }
 
+    // Definitions get no label. A TLP that is only the hub's default is written only if `defaults` asks for it.
     let needs_label =
         type_name != "marking-definition" && (defaults == DefaultTlpMode::Written || !marking.tlp_is_default);
     if needs_label && let Some(references) = tighten_marking_refs(object, &type_name, marking, &granular) {

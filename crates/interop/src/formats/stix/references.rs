@@ -166,9 +166,11 @@ impl Translations {
     }
 }
 
-/// Makes the target of each edge at least as restricted as its source, directly or through other edges. `edges` are
-/// sorted `(source, target)` indices into `markings`. Returns whether any marking changed.
+/// Spreads restrictions through a graph until the target of each edge is at least as restricted as its source. This
+/// is how something that names a TLP:RED object becomes TLP:RED too, and so cannot reveal it. `edges` are sorted
+/// `(source, target)` indices into `markings`, the handling rules of each vertex. Returns whether any changed.
 fn propagate_markings(markings: &mut [Marking], edges: &[(usize, usize)]) -> Result<bool, ParseError> {
+    // Visit every vertex at least once. Markings only get stricter, so the queue empties even if there are cycles.
     let mut queue = VertexQueue::with_all_vertices(markings.len());
     let mut passes = 0;
     let mut has_changed = false;

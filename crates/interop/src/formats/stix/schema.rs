@@ -92,8 +92,9 @@ fn derived_field_roles(key: &str) -> FieldRoles {
     }
 }
 
-/// The roles of a field in the top-level `property` of a STIX object. They tell policy what it may redact, and
-/// search what to index.
+/// Says what kind of information a field holds, by the top-level `property` of the STIX object that it lies in.
+/// These roles tell policy what it may remove and search what to index: hiding the source removes each
+/// `ATTRIBUTION`, while `STRUCTURE` stays even when a victim's details go. The first matching arm wins.
 pub(super) fn property_roles(unit: &Unit, property: &str, field: &Attribute) -> FieldRoles {
     let prose = FieldRoles::FREE_TEXT | FieldRoles::PROSE | FieldRoles::DESCRIPTION;
     let structure = FieldRoles::STRUCTURE | FieldRoles::VOCABULARY;
@@ -110,11 +111,15 @@ pub(super) fn property_roles(unit: &Unit, property: &str, field: &Attribute) -> 
         "labels" if unit.kind == UnitKind::Tag => {
             FieldRoles::LABEL | FieldRoles::OBJECT_LABEL.when(type_name == OBJECT_LABEL) | FieldRoles::DESCRIPTION
         }
+
+        // What a name is depends on the object: a file's is plain data, and a report's is free text.
         "name" | "aliases" if is_observable(type_name) => FieldRoles::PLAIN | FieldRoles::DESCRIPTION,
         "name" | "aliases" => match type_name {
             "report" | "grouping" | "incident" | "indicator" | "observed-data" => prose,
             // These names come from public catalogues.
             "attack-pattern" | "course-of-action" | "vulnerability" | "location" => FieldRoles::PLAIN,
+
+            // A proper name, such as an actor's. If it is restricted, so is other text that repeats it.
             _ => FieldRoles::PLAIN | FieldRoles::NAME | FieldRoles::DESCRIPTION,
         },
 

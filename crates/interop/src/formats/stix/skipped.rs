@@ -66,8 +66,9 @@ enum SkipVerdict {
     CouldRestrict(usize),
 }
 
-/// Moves the invalid objects of a document into its header, and returns the rest; `None` if all are valid. An object whose only fault is
-/// how its times are written is repaired.
+/// Lets a STIX document be published although some of its objects are invalid. An object whose only fault is how
+/// its times are written is repaired. Other invalid ones move to `header`, the hub's own notes on the document,
+/// where they are not published. Returns the JSON that remains, or `None` if all objects were valid.
 pub(super) fn repair_or_skip_invalid_objects(
     document: &StixDocument<'_, '_>,
     header: &mut DocumentHeader,
@@ -79,16 +80,20 @@ pub(super) fn repair_or_skip_invalid_objects(
         return Ok(None);
     }
 
+    // Each edit replaces an object by its repaired text, or removes it.
     let valid = document.rewrite_objects(|position, _| edits.remove(&position), None);
     let Some(first_fault) = faults.first().cloned() else {
         // All edits were repairs, so nothing is skipped.
         return Ok(Some(valid));
     };
+
+    // Refuse the file if nothing but definitions would be left.
     if !has_content {
         return Err(first_fault);
     }
 
-    // Skipping an object must never let the others be shared more widely.
+    // Skipping an object, such as a TLP:RED report, must never let the others be shared more widely. Record the
+    // skipped ones in the header, and refuse the file if that could happen.
     header.other = vec![(MEMBER.to_owned(), format!("[{}]", header_entries.join(",")))];
     let verdict = check_skipped_objects(header, &valid).ok_or(first_fault)?;
     if let SkipVerdict::CouldRestrict(index) = verdict
@@ -99,7 +104,9 @@ pub(super) fn repair_or_skip_invalid_objects(
     Ok(Some(valid))
 }
 
-/// Sorts a document's objects into valid, repaired and invalid ones. Fails at an object for which the whole file is rejected.
+/// Validates each object of a STIX document, and returns the edits that would repair or remove the invalid ones,
+/// with their faults. The document itself is not changed. Fails, with the object's offset and a reason, if the
+/// whole file must be rejected: it has too many values, or an invalid object that cannot be skipped.
 fn validate_and_repair_objects(
     document: &StixDocument<'_, '_>,
     lines: &mut LineCounter<'_>,
@@ -111,6 +118,7 @@ fn validate_and_repair_objects(
         match validate_and_count_values(&object) {
             Ok(count) => value_count += count,
             Err(error) => {
+                // Badly written times are the only fault that is repaired. Any other gets the object skipped.
                 let Some(repaired) = repair_timestamps(&object) else {
                     results.add_invalid(position, &object, &error, lines)?;
                     continue;
@@ -125,13 +133,16 @@ fn validate_and_repair_objects(
             return Err((offset, TOO_MANY_VALUES.to_string()));
         }
 
+        // Note whether anything worth publishing remains. Definitions of markings and extensions do not count.
         results.has_content |= read_text(&object, "type").is_some_and(|name| !name.ends_with("-definition"));
     }
     Ok(results)
 }
 
 impl ValidationResults {
-    /// Records an invalid object as skipped. Fails if there are too many, or if it cannot be skipped safely.
+    /// Records that the invalid STIX object at `position` is to be skipped, so that the rest of its file can still
+    /// be published. Fails, which rejects the whole file, if too many objects are invalid or this one cannot be
+    /// skipped safely.
     fn add_invalid(
         &mut self,
         position: usize,
@@ -139,6 +150,7 @@ impl ValidationResults {
         error: &InvalidStixObject,
         lines: &mut LineCounter<'_>,
     ) -> Result<(), InvalidObjectAt> {
+        // Describe the fault for the user, counting objects from 1.
         let id = read_text(object, "id").map(|id| format!(" ({})", escape_for_display(&id))).unwrap_or_default();
         let cause = format!("invalid STIX object {}{id}: {error}", position + 1);
         let (offset, line) = lines.locate(object);
@@ -152,9 +164,12 @@ impl ValidationResults {
             return Err((offset, cause));
         }
 
+        // Keep the object in the document's unpublished header, where its labels can still restrict others.
         let cause_json = quote_json_string(&format!("{cause} (line {line})"));
         self.header_entries.push(format!(r#"{{"cause":{},"object":{}}}"#, cause_json, object.raw));
         self.faults.push((offset, cause));
+
+        // An empty replacement removes it from the content.
         self.edits.insert(position, String::new());
         Ok(())
     }

@@ -34,7 +34,9 @@ const TITLE: &str = "Title";
 const TITLED: [&[&str]; 3] =
     [&["report", "x-mitre-collection"], &["grouping", "incident"], &["campaign", "intrusion-set", "threat-actor"]];
 
-/// The units of a document, and the UUID of the identity that created all of it.
+/// Cuts a STIX document into units, the parts that can be shared or withheld separately, such as objects and their
+/// specially marked properties. `analysis` has the handling rules of each object, and `uuid` identifies the
+/// document. Also returns the UUID of the identity that created all of it, if there is one.
 pub(super) fn split_document(
     document: &StixDocument<'_, '_>,
     uuid: ObjectUuid,
@@ -51,7 +53,8 @@ pub(super) fn split_document(
         None => Value { raw: document.content.raw, kind: Kind::Array(vec![document.content.clone()]) },
     };
 
-    // The member that names the creator is the hub's own, so a submitted one is dropped.
+    // Reassemble the bundle with its objects last. The member that names the creator is set by the hub, so a
+    // submitted one is dropped.
     let other_members = bundle.fields().filter(|(key, _)| ![OBJECTS, CREATOR].contains(key));
     let mut members: Vec<_> = other_members.map(|(key, value)| (Cow::Owned(key.to_owned()), value.clone())).collect();
     if let Some(creator) = &metadata.creator {
@@ -60,6 +63,8 @@ pub(super) fn split_document(
     members.push((OBJECTS.into(), objects));
 
     let rule = StixSplitRule { uuid, analysis, objects: analysis.own_objects(), metadata: Some(&metadata) };
+
+    // The bundle's own fields must accompany every object, so their unit gets the least restrictive rules.
     let container = UnitSpec::new(UnitKind::Container, document.shape.name(), analysis.widest.clone()).with_uuid(uuid);
     let units = split_bundle(&Value { raw: "", kind: Kind::Object(members) }, container, &rule)?;
     Ok((units, metadata.creator.as_ref().map(|creator| creator.uuid.hyphenated())))
@@ -111,7 +116,9 @@ struct StixCreator {
 }
 
 impl DocumentMetadata {
-    /// Chooses a document's title and creator, and finds the newest version of each of its objects.
+    /// Chooses a title and a creator for a STIX document, since a bundle states neither, and finds the newest
+    /// version of each of its objects. The title is the name of the most suitable object, and is recorded as that
+    /// object's position. `analysis` has the handling rules (markings) of each object.
     fn from_document(document: &StixDocument<'_, '_>, analysis: &MarkingAnalysis<'_>) -> Self {
         let mut best_title = None;
         let mut creator_name = None;
@@ -119,10 +126,12 @@ impl DocumentMetadata {
             let Some(name) = read_text(&object, "name") else { continue };
             let name_marking = facts.strictest_marking_at(&selector_for_key("name"));
 
+            // An author's name is no title. Nor is that of a definition, or of a possible victim or person.
             if analysis.creators.contains_key(&facts.id) {
                 creator_name.get_or_insert((name, name_marking));
             } else if !facts.is_definition() && facts.marking.identifier_role.is_none() {
                 // Prefer the least restricted name, so that a hidden object does not affect whether there is a title.
+                // The smallest tuple wins: lowest TLP, then not an identity, then the best type, then the earliest.
                 let rank = TITLED.iter().position(|types| types.contains(&facts.type_name())).unwrap_or(TITLED.len());
                 let candidate = (name_marking.tlp, facts.type_name() == "identity", rank, position);
                 if best_title.is_none_or(|best| candidate < best) {
@@ -216,8 +225,9 @@ impl StixSplitRule<'_, '_> {
         part
     }
 
-    /// Makes a unit of each value in an object's pattern or observables, so that it can be searched for and
-    /// filtered by itself.
+    /// Extracts the values from a STIX object's pattern or observables, such as the address in `[ipv4-addr:value =
+    /// '192.0.2.1']`. Each becomes a unit, a part with its own handling rules (marking), so that it can be searched
+    /// for and withheld by itself, like a MISP attribute. `facts` has the markings of the object.
     fn derive_value_units(&self, facts: &ObjectAnalysis<'_>, object: &Value<'_>) -> Vec<DerivedUnit> {
         let values = values::extract_values(object, facts.type_name());
         if values.is_empty() {
@@ -236,6 +246,8 @@ impl StixSplitRule<'_, '_> {
                 .or_insert_with_key(|name| facts.strictest_marking_at(&selector_for_key(name)))
                 .clone();
 
+            // `to_ids` says whether detection systems should act on the value. The object's times and name are
+            // copied too, unless they are more restricted than the value.
             let mut fields = vec![("value", quote_json_string(&value)), ("to_ids", to_detect.to_string())];
             append_copied_properties(&mut fields, &copies, &value, &marking);
 
@@ -245,7 +257,7 @@ impl StixSplitRule<'_, '_> {
                 marking = with_role(&marking, IdentifierRole::Unknown);
             }
 
-            // Include the document's UUID, so that two MISP events never share an attribute UUID.
+            // Include the document's UUID, so that two documents converted to MISP never share an attribute UUID.
             let uuid = Some(derived_uuid(&self.uuid, &format!("{} {number}", facts.id)));
             units.push(DerivedUnit {
                 kind: UnitKind::Attribute,
@@ -258,7 +270,10 @@ impl StixSplitRule<'_, '_> {
         units
     }
 
-    /// Creates units for labels, granular markings, the properties that they select, and optional references.
+    /// Decides whether a value inside the STIX object at `position` becomes a unit, a part that can be withheld
+    /// without the rest of the object. That is so for labels, for granular markings (STIX's way to restrict single
+    /// properties) and the properties that they select, and for optional references. Returns `None` for any other
+    /// value.
     fn property_unit_spec(&self, position: usize, path_in_object: &[Step<'_>], value: &Value<'_>) -> Option<UnitSpec> {
         let facts = self.objects.get(position)?;
         let granular = facts.granular_marking_at(path_in_object);
@@ -274,6 +289,7 @@ impl StixSplitRule<'_, '_> {
         };
 
         match path_in_object {
+            // A label becomes a tag. Those of the report that gives the document its title tag the whole document.
             [Step::Key("labels"), Step::Index(_)] if !self.analysis.creators.contains_key(&facts.id) => {
                 let is_of_report = self.metadata.is_some_and(|metadata| metadata.title == Some(position))
                     && facts.type_name() == "report";
@@ -285,6 +301,7 @@ impl StixSplitRule<'_, '_> {
                 Some(property_unit(merge_strictest(&facts.marking, &combine_selected_part_limits(&facts.parts, value))))
             }
 
+            // A property that a granular marking selects.
             _ if granular.is_some() => Some(property_unit(marking())),
 
             // A reference to an object that may be hidden gets its own unit, so that it can be withheld with that object.

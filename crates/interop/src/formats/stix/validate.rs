@@ -125,7 +125,9 @@ pub fn validate(object: &Value<'_>) -> Result<(), InvalidStixObject> {
     validate_and_count_values(object).map(drop)
 }
 
-/// Validates one STIX object, and returns the number of values in its pattern.
+/// Checks that a JSON value is a valid STIX object, with a type, a matching id, the required properties and valid
+/// times. For an indicator, it also parses the pattern and returns how many values that looks for, so that the
+/// caller can limit their total. Any other object gives 0.
 pub(super) fn validate_and_count_values(object: &Value<'_>) -> Result<usize, InvalidStixObject> {
     if !object.is_object() {
         return Err(InvalidStixObject::NotAnObject);

@@ -81,9 +81,13 @@ fn extract_rule(indicator: &Value<'_>) -> Option<StixValue> {
     Some(new_detection_value(rule_type, read_text(indicator, "pattern")?.into_owned()))
 }
 
-/// Extracts the values that a STIX pattern looks for. Only one that satisfies the pattern alone is for detection.
+/// Extracts the values, such as addresses and hashes, that a STIX pattern looks for, each with its MISP type. A
+/// value is marked for detection only if it satisfies the pattern alone: in `a OR b` both do, but in `a AND b` (a
+/// conjunction), blocking `a` would match too much. An unparsable pattern gives no values.
 fn extract_pattern_values(source: Cow<'_, str>) -> Vec<StixValue> {
     let Ok(pattern) = Pattern::parse(&source) else { return Vec::new() };
+
+    // MISP can express "this host AND this port" as a single value.
     if let Some((type_name, value)) = match_host_and_port(&pattern) {
         return vec![new_detection_value(type_name, value)];
     }
@@ -164,13 +168,16 @@ pub(super) fn iter_properties<'v, 'a>(object: Option<&'v Value<'a>>) -> impl Ite
     object.into_iter().flat_map(Value::fields)
 }
 
-/// The MISP attribute type that describes a property of a STIX observable exactly, if there is one.
+/// Returns the MISP attribute type that means exactly the same as a property of a STIX observable, or `None` if
+/// there is none. For example, the `name` of a `file` is a `filename`.
 fn to_misp_attribute_type(type_name: &str, property: &str, value: &str) -> Option<&'static str> {
+    // A hash is typed by its algorithm, which STIX spells `SHA-256` and MISP `sha256`.
     if let Some(algorithm) = property.strip_prefix("hashes.") {
         return hash_type(type_name, &algorithm.to_ascii_lowercase().replace('-', ""));
     }
 
     Some(match (type_name, property) {
+        // MISP's address types have a direction. An address without one is taken as a destination.
         ("ipv4-addr" | "ipv6-addr", "value") => "ip-dst",
 
         // A reference can lead to an address or to a name, so the value decides.

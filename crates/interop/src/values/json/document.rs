@@ -29,16 +29,18 @@ struct JsonContainer {
 const SCANNED_MAX: usize = 32;
 
 impl DocumentBuilder {
-    /// Inserts one token. Generalised forms of a value are ignored.
+    /// Puts one JSON token, such as `42` or `"text"`, at `path` in the document being rebuilt, and creates the objects
+    /// and arrays on the way. Documents travel between hubs as such pairs of path and token.
     ///
     /// # Errors
     /// The value is not a scalar or empty container, or the path conflicts with an earlier one.
     pub fn insert(&mut self, path: &[PathStep], value: &str) -> Result<(), RebuildError> {
+        // A generalised form, such as the network of an address, is an extra and not part of the document.
         if matches!(path.last(), Some(PathStep::Coarser(_))) {
             return Ok(());
         }
 
-        // Accept only leaves. Otherwise a peer could inject members that appear in no unit.
+        // Accept only scalars, `{}` and `[]`. Otherwise another hub could smuggle in members with no path of their own.
         let token = parse(value.as_bytes()).map_err(RebuildError::Value)?;
         if !Self::is_leaf(&token.kind) {
             return Err(RebuildError::Container);
@@ -53,6 +55,7 @@ impl DocumentBuilder {
             return Ok(());
         };
 
+        // The first step of the first path decides whether the root is an object or an array.
         match self.root.get_or_insert_with(|| JsonNode::Container(JsonContainer::for_step(first))) {
             JsonNode::Container(container) => container.insert(first, rest, token.raw),
             JsonNode::Token(_) => Err(RebuildError::Conflict),

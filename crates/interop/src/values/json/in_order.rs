@@ -15,10 +15,13 @@ pub(super) fn serialise_fields(fields: &[Attribute], depth: usize) -> Option<Str
     write_value(fields, depth, &mut out).map(|()| out)
 }
 
-/// Writes the JSON value formed by `fields`, whose paths agree in their first `depth` steps. `None` for unusual
-/// input.
+/// Writes `fields`, which are pairs of path and value, straight to JSON text without building a tree: `a/x = 1` and
+/// `a/y = 2` give `{"a":{"x":1,"y":2}}`. Their paths agree in the first `depth` steps. Returns `None` for input
+/// that this shortcut cannot handle, such as fields out of document order; `out` is then incomplete.
 fn write_value(fields: &[Attribute], depth: usize, out: &mut String) -> Option<()> {
     let first = fields.first()?;
+
+    // If the path ends here, the field is the value itself.
     let Some(first_step) = first.path.get(depth) else {
         return write_scalar(fields, out);
     };
@@ -40,6 +43,7 @@ fn write_value(fields: &[Attribute], depth: usize, out: &mut String) -> Option<(
         }
         seen.push(step);
 
+        // Write the key, if this is an object, and then the member's value one level down.
         begin_member(step, is_object, out)?;
         write_value(member, depth + 1, out)?;
     }

@@ -224,8 +224,10 @@ impl<'a> Parser<'a> {
         Ok(Value { raw: self.text_since(start), kind })
     }
 
-    /// Parses the object at the current position. Refuses duplicate keys, and more than [`KEYS_MAX`] members.
+    /// Parses the JSON object at the current position, and returns its members in order. Refuses more than
+    /// [`KEYS_MAX`] members, and duplicate keys, since parsers disagree on which of the two values counts.
     fn parse_object(&mut self, depth: usize) -> Result<Vec<(Cow<'a, str>, Value<'a>)>, JsonError> {
+        // Check the nesting limit, and step over the `{`.
         self.enter_container(depth)?;
         let mut members = Vec::new();
         let mut later_keys = BTreeSet::new();
@@ -254,6 +256,7 @@ impl<'a> Parser<'a> {
             self.expect_byte(b':')?;
             members.push((key, self.parse_value(depth + 1)?));
 
+            // After a member, the object either ends or continues with a comma.
             self.skip_space();
             if self.consume_byte(b'}') {
                 return Ok(members);
@@ -278,9 +281,11 @@ impl<'a> Parser<'a> {
         key.ok_or(JsonError { offset: start, fault: JsonErrorKind::Escape })
     }
 
-    /// Parses the array at the current position. Of a long array only the text is kept, though every member is
-    /// validated.
+    /// Parses the JSON array at the current position, and validates every member. A short array is returned with
+    /// its parsed members. Of a long one, such as the attributes of a huge event, only the text is kept
+    /// (`Kind::Long`), and its members are parsed again one by one when they are needed.
     fn parse_array(&mut self, depth: usize) -> Result<Kind<'a>, JsonError> {
+        // Check the nesting limit, and step over the `[`.
         self.enter_container(depth)?;
         let start = self.offset;
         let mut members = Vec::new();
@@ -294,6 +299,7 @@ impl<'a> Parser<'a> {
             let member = self.parse_value(depth + 1)?;
 
             // Parsed members take many times the memory of their text, so drop them once the array proves long.
+            // That needs a document with many values, and `long_levels` limits how deeply long arrays may nest.
             let is_long =
                 self.long_levels > 0 && self.values > self.values_kept && self.offset - start > ARRAY_BYTES_KEPT;
             if is_long {
@@ -302,6 +308,7 @@ impl<'a> Parser<'a> {
                 members.push(member);
             }
 
+            // After a member, the array either ends or continues with a comma.
             let inside = self.text_since(start);
             self.skip_space();
             if self.consume_byte(b']') {
@@ -380,8 +387,10 @@ impl<'a> Parser<'a> {
         Ok(unit)
     }
 
-    /// Skips the number at the current position, and checks it against the grammar of RFC 8259, section 6.
+    /// Steps over the JSON number at the current position, such as `-12.5e+3`, and checks it against the grammar of
+    /// RFC 8259, section 6. The number is not converted, so it keeps its exact spelling and precision.
     fn skip_number(&mut self) -> Result<(), JsonError> {
+        // Build the error first, so that it points at the start of the number.
         let malformed = self.error_at_offset(JsonErrorKind::Number);
 
         // The integer part is a single zero, or digits that do not begin with one.

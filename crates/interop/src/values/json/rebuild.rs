@@ -37,7 +37,9 @@ pub fn rebuild(units: &Units) -> Result<DocumentBuilder, RebuildError> {
     Ok(document)
 }
 
-/// Rebuilds the members of the array at the path `list`, one at a time. A complete copy yields them in document order.
+/// Rebuilds the members of the JSON array at the path `list`, such as the objects of a STIX bundle, and passes them
+/// to `visit` one at a time, so that the whole document is never built. `units` are the separately shared pieces of
+/// the document, and one member can consist of several. A complete copy yields the members in document order.
 ///
 /// # Errors
 /// As [`rebuild`]. Also fails if a unit spans several members, or if `visit` fails.
@@ -49,11 +51,13 @@ pub fn each_member(
     let list: Path = list.iter().map(|key| PathStep::Key((*key).into())).collect();
     let depth = list.len() + 1;
 
-    // A redacted copy is sorted by marking, so the units of one member can be far apart. Find the last of each first.
+    // A copy with withheld parts is sorted by handling rules, so the units of one member can be far apart. Find the
+    // last of each first, to know when a member is complete.
     let last_units = find_last_units(units, &list)?;
 
     let mut unfinished = HashMap::new();
     for (number, unit) in units.iter().enumerate() {
+        // `step` identifies the member that this unit belongs to. Units outside the array are skipped.
         let Some(step) = find_member_step(&unit, &list)? else { continue };
         let is_last = last_units.get(step) == Some(&number);
 

@@ -135,8 +135,10 @@ struct EnclosingUnit<'m> {
 }
 
 impl JsonSplitter<'_> {
-    /// Makes `value` a unit at the current path, and adds the units derived from it. `marking` is its effective
-    /// one.
+    /// Makes the JSON `value` a unit, a part of its document that can be shared or withheld separately. `spec`
+    /// describes the unit, `place` is where the value stands, and `marking` has its handling rules, including
+    /// inherited ones. Also adds the units that the format derives from it, such as one for each address in a STIX
+    /// pattern.
     fn add_unit(
         &mut self,
         spec: UnitSpec,
@@ -150,11 +152,13 @@ impl JsonSplitter<'_> {
         // Derived units are not in the document, so they go below a reserved step that no JSON member can have.
         let mut steps = PathStepAllocator::default();
         for derived in spec.derived {
+            // A derived unit is at least as restricted as its source. Its path names it by its UUID if possible.
             let derived_marking = derived.marking.merge(marking);
             let uuid_step = derived.uuid.map(|uuid| PathStep::Uuid(uuid.0));
             let step = steps.allocate(uuid_step, &derived_marking, Some(marking));
             let derived_unit = self.open_unit(derived.kind, derived.type_name, derived.uuid, derived_marking);
 
+            // Go down these two steps, add the fields there, and come back up.
             self.path.extend([PathStep::Tag(DERIVED.into()), step]);
             for (key, token) in derived.fields {
                 self.add_keyed_field(derived_unit, key, token)?;
@@ -172,7 +176,9 @@ impl JsonSplitter<'_> {
         Ok(())
     }
 
-    /// Assigns the contents of `value` to the enclosing unit or to nested units.
+    /// Distributes the contents of a JSON `value` among units, the parts of a document that can be shared
+    /// separately. A member for which the format asks gets a unit of its own, and everything else joins the
+    /// `enclosing` one.
     fn split_value(
         &mut self,
         value: &Value<'_>,
@@ -181,11 +187,15 @@ impl JsonSplitter<'_> {
     ) -> Result<(), ParseError> {
         match &value.kind {
             Kind::Object(members) if !members.is_empty() => {
+                // Keep two paths in step: `place` is shown to the format, and `self.path` is stored with each
+                // field.
                 let mut place = place.to_vec();
                 for (key, member) in members {
                     place.push(Step::Key(key));
                     self.path.push(PathStep::Key(key.as_ref().into()));
                     self.split_member(member, &place, enclosing)?;
+
+                    // This pops `self.path` and, back in the outermost unit, closes the units that are complete.
                     self.leave_member_and_maybe_flush(enclosing);
                     place.pop();
                 }
@@ -196,6 +206,8 @@ impl JsonSplitter<'_> {
             Kind::Array(_) | Kind::Long(_) if self.contains_unit(value, place)? => {
                 self.split_array(value, place, enclosing)
             }
+
+            // No unit starts in here, so add the value's leaves to the enclosing unit.
             _ => self.flatten_value(value, enclosing),
         }
     }

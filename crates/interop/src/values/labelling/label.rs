@@ -60,13 +60,16 @@ impl<'t> Label<'t> {
         }
     }
 
-    /// The restrictions that a tag names anywhere in its text, in any vocabulary: `Threat tlp:Red`, `ais-marking:TLPMarking="AMBER"`.
+    /// Finds the sharing restrictions that a tag names anywhere in its text, in any vocabulary, as in `Threat
+    /// tlp:Red` or `ais-marking:TLPMarking="AMBER"`. Such a tag is not a standard label, but ignoring it would
+    /// share the data more widely than its author meant.
     pub(crate) fn find_mentioned_restrictions(text: &str) -> Vec<Self> {
         // Compare words by how they look, so that case, look-alike letters and separators hide nothing.
         let words: Vec<String> = text.split(|c: char| !c.is_alphanumeric()).map(fold_to_skeleton).collect();
         let joined = words.concat();
         let has_word = |word: &str| words.iter().any(|known| known == word);
 
+        // `tlp:ex:chr` is the Chatham House Rule: the source must not be named.
         let mut labels = Vec::new();
         if joined.contains("tlpexchr") {
             labels.push(Self::ChathamHouse);
@@ -79,7 +82,7 @@ impl<'t> Label<'t> {
             labels.push(Self::Held(HeldReason::UnknownLabel));
         }
 
-        // The other PAP levels are less strict than the default.
+        // PAP limits what readers may do. Take the stricter of these two; the other levels are below the default.
         for (name, level) in [("papred", Pap::Red), ("papamber", Pap::Amber)] {
             if has_word(name) || (has_word("pap") && joined.contains(name)) {
                 labels.push(Self::Pap(level));
@@ -107,14 +110,17 @@ impl<'t> Label<'t> {
         Some(Vec::from_iter(parse_tlp_colour(colour).map(Self::AtLeast)))
     }
 
-    /// Classifies a tag that is not a well-formed TLP, PAP or IEP label. One that resembles a label still restricts
-    /// its element.
+    /// Classifies a tag that is not a well-formed TLP, PAP or IEP label. One that resembles a label, such as
+    /// `tlp:rde` or `tlp:red` with a Cyrillic letter, still restricts what it is attached to. `Held` means that a
+    /// person must review that element before it is shared, and `Other` that the tag is no label.
     fn classify_other_tag(name: &str) -> Self {
+        // These tags belong to a classification scheme, but say "not classified".
         if UNPROTECTED.iter().any(|tag| tag.eq_ignore_ascii_case(name)) {
             return Self::Other;
         }
 
-        // Judge the name by how it looks, because a reader would take a look-alike for the real label.
+        // A reader would take a look-alike for the real label, so compare the skeleton: the name with look-alikes
+        // mapped to ASCII.
         let skeleton = fold_to_skeleton(name);
         if looks_like_label(&skeleton, "tlp") || imitates_tlp_with_capital_i(name) {
             let is_mistyped = skeleton.starts_with("tlp:") && has_no_deceptive_characters(name);
@@ -124,6 +130,7 @@ impl<'t> Label<'t> {
             return Self::UnknownPap;
         }
 
+        // The part before the colon may name a scheme for classified information, such as `nato`.
         let namespace = skeleton.split(':').next().unwrap_or_default();
         if let Some(scheme) = CLASSIFIED.into_iter().find(|scheme| *scheme == namespace) {
             return Self::Classified(scheme);
@@ -224,7 +231,9 @@ pub(crate) fn is_invisible(c: char) -> bool {
         || matches!(c, '\u{2060}'..='\u{206f}' | '\u{300}'..='\u{36f}' | '\u{fe00}'..='\u{fe0f}' | '\u{feff}')
 }
 
-/// Maps the Unicode TS 39 confusables of the characters in `tlp:`, `pap:` and the colours to ASCII.
+/// Maps a character that looks like one in `tlp:`, `pap:` or a TLP colour to that ASCII character, following the
+/// confusables of Unicode TS 39. Other characters are returned unchanged. A person reads `tlp:red` with a Cyrillic
+/// letter as a restriction, so the hub must notice it too.
 pub(crate) fn fold_look_alike(c: char) -> char {
     match c {
         // The full-width forms are ASCII at a fixed offset.
@@ -251,6 +260,7 @@ pub(crate) fn fold_look_alike(c: char) -> char {
         'ѕ' | 'Ѕ' => 's',
         'ԝ' | 'Ԝ' | 'ω' | 'ѡ' => 'w',
 
+        // Signs that look like a colon.
         '׃' | '։' | '∶' | 'ː' | '꞉' | '፡' | 'ⵓ' => ':',
         _ => c,
     }

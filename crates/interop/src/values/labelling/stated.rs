@@ -54,13 +54,16 @@ impl StatedHandling {
         self.merge(&Self { groups: Some(groups), ..Self::default() })
     }
 
-    /// Merges two sets of labels, taking the stricter value of each property.
+    /// Combines two sets of handling labels, such as those of an attribute and of the event around it, so that the
+    /// restrictions of both apply. Each property takes the stricter value: TLP:GREEN and TLP:AMBER give TLP:AMBER.
     pub(crate) fn merge(&self, other: &Self) -> Self {
         // Only groups that both sides allow remain. `None` means no limit.
         let groups = match (&self.groups, &other.groups) {
             (Some(one), Some(other)) => Some(one & other),
             (one, other) => one.clone().or_else(|| other.clone()),
         };
+
+        // Conditions of use, such as an embargo, apply if either side states them.
         let conditions = match (&self.conditions, &other.conditions) {
             (Some(one), Some(other)) => Some(one.merge(other)),
             (one, other) => one.clone().or_else(|| other.clone()),
@@ -156,11 +159,14 @@ impl<'r> LabelCollector<'r> {
         Self { place, warnings, stated: StatedHandling::default(), tlps: BTreeSet::new(), paps: BTreeSet::new() }
     }
 
-    /// Applies one label to the element, and warns where its author may not expect the effect. `written` is its
-    /// original text.
+    /// Adds the effect of one label, such as `tlp:amber`, to the restrictions collected for an element of a
+    /// document. Where labels disagree, the stricter wins. If the author may not expect the effect, a warning
+    /// quotes `written`, the label's original text.
     pub(crate) fn add_label(&mut self, label: Label<'_>, written: &str) {
         match label {
             Label::Tlp(tlp) => self.merge_handling(&StatedHandling { tlp: Some(tlp), ..StatedHandling::default() }),
+
+            // A level that is only mentioned sets a minimum, but does not count as the element's label.
             Label::AtLeast(floor) => self.raise_floor(floor, written),
             Label::NoSync => self.merge_handling(&StatedHandling::default().limit_to_own_organisation()),
             Label::Pap(pap) => self.merge_handling(&StatedHandling { pap: Some(pap), ..StatedHandling::default() }),
@@ -184,6 +190,7 @@ impl<'r> LabelCollector<'r> {
                 });
             }
 
+            // Under the Chatham House Rule, the information may be used but its source not named.
             Label::ChathamHouse => self.stated.strip_attribution = true,
             Label::Exercise => self.stated.exercise = true,
             Label::Iep { field, value } => add_iep_term(self, field, value),

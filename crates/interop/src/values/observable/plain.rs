@@ -25,7 +25,9 @@ pub(crate) fn clean_and_refang(text: &str) -> String {
     refang(&strip_invisible(text))
 }
 
-/// Returns the canonical spelling of a single value of a MISP type, or `None` if it is empty or invalid.
+/// Returns a single value of a MISP type in the canonical spelling that firewalls and sensors read, or `None` if it
+/// is empty or invalid. Analysts often "defang" values so that nobody clicks them, and that is undone: the domain
+/// `Evil[.]com` becomes `evil.com`. The caller splits composite values such as `domain|ip` first.
 fn normalise_part(type_name: &str, value: &str) -> Option<String> {
     let read = || parse_as_misp_type(type_name, value);
 

@@ -87,17 +87,19 @@ fn replace_all<'t>(text: &'t str, find: impl Fn(&'t str) -> Option<(&'t str, usi
     if done == 0 { text.into() } else { (replaced + text.get(done..).unwrap_or_default()).into() }
 }
 
-/// Replaces defanged symbols such as `[.]` and `(at)` with their plain forms. Round brackets are valid in a URL
-/// path, and stay there.
+/// Restores the symbols that analysts put in brackets so that nobody clicks a malicious address: `evil[.]com`
+/// becomes `evil.com`, and `(at)` becomes `@`. Round brackets are valid in the path of a URL, and stay there.
 fn replace_bracketed_symbols(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
-    // Track these while scanning, since looking back at each bracket would be quadratic. Replacements keep their slashes.
+    // Track whether a URL's path has begun, since looking back at each bracket would take quadratic time.
+    // Replacements keep their slashes, so they do not invalidate these flags.
     let mut has_scheme = false;
     let mut has_path = false;
 
     for c in text.chars() {
         out.push(c);
         if !has_scheme && c == '/' && out.ends_with("://") {
+            // The first slash of `://` was taken for the start of a path. Correct that.
             has_scheme = true;
             has_path = false;
         } else if matches!(c, '/' | '?' | '#') {

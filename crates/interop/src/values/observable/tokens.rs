@@ -78,7 +78,9 @@ impl<'t> Tokens<'t> {
         decoded.filter(|(character, _)| !refang::is_invisible(*character))
     }
 
-    /// The IPv6 address that starts at a position, and its end.
+    /// Reads the IPv6 address that begins at the byte offset `start` of the text, if any, and returns it with the
+    /// offset of its end. That end is not obvious in prose: in "see 2001:db8::1." the full stop could belong to an
+    /// address. So all possible ends are collected, and the longest valid address wins.
     fn scan_ipv6_address(&self, start: usize) -> Option<(IpAddr, usize)> {
         // Skip ordinary words cheaply: an IPv6 address has a colon within its first five characters.
         self.decode_characters_from(start).take(5).find(|(character, _)| *character == ':')?;
@@ -91,6 +93,7 @@ impl<'t> Tokens<'t> {
         while candidate.len() <= ADDRESS_CHARS_MAX {
             let next = characters.next();
             if next.is_none_or(|(character, _)| !is_word_character(character)) {
+                // Keep both positions. They can drift apart, because invisible characters in the text are skipped.
                 possible_ends.push((candidate.len(), offset));
             }
             match next {

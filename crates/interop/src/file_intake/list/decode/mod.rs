@@ -326,7 +326,9 @@ impl Decoder {
         Ok(document)
     }
 
-    /// Adds one MIME part to its mail: as a nested file, as text of the `body`, or as metadata.
+    /// Decodes one MIME part of a mail that is being imported as a list of indicators. An attachment becomes a
+    /// child of `document`, visible text is appended to `body`, and other text becomes the document's metadata. If
+    /// the part cannot be read, the import goes on, but the list is held: it waits for a person to review it.
     fn decode_mail_part(
         &mut self,
         name: &str,
@@ -335,6 +337,7 @@ impl Decoder {
         body: &mut String,
     ) -> Result<(), IntakeError> {
         match (part.content, part.role) {
+            // An attachment is decoded like any other file, and may contain further files.
             (Ok(file), MimePartRole::Attachment) => {
                 document.children.push(self.decode_nested_file(name, file, part.code_page)?)
             }

@@ -99,8 +99,9 @@ fn continues_sentence(line: &str, next: &str) -> bool {
         && !cell::parse_leading_values(next, TypeHint::Any).entries.first().is_some_and(ListValue::is_hash_or_defanged)
 }
 
-/// Counts the `following` lines that complete a hash which the page layout has wrapped after `start`. Returns
-/// `None` if the pieces never add up to the length of a hash.
+/// Counts how many of the `following` lines complete a hash that a narrow PDF column has wrapped after `start`.
+/// Returns `None` if the pieces never add up to the length of a hash. Two lines of 32 hex digits could be two MD5
+/// hashes or one SHA-256 hash, so `expects_sha256` says whether the surrounding text announces the latter.
 fn count_hash_continuations<'t>(
     start: &str,
     following: impl Iterator<Item = &'t str>,
@@ -110,6 +111,7 @@ fn count_hash_continuations<'t>(
         return None;
     }
 
+    // Add up the hex digits at the start of each line. `complete` is the last line count that gave a whole hash.
     let mut length = start.len();
     let mut complete = None;
     for (count, line) in (1..).zip(following) {

@@ -261,19 +261,26 @@ fn is_xpath_for(path: &str, nodes: &str) -> bool {
     alternatives.next() == Some(nodes) && alternatives.all(is_attributes)
 }
 
-/// All fields of an object must match, so a field counts only if it is alone, or a hash that identifies the file.
+/// Returns the fields of a STIX 1 object that can serve as indicators by themselves, each with the name of its
+/// type. An object matches only if all of its fields do: from "a file named `a.exe` of 512 bytes", the name alone
+/// would match too much. So a field counts only if it is the only one, or is a hash that identifies the file.
 fn find_sufficient_fields(object: &XmlElement) -> Vec<(&'static str, &XmlElement)> {
     let is_type = |name: &str| object.attributes.iter().any(|(key, value)| key == "type" && value.ends_with(name));
+
+    // A hash identifies a file, whatever else the object says about it.
     if let Some(hashes) = object.find_by_path("Hashes")
         && is_type("FileObjectType")
     {
         return find_file_hashes(hashes);
     }
 
+    // Every field with a value or a reference is a condition.
     let mut conditions = object
         .descendants()
         .filter(|field| !field.text.trim().is_empty() || field.attribute("object_reference").is_some());
     let is_mailbox = object.attribute("category") == Some("e-mail");
+
+    // Give up if there is a second condition, or if the address is a mail's recipient or is forged.
     if conditions.nth(1).is_some()
         || is_mailbox && object.is_attribute_true("is_destination")
         || object.is_attribute_true("is_spoofed")
@@ -281,6 +288,7 @@ fn find_sufficient_fields(object: &XmlElement) -> Vec<(&'static str, &XmlElement
         return Vec::new();
     }
 
+    // Look up where this type of object keeps its value. An address marked as the source becomes `ip-src`.
     let is_source_address = object.is_attribute_true("is_source") && !is_mailbox;
     let fields = FIELDS.into_iter().filter(|(name, ..)| is_type(name));
     fields

@@ -162,29 +162,41 @@ impl ListReader<'_> {
         Ok(())
     }
 
-    /// Starts a table if the line is a header. Unless `is_fresh`, it must be a better header than the current table's.
+    /// Starts a new table if the line at `cursor` is a header, such as `IP, First seen, Comment`, and returns
+    /// whether it did. Inside a table, a data row can look like a header, so the line must then be a better header
+    /// than the current one. `is_fresh` relaxes that where a new table is likely, for example after a line that was
+    /// not a row.
     pub(super) fn begin_table_if_header(
         &mut self,
         cursor: LineCursor<'_>,
         is_fresh: bool,
     ) -> Result<bool, IntakeError> {
         let Some(header) = Header::detect(cursor.lines) else { return Ok(false) };
+
+        // If a table is still running, compare the two headers. `known` counts their recognised column names.
         if !self.is_interrupted
             && let Some(table) = &self.table
         {
             let has_rows = table.filled.contains(&true);
             let is_better = header.known > table.known || header.names_victims && header.known > 1;
+
+            // Where a new table is likely and the old one has data, one recognised name is enough (or none, if the
+            // old header had none either).
             if !(is_better || is_fresh && has_rows && header.known >= table.known.min(1)) {
                 return Ok(false);
             }
         }
 
+        // Work out the columns from the header and the lines below it. The number of such attempts is limited.
         let too_many = || IntakeError::limit_error(TABLES_MAX, "tables");
         self.searches_left = self.searches_left.checked_sub(1).ok_or_else(too_many)?;
         let table = Table::new(&header, cursor.lines.get(1..).unwrap_or_default(), self.choices)?;
         self.set_table(table);
+
+        // Two recognised column names show that this is no longer the signature of a mail.
         self.section.is_signature &= header.known < 2;
 
+        // Report doubtful header cells, and apply any label in the header, such as TLP:RED, to the rows below.
         let line = self.event.report.line_location(cursor.number);
         header.cells_needing_review().for_each(|cell| self.event.report.record_cell_and_warn(line, cell));
         self.apply_line_labels(cursor, header.restriction_signs(), LabelScope::Section, LineOutcome::Header);

@@ -133,9 +133,12 @@ fn check_score_members(key: &str, object: &LocatedValue<'_>, report: &mut Valida
     }
 }
 
-/// Compares the stated scores and severities with the `scores` computed from the vector.
+/// Reports each score or severity in a CVSS rating that differs from what its vector string gives (test 6.1.9 of
+/// the CSAF standard). `scores` are the computed base, temporal and environmental scores, in that order, and `key`
+/// names the CVSS version, as in `cvss_v3`. What the rating does not state is not checked.
 fn check_scores(key: &str, object: &LocatedValue<'_>, scores: Vec<f64>, report: &mut ValidationReport) {
     for (kind, score) in ["base", "temporal", "environmental"].into_iter().zip(scores) {
+        // Compare the number, such as `baseScore`, with a tolerance for floating-point error.
         if let Some(stated) = object.get(&format!("{kind}Score"))
             && !stated.number().is_some_and(|stated| (stated - score).abs() < 0.001)
         {
@@ -146,6 +149,7 @@ fn check_scores(key: &str, object: &LocatedValue<'_>, scores: Vec<f64>, report: 
             );
         }
 
+        // Compare the word for it, such as `HIGH`. CVSS 2 has no such words; versions 3 and 4 share one scale.
         let severity = v3::Score::new(score).severity().as_str().to_uppercase();
         if key != "cvss_v2"
             && let Some(stated) = object.get(&format!("{kind}Severity"))

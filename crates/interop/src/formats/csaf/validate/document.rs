@@ -66,18 +66,24 @@ fn check_category(category: &LocatedValue<'_>, report: &mut ValidationReport) {
     report.add_violation_unless(!is_reserved, "6.1.26", category, "this name is reserved for a profile");
 }
 
+/// Checks that an advisory's sharing group, which says who may receive it, fits its TLP label and has the right
+/// name. Each violation is reported under the number of its test in the CSAF standard.
 fn check_sharing_group(document: &LocatedValue<'_>, group: &LocatedValue<'_>, report: &mut ValidationReport) {
+    // CSAF reserves two ids: the UUID of all `f` (Max UUID) means everybody, and that of all zeros means nobody.
     let consists_of = |digit: char| group.text_at("id").chars().all(|c| c == digit || c == '-');
     let is_public = consists_of('f');
     let is_nobody = consists_of('0');
     let is_clear = document.has_text_at("distribution/tlp/label", "CLEAR");
 
+    // Only a public advisory (TLP:CLEAR) may be addressed to everybody.
     report.add_violation_unless(
         is_clear || !is_public,
         "6.1.38",
         group,
         "the public sharing group (Max UUID) requires TLP:CLEAR",
     );
+
+    // Conversely, a public advisory must be addressed to everybody, though its draft may be addressed to nobody.
     let fits_clear = is_public || is_nobody && document.has_text_at("tracking/status", "draft");
     report.add_violation_unless(
         !is_clear || fits_clear,
@@ -86,6 +92,7 @@ fn check_sharing_group(document: &LocatedValue<'_>, group: &LocatedValue<'_>, re
         "TLP:CLEAR requires the public sharing group (Max UUID)",
     );
 
+    // Each reserved id has a fixed name, which no other group may use.
     for (applies, name) in [(is_public, "Public"), (is_nobody, "No sharing allowed")] {
         match (applies, group.has_text_at("name", name)) {
             (false, true) => report.add_violation("6.1.40", group, format!("the name `{name}` is reserved")),

@@ -198,16 +198,24 @@ fn check_branch_nesting(
     report.add_violation_unless(!is_mixed, "6.1.58", branch, "one path has both a version and a version range");
 }
 
-/// The syntax of `vers:TYPE/CONSTRAINTS`, or of the constraints alone. Their order depends on the type, and is not checked.
+/// Checks that `name` is a range of product versions, either with a type, as in `vers:npm/>=2.0|<2.3`, or as the
+/// constraints alone. The order of the constraints depends on the type, and is not checked. Each violation is
+/// reported under the number of its test in the CSAF standard.
 fn check_version_range_syntax(name: &LocatedValue<'_>, report: &mut ValidationReport) {
     let text = name.text();
+
+    // Strip `vers:TYPE/`, if present, to get the constraints.
     let constraints = match text.strip_prefix("vers:").map(|rest| rest.split_once('/')) {
+        // A wildcard has no constraints to check.
         Some(Some((_, "*") | ("", "all"))) => return,
+
+        // These two types allow only the wildcard. The empty text fails the check below.
         Some(Some(("all" | "none", _))) => "",
         Some(typed) => typed.unwrap_or_default().1,
         None => &text,
     };
 
+    // A constraint is an optional comparison sign followed by a version.
     let is_constraint = |constraint: &str| {
         let version = [">=", "<=", "!=", ">", "<", "="].iter().find_map(|sign| constraint.strip_prefix(sign));
         let version = version.unwrap_or(constraint);
@@ -221,6 +229,8 @@ fn check_version_range_syntax(name: &LocatedValue<'_>, report: &mut ValidationRe
         name,
         "must be a range such as `vers:npm/>=2.0|<2.3` or `>=2.0|<2.3`",
     );
+
+    // `2.0` and `=2.0` are well-formed, but name one version instead of a range.
     let is_single = is_valid && !constraints.contains(['|', '<', '>', '!']);
     report.add_violation_unless(!is_single, "6.1.59", name, "a single version needs the category product_version");
 }

@@ -8,7 +8,9 @@ use super::{ValidationReport, structure};
 use crate::values::json::Kind;
 
 impl SchemaShape {
-    /// Checks that `node` has this shape, recursively. Reports each violation under the name `test`.
+    /// Checks that the JSON value `node`, and all that is nested in it, has this shape. A shape is a piece of the
+    /// CSAF schema, such as "a list of non-empty strings". Checking goes on after a violation: each is added to
+    /// `report` under the name `test`.
     pub(super) fn check(self, test: &'static str, node: &LocatedValue<'_>, report: &mut ValidationReport) {
         let text = node.value.text();
         match self {
@@ -35,6 +37,8 @@ impl SchemaShape {
                 report.add_violation_unless(node.members().next().is_some(), test, node, "must be a non-empty object")
             }
             Self::Object(members_min, fields) => check_object(members_min, fields, test, node, report),
+
+            // A list needs at least one item. A set has its own minimum, and allows no duplicates.
             Self::List(item) => item.check_items(1, test, node, report),
             Self::Set(items_min, item) => {
                 item.check_items(items_min, test, node, report);
@@ -42,10 +46,13 @@ impl SchemaShape {
             }
 
             // Shapes that delegate to another shape.
+            // CSAF 2.0 and 2.1 differ here, so the document's version decides.
             Self::Changed(shape_2_0, shape_2_1) => {
                 let shape = if report.is_2_1() { shape_2_1 } else { shape_2_0 };
                 shape.check(test, node, report);
             }
+
+            // Violations inside this shape are reported under another test's name.
             Self::Test(test, shape) => shape.check(test, node, report),
             Self::Branch => check_branch(test, node, report),
         }
@@ -87,7 +94,8 @@ fn check_distinct_items(test: &'static str, list: &LocatedValue<'_>, report: &mu
     }
 }
 
-/// Checks an object against those `fields` that exist in the document's CSAF version.
+/// Checks that `node` is a JSON object with all required `fields`, at least `members_min` members, and a value of
+/// the right shape in each. Every violation is added to `report` under the name `test`.
 fn check_object(
     members_min: usize,
     fields: &[SchemaField],
@@ -96,6 +104,8 @@ fn check_object(
     report: &mut ValidationReport,
 ) {
     let Kind::Object(members) = &node.value.kind else { return report.add_violation(test, node, "must be an object") };
+
+    // Some fields exist only in CSAF 2.0 or only in 2.1. Keep those of the document's version.
     let version = report.version;
     let fields = fields.iter().filter(|field| field.only_in.is_none_or(|only| only == version));
 

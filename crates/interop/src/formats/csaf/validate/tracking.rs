@@ -15,9 +15,9 @@ fn parse_version(node: &LocatedValue<'_>) -> Option<Version> {
     Some(Version { build: BuildMetadata::EMPTY, ..version })
 }
 
-/// Checks that the document's version, status and revision history agree.
-///
-/// Returns the time of the newest revision, or `None` for a draft or if a member is unreadable.
+/// Checks that a CSAF advisory's version, status and revision history agree, and adds violations to `report`.
+/// Returns the time of the newest revision, against which other dates in the advisory are checked. Returns `None`
+/// for a draft, which has not been released, or if a member is unreadable.
 pub(super) fn validate_and_get_release_time(
     root: &LocatedValue<'_>,
     report: &mut ValidationReport,
@@ -33,7 +33,8 @@ pub(super) fn validate_and_get_release_time(
     let mut history = check_and_sort_revisions(&tracking, &document_version, report)?;
     check_history_order(&history, report);
 
-    // A draft may be a pre-release of its newest revision.
+    // The document's version must be that of its newest revision (CSAF test 6.1.16). A draft may be a pre-release
+    // of it, such as `2.0.0-rc1` for `2.0.0`, so that suffix is ignored.
     let mut newest = history.pop()?;
     if is_draft {
         current.pre = Prerelease::EMPTY;
@@ -72,7 +73,8 @@ struct Revision<'a> {
     node: LocatedValue<'a>,
 }
 
-/// Checks the number of each revision, and returns the revisions, oldest first. Returns `None` if one is unreadable.
+/// Reads the revision history of a CSAF advisory, and reports each version number that the standard forbids.
+/// Returns the revisions, oldest first, or `None` if a number or date is unreadable.
 fn check_and_sort_revisions<'a>(
     tracking: &LocatedValue<'a>,
     document_version: &LocatedValue<'_>,
@@ -90,6 +92,8 @@ fn check_and_sort_revisions<'a>(
         report.add_violation_unless(is_draft || number.major > 0, "6.1.18", &node, "only a draft may list version 0");
         report.add_violation_unless(number.pre.is_empty(), "6.1.19", &node, "a revision must not be a pre-release");
         report.add_violation_unless(seen.insert(node.text()), "6.1.22", &node, "this version is listed twice");
+
+        // An advisory counts either `1`, `2` or `1.0.0`, `1.1.0` throughout. A dot tells the two schemes apart.
         let is_alike = node.text().contains('.') == document_version.text().contains('.');
         report.add_violation_unless(is_alike, "6.1.30", &node, "integer and semantic versions are mixed");
 
@@ -97,6 +101,7 @@ fn check_and_sort_revisions<'a>(
         history.push(Revision { date, number, node });
     }
 
+    // Revisions of the same date are ordered by their numbers.
     history.sort_by(|one, other| (one.date, &one.number).cmp(&(other.date, &other.number)));
     Some(history)
 }

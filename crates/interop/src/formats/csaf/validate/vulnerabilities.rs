@@ -44,9 +44,9 @@ impl ProductStatusGroup {
 
 type ProductStatuses<'a> = HashMap<Cow<'a, str>, ProductStatusGroup>;
 
-/// Runs the mandatory CSAF tests of each vulnerability.
-///
-/// `released` is the time of the newest revision, unless the document is a draft.
+/// Runs the tests that the CSAF standard requires for each vulnerability in an advisory, and adds violations to
+/// `report`. `tree` resolves the product groups that vulnerabilities refer to. `released` is the time of the newest
+/// revision, unless the document is a draft.
 pub(super) fn run_mandatory_vulnerability_tests<'a>(
     root: &LocatedValue<'a>,
     tree: &ProductGroups<'a>,
@@ -59,11 +59,13 @@ pub(super) fn run_mandatory_vulnerability_tests<'a>(
     let tracking_id = root.text_at("document/tracking/id");
 
     for vulnerability in &vulnerabilities {
+        // A CVE id may appear only once in the whole advisory. "6.1.23" is the test's section in the standard.
         for cve in vulnerability.find_all("cve") {
             report.add_violation_unless(cves.insert(cve.text()), "6.1.23", &cve, "another vulnerability has this CVE");
         }
         check_weaknesses(vulnerability, report);
 
+        // Keep each product's status, such as "fixed", to compare it with the remediations below.
         let statuses = check_and_collect_statuses(vulnerability, report);
         check_statements(vulnerability, tree, report);
         check_metrics(vulnerability, report);
@@ -120,7 +122,11 @@ fn check_and_collect_statuses<'a>(
     statuses
 }
 
+/// Checks three lists of a vulnerability in a CSAF advisory: remediations (what users can do), flags (why a product
+/// is not affected) and involvements (what each party has done). Each violation is reported under the number of its
+/// test in the standard. `tree` expands product groups to their products.
 fn check_statements<'a>(vulnerability: &LocatedValue<'a>, tree: &ProductGroups<'a>, report: &mut ValidationReport) {
+    // Every remediation and flag must say which products it is about.
     for (test, path) in [("6.1.29", "remediations/*"), ("6.1.32", "flags/*")] {
         for statement in vulnerability.find_all(path) {
             let names_any = statement.has_path("product_ids") || statement.has_path("group_ids");
@@ -128,6 +134,7 @@ fn check_statements<'a>(vulnerability: &LocatedValue<'a>, tree: &ProductGroups<'
         }
     }
 
+    // A product may have only one flag, whether it is named directly or through a group.
     let mut flagged = ProductIds::new();
     for flag in vulnerability.find_all("flags/*") {
         let products = tree.resolve_products(&flag);
@@ -140,6 +147,7 @@ fn check_statements<'a>(vulnerability: &LocatedValue<'a>, tree: &ProductGroups<'
         flagged.extend(products);
     }
 
+    // A party may have only one entry for each date. Dates are parsed, so that their spelling does not matter.
     let mut seen = HashSet::new();
     for involvement in vulnerability.find_all("involvements/*") {
         let Some(date) = parse_timestamp(&involvement.text_at("date")) else { continue };
@@ -178,7 +186,9 @@ struct SeenRatings<'a> {
 }
 
 impl<'a> SeenRatings<'a> {
-    /// Records a rating of the metric's products, and reports conflicts. Without a CVSS `score`, it is qualitative.
+    /// Records that a source has rated a vulnerability's severity for the products of `metric`, and reports
+    /// conflicts with that source's earlier ratings. A rating is a CVSS `score` or, without one, qualitative: a
+    /// word such as "high". Conflicts are reported under the number of their test in the CSAF standard.
     fn record_rating_and_report_conflicts(
         &mut self,
         metric: &LocatedValue<'a>,
@@ -189,6 +199,8 @@ impl<'a> SeenRatings<'a> {
         let is_cvss = score.is_some();
         for product in &metric.find_all("products/*") {
             let key = (product.text(), source.clone());
+
+            // A source may score a product only once in each CVSS version.
             if let Some(score) = score {
                 let is_new = self.cvss_versions.insert((key.clone(), score.text_at("version")));
                 report.add_violation_unless(
@@ -199,7 +211,7 @@ impl<'a> SeenRatings<'a> {
                 );
             }
 
-            // The first rating of a product decides which kind its source uses.
+            // A source must not give one product both kinds of rating. Remember the first kind, and compare.
             let is_alike = *self.uses_cvss.entry(key).or_insert(is_cvss) == is_cvss;
             report.add_violation_unless(
                 is_alike,
@@ -223,7 +235,9 @@ fn are_contradictory(one: &str, other: &str) -> bool {
     one != other && (is_either_exclusive || are_both_fixes)
 }
 
-/// Checks that no remediation contradicts the status of a product, or an earlier remediation of it.
+/// Checks that no remediation in a CSAF advisory contradicts the status of a product, or an earlier remediation of
+/// it. For example, a product that is not affected needs no fix, and one with a vendor's fix cannot also have "none
+/// available". `tree` expands product groups to their products.
 fn check_remediations<'a>(
     vulnerability: &LocatedValue<'a>,
     tree: &ProductGroups<'a>,
@@ -234,6 +248,7 @@ fn check_remediations<'a>(
     for remediation in vulnerability.find_all("remediations/*") {
         let Some(category) = find_remediation_category(&remediation) else { continue };
 
+        // Compare the category with each product's status and earlier categories, then remember it for later ones.
         let mut fits_others = true;
         let mut fits_status = true;
         for product in tree.resolve_products(&remediation) {
@@ -244,6 +259,7 @@ fn check_remediations<'a>(
             earlier.insert(category);
         }
 
+        // Report once for the remediation, however many products conflict. The numbers name tests of the standard.
         report.add_violation_unless(
             fits_others,
             "6.1.35",
@@ -260,14 +276,16 @@ fn find_remediation_category(remediation: &LocatedValue<'_>) -> Option<&'static 
     known.find(|known| remediation.has_text_at("category", known))
 }
 
-/// Checks that the vulnerability's times are in order, and not after `released`, the time of the newest revision.
+/// Checks that a CSAF advisory does not report events from its own future: a vulnerability's times must be in
+/// order, and not after `released`, the time of the newest revision. A draft has no such time, and so no upper
+/// limit. `is_clear` says that the advisory is public (TLP:CLEAR).
 fn check_times(
     vulnerability: &LocatedValue<'_>,
     released: Option<Timestamp>,
     is_clear: bool,
     report: &mut ValidationReport,
 ) {
-    // An advisory that is not yet public (TLP:CLEAR) may announce a future disclosure.
+    // An advisory that is not yet public may announce a future disclosure.
     let latest_disclosure = if is_clear { released } else { None };
 
     // Each row has the test's section in the CSAF standard, the path of its times, and the latest allowed.

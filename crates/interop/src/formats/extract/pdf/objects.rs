@@ -112,8 +112,9 @@ impl PdfObjects {
     }
 }
 
-/// Scans a PDF from start to end, and returns its top-level objects with their numbers. Comments go to `sink`.
-/// Fails if the file is encrypted.
+/// Scans a PDF from start to end, and returns its top-level objects with their numbers. In the file, object 12 is
+/// written as `12 0 obj VALUE endobj`, with optional stream data after the value. Comments go to `sink`, which
+/// collects the document's text. Fails if the file is encrypted.
 fn scan_objects(sink: &mut TextCollector, lexer: &mut Lexer<'_>) -> Result<Vec<(u32, Object)>> {
     let mut objects = Vec::new();
 
@@ -127,13 +128,18 @@ fn scan_objects(sink: &mut TextCollector, lexer: &mut Lexer<'_>) -> Result<Vec<(
                 return Err(ExtractionError::Encrypted);
             }
             Token::Value(value) => match open_object.take() {
+                // The value follows `obj`, so it is that object's content. The budget limits how many are kept.
                 Some(number) => {
                     lexer.spend_value_budget()?;
                     objects.push((number, value));
                 }
+
+                // Outside an object, the value may be one of the two numbers before the next `obj`.
                 None => last_two_numbers = [last_two_numbers[1], to_integer::<u32>(&value)],
             },
             Token::Keyword(b"obj") => open_object = last_two_numbers[0],
+
+            // Stream data belongs to the object just read.
             Token::Keyword(b"stream") => attach_stream(lexer, &mut objects)?,
             Token::Keyword(_) => open_object = None,
             Token::Comment(text) => sink.push(TextLocation::Comment, std::str::from_utf8(text).unwrap_or_default())?,

@@ -74,24 +74,31 @@ impl<'o> Canvas<'o> {
         self.cursor = multiply_matrices([1.0, 0.0, 0.0, 1.0, distance, 0.0], self.cursor);
     }
 
-    /// Applies a PDF operator that changes where later text is drawn. Any other operator is ignored.
+    /// Applies a PDF drawing operator that changes where later text appears. A PDF has only glyphs at positions, so
+    /// these must be tracked to tell where words and lines end. Any other operator is ignored.
     fn apply_state_operator(&mut self, operator: &[u8], operands: &[Object]) {
         let number = |index| numeric_operand_or_zero(operands, index);
         match operator {
-            // Save, restore or transform the graphics state.
+            // `q` saves the graphics state on a bounded stack, and `Q` restores it.
             b"q" if self.saved.len() < SAVED_STATES_MAX => self.saved.push(self.state.clone()),
             b"Q" => {
                 if let Some(state) = self.saved.pop() {
                     self.state = state;
                 }
             }
+
+            // Move, scale or rotate the coordinate system. The six operands form a matrix.
             b"cm" => self.state.transform = multiply_matrices(std::array::from_fn(number), self.state.transform),
 
-            // Set the position and spacing of the text that follows.
+            // `BT` begins a block of text at the origin, and `Tm` sets an absolute position.
             b"BT" => self.set_line_matrix_and_cursor(IDENTITY),
             b"Tm" => self.set_line_matrix_and_cursor(std::array::from_fn(number)),
+
+            // Set the space between characters, or the distance between lines (the leading).
             b"Tc" => self.state.character_spacing = number(0),
             b"TL" => self.state.leading = number(0),
+
+            // Start a new line at an offset from the current one. `TD` also makes the downward step the leading.
             b"Td" => self.translate_line_matrix(number(0), number(1)),
             b"TD" => {
                 self.state.leading = -number(1);
@@ -120,7 +127,9 @@ struct PdfPageReader<'r> {
     unknown_glyphs: usize,
 }
 
-/// Collects the text of all content streams, beginning with the pages of the latest revision in their order.
+/// Collects into `sink` all text that a PDF draws, beginning with the current pages in their order. An edited PDF
+/// can still contain the pages of earlier revisions, so those are read too. If some content seems to be only an
+/// image, `sink` is told that the document was not read completely.
 pub(super) fn read_all_pages(sink: &mut TextCollector, objects: &PdfObjects) -> Result<()> {
     let mut reader = PdfPageReader::new(sink, objects);
     let mut has_text = false;
@@ -128,7 +137,7 @@ pub(super) fn read_all_pages(sink: &mut TextCollector, objects: &PdfObjects) -> 
     let current = objects.current_pages();
     let first_piece = reader.sink.found.pieces.len();
 
-    // Visiting a page twice adds no text, because each stream is read once.
+    // Read the current pages, then all pages. A second visit adds no text, because each stream is read once.
     for (position, page) in current.iter().copied().chain(list_all_pages(objects)).enumerate() {
         resources = find_page_resources(objects, page);
         let drawn = reader.read_page(objects.get_items(page, b"Contents"), resources)?;
@@ -146,11 +155,13 @@ pub(super) fn read_all_pages(sink: &mut TextCollector, objects: &PdfObjects) -> 
         }
     }
 
+    // The same goes for a document without text on any page.
     if !has_text {
         reader.sink.record_unread(ExtractionError::Image);
     }
 
     // Read the remaining streams: stamps, form fields, patterns, and the pages of earlier revisions.
+    // They are given the fonts and other resources of the last page.
     for object in objects.iter() {
         reader.read_stream_as_page(object, resources)?;
     }

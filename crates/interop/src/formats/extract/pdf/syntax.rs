@@ -81,7 +81,9 @@ impl<'b> Lexer<'b> {
         Ok(members)
     }
 
-    /// Reads the values of an array or dictionary, up to the closing bracket `end`.
+    /// Reads the values of a PDF array or dictionary whose opening bracket has been consumed, up to the closing
+    /// bracket `end`. A dictionary's keys and values are returned in turn, as one flat list. `depth` counts the
+    /// enclosing brackets, and is limited so that a hostile file cannot overflow the stack.
     fn read_items(&mut self, end: &[u8], depth: usize) -> Result<Vec<Object>> {
         if depth == DEPTH_MAX {
             return Err(ExtractionError::TooLarge);
@@ -98,7 +100,7 @@ impl<'b> Lexer<'b> {
                     fold_reference(&mut items)?;
                     continue;
                 }
-                // Booleans are irrelevant to text extraction.
+                // `true`, `false` and `null` hold no text, but must keep their place in the list.
                 Token::Keyword(_) => Object::Null,
                 Token::Comment(_) => continue,
                 Token::Value(value) => value,

@@ -21,7 +21,9 @@ pub(super) fn is_operand(word: &str) -> bool {
     !["(", ")", "and", "or", "not"].contains(&word)
 }
 
-/// Checks the grammar of a condition, and that it names only selections that exist.
+/// Checks the condition of a Sigma rule, such as `selection and not (1 of filter_*)`. It must be a well-formed
+/// Boolean expression, and refer only to `names`, the selections (named search patterns) that the rule defines. The
+/// error is a message for the rule's author.
 pub(super) fn check_grammar_and_selection_names(text: &str, names: &BTreeSet<&str>) -> Result<(), String> {
     let mut words = split_words(text).peekable();
     let mut depth = 0usize;
@@ -30,14 +32,18 @@ pub(super) fn check_grammar_and_selection_names(text: &str, names: &BTreeSet<&st
 
     // Operands and binary operators must alternate.
     while let Some(word) = words.next() {
+        // Each open bracket, and each `not` in a row, counts as a level of nesting.
         negations = if word == "not" { negations + 1 } else { 0 };
         if depth + negations > NESTING_MAX {
             return Err(format!("the condition is nested deeper than {NESTING_MAX}"));
         }
 
         match (wants_operand, word) {
+            // An operand is due. `not` and `(` may come before it.
             (true, "not") => {}
             (true, "(") => depth += 1,
+
+            // `1 of filter_*` is one operand, which names selections by a pattern.
             (true, "1" | "any" | "all") if words.next_if_eq(&"of").is_some() => {
                 check_pattern(words.next().unwrap_or_default(), names)?;
                 wants_operand = false;
@@ -46,12 +52,15 @@ pub(super) fn check_grammar_and_selection_names(text: &str, names: &BTreeSet<&st
                 check_selection_name(name, names)?;
                 wants_operand = false;
             }
+
+            // An operand has just ended, so only an operator or a closing bracket may follow.
             (false, "and" | "or") => wants_operand = true,
             (false, ")") if depth > 0 => depth -= 1,
             (false, other) => return Err(format!("unexpected `{}` in the condition", escape_for_display(other))),
         }
     }
 
+    // The text must not end after an operator or inside brackets.
     if wants_operand || depth > 0 { Err("the condition is incomplete".to_owned()) } else { Ok(()) }
 }
 

@@ -154,14 +154,16 @@ fn infer_operand_type(value: &YamlNode) -> Result<Operand, RuleError> {
     }
 }
 
-/// Returns the type of a value after applying a modifier, or an error that says what the modifier needs instead.
+/// Type-checks one modifier in a Sigma rule. In `CommandLine|re|i: VALUE`, the modifiers `re` and `i` apply to the
+/// value in turn, and each accepts only some types. `operand` is the type so far, where `Expression` is a regular
+/// expression. Returns the type after `modifier`, or an error that says what it needs instead.
 fn infer_type_after_modifier(modifier: &str, operand: Operand, value: &YamlNode) -> Result<Operand, RuleError> {
     use Operand::{Boolean, Expression, Field, Number, Other, Text};
     let text = value.text().unwrap_or_default();
     let needs = |needed: &str| unsuitable_value_error(modifier, value, needed);
 
     match (modifier, operand) {
-        // pySigma prepends `.*` or a bracket, so the flags would no longer come first.
+        // Flags must begin a regular expression, but the rule compiler pySigma prepends `.*` or a bracket here.
         ("contains" | "startswith" | "endswith", Expression)
             if ["(?i)", "(?m)", "(?s)"].iter().any(|flag| text.starts_with(flag)) =>
         {

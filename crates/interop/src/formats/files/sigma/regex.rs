@@ -77,15 +77,20 @@ enum Parenthesis {
     Flags,
 }
 
-/// Checks that both RE2 and Python accept a regular expression, and that its repetitions fit RE2's memory.
+/// Checks that both RE2 and Python accept a regular expression, since Sigma tools use either engine. RE2 expands
+/// `a{100}` to 100 copies, so the expanded size (the cost) must also fit its memory. An `Invalid` error is a
+/// mistake in any engine, and a `Dialect` error is something that another tool may accept.
 pub(super) fn check_re2_and_python_compatibility(pattern: &str) -> Result<(), SigmaRegexError> {
     let mut rest = pattern.chars().peekable();
     let mut previous = PreviousToken::Nothing;
     let mut is_start = true;
+
+    // `cost` is that of the innermost open group. The costs of the groups around it wait on this stack.
     let mut outer_costs = Vec::<RegexCost>::new();
     let mut cost = RegexCost::default();
     let mut group_names = BTreeSet::new();
 
+    // Remember each token, because a quantifier such as `*` applies to the one before it.
     while let Some(character) = rest.next() {
         previous = match character {
             // A group's cost is summed separately, and counts as one item once the group closes.
@@ -107,6 +112,7 @@ pub(super) fn check_re2_and_python_compatibility(pattern: &str) -> Result<(), Si
             _ => parse_token(character, &mut rest, previous, &mut cost)?,
         };
 
+        // Count a character, class or closed group once. A quantifier after it adds the repetitions.
         if let PreviousToken::Item(once) = previous {
             cost.add(once);
         }
@@ -119,16 +125,19 @@ pub(super) fn check_re2_and_python_compatibility(pattern: &str) -> Result<(), Si
     cost.check_limits()
 }
 
-/// Parses a token other than a parenthesis. A quantifier adds its repetitions of the `previous` token to `cost`.
+/// Parses one token of a regular expression, other than a parenthesis, and returns its kind. `first` is its first
+/// character, and any others are taken from `rest`. `cost` estimates the size of the compiled expression: a
+/// quantifier such as `{5}` adds its repetitions of the `previous` token to it.
 fn parse_token(
     first: char,
     rest: &mut RemainingChars<'_>,
     previous: PreviousToken,
     cost: &mut RegexCost,
 ) -> Result<PreviousToken, SigmaRegexError> {
+    // An item is something that can be repeated. `product` multiplies its repetition counts, none so far.
     let item = |size: u64| PreviousToken::Item(RegexCost { size, product: 1 });
     match first {
-        // Quantifiers. A brace that begins no count is a literal.
+        // Quantifiers, which may be lazy (`a*?`) but not possessive (`a*+`). A brace that begins no count is a literal.
         '?' if previous == PreviousToken::Quantifier => Ok(PreviousToken::Lazy),
         '+' if previous == PreviousToken::Quantifier => Err(Dialect("RE2 has no possessive quantifier")),
         '*' | '+' | '?' => cost.add_repetition(previous, 1),
@@ -137,11 +146,11 @@ fn parse_token(
             None => Ok(item(1)),
         },
 
-        // Anchors and `|` cannot be repeated.
+        // `|` and the anchors, including `\A`, `\b` and `\B`, cannot be repeated.
         '|' | '^' | '$' => Ok(PreviousToken::Nothing),
         '\\' if rest.next_if(|next| "AbB".contains(*next)).is_some() => Ok(PreviousToken::Nothing),
 
-        // Single characters and classes.
+        // A single character has size 1. A class such as `\d`, `[a-z]` or `.` counts for more.
         '\\' => Ok(item(if parse_escape(rest)?.is_some() { 1 } else { CLASS_SIZE })),
         '[' => parse_class(rest).map(|()| item(CLASS_SIZE)),
         '.' => Ok(item(CLASS_SIZE)),
@@ -209,16 +218,20 @@ fn parse_group_name(rest: &mut RemainingChars<'_>, names: &mut BTreeSet<String>)
     if is_name && names.insert(name) { Ok(()) } else { Err(Dialect("a group's name is invalid or in use")) }
 }
 
-/// Parses an escape after its `\`. Returns the code of its character, or `None` for a class such as `\d`.
+/// Parses what follows a `\` in a regular expression. Returns the code of the character that it stands for, or
+/// `None` for a class such as `\d`. Sigma tools use either RE2 or Python's engine, so an escape that one of them
+/// lacks is a `Dialect` error. A plain mistake is `Invalid`.
 fn parse_escape(rest: &mut RemainingChars<'_>) -> Result<Option<u32>, SigmaRegexError> {
     let code = match rest.next().ok_or(Invalid("it ends with `\\`"))? {
         'd' | 'D' | 's' | 'S' | 'w' | 'W' => return Ok(None),
+
+        // A character by its code, as in `\x41` or `\101`. Other digits, as in `\1`, would refer back to a group.
         'x' if rest.peek() != Some(&'{') => {
             parse_hex_byte(rest).ok_or(Invalid("incomplete escape; write `\\\\` for a backslash"))?
         }
         first @ '0'..='9' => parse_octal_byte(first, rest).ok_or(Dialect("RE2 has no backreference"))?,
 
-        // ASCII control characters.
+        // The ASCII codes of bell, tab, line feed, vertical tab, form feed and carriage return.
         'a' => 7,
         't' => 9,
         'n' => 10,
@@ -226,11 +239,14 @@ fn parse_escape(rest: &mut RemainingChars<'_>) -> Result<Option<u32>, SigmaRegex
         'f' => 12,
         'r' => 13,
 
+        // Escapes that the two engines do not share, such as `\p{L}` and `\u00e4`.
         'p' | 'P' if rest.peek().is_some_and(|next| "{CLMNPSZ".contains(*next)) => {
             return Err(Dialect("Python has no Unicode class"));
         }
         'u' | 'U' if rest.peek().is_some_and(char::is_ascii_hexdigit) => return Err(Dialect("RE2 has no `\\u`")),
         'b' | 'x' | 'z' | 'Z' | 'Q' | '\u{80}'.. => return Err(Dialect("RE2 or Python lacks one of its escapes")),
+
+        // Any other letter is a mistake, as in an unescaped Windows path. Punctuation stands for itself.
         letter if letter.is_ascii_alphabetic() => return Err(Invalid("unknown escape; write `\\\\` for a backslash")),
         other => u32::from(other),
     };

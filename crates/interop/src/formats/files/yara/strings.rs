@@ -32,12 +32,15 @@ pub(super) fn check_string_declarations(strings: &[VariableDeclaration], source:
     })
 }
 
-/// Refuses a string that is undefined, defined twice or never used, as scanners do. The rule begins at `start`.
+/// Checks that the strings which a YARA rule declares, such as `$a = "evil"`, match those that its `condition`
+/// uses. Like the scanners, it refuses a string that is undefined, defined twice or never used. `start` is the
+/// rule's offset in the file, for error messages.
 pub(super) fn check_references(
     strings: &[VariableDeclaration],
     start: usize,
     condition: &[Token<'_>],
 ) -> Result<(), RuleError> {
+    // Building the index fails if a name is declared twice.
     let defined = index_by_name(strings, start)?;
     let mut unused = defined.clone();
     let mut seen = BTreeSet::new();
@@ -49,6 +52,7 @@ pub(super) fn check_references(
             continue;
         }
 
+        // `$a` matches one string, and `$a*` all whose names begin that way.
         let matching = find_matching_names(&defined, name);
         if matching.is_empty() {
             let cause = format!("`{}` names no string of the rule", escape_for_display(token.text));

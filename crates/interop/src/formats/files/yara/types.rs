@@ -101,9 +101,11 @@ struct TypeChecker<'r> {
     depth: usize,
 }
 
-/// The operands of a unary or binary operator.
+/// Returns the operands of an operator in a YARA condition: one for a unary operator such as `not a`, and two for a
+/// binary one such as `a + b`. Returns `None` for any other expression, including `and` and `or`.
 fn operands(expression: &Expression) -> Option<(&Expression, Option<&Expression>)> {
     match &expression.expr {
+        // `matches` counts as unary, because its right side is a fixed pattern and not an expression.
         E::Neg(operand) | E::BitwiseNot(operand) | E::Not(operand) | E::Defined(operand) | E::Matches(operand, _) => {
             Some((&**operand, None))
         }
@@ -246,7 +248,9 @@ impl TypeChecker<'_> {
         }
     }
 
-    /// Checks an expression that is not a unary or binary operation, and returns its type.
+    /// Checks an expression in a YARA condition that is not a unary or binary operation, and returns its type. An
+    /// integer type carries its value if that is a constant, and `None` if it depends on the scanned file. Fails if
+    /// either scanner, YARA or YARA-X, would not compile the expression.
     fn infer_operand_type(&mut self, expression: &Expression) -> Result<YaraType, RuleError> {
         let at = expression.span.start;
         match &expression.expr {
@@ -259,18 +263,26 @@ impl TypeChecker<'_> {
                 Err(compile_error(at, "YARA-X has no `entrypoint`; use `pe.entry_point` or `elf.entry_point`"))
             }
             E::Filesize => Ok(YaraType::Integer(None)),
+
+            // `uint16(addr)` reads from the file. The minimum `i64::MIN` allows any integer as the address.
             E::ReadInteger { addr, .. } => {
                 self.check_and_evaluate_integer(addr, i64::MIN).map(|_| YaraType::Integer(None))
             }
+
+            // `#a` and `#a in (from..to)` count the matches of the string `$a`.
             E::Count(name) => self.check_string_name(at, name).map(|()| YaraType::Integer(None)),
             E::CountInRange { variable_name, from, to, .. } => {
                 self.check_string_name(at, variable_name)?;
                 self.check_range(from, to).map(|()| YaraType::Integer(None))
             }
+
+            // `@a[n]` and `!a[n]` are the offset and length of the nth match, counted from 1.
             E::Offset { variable_name, occurence_number } | E::Length { variable_name, occurence_number } => {
                 self.check_string_name(at, variable_name)?;
                 self.check_and_evaluate_integer(occurence_number, 1).map(|_| YaraType::Integer(None))
             }
+
+            // Everything else is true or false, such as `$a at 0` or `any of them`.
             test => self.check_predicate(at, test).map(|()| YaraType::Boolean),
         }
     }
@@ -297,13 +309,15 @@ impl TypeChecker<'_> {
         }
     }
 
-    /// Checks a YARA expression with a quantifier such as `2 of` or `for any`. Other expressions pass.
+    /// Checks a YARA expression with a quantifier, such as `2 of ($a*)` or `for any i in (1..3) : (...)`. In the
+    /// syntax tree, `selection` is the quantifier (`2`, `any`) and `set` is what it counts. `at` is the
+    /// expression's offset, for error messages. Other expressions pass.
     fn check_quantified(&mut self, at: usize, test: &ExpressionKind) -> Result<(), RuleError> {
         // Only a plain `of` may count in percent, as in `50% of them`.
         let may_be_percent = matches!(test, E::For { body: None, .. } | E::ForRules { .. });
 
         match test {
-            // A set of strings, as in `2 of ($a*)`, or a set of rules.
+            // A set of strings, which may have to match within a range, or at an offset of at least 0.
             E::For { selection, set, body: None } => self.check_string_set(selection, set, may_be_percent),
             E::ForIn { selection, set, from, to } => {
                 self.check_string_set(selection, set, may_be_percent)?;
@@ -313,6 +327,8 @@ impl TypeChecker<'_> {
                 self.check_string_set(selection, set, may_be_percent)?;
                 self.check_and_evaluate_integer(offset, 0).map(drop)
             }
+
+            // A set of rules. References to rules are looked up by position, so the name can be left empty.
             E::ForRules { selection, set } => {
                 self.check_quantifier(selection, may_be_percent)?;
                 for rule in &set.elements {
@@ -322,7 +338,7 @@ impl TypeChecker<'_> {
                 Ok(())
             }
 
-            // Loops with a body.
+            // Loops that evaluate a body for each string of a set, or for each value of a variable.
             E::For { selection, set, body: Some(body) } => {
                 self.check_string_set(selection, set, may_be_percent)?;
                 self.check_string_loop(at, body)

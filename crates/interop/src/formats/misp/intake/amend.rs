@@ -66,7 +66,9 @@ pub fn amend(mut document: Vec<u8>, amendments: &[Amendment]) -> Result<Vec<u8>,
     Ok(document)
 }
 
-/// Records in `splice` the text edits that give an event the amendment's timestamp, TLP tag and distribution.
+/// Gives a MISP event the timestamp, TLP tag and distribution level that `amendment` asks for. The level is MISP's
+/// number for how far an event may spread, where 0 means its own organisation only. The JSON is not rewritten here:
+/// the changes are recorded in `splice` as text edits, so everything else keeps its exact bytes.
 fn amend_event(event: &Value<'_>, amendment: &Amendment, splice: &mut EditCollector<'_>) {
     let Kind::Object(fields) = &event.kind else { return };
 
@@ -75,6 +77,8 @@ fn amend_event(event: &Value<'_>, amendment: &Amendment, splice: &mut EditCollec
     let label = amendment.label.filter(|label| summary.takes_label(*label));
     let tag = label.map(|label| format!("{{\"name\":\"{}\"}}", label.label().to_lowercase()));
     let distribution = amendment.distribution.filter(|level| summary.takes_distribution(*level));
+
+    // If the level changes, remember the old one for the event's members. Those at level 0 are never widened.
     let replaced_level = match summary.distribution {
         Some(level) if level > 0 && distribution.is_some() => Some(level),
         _ => None,
@@ -83,6 +87,7 @@ fn amend_event(event: &Value<'_>, amendment: &Amendment, splice: &mut EditCollec
     // Edits must come in document order, so missing fields are added first, at the start of the event.
     prepend_missing_fields(event, amendment, tag.as_deref(), splice);
 
+    // Then edit the fields that the event already has.
     for (key, value) in fields {
         match (key.as_ref(), amendment.timestamp, &tag, distribution) {
             ("timestamp", Some(timestamp), ..) => splice.replace(value.raw, &format!("\"{timestamp}\"")),

@@ -68,7 +68,9 @@ impl<'a> EditCollector<'a> {
 }
 
 impl PendingEdits {
-    /// Applies the edits to `text` in place, so that a large document is never in memory twice.
+    /// Applies the collected edits to `text` in place, so that a large document is never in memory twice. Each edit
+    /// replaces a range of the original. The edits are in document order, and their replacement texts follow each
+    /// other in `self.inserted`.
     pub(super) fn apply(self, text: &mut Vec<u8>) {
         if self.list.is_empty() {
             return;
@@ -100,6 +102,7 @@ impl PendingEdits {
             read = edit.start + edit.removed as usize;
         }
 
+        // Copy the text after the last edit, and cut off the spare room.
         text.copy_within(read + shift.., written);
         text.truncate(written + length - read);
     }

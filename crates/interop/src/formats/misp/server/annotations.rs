@@ -101,9 +101,9 @@ fn sortable_modified_time(kind: ElementKind, fields: &Fields) -> String {
     }
 }
 
-/// Adds the fields that a MISP server needs to store a note, opinion or relationship about the given subject.
-///
-/// `creator` and `timestamp` are those of the event, and stand in if the annotation lacks its own.
+/// Completes an analyst's note, opinion or relationship with the `fields` that a MISP server needs to store it. Its
+/// subject is what it comments on, such as an event or attribute. `creator` and `timestamp` are those of the event,
+/// and stand in if the annotation lacks its own.
 fn complete_analyst_fields(
     fields: &mut Fields,
     kind: ElementKind,
@@ -111,12 +111,14 @@ fn complete_analyst_fields(
     creator: &Value,
     timestamp: &str,
 ) {
+    // `Orgc` is MISP's name for the creating organisation. The annotation's own counts only if it has a UUID.
     let creator =
         fields.get("Orgc").filter(|organisation| organisation.get("uuid").is_some()).unwrap_or(creator).clone();
 
-    // Without authors, MISP shows the user that stores it.
+    // Drop an empty `authors`, so that the default below applies. MISP would otherwise show the user that stores it.
     fields.retain(|key, value| key != "authors" || !(value.is_null() || *value == ""));
 
+    // Overrides replace what the annotation says, while defaults only fill gaps.
     let overrides = json!({
         "object_uuid": subject_uuid.hyphenated(),
         // MISP fails on a reply that lacks this.

@@ -110,7 +110,9 @@ impl CustomCluster {
         if cluster.bytes > CLUSTER_BYTES_MAX { Err(ClusterError::TooLarge) } else { Ok(cluster) }
     }
 
-    /// Returns the shareable fields of a galaxy cluster that a MISP server has pushed. It needs a UUID, type and value.
+    /// Returns the shareable fields of a galaxy cluster that a MISP server has pushed. A cluster is an entry in a
+    /// catalogue, such as one threat actor, and needs a UUID, type and value. `is_lowered` says that the server
+    /// narrowed the cluster's distribution before sending, as MISP does, which is undone here.
     fn read_pushed_fields(input: &Fields, sender: &Organisation, is_lowered: bool) -> Result<Fields, ClusterError> {
         let uuid = uuid_of(input).ok_or(ClusterError::Incomplete)?;
         let type_name = scalar_to_string(input.get("type"));
@@ -128,8 +130,11 @@ impl CustomCluster {
             .map(|element| Json::from(copy_selected_non_null_fields(element, &["key", "value"])));
         let relations = members(input, RELATIONS).map(|relation| read_pushed_relation(relation, &uuid, is_lowered));
         let assigned_fields = [
+            // Events refer to the cluster by this tag.
             ("tag_name", format!("{TAG_PREFIX}{type_name}=\"{}\"", scalar_to_string(input.get("uuid"))).into()),
+            // It is a custom cluster, not one that ships with MISP.
             ("default", false.into()),
+            // The creating organisation, which defaults to the sender.
             ("Orgc", resolve_creator(input.get("Orgc"), sender)),
             (ELEMENTS, elements.collect()),
             (RELATIONS, relations.collect()),

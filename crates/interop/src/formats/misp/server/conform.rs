@@ -152,9 +152,10 @@ fn repair_field(element: &mut Fields, key: &str, rule: FieldRule, timestamp: u64
     true
 }
 
-/// Decides whether a field's `value` meets its `rule`, and how to repair it if not.
-///
-/// `timestamp` is that of the event, and stands in for unreadable dates and timestamps.
+/// Checks one field of a MISP event against its `rule`, so that clients can parse the event whatever its publisher
+/// wrote. The `value` is `Valid`, is `Converted` to MISP's spelling, is `Replaced` (where `None` removes the
+/// field), or makes its whole element `Unusable`. `timestamp` is that of the event, and stands in for unreadable
+/// dates and timestamps.
 fn choose_repair(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRepair {
     use FieldRepair::{Converted, Replaced, Unusable, Valid};
 
@@ -168,7 +169,7 @@ fn choose_repair(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRepair 
         }
         FieldRule::NotNull => FieldRepair::valid_or(!value.is_null(), Replaced(None)),
 
-        // Texts.
+        // Texts. The last argument of each call is the repair to use if the value does not fit.
         FieldRule::Text(default) => FieldRepair::convert_to_text_or(value, FieldRepair::replace_with(default)),
         FieldRule::OptionalText => FieldRepair::convert_to_text_or(value, Replaced(Some(Value::Null))),
         FieldRule::Required => FieldRepair::convert_to_text_or(value, Unusable),
@@ -176,6 +177,8 @@ fn choose_repair(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRepair 
             FieldRepair::valid_or(text.is_some_and(is_template_name), FieldRepair::replace_with("unknown"))
         }
         FieldRule::Base64 => FieldRepair::valid_or(text.is_some_and(is_base64), Replaced(None)),
+
+        // A model names the kind of element that a note or relationship refers to, such as `Attribute`.
         FieldRule::Model => FieldRepair::valid_or(text.is_some_and(schema::accepts_analyst_data), Replaced(None)),
         FieldRule::RequiredModel => FieldRepair::valid_or(text.is_some_and(schema::accepts_analyst_data), Unusable),
 

@@ -53,8 +53,10 @@ impl<'a> Creator<'a> {
 }
 
 impl Contribution {
-    /// Reads one event. Missing event and element UUIDs are derived from `uuid_seed`, which must stay secret so that readers cannot
-    /// compute the UUIDs of withheld elements. A missing or future timestamp is replaced with `now`.
+    /// Reads an event that a client submits as JSON (`native`), and completes it as a MISP server would, with UUIDs,
+    /// a timestamp and the creating organisation. Missing event and element UUIDs are derived from `uuid_seed`, which
+    /// must stay secret so that readers cannot compute the UUIDs of elements withheld from them. A missing or future
+    /// timestamp is replaced with `now`.
     ///
     /// # Errors
     /// The input is not exactly one event in strict JSON.
@@ -86,6 +88,7 @@ impl Contribution {
             element_writer.write_field(key, value, &mut out);
         }
 
+        // Read the title (`info`) and the flag first, because the result then takes over the input's buffer.
         let title = event.text_at("info").unwrap_or_default().into_owned();
         let is_published = is_true(event.get("published"));
         let document = out.end_event().finish_into_buffer(native);

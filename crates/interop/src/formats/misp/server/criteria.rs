@@ -147,7 +147,9 @@ impl SearchCriteria {
         Ok(Self { event, attribute, metadata, page, order: ResultOrder::read(query, scope)? })
     }
 
-    /// Reads the filters on an event's own fields from the parameters of a MISP search.
+    /// Reads those parameters of a MISP search that filter on an event's own fields, such as its title or date.
+    /// `scope` says what the search returns, for example events or attributes. Relative times such as `7d` are
+    /// counted back from `now`.
     fn read_event_filters(query: &Fields, scope: RestSearchScope, now: u64) -> Result<EventCriteria, CriteriaError> {
         // Each filter is read from a list of parameter names, which are aliases.
         let exact_terms = |names: &[&str]| read_terms(query, names, MatchMode::Whole);
@@ -165,6 +167,8 @@ impl SearchCriteria {
             tags: exact_terms(&["event_tags"])?,
             all_tags: None,
             excluded_tags: None,
+
+            // A title matches if it merely contains the term.
             title: read_terms(query, &["eventinfo"], MatchMode::Part)?,
             threat_level: exact_terms(&["threatlevel", "threat_level_id"])?,
             analysis: exact_terms(&["analysis"])?,
@@ -172,6 +176,8 @@ impl SearchCriteria {
             published: FlagFilter::read(query, "published")?,
             timestamp: time_range(timestamp_names)?,
             publish_timestamp: time_range(&["publish_timestamp", "last"])?,
+
+            // Combine `from` and `to` into one range. An event's date has no time of day, so start at midnight.
             date: time_range(&["from", "datefrom", "date"])?
                 .intersect(time_range(&["to", "dateuntil"])?.into_upper_bound())
                 .round_start_to_day(),

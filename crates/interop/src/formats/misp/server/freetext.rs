@@ -41,8 +41,11 @@ pub fn indicators(text: &str) -> impl Iterator<Item = Indicator> {
     words.filter_map(parse_indicator).filter(move |found| seen.insert(found.value.clone()))
 }
 
-/// Parses a single word as an indicator, and guesses its MISP type and category. Returns `None` for ordinary text.
+/// Parses one word of a pasted text as an indicator, as MISP's free-text import does, or returns `None` for an
+/// ordinary word. The form of a value does not always settle its type: an address can be a destination or a source.
+/// So the result has a best guess for the MISP type and category, and alternatives for the user to choose from.
 pub(crate) fn parse_indicator(word: &str) -> Option<Indicator> {
+    // Recognise the kind of value and normalise it, so that `evil[.]com` becomes `evil.com`.
     let observable = Observable::read(word);
     let mut value = observable.to_string();
 
@@ -64,6 +67,8 @@ pub(crate) fn parse_indicator(word: &str) -> Option<Indicator> {
             word.clone_into(&mut value);
             ("filename", &[], PAYLOAD)
         }
+
+        // More than one dot, as in `www.example.com`, suggests a single host.
         Observable::Domain(name) if name.as_str().matches('.').count() > 1 => ("hostname", &["domain"], NETWORK),
         Observable::Domain(_) => ("domain", &["hostname"], NETWORK),
 

@@ -52,13 +52,18 @@ impl Galaxies {
         }
     }
 
-    /// Records a galaxy that `event` embeds, and counts its size. The first copy of each galaxy and cluster is kept.
+    /// Adds a galaxy that `event` embeds to those collected for a client's request. In MISP, a galaxy is a
+    /// catalogue, for example of threat actors, and its entries are called clusters. Many events embed the same
+    /// ones, so only the first copy of each is kept. `self.len` tracks the approximate size of the response.
     fn add_galaxy(&mut self, event: &ServedEvent, galaxy: &Fields) {
         let Some(uuid) = uuid_of(galaxy) else { return };
+
+        // If the client asked for one galaxy, ignore the others.
         if self.wanted.is_some_and(|wanted| !wanted.is_of(&uuid)) {
             return;
         }
 
+        // The first time, copy the galaxy's own fields without its clusters.
         let known = self.by_uuid.entry(uuid).or_insert_with(|| {
             let fields = copy_standalone(event, galaxy, &uuid, &[CLUSTERS]);
             self.len += json!(fields).to_string().len();
@@ -73,6 +78,8 @@ impl Galaxies {
             let Some(cluster_uuid) = uuid_of(cluster) else { continue };
             known.clusters.entry(cluster_uuid).or_insert_with(|| {
                 let mut fields = copy_standalone(event, cluster, &cluster_uuid, &[]);
+
+                // Link the cluster to the numeric id that its galaxy has on this server.
                 fields.insert("galaxy_id".into(), number_of(&uuid).to_string().into());
                 self.len += json!(fields).to_string().len();
                 fields

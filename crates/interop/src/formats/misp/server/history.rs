@@ -122,11 +122,14 @@ impl EventHistory {
         self.record_removals(version);
     }
 
-    /// Adds a withdrawn version, of which only the outline remains. MISP fills in a known object from its own copy.
+    /// Adds a withdrawn version to the history of an event, from which a pulling MISP server learns what has
+    /// changed. The version's content is gone, and only its `outline` remains: the kind, UUID and timestamp of each
+    /// element. That is enough to report those elements as deleted later, since MISP fills in a known object from
+    /// its own copy.
     pub fn add_outline(&mut self, version: ObjectVersion, outline: &EventOutline) {
         self.versions += 1;
 
-        // In an outline, the inner elements of an object follow that object directly.
+        // The outline is flat: an object's inner elements follow it directly. So the last outer one is their parent.
         let mut object = None;
         for OutlineElement { uuid, list, is_inner, has_file, timestamp } in outline.elements() {
             let parent = if is_inner { object } else { None };
@@ -156,6 +159,7 @@ impl EventHistory {
             self.elements.insert(uuid, element);
         }
 
+        // Mark as deleted what earlier versions had and this one lacks.
         self.record_removals(version);
     }
 

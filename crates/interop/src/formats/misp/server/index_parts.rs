@@ -65,9 +65,9 @@ impl IndexEntry {
     }
 }
 
-/// Rebuilds the event fields of an index entry, adding those that depend on the server. `None` if they are invalid.
-///
-/// `stored` holds the JSON text of each field, in the order of [`FIELDS`].
+/// Rebuilds an event's entry in MISP's event list (the index) from its stored form. That form omits what depends on
+/// the server, such as the numeric `id` and the hosting organisation, so those are filled in here. `stored` holds
+/// the JSON text of each field, in the order of [`FIELDS`]. Returns `None` if it is invalid.
 fn restore_event_fields(
     stored: &[Option<String>],
     uuid: &ObjectUuid,
@@ -83,10 +83,13 @@ fn restore_event_fields(
         Some(text) => serde_json::from_str(text).ok()?,
         None => organisation_to_fields(context.creator),
     };
+
+    // Only the hosting organisation is `local`. An event that another one created is `locked` against edits.
     let is_foreign = creator.get("uuid") != host.get("uuid");
     host.insert("local".into(), true.into());
     creator.insert("local".into(), (!is_foreign).into());
 
+    // Take each field from this server if it depends on it, and otherwise from the stored text.
     let mut fields = Fields::with_capacity(FIELDS.len());
     for (key, text) in stored_fields {
         let value: Value = match (key, text) {

@@ -106,10 +106,9 @@ pub fn merge_packed(
     Ok(MergedEvent { document: out.finish_into_buffer(change), ..merged })
 }
 
-/// Merges `change` into the stored event `document`, unless the change is not newer.
-///
-/// The merged text is returned in the writer, so that the caller can choose its buffer. `MergedEvent::document` is
-/// empty.
+/// Applies an edit (`change`) from a MISP client or server to the stored event `document`, unless the edit is not
+/// newer. For a large event, `packed` has the attributes and objects, which are kept compressed. The merged JSON is
+/// returned in the writer, so that the caller can choose its buffer; `MergedEvent::document` is empty.
 fn merge_update_if_newer(
     document: &[u8],
     change: &[u8],
@@ -128,9 +127,12 @@ fn merge_update_if_newer(
         return Err(MergeError::NotNewer);
     }
 
-    // Merge against the event as its sender was shown it, so that fields added by serving are no change.
+    // The hub adds fields such as ids when it serves an event, and senders echo them. Compare with the event as this
+    // sender was shown it, so that those do not count as edits.
     let (UpdateSender::Server(event) | UpdateSender::Client(event)) = sender;
     let shown = SenderView { fields: event.fields(), is_to_server: matches!(sender, UpdateSender::Server(_)) };
+
+    // Write the merged event under its new version. `spare` is a random seed for the UUIDs of new elements.
     let version = context.choose_version(sender, sent_time);
     let newcomers = NewElementWriter::new(context.spare, context.now.0);
     let mut merger = EventMerger { now: context.now.0, new_elements: newcomers, out: RawJsonWriter::begin_event() };
@@ -196,10 +198,10 @@ struct EventMerger {
 }
 
 impl EventMerger {
-    /// Writes the fields of a stored element, merged with those of its update.
-    ///
-    /// `new_time` is the element's new timestamp. If it is `None`, the update is stale, and only child elements are
-    /// updated.
+    /// Writes the fields of a stored MISP element (an event, object or attribute) to the output, merged with those
+    /// of its update. `new_time` is the element's new timestamp. If it is `None`, the update is stale and only
+    /// child elements, which have timestamps of their own, can change. `packed` has the compressed attributes and
+    /// objects of a large event.
     fn merge_fields(
         &mut self,
         versions: ElementVersions<'_, '_>,
@@ -208,6 +210,8 @@ impl EventMerger {
     ) {
         let ElementVersions { old, new, .. } = versions;
         let is_updated = new_time.is_some();
+
+        // The loop below replaces an existing timestamp. If there is none, add it here.
         if let Some(time) = new_time
             && old.get("timestamp").is_none()
         {
@@ -228,9 +232,10 @@ impl EventMerger {
         }
     }
 
-    /// Writes a stored field of a MISP element, merged with the same field of its update.
-    ///
-    /// `is_updated` says that the update is newer. If it is not, only lists of child elements can change.
+    /// Writes one stored field (`key`, `value`) of a MISP element, merged with the same field of an incoming
+    /// update. `is_updated` says that the update is newer; if it is not, only lists of child elements can change.
+    /// `versions` has the update (`new`) and what its sender had been served (`shown`). `packed` has a large
+    /// event's compressed members.
     fn merge_stored_field(
         &mut self,
         key: &str,
@@ -242,7 +247,7 @@ impl EventMerger {
         let ElementVersions { new, shown, .. } = versions;
         let change = new.get(key);
 
-        // MISP omits empty lists, so drop the stored list if a server did not send it.
+        // A MISP server sends complete elements but omits empty lists. So a list that it did not send is dropped.
         let is_omitted_by_server = shown.is_to_server && change.is_none();
         if is_omitted_by_server && Self::is_removed_by_omission(key, is_updated) {
             return;
@@ -287,7 +292,9 @@ impl EventMerger {
         }
     }
 
-    /// Merges a list of elements: existing ones in their order, then new ones.
+    /// Writes the list `key` of a MISP element, such as an event's attributes, merging the stored list (`old`) with
+    /// that of an update (`new`). Members are matched by UUID. Stored ones keep their order, and new ones follow.
+    /// `shown` is the element as the update's sender was served it, which tells real edits from echoed data.
     fn merge_list(
         &mut self,
         key: &str,
@@ -312,7 +319,8 @@ impl EventMerger {
         self.out.write_key(key);
         self.out.write_opening_bracket('[');
 
-        // A large event keeps its stored members in `packed` instead of `old`.
+        // Write each stored member, taking its update out of `incoming`. A large event keeps its members compressed
+        // in `packed` instead of `old`.
         for stored in old.and_then(Value::as_slice).unwrap_or_default() {
             self.merge_member(stored, &mut incoming, &served, shown);
         }
@@ -329,7 +337,9 @@ impl EventMerger {
         self.out.write_closing_bracket(']');
     }
 
-    /// Writes one `stored` member of a list, merged with its update if `incoming` has one.
+    /// Writes one `stored` member of a MISP list, such as an attribute, merged with its update if `incoming` has
+    /// one. `served` holds the members that the update's sender may see. Labels such as `tlp:red` can hide a member
+    /// from the sender, and a client's edit must not become a way to reveal it.
     fn merge_member(
         &mut self,
         stored: &Value<'_>,
@@ -346,6 +356,7 @@ impl EventMerger {
         };
 
         if let Some(fields) = served.get(&uuid) {
+            // The usual case: the sender can see the element, so merge it field by field.
             let shown = SenderView { fields: &fields, ..parent };
             self.merge_element(ElementVersions { old: stored, new: &change, shown });
         } else if parent.is_to_server && read_timestamp(&change) > read_timestamp(stored) {

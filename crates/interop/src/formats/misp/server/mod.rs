@@ -220,7 +220,9 @@ impl ServedEvent {
         element::add_label_tags(&mut self.fields, markings.container(), None);
     }
 
-    /// Sets the ids, organisations, times and distribution that a MISP event has on this server.
+    /// Makes an event look as if a MISP server at this hub had stored it, by setting its ids, organisations, times
+    /// and distribution. Clients expect these fields, and the publisher's values describe another server. `version`
+    /// becomes the timestamp, and `markings`, the event's handling rules, decide how far MISP may pass it on.
     fn set_server_fields(&mut self, context: ServerContext<'_>, version: ObjectVersion, markings: &EventLabels) {
         // In MISP, `Org` is the organisation that hosts an event, and `Orgc` the one that created it.
         let mut host = organisation_to_fields(context.host);
@@ -249,6 +251,8 @@ impl ServedEvent {
             ("locked", is_foreign.into()),
         ];
         fields.extend(overrides.map(|(key, value): (&str, Value)| (key.to_owned(), value)));
+
+        // The id "0" above means "no sharing group", so remove the publisher's description of one too.
         fields.retain(|key, _| !["SharingGroup", "sharing_group_uuid"].contains(&key.as_str()));
     }
 

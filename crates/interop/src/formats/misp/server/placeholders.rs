@@ -26,8 +26,9 @@ impl ServedEvent {
         self.is_all_deleted() == Some(false)
     }
 
-    /// Adds a comment attribute to a [fully deleted](Self::is_over) event. MISP rejects an event without live content, and would
-    /// keep its old copy.
+    /// Adds a comment attribute that says "everything was deleted" to a [fully deleted](Self::is_over) event. A
+    /// MISP server that pulls an event without live content rejects it, and would keep its old copy. With this one
+    /// live attribute, it accepts the update and applies the deletions.
     pub fn add_last_word(&mut self) {
         // A derived UUID, so that every pull yields the same attribute.
         let uuid = portable_uuid(&derive_v8_uuid(&[b"last word", &self.uuid.0]));
@@ -38,6 +39,9 @@ impl ServedEvent {
             "All that was shared here until {} was deleted.",
             format_utc_date(timestamp.parse().unwrap_or_default())
         );
+
+        // In MISP, the id "0" means none, and distribution "5" means "same as the event". The notice is no
+        // indicator, so it is neither used for detection (`to_ids`) nor correlated with other events.
         let attribute = json!({
             "id": number_of(&uuid).to_string(),
             "event_id": self.numbering.number_of(&self.uuid).to_string(),

@@ -10,10 +10,10 @@ use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{HandlingRules, Marking, Pap, Tlp};
 use cresset_protocol::object::units::Units;
 
-/// Tightens the marking of each element by those of its title, comments and tags. Returns the event's marking.
-///
-/// `elements` holds the markings of attributes and objects, and `others` those of reports, notes and the like. All
-/// elements that have no UUID share `without_uuid`.
+/// Makes the marking (handling rules) of each MISP element as strict as that of its title, comments and tags, and
+/// returns the event's. The hub can restrict a comment by itself, but a MISP server forwards it with its attribute.
+/// `container` is the event's marking so far. `elements` (attributes and objects), `others` (reports, notes and the
+/// like) and `without_uuid` (shared by all elements without one) are updated in place.
 pub(super) fn tighten_markings_from_parts(
     units: &Units,
     container: &Marking,
@@ -23,6 +23,7 @@ pub(super) fn tighten_markings_from_parts(
 ) -> Marking {
     let mut event = container.clone();
     for unit in units.of_kind(UnitKind::Other).chain(units.of_kind(UnitKind::Tag)) {
+        // Skip a part that is marked just like the event, or that MISP does not forward with its element.
         if unit.marking == *container || !is_forwarded_part(&unit) {
             continue;
         }
@@ -37,6 +38,7 @@ pub(super) fn tighten_markings_from_parts(
             Some(_) => Some(&mut *without_uuid),
         };
 
+        // Take over only the limits on who may see it. A comment must not change how an indicator may be used.
         if let Some(marking) = owner_marking
             && *marking != unit.marking
         {

@@ -151,8 +151,9 @@ impl Revision {
         self.list_additions(parent).iter().any(|((added_kind, _), _)| *added_kind == kind)
     }
 
-    /// Writes a list of elements of one `kind`: the stored ones that are not removed, then the `added` ones that it
-    /// lacks.
+    /// Writes one JSON list of a MISP event, such as its notes, with this revision's edits applied: first the
+    /// stored members of `list` that are not removed, then the `added` ones of this `kind` that the list lacks.
+    /// Each entry of `added` is an element's key (its kind and UUID) with its JSON text.
     fn write_list(
         &self,
         kind: ElementKind,
@@ -161,6 +162,8 @@ impl Revision {
         out: &mut RawJsonWriter,
     ) {
         let added = added.iter().filter(|((added_kind, _), _)| *added_kind == kind);
+
+        // The additions that have not been written yet.
         let mut missing: HashSet<ElementKey> = added.clone().map(|(key, _)| *key).collect();
 
         out.write_opening_bracket('[');
@@ -172,10 +175,13 @@ impl Revision {
                     missing.remove(&key);
                     self.write_element(key, &member, out);
                 }
+
+                // No edit can refer to a member without a key, so copy it unchanged.
                 None => out.write_value(member.raw),
             }
         }
 
+        // Append the remaining additions in their order, each only once.
         for (key, text) in added {
             if missing.remove(key) {
                 out.write_value(text);

@@ -156,7 +156,8 @@ struct PushedSightingFields {
 struct StringOrNumber(String);
 
 impl<'de> Deserialize<'de> for StringOrNumber {
-    /// Reads a string or an unsigned number as text, and `null` as an empty text.
+    /// Reads a string or an unsigned number as text, and `null` as an empty text. MISP clients write fields such as
+    /// ids and timestamps either way, so `"42"` and `42` must give the same result.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Reader;
 
@@ -180,6 +181,8 @@ impl<'de> Deserialize<'de> for StringOrNumber {
             }
         }
 
+        // The JSON value's own type picks the method above, with `visit_unit` for `null`. Any other type is an
+        // error.
         deserializer.deserialize_any(Reader)
     }
 }

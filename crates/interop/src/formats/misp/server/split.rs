@@ -40,10 +40,9 @@ pub struct EventMember<'a> {
 }
 
 impl<'a> SplitEvent<'a> {
-    /// Separates an event's attributes and objects from the rest of its document, the outline.
-    ///
-    /// Returns `None` if [`join_event`] could not restore the event: it is malformed, or has fields beside its
-    /// wrapper.
+    /// Splits the JSON of a MISP event into its members (attributes and objects) and the rest, called the outline,
+    /// so that members can be handled one by one. Each keeps its exact text. Returns `None` if [`join_event`] could
+    /// not restore the event: it is malformed, or has fields beside its `{"Event": ...}` wrapper.
     pub fn of(document: &'a [u8]) -> Option<Self> {
         let document = parse_large(document).ok()?;
         let event = strip_event_wrapper(&document);
@@ -62,11 +61,15 @@ impl<'a> SplitEvent<'a> {
                     outline.write_field(key, "[]");
                     members.extend(value.members().map(|member| EventMember {
                         list,
+
+                        // Whether it names another element as an attack's target, and so as a possible victim.
                         names_target: AttackTargets::object_names_target(&member),
                         uuid: uuid_of(&member),
                         text: member.raw,
                     }));
                 }
+
+                // `Attribute` or `Object` is not a list, so the event is malformed.
                 Some(_) => return None,
                 None => outline.write_field(key, value.raw),
             }
@@ -77,7 +80,9 @@ impl<'a> SplitEvent<'a> {
     }
 }
 
-/// Puts members into the outline of a [`SplitEvent`]. A `version` replaces the event's timestamp.
+/// Reassembles the JSON of a MISP event from the pieces of a [`SplitEvent`]. The `outline` is the event with its
+/// lists of attributes and objects left empty. Each of the `members` is the JSON text of one attribute or object,
+/// with the list that it belongs in. A `version` replaces the event's timestamp.
 ///
 /// # Errors
 /// Fails if the outline is not strict JSON.
@@ -91,6 +96,7 @@ pub fn join_event(
     let members_of =
         |list: ElementList| members.iter().filter(move |(member_list, _)| *member_list == list).map(|(_, text)| *text);
 
+    // A new timestamp is written first, and the old one is skipped below.
     let mut out = RawJsonWriter::begin_event();
     if let Some(version) = version {
         out.write_text_field("timestamp", &version.to_string());

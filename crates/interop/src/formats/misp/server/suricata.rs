@@ -98,10 +98,12 @@ impl RuleSignature {
     }
 }
 
-/// The traffic patterns that detect a value of a MISP type. `None` if the type has none, or the value is invalid.
+/// Returns the traffic patterns with which the network sensor Suricata can detect a MISP attribute's `value`. One
+/// value can need several, since a domain, for example, shows up in more than one protocol. Returns `None` if the
+/// type has no pattern, or the value is invalid.
 fn build_signatures(type_name: &str, value: &str) -> Option<Vec<RuleSignature>> {
     match type_name {
-        // Addresses.
+        // Traffic to or from an address, on "any" port unless the value has the form `address|port`.
         "ip-dst" => Some(vec![build_outgoing_signature(value, "any")?]),
         "ip-src" => Some(vec![build_incoming_signature(value, "any")?]),
         "ip-dst|port" => {
@@ -295,7 +297,9 @@ fn format_whole_match(text: &str, case: CaseMatch) -> Option<String> {
 /// Maximum pattern length in Suricata.
 const CONTENT_BYTES_MAX: usize = 255;
 
-/// Builds a `content` option. All bytes except letters, digits and safe punctuation are written in hex.
+/// Builds the `content:"...";` option of a Suricata rule, which searches traffic for `bytes`. All bytes except
+/// letters, digits and safe punctuation are written in hex, so a value with `"` or `;` cannot break out of the
+/// rule. Overlong input is cut off, and empty input gives `None`.
 fn format_content_option(bytes: &[u8]) -> Option<String> {
     if bytes.is_empty() {
         return None;
@@ -318,6 +322,7 @@ fn format_content_option(bytes: &[u8]) -> Option<String> {
         in_hex_run = !is_plain;
     }
 
+    // Close an open run of hex bytes, and then the option.
     text.push_str(if in_hex_run { "|\"; " } else { "\"; " });
     Some(text)
 }

@@ -145,6 +145,7 @@ impl ServedEvent {
         let event_id = id_of(&self.uuid);
         let mut object_id = Value::Null;
 
+        // For each element, choose its own id and those that link it to others, then overwrite these fields.
         self.for_each_element_mut(&mut |kind, uuid, fields| {
             let ids = match kind {
                 // Attributes and objects have their ids already.
@@ -155,6 +156,8 @@ impl ServedEvent {
                     return;
                 }
                 ElementKind::Report => vec![("id", id_of(&uuid)), ("event_id", event_id.clone())],
+
+                // A reference leads from its object to another element. "0" stands for an unreadable target.
                 ElementKind::Reference => {
                     let target = ObjectUuid::parse_hyphenated(&scalar_to_string(fields.get("referenced_uuid")));
                     let target_id = if let Ok(target) = target { id_of(&target) } else { "0".into() };
@@ -165,7 +168,7 @@ impl ServedEvent {
                         ("referenced_id", target_id),
                     ]
                 }
-                // These are looked up among their own kind, and need no registered id.
+                // Proposals and notes are looked up among their own kind, so a number derived from the UUID is enough.
                 ElementKind::Proposal => {
                     vec![("id", number_of(&uuid).to_string().into()), ("event_id", event_id.clone())]
                 }

@@ -43,7 +43,9 @@ pub(super) enum EntryMatcher {
 }
 
 impl EntryMatcher {
-    /// Indexes the entries. Also returns the number of unusable entries.
+    /// Builds the lookup structure for a MISP warning list, which names likely false positives such as public DNS
+    /// resolvers. `kind` says how a value is compared with the entries. Unusable entries, such as a malformed
+    /// network or regular expression, are skipped, and their number is returned too.
     pub(super) fn new(kind: ListKind, list: Vec<String>) -> Result<(Self, usize), WarningListError> {
         let total = list.len();
         let (usable_count, matcher) = match kind {
@@ -52,6 +54,8 @@ impl EntryMatcher {
                 // Drop empty entries, which would match every value.
                 let parts: Vec<_> =
                     list.iter().map(|entry| normalise_entry(entry)).filter(|entry| !entry.is_empty()).collect();
+
+                // This automaton searches a value for all substrings in one pass.
                 let search = Box::new(AhoCorasick::new(&parts)?);
                 (parts.len(), Self::Part(parts, search))
             }

@@ -72,7 +72,8 @@ fn false_positive_category() -> String {
 }
 
 impl WarningList {
-    /// Reads a `list.json`.
+    /// Reads a MISP warning list from its `list.json`, and indexes it for lookup. Such a list names values that are
+    /// likely false positives, such as the addresses of public DNS resolvers.
     ///
     /// # Errors
     /// The file is too large, is not a warning list, or has no name.
@@ -89,11 +90,12 @@ impl WarningList {
             return Err(WarningListError::Nameless);
         }
 
-        // An empty set of types means that the list applies to all.
+        // A list names the attribute types that it applies to. "All types" is stored as the empty set.
         if file.matching_attributes.contains(ALL) {
             file.matching_attributes.clear();
         }
 
+        // A malformed entry does not fail the list. It is skipped, and counted in `unusable`.
         let len = file.list.len();
         let (entries, unusable) = EntryMatcher::new(file.kind, file.list)?;
         Ok(Self {

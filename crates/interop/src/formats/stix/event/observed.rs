@@ -50,7 +50,9 @@ const PLAIN: [&str; 18] = [
 ];
 
 impl CyberObservable {
-    /// Reads a value by the type of its attribute; `None` if STIX has no observable for it.
+    /// Converts the value of a MISP attribute to a STIX observable, which is a type with properties. For example,
+    /// the `filename` `a.exe` becomes a `file` whose `name` is `a.exe`. Returns `None` if STIX has no observable
+    /// for the attribute's type, or cannot express the value.
     pub(super) fn from_attribute(type_name: &str, value: &str) -> Option<Self> {
         // Pattern parsers fail on a line break in a string, and then reject the whole bundle.
         if value.contains(char::is_control) {
@@ -72,6 +74,7 @@ impl CyberObservable {
                 Self::from_name_and_digest(value)
             }
 
+            // For addresses, domains, hashes and the like, the form of the value decides the STIX type.
             _ if PLAIN.contains(&type_name) => {
                 Self::from_observable(Observable::read(value), type_name.starts_with("ip-src"))
             }
@@ -105,7 +108,9 @@ impl CyberObservable {
         Some(Self::new("file", [(Own("name"), name.into()), (hash, digest.to_string().into())]))
     }
 
-    /// Maps a value to its STIX type and property. `is_source` says which end of the traffic a host with a port is.
+    /// Maps a parsed value to the STIX type and property that describe it: a domain, for example, becomes the
+    /// `value` of a `domain-name`. `is_source` says which end of the traffic a host with a port is. Returns `None`
+    /// for a kind of value or a hash algorithm that has no mapping.
     fn from_observable(observable: Observable, is_source: bool) -> Option<Self> {
         let with_property = |type_name, property, value: String| Some(Self::new(type_name, [(property, value.into())]));
         let value = Own("value");
@@ -118,11 +123,14 @@ impl CyberObservable {
             Observable::Domain(name) => with_property("domain-name", value, name.to_string()),
             Observable::Url(url) => with_property("url", value, url.to_string()),
             Observable::Mailbox(mailbox) => with_property("email-addr", value, mailbox.to_string()),
+
+            // A hash describes a file, and is listed under the name of its algorithm.
             Observable::Digest(digest) => {
                 with_property("file", Hash(stix_algorithm_name(&digest)?), digest.to_string())
             }
             Observable::FuzzyHash(hash) => with_property("file", Hash("SSDEEP"), hash),
 
+            // STIX has no type for a host with a port, so describe traffic from or to it.
             Observable::Service(host, port) => {
                 let (host_path, port_path) =
                     if is_source { ("src_ref.value", "src_port") } else { ("dst_ref.value", "dst_port") };

@@ -113,12 +113,16 @@ impl<'g> MarkingContext<'g> {
         self.corrected.extend(corrected.map(|version| version.digest));
     }
 
-    /// Adds a stored object to the context, without its `ignored` parts, if it can affect the document's markings.
+    /// Takes a STIX object that the hub already stores (`node`, with its content in `units`) into account for a
+    /// document that is being marked. A new relationship to a stored TLP:RED object, for example, must be
+    /// restricted too. The object is added to the context, without its `ignored` parts, if it can affect the
+    /// document's markings (handling rules). If `trust` says that it has another owner, it can only restrict.
     fn add_stored_object(&mut self, node: &Node, units: &Units, trust: StoredObjectTrust, ignored: IgnoredParts) {
         let is_foreign = trust == StoredObjectTrust::Foreign;
         let units_of_node = || units.at(node.units.iter().copied()).map(UnitRef::into_owned);
 
-        // Stricter markings of single properties carry over to the document's version, unless that is newer.
+        // The document may have its own version of this object. Stricter markings of single properties carry over to
+        // that version, unless it is newer.
         let is_version = self.own.versions(&node.uuid).next().is_some();
         let is_superseded = is_version && self.own.versions(&node.uuid).all(|version| version.modified > node.modified);
         if is_version && !is_superseded && !node.is_definition() && !is_foreign && !ignored.marking {
@@ -130,7 +134,8 @@ impl<'g> MarkingContext<'g> {
             return;
         }
 
-        // Many documents repeat an object, and one copy under each marking is enough.
+        // `floor` is the least restriction that the object imposes. Many stored documents repeat an object, and one
+        // copy under each marking is enough.
         let floor = if ignored.marking { None } else { self.imposed_minimum_marking(node) };
         if !self.seen.insert((node.digest, floor.clone(), ignored.references.clone())) {
             return;
@@ -142,6 +147,7 @@ impl<'g> MarkingContext<'g> {
             self.restricted.extend(units_of_node().filter(can_have_values));
         }
 
+        // Add the object as JSON. If it cannot be rebuilt, fall back to its id, version and marking.
         let has_publisher_label = node.has_publisher_label;
         match rebuild_object_json(units_of_node().map(|unit| blank_references(unit, &ignored.references))) {
             Some(json) => self.stored.objects.push(StoredObject { json, floor, has_publisher_label, is_foreign }),

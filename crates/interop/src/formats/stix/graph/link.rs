@@ -165,12 +165,17 @@ impl Node {
         )
     }
 
-    /// The links to stored objects whose markings may depend on this one. Omits referring objects if `is_marking_known`.
+    /// Lists the index keys (links) under which to find stored STIX objects whose handling rules may depend on this
+    /// one. If an object becomes TLP:RED, for example, a relationship that names it must follow. `Names` finds what
+    /// refers to an id, and `Has` finds the object with that id. Referring objects are omitted if
+    /// `is_marking_known`, that is, if the hub already has this object under the same rules.
     pub fn dependents(&self, is_marking_known: bool) -> Vec<Link> {
+        // A marking definition affects everything that uses it.
         if self.is_definition() {
             return Link::to_namers(self.uuid).collect();
         }
 
+        // Start with the object's other versions. The index groups objects into classes by how restricted they are.
         let class = IndexedMarkingClass::of(&self.marking);
         let mut links = self.list_version_links(class);
 
@@ -182,7 +187,8 @@ impl Node {
             links.extend(weaker_classes().map(|other| Link { id: self.uuid, relation: Relation::Names(other) }));
         }
 
-        // The objects that it refers to: its victim under any marking, and others if it can restrict them.
+        // The objects that it refers to: its victim under any marking, and weaker ones if it can restrict them. That
+        // holds for its members and, if it is explicitly restricted, for all but its creator.
         for id in self.references.keys() {
             if self.victim == Some(*id) {
                 links.extend(Link::to_versions(*id));

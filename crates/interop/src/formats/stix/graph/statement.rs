@@ -47,25 +47,29 @@ impl Graph {
             && self.explicit_marking(node, units) == ExplicitMarking::Nothing
     }
 
-    /// Rebuilds a stored object's JSON, and reads the marking that its producer wrote there. `None` if it cannot be
-    /// read.
+    /// Finds which restriction the author of a stored STIX object wrote into it: nothing, a plain TLP level, or
+    /// something else (`Other`). The stored marking cannot tell, because it includes what the object inherited from
+    /// others. So the object's JSON is rebuilt from its stored pieces (`units`) and read again. Returns `None` if
+    /// that fails.
     fn read_explicit_marking(&self, node: &Node, units: &Units) -> Option<ExplicitMarking> {
         let own_units = Vec::from_iter(units.at(node.units.iter().copied()).map(UnitRef::into_owned));
         let text = rebuild_object_json(own_units.iter().cloned())?;
         let object = json::parse_large(text.as_bytes()).ok()?;
 
+        // For a marking definition, the answer is what it defines. The empty vectors discard warnings.
         let mut definitions = MarkingDefinitions::default();
         if node.is_definition() {
             definitions.add_if_marking_definition(&object, &mut Vec::new());
             return Some(ExplicitMarking::from_handling(definitions.resolve(&node.id, &mut Vec::new())));
         }
 
+        // Leave out the label that was added on publishing, and mere terms of use. Then read what remains.
         let producer_text = self.strip_publisher_label_and_terms(node, &object, units);
         let producer_object = json::parse_large(producer_text.as_bytes()).ok()?;
         let markings = ObjectMarkings::from_object(&producer_object, "", &mut definitions, &mut Vec::new());
         let tlp = markings.whole.tlp.unwrap_or(Tlp::Clear);
 
-        // A restricted property, a protected role, or words such as "do not share" say more than a TLP can.
+        // A restricted property, a role such as victim, or words such as "do not share" say more than a TLP can.
         let mut part_markings = markings.parts.into_values().map(ExplicitMarking::from_handling);
         let has_restricted_part =
             part_markings.any(|part| !matches!(part, ExplicitMarking::Nothing | ExplicitMarking::Tlp(Tlp::Clear)));

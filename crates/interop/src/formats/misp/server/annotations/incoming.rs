@@ -82,7 +82,9 @@ pub enum AnnotationError {
 }
 
 impl NewAnnotation {
-    /// Reads a note, opinion or relationship about `subject`. Without a UUID it gets `fallback_uuid`.
+    /// Reads an analyst's note, opinion or relationship that a MISP client or server (the `annotator`) has sent, and
+    /// returns it in the form that the hub shares. `subject` is what it comments on, such as an attribute. Without a
+    /// UUID it gets `fallback_uuid`.
     ///
     /// # Errors
     /// A field that MISP requires is missing.
@@ -94,12 +96,19 @@ impl NewAnnotation {
         fallback_uuid: ObjectUuid,
     ) -> Result<Self, AnnotationError> {
         require_field(input, required_content_key(kind))?;
+
+        // Annotations are stored without tags, so refuse one whose tag, such as `tlp:red`, restricts it.
         reject_restricting_tags(input, None)?;
         let uuid = read_uuid_or_fallback(input, fallback_uuid)?;
 
         // Copy only known fields, because the others are local to the source.
         let mut fields = copy_selected_non_null_fields(input, &ANALYST_FIELDS);
+
+        // A MISP server narrows "connected communities" to "this community" before sending. Undo that.
         restore_lowered_distribution(&mut fields, annotator.is_server);
+
+        // Only a server may name the creating organisation (`Orgc`). Its name replaces an author's mail address,
+        // which is personal data.
         let creator = resolve_creator(annotator.read_server_only_field(input, "Orgc"), annotator.organisation);
         replace_personal_authors(&mut fields, &creator);
 
@@ -119,8 +128,9 @@ impl NewAnnotation {
         Ok(Self { kind, uuid, fields })
     }
 
-    /// Reads a proposal to add an attribute or to change `attribute`, which then supplies omitted fields. `fallback_uuid` is the fallback
-    /// UUID.
+    /// Reads a MISP proposal: a suggestion to the owner of an event to add an attribute, or to change the existing
+    /// `attribute`, which then supplies omitted fields. `annotator` is the client or server that sent it.
+    /// `fallback_uuid` is used if the attribute, or the proposal of a new one, has no UUID.
     ///
     /// # Errors
     /// It has no type or value.
@@ -140,13 +150,15 @@ impl NewAnnotation {
             scalar_to_string(annotator.read_server_only_field(input, "timestamp")).parse().unwrap_or(annotator.now.0);
         let assigned_fields = [
             ("uuid", read_uuid_or_fallback(attribute.unwrap_or(input), fallback_uuid)?.hyphenated().into()),
-            // The ID is local to the source. Other servers only check whether it is 0.
+            // 0 proposes a new attribute, and 1 a change. The real id is local to the source; others only test for 0.
             ("old_id", u8::from(attribute.is_some()).to_string().into()),
             ("timestamp", timestamp.to_string().into()),
             ("deleted", super::is_true(annotator.read_server_only_field(input, "deleted")).into()),
             ("Org", resolve_creator(annotator.read_server_only_field(input, "Org"), annotator.organisation)),
         ];
         fields.extend(assigned_fields.map(|(key, value): (&str, Value)| (key.to_owned(), value)));
+
+        // A change names the attribute that it applies to.
         if let Some(attribute) = attribute
             && let Some(uuid) = attribute.get("uuid")
         {

@@ -159,9 +159,12 @@ const KEY: FieldRules = &[
 ];
 
 impl RecordSchema {
-    /// The fields that clients parse in this kind of record, each with the rule that its value must meet.
+    /// Lists the fields that MISP clients parse in this kind of record, each with the rule that its value must meet
+    /// before the hub serves it. For example, `Text("")` is a text that defaults to empty, a record is unusable
+    /// without its `Required` fields, and `One` and `List` hold nested records.
     pub(super) fn rules(self) -> impl Iterator<Item = (&'static str, &'static FieldRule)> {
-        // Kinds share groups of rules, such as `OWNED` for the fields that name an organisation.
+        // Kinds share groups of rules: `STORED` for ids, timestamp and tags, `OWNED` for organisations, `OBSERVED` for
+        // the comment and the times seen, and `ANNOTATED` for attached notes.
         let groups: &[FieldRules] = match self {
             Self::Event => &[EVENT, STORED, OWNED, ANNOTATED],
             Self::RelatedEvent => &[&[("Event", One(Self::Event))]],
@@ -171,6 +174,7 @@ impl RecordSchema {
             Self::Report => &[&[("name", Text("")), ("content", Text("")), ("deleted", Flag)], STORED, ANNOTATED],
             Self::Tag => &[&[("name", Required)]],
 
+            // A galaxy is a catalogue, for example of threat actors, and clusters are its entries.
             Self::Galaxy => &[&[("GalaxyCluster", List(Self::Cluster))]],
             Self::Cluster => &[CLUSTER, STORED, OWNED, ANNOTATED],
             Self::ClusterElement => {
@@ -178,6 +182,7 @@ impl RecordSchema {
             }
             Self::ClusterRelation => &[CLUSTER_RELATION, STORED, OWNED],
 
+            // What analysts attach to other records.
             Self::Note => &[&[("note", Text(""))], ANALYST_DATA, STORED, OWNED, ANNOTATED],
             Self::Opinion => {
                 &[&[("opinion", FieldRule::Score), ("comment", Text(""))], ANALYST_DATA, STORED, OWNED, ANNOTATED]

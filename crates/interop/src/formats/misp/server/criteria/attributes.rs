@@ -42,8 +42,9 @@ pub(super) struct AttributeCriteria {
 }
 
 impl AttributeCriteria {
-    /// Reads the attribute and object filters from the parameters of a search. `value_mode` says how values are
-    /// compared.
+    /// Reads those parameters of a MISP search that filter attributes and objects, such as `type=domain`. `scope`
+    /// says what the search returns, for example events or attributes, and `value_mode` how values are compared.
+    /// Relative times such as `7d` are counted back from `now`.
     pub(super) fn read(
         query: &Fields,
         scope: RestSearchScope,
@@ -54,7 +55,8 @@ impl AttributeCriteria {
         let time_range = |name: &str| TimeFilter::read(query, &[name], now);
         let mut value = read_terms(query, &["value", "attribute"], value_mode)?;
 
-        // Together with `value`, `searchall` is a flag that extends the search to all text fields.
+        // Find the parameters whose terms may occur in any text field. If `searchall` is a flag beside `value`, the
+        // value becomes such a term instead of a filter of its own.
         let full_text_parameters: Vec<&str> = if is_true(query.get("searchall")) && value.is_some() {
             value = None;
             vec!["value", "attribute"]
@@ -67,6 +69,8 @@ impl AttributeCriteria {
             scope,
             uuid: exact_terms("uuid")?,
             value,
+
+            // The two halves of a composite value, such as `filename|md5`.
             parts: [read_terms(query, &["value1"], value_mode)?, read_terms(query, &["value2"], value_mode)?],
             type_name: exact_terms("type")?,
             category: exact_terms("category")?,
@@ -76,17 +80,23 @@ impl AttributeCriteria {
             template: exact_terms("object_template_uuid")?,
             template_version: exact_terms("object_template_version")?,
             to_ids: FlagFilter::read(query, "to_ids")?,
+
+            // Deleted attributes are left out unless the client asks for them.
             deleted: FlagFilter::read(query, "deleted")?.unwrap_or(FlagFilter::Off),
             tags: read_terms(query, &["tags", "tag"], MatchMode::Whole)?,
             blocked_tags: exact_terms("blockedAttributeTags")?,
             anywhere,
             timestamp: time_range("attribute_timestamp")?,
+
+            // In a search for events, a bare `timestamp` filters the event instead.
             own_timestamp: if scope == RestSearchScope::Events {
                 TimeFilter::default()
             } else {
                 time_range("timestamp")?
             },
             first_seen: time_range("first_seen")?,
+
+            // Here a single time means "until then", not "since then".
             last_seen: time_range("last_seen")?.into_upper_bound(),
         })
     }

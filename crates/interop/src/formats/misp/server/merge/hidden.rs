@@ -53,11 +53,16 @@ impl EventMerger {
         self.out.write_array(old_tags.iter().chain(sent.iter().filter(is_new)).map(|tag| tag.raw));
     }
 
-    /// Merges the children of a hidden element, keeping those that the update omits.
+    /// Writes a list of children, such as an object's attributes, for a MISP element that the sender of an update
+    /// may not see. The stored list (`old`) is merged with the `sent` one by UUID. Children that the update omits
+    /// are kept, since the sender could not see them.
     fn merge_hidden_members(&mut self, old: &Value<'_>, sent: &Value<'_>) {
+        // Unless both values are lists, keep the stored one.
         let (Some(old_members), Some(sent)) = (old.as_slice(), sent.as_slice()) else {
             return self.out.write_value(old.raw);
         };
+
+        // Index the sent children. If a UUID is repeated, the first wins.
         let mut by_uuid: HashMap<ObjectUuid, &Value<'_>> = HashMap::with_capacity(sent.len());
         for member in sent {
             if let Some(uuid) = uuid_of(member) {
@@ -65,6 +70,7 @@ impl EventMerger {
             }
         }
 
+        // Write the stored children in their order, taking each one's update out of the index.
         self.out.write_opening_bracket('[');
         for member in old_members {
             match uuid_of(member).and_then(|uuid| by_uuid.remove(&uuid)) {
@@ -73,6 +79,7 @@ impl EventMerger {
             }
         }
 
+        // Append the new children: those still in the index, once each, and those without a UUID.
         let mut is_new = |member: &&Value<'_>| uuid_of(member).is_none_or(|uuid| by_uuid.remove(&uuid).is_some());
         sent.iter()
             .filter(|member| is_new(member))
