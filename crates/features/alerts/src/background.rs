@@ -20,7 +20,9 @@ impl AlertService {
         tokio::join!(self.notify_subscribers_of_changes(), self.run_receipt_loop());
     }
 
-    /// Notifies subscribers of changes. Never waits for the log, so a slow signature cannot delay a notification.
+    /// Runs forever, and wakes the subscribers whenever an alert changes or a deadline passes. The signal carries
+    /// no data: subscribers read the alerts themselves. This task never waits for the hub's signed log, so a slow
+    /// signature cannot delay a notification.
     async fn notify_subscribers_of_changes(self: &Arc<Self>) {
         let mut commits = self.access.subscribe_to_commits();
         let mut announced_generation = None;
@@ -32,10 +34,13 @@ impl AlertService {
                 self.run_blocking_with_service(move |alerts| alerts.detect_change(announced_generation, next_deadline));
             match change.await {
                 Ok(Some((generation, deadline))) => {
+                    // Remember what was announced, so that it is announced only once.
                     announced_generation = Some(generation);
                     next_deadline = deadline;
                     self.changed.send_replace(());
                 }
+
+                // Nothing has changed.
                 Ok(None) => {}
                 Err(error) => {
                     tracing::warn!(%error, "cannot read new alerts; trying again");
@@ -43,6 +48,7 @@ impl AlertService {
                 }
             }
 
+            // Sleep until something is stored, but for one tick at most, because deadlines pass without any write.
             // The channel cannot close: its sender, the catalog, lives as long as this service.
             let _ = timeout(TICK, commits.changed()).await;
         }

@@ -26,7 +26,9 @@ impl AlertFormParser {
         Self { now, faults: FieldErrors::default() }
     }
 
-    /// Builds the first version of an alert. The result is valid only if `self.faults` is empty.
+    /// Builds the first version of an alert from the text fields that a duty officer has filled in. This never
+    /// fails: each missing or invalid field is recorded in `self.faults`, so that the form can show all mistakes at
+    /// once. The caller must discard the result unless `self.faults` is empty.
     pub(crate) fn parse_alert(&mut self, form: &AlertForm) -> Alert {
         let severity = self.parse_severity(&form.severity);
         let severity = self.require_field("severity", severity).unwrap_or(Severity::Low);
@@ -48,17 +50,25 @@ impl AlertFormParser {
             sectors: split_comma_lists(&form.sectors, str::to_lowercase),
             countries: split_comma_lists(&form.countries, normalise_country_code),
             aware_at: Some(self.parse_awareness_time(&form.aware_at)),
+
+            // Without a stated deadline, the severity decides how soon recipients must acknowledge.
             acknowledge_by: self.parse_deadline(&form.acknowledge_by).unwrap_or(default_deadline(severity, self.now)),
             related: split_comma_lists(&form.related, str::to_lowercase),
+
+            // Set only in an early warning, which forwards another alert.
             warns_of: None,
             sensor: form.sensor.as_ref().map(|sensor| self.parse_sensor_report(sensor)),
         };
 
+        // Finally, validate the alert as a whole against the rules of its format.
         self.add_errors(alert.faults());
         alert
     }
 
     /// Builds the next version of an alert. Fields that the form leaves empty keep their values.
+    ///
+    /// A duty officer sends an update as an incident develops. Invalid fields are recorded in `self.faults`, and
+    /// the result is valid only if there are none.
     pub(crate) fn apply_update(&mut self, previous: Alert, form: &UpdateForm) -> Alert {
         let severity = self.parse_severity(&form.severity).unwrap_or(previous.severity);
 
@@ -71,13 +81,19 @@ impl AlertFormParser {
             severity,
             title: trim_non_empty(&form.title).map_or(previous.title, str::to_owned),
             description: trim_non_empty(&form.description).map_or(previous.description, str::to_owned),
+
+            // The note describes this update, so it is never carried over.
             note: form.note.trim().to_owned(),
             sectors: keep_old_if_empty(split_comma_lists(&form.sectors, str::to_lowercase), previous.sectors),
             countries: keep_old_if_empty(
                 split_comma_lists(&form.countries, normalise_country_code),
                 previous.countries,
             ),
+
+            // A deadline in the form wins, then the one for a raised severity, then the old one.
             acknowledge_by: self.parse_deadline(&form.acknowledge_by).unwrap_or(deadline.or(previous.acknowledge_by)),
+
+            // Related objects are added to the earlier ones.
             related: split_comma_lists(&[previous.related, form.related.clone()].concat(), str::to_lowercase),
             sensor: form.sensor.as_ref().map(|sensor| self.parse_sensor_report(sensor)).or(previous.sensor),
             ..previous

@@ -84,7 +84,7 @@ impl AlertService {
         id: &ObjectUuid,
         form: &EarlyWarningForm,
     ) -> Result<(EarlyWarningDraft, AlertRelease), AlertError> {
-        // The warning is marked at least as strictly as the alert that it forwards.
+        // Load the alert. Its TLP label and handling rules are the `floor`: the warning may not be less restricted.
         let opened = self.reader(author).get(id).map_err(ServiceError::from)?.ok_or_else(no_alert_error)?;
         let source = Alert::from_view(opened.view()).ok_or_else(no_alert_error)?;
         let floor = opened.view().units().first().ok_or_else(no_alert_error)?.marking.clone();
@@ -98,16 +98,21 @@ impl AlertService {
         }
         warning.faults().into_result()?;
 
-        // Find out what policy lets through, and to whom.
+        // Work out which member hubs would get it, after clearing optional fields that may identify a victim or a
+        // person. `withheld` collects explanations of what is left out, for the sender to read.
         let (release, mut withheld) = self.plan_redacted_warning(&mut warning, &floor, members)?;
+
+        // Channels lead out of the hub, so policy must also allow the alert to be shown externally.
         let is_permitted = self.is_visible_externally(&opened)?;
         let channels = self.select_channels(warning.tlp, is_permitted, &mut withheld);
         let hubs = self.sorted_hub_names(release.recipients());
 
+        // Show how long ago the incident became known.
         let elapsed_s = now.saturating_sub(warning.aware_at.unwrap_or(now));
         let mut draft = EarlyWarningDraft { warning, elapsed_s, hubs, channels, withheld, obstacle: None };
 
-        // Report the first obstacle only.
+        // Report the first obstacle only: the warning would disclose too much, the alert cannot be forwarded (for
+        // example, it already was), or the warning needs a second approval or has no recipient.
         draft.obstacle = if let Some(obstacle) = find_disclosure_obstacle(&release, &floor) {
             Some(obstacle)
         } else if let Some(obstacle) = self.find_early_warning_obstacle(id, &source, self.is_own(&opened))? {

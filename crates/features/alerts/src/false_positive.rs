@@ -24,9 +24,10 @@ pub(crate) struct FalsePositiveTarget {
 }
 
 impl AlertService {
-    /// Stores a false-positive sighting of the reported indicator. Returns a warning if indicators stay in detection.
-    ///
-    /// The sighting takes the indicator out of this hub's block lists, without waiting for the hub that published it.
+    /// Acts at this hub on an analyst's report that an indicator, such as an address, is harmless. It stores a
+    /// false-positive sighting, a record that takes the indicator out of this hub's block lists without waiting for
+    /// the hub that published it. Returns a warning for the analyst if indicators stay in detection, and `None` if
+    /// the sighting was stored or there was nothing to remove.
     pub(crate) fn add_false_positive(
         &self,
         author: &AlertAuthor,
@@ -44,7 +45,8 @@ impl AlertService {
             return Ok(Some(NO_UNIT));
         }
 
-        // A sighting could reach more hubs than a report that its author has restricted.
+        // Sightings are shared too. If the author named recipients or chose a stricter label than the indicator's,
+        // a sighting could reach hubs that the report does not, so store none.
         if target.names_recipients || target.label > Some(indicator.marking.tlp) {
             return Ok(Some(RESTRICTED));
         }

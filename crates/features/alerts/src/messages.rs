@@ -200,20 +200,26 @@ impl AlertService {
         };
         if let Some(subject) = &subject {
             self.check_within_subject(subject, label, &addressing)?;
+
+            // Use the recipients that the author chose, or else all that the object allows.
             addressing = address_only_to(if addressing.only { addressing.to } else { subject.audience.clone() });
             subject.apply_to(&mut message);
         }
 
-        // Send it, and tell the author of any effect of those inherited limits.
+        // Ask policy who may get it, with the object's restrictions as the minimum (`floor`), and send it at normal
+        // priority.
         let parameters = PublishParameters { urgent: false, ..urgent_parameters(MESSAGE_MEDIA_TYPE, addressing) };
         let floor = subject.as_ref().map(|subject| &subject.marking);
         let release = self.plan_message(&message, floor, parameters)?;
         let mut result = self.release_message(author, form, &message, release)?;
+
+        // Tell the author if the inherited limits changed the label or leave somebody out.
         if let Some(subject) = subject {
             result.warnings.extend(subject.into_warnings(label, message.tlp));
         }
 
-        // A false-positive report also takes effect at this hub.
+        // A false-positive report also takes the value out of this hub's own block lists, or warns that it could
+        // not.
         if message.kind == MessageKind::FalsePositive
             && let Some(object) = about
         {
@@ -255,6 +261,9 @@ impl AlertService {
     }
 
     /// Builds a message and its addressing from a form. The error lists every invalid field.
+    ///
+    /// A message is a question, an answer or a false-positive report for other hubs. It may be `about` a shared
+    /// object, or about one part (`unit`) of it. Only the form is checked here; the caller loads that object.
     fn parse_message_form(&self, form: &MessageForm) -> Result<ParsedMessage, AlertError> {
         let mut parser = AlertFormParser::new(self.now());
         let kind =
@@ -277,11 +286,14 @@ impl AlertService {
             text: form.text.trim().to_owned(),
         };
         parser.add_errors(message.faults());
+
+        // `all_holders` sends an answer to every hub that has the object, which contradicts a list of recipients.
         if form.all_holders && (message.kind != MessageKind::Answer || !form.to.is_empty()) {
             parser.faults.add("all_holders", "is only for an answer that names no recipients");
         }
 
-        // Without an object to inherit them from, the label and the recipients must come from the form.
+        // Without an object to inherit them from, the label and the recipients must come from the form. A mistyped
+        // `about` has its own error, and does not cause these as well.
         let addressing = self.resolve_recipients(&form.to, &[], &mut parser.faults);
         if about.is_none() && parser.faults.reason("about").is_none() {
             parser.require_field("label", label);
@@ -328,8 +340,10 @@ impl AlertService {
         Ok(release)
     }
 
-    /// Prepares an answer for the hubs that hold the object of the request, and do not get `release`. The copy is about that object,
-    /// because they may not know of the request. Returns `None` if there is no such hub.
+    /// Prepares a copy of an answer for the hubs that have the object in question, but do not get the answer itself
+    /// (`release`). For example, one hub asks about an event, and the answer is useful to all who have that event.
+    /// The copy refers to the object, because those hubs may not know of the request. Returns `None` if there is no
+    /// such hub. Nothing is sent here.
     fn prepare_answer_copy(
         &self,
         author: &AlertAuthor,
@@ -341,7 +355,8 @@ impl AlertService {
         let unit = parse_optional_uuid(request.unit.as_deref());
         let subject = self.load_message_subject(author, MessageKind::Request, &about, unit.as_ref())?;
 
-        // An answer may quote its request.
+        // An answer may quote its request, so refuse to spread it if the request is more restricted than the
+        // object.
         if request.tlp > subject.tlp {
             let reason = "the request has a stricter label than its object, so only its hub is answered";
             return Err(FieldErrors::of("all_holders", reason).into());
@@ -365,7 +380,8 @@ impl AlertService {
         let parameters =
             PublishParameters { urgent: false, ..urgent_parameters(MESSAGE_MEDIA_TYPE, address_only_to(others)) };
 
-        // Only a check: the copy is planned again when it is sent.
+        // Fail now if policy would refuse the copy. The result is dropped, because policy is asked again on
+        // sending.
         self.plan_message(&message, Some(&marking), parameters.clone())?;
         Ok(Some(AnswerCopy { message, marking, parameters }))
     }
@@ -427,6 +443,7 @@ impl AlertService {
         id: &ObjectUuid,
         unit: Option<&ObjectUuid>,
     ) -> Result<MessageSubject, AlertError> {
+        // Open the object with the author's rights. One that is hidden from them is reported as unknown.
         let opened = self.reader(author).get(id).map_err(ServiceError::from)?.ok_or_else(unknown_object_error)?;
         let handle = opened.handle();
         check_answer_has_request(kind, &opened)?;
@@ -440,8 +457,11 @@ impl AlertService {
         // Messages do not cross into another consortium, so warn of those who will miss this one.
         let mut unreached = Vec::new();
         if is_from_transfer(&opened) {
+            // The object was imported from another consortium, where its author is.
             unreached.push(AUTHOR_NOT_REACHED.to_owned());
         } else if kind == MessageKind::FalsePositive && self.is_published_here(handle) {
+            // We are correcting our own object. A partner consortium may have it if the hub that links to the
+            // partner does, and the label is within the agreed limit (`ceiling`).
             for partner in snapshot.partners() {
                 let has_object = partner.hub == self.hub.id() || holders.contains_key(&partner.hub);
                 if has_object && marking.tlp <= partner.ceiling {

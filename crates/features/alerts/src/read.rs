@@ -99,12 +99,18 @@ impl AlertService {
     }
 
     /// Builds the list entry of an alert as `reader` sees it. Returns `None` if the alert is hidden or superseded.
+    ///
+    /// `row` comes from the in-memory index that all accounts share. It has the alert's state, but not its text, so
+    /// access is checked and the content is loaded here.
     pub(crate) fn build_entry(&self, reader: &Reader<'_>, row: &AlertRow) -> Result<Option<AlertEntry>, ServiceError> {
+        // The grant is policy's permission for this reader to see this version.
         let Some(grant) = find_current_grant(reader, &row.handle)? else { return Ok(None) };
 
         // Reading TLP:RED is logged, so its content is left out until somebody asks for that alert.
         let alert = match row.tlp {
             Tlp::Red => None,
+
+            // Any other alert is parsed, or taken from the cache.
             _ => reader.derive_cached(&row.handle, |opened| Alert::from_view(opened.view()).map(CachedAlert))?,
         };
 

@@ -94,14 +94,20 @@ impl AlertService {
     }
 
     /// Sends the next version of an open alert of this hub. `build_next` makes it from the current version.
+    ///
+    /// Both an update and the closing all-clear are sent this way. An early warning, which is an alert forwarded to
+    /// the EU's crisis networks, must pass two more checks.
     fn send_next_version(
         &self,
         author: &AlertAuthor,
         id: &ObjectUuid,
         build_next: impl FnOnce(&mut AlertFormParser, Alert) -> Alert,
     ) -> Result<AlertSendResult, AlertError> {
+        // Hold the lock until the end, so that two updates cannot start from the same version.
         let _writing = self.writing.lock();
         let entry = self.find_changeable_alert(author, id)?;
+
+        // `floor` is the current version's TLP label and handling rules.
         let (current, floor) = self.load_current_alert(id)?;
 
         // Build and validate the next version.
@@ -114,9 +120,11 @@ impl AlertService {
             self.check_warning_may_go_out(&alert, floor.as_ref())?;
         }
 
-        // It goes to the same recipients, and is marked at least as strictly as the current version.
+        // Ask policy what may go to the earlier recipients that are still members, restricted at least by `floor`.
         let addressing = self.load_remaining_recipients(id)?;
         let release = self.plan_release(&alert, floor.as_ref(), urgent_parameters(ALERT_MEDIA_TYPE, addressing))?;
+
+        // That step also detects victims and personal data, which an early warning must not contain.
         if entry.early_warning {
             check_identifies_nobody(&release)?;
         }

@@ -120,6 +120,8 @@ impl AlertService {
     /// The index remembers its position in the store's feed of changes, and the policy rules that it was built under.
     pub(crate) fn refresh_index(&self) -> Result<MutexGuard<'_, AlertIndex>, ServiceError> {
         let mut index = self.index.lock();
+
+        // All accounts share the index, so read as the service itself, with this hub's own alerts unredacted.
         let reader = self.reader(&AlertAuthor::service()).unredacted_if_author(true);
         let rules = self.publisher.release_rule_fingerprints();
 

@@ -109,6 +109,9 @@ pub fn look_up_values(
 }
 
 /// Summarises who reported a value, and when, as one row of the result. The caller fills in `benign`.
+///
+/// An analyst has pasted a list of values, such as addresses, to see which are known. `reports` has the objects
+/// that contain this one, up to a limit, and `terms` are the index keys that found them.
 fn summarise_reports(
     reader: &Reader<'_>,
     value: String,
@@ -121,7 +124,8 @@ fn summarise_reports(
     let countries = BTreeSet::from_iter(results.iter().filter_map(|report| report.country));
     let origins = BTreeSet::from_iter(results.iter().filter_map(|report| report.imported_from.as_ref()));
 
-    // If not all objects were counted, the first and the last to arrive may be among the others.
+    // If the limit cut the list short, the earliest or latest report may be missing. Fetch the first object from
+    // each end of the order of arrival.
     let mut times = Vec::from_iter(results.iter().map(|report| report.reported_at));
     if more {
         times.extend(find_first_report_time(reader, terms, ScanDirection::OldestFirst)?);
@@ -141,14 +145,17 @@ fn summarise_reports(
     })
 }
 
-/// Finds the reports of each value, given as its alternative index terms. The values share one budget of objects.
+/// Finds who reported each value of a bulk look-up, and when. `terms` has one entry for each value, with the
+/// alternative index keys under which it may be stored. Returns one list of reports for each value, in that order.
 fn find_reports(
     context: &GatewayContext,
     reader: &Reader<'_>,
     terms: &[Vec<SearchTerm>],
 ) -> Result<Vec<ValueMatches<ValueReport>>, StoreError> {
+    // The values share one budget of objects: the longer the list, the fewer are counted for each.
     let limit_per_value = (OBJECTS_SHARED / terms.len().max(1)).clamp(OBJECTS_MIN, OBJECTS_MAX);
 
+    // The closure sees each candidate object, and returns a (position, report) pair for each value in it.
     reader.find_with_matcher(terms, limit_per_value, |object, matcher| {
         // Auxiliary objects, such as messages and sightings, are not reports. Answers to requests are the exception.
         let handle = object.handle();

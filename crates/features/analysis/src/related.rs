@@ -135,7 +135,9 @@ fn describe_feature(feature: &ObjectFeature, objects: usize, subjects: Option<&R
 }
 
 impl RelatedObject {
-    /// Describes a hit: how many values, names and techniques it shares, and the first few of each.
+    /// Builds one entry of the list of related objects, which explains why `object` resembles the one being viewed.
+    /// It counts the values (such as addresses), names (such as actors) and attack techniques that both have, and
+    /// gives the first few of each as reasons.
     fn from_hit(object: ObjectRow, hit: &CorrelationHit, subjects: Option<&ReportSubjects<'_>>) -> Self {
         // Sort what the two objects have in common into three groups.
         let mut values = Vec::new();
@@ -159,6 +161,8 @@ impl RelatedObject {
 
         Self {
             object,
+
+            // Round to three decimal places.
             score: (hit.score * 1_000.0).round() / 1_000.0,
             shared_values: values.len(),
             shared_names: names.len(),

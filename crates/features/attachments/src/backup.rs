@@ -96,7 +96,9 @@ fn list_own_files(directory: &Path) -> Result<Vec<ObjectUuid>, StoreError> {
     Ok(all.into_iter().filter_map(|(id, kind)| (kind == FileStage::Own).then_some(id)).collect())
 }
 
-/// Copies a file unless the target has it, and returns the bytes that were added.
+/// Copies the content of the attachment `id` from one directory to another, for a backup or a restore. The content
+/// never changes, so an existing complete copy is left alone. Returns the bytes copied, which are zero if the
+/// target has the file or the source is gone.
 fn copy_if_missing(from: &Path, to: &Path, id: &ObjectUuid) -> Result<u64, StoreError> {
     let source = FileStage::Own.path(from, id);
     let target = FileStage::Own.path(to, id);
@@ -110,13 +112,14 @@ fn copy_if_missing(from: &Path, to: &Path, id: &ObjectUuid) -> Result<u64, Store
         return Ok(0);
     }
 
+    // Copy under a temporary name and then rename, so that a crash leaves no half file under the real name.
     let temporary = target.with_extension("new");
     let result = file::create_directory(to).and_then(|()| copy_atomically(&source, &temporary, &target));
     let Err(error) = result else {
         return Ok(bytes);
     };
 
-    // Remove the partial file, in case the disk is full.
+    // The copy has failed. Remove the partial file, in case the disk is full.
     let _ = file::remove(&temporary);
 
     // An attachment that was deleted during the copy is not an error.

@@ -118,17 +118,25 @@ impl AttachmentServer {
         Ok(wait)
     }
 
+    /// Answers another hub's request for one piece of an attachment: a chunk of the encrypted file, or the list of
+    /// chunk hashes (digests). Refuses a hub that may not have it, and delays the answer to stay within the
+    /// bandwidth limit.
     async fn serve_piece(
         self: Arc<Self>,
         hub: HubId,
         id: ObjectUuid,
         piece: AttachmentPiece,
     ) -> Result<Bytes, RequestRejection> {
+        // Let urgent traffic, such as alerts, go first.
         self.context.log.urgency.wait_for_urgent_work().await;
+
+        // Check permission, read from disk and log the fetch. The first `?` is for the task, the second for its
+        // result.
         let server = self.clone();
         let bytes =
             spawn_blocking(move || server.read_piece_and_log_fetch(hub, id, piece)).await.map_err(log_and_reject)??;
 
+        // Wait until the bandwidth limit allows these bytes.
         let wait = self.reserve_bandwidth(bytes.len())?;
         if !wait.is_zero() {
             tokio::time::sleep(wait).await;
@@ -138,6 +146,7 @@ impl AttachmentServer {
             spawn_blocking(move || server.authorise(hub, id)).await.map_err(log_and_reject)??;
         }
 
+        // The metric counts only file content.
         if piece != AttachmentPiece::Digests {
             self.context.served_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         }

@@ -85,6 +85,8 @@ impl ConcernService {
         let Some(handle) = reader.current_handle(id)? else { return Ok(None) };
         let Some(object) = self.read_object_metadata(reader, &handle)? else { return Ok(None) };
 
+        // Policy may show each account a different part of the object. `views` caches those parts. `products` links
+        // exploited vulnerabilities to products, so that a CVE id alone can concern an account.
         let (accounts, matcher) = self.load_matcher();
         let products = self.load_exploited_products()?;
         let is_current = true;

@@ -33,10 +33,14 @@ pub(crate) fn find_for_assets(
 }
 
 /// Builds the index queries for objects that may name one of an organisation's hosts, products or AS numbers.
+///
+/// These assets are what the organisation wants to be warned about. `stored` limits the time of arrival. The
+/// queries may find too much, so each result must still be matched exactly.
 fn build_asset_queries(assets: &Assets, exploited: &ExploitedProducts, stored: RangeInclusive<u64>) -> Vec<Query> {
     let (host_terms, products) = split_assets(assets);
 
-    // Hosts count in any format. Products count in advisories, and in reports through their exploited vulnerabilities.
+    // Pair each format with what to look for in it. Hosts count in any format (`None`). Products count by name in
+    // CSAF advisories, and in MISP and STIX reports through the CVE ids of their exploited vulnerabilities.
     let cve_terms = build_exploited_cve_terms(&products, exploited);
     let searches = [
         (None, host_terms),
@@ -44,6 +48,8 @@ fn build_asset_queries(assets: &Assets, exploited: &ExploitedProducts, stored: R
         (Some(MISP_MEDIA_TYPE), cve_terms.clone()),
         (Some(STIX_MEDIA_TYPE), cve_terms),
     ];
+
+    // Make one query of each pair that has terms. Any one of its terms is enough for a match.
     let mut queries = Vec::new();
     for (format, terms) in searches {
         if !terms.is_empty() {

@@ -73,7 +73,9 @@ pub fn run(client: &ControlClient, arguments: &ConcernsArguments, output: Output
     output.print_success(&client.get_with_query::<ConcernsResponse>("/v1/concerns", query)?, format_concerns)
 }
 
-/// Prints the answer of a command that has registered `products`, and then what they match; in JSON as `matches`.
+/// Prints the result of a command that has registered the `products` that an organisation uses, followed by the
+/// advisories that they match. A misspelt name would silently match nothing, and this lets the user notice. `text`
+/// is the result for people, and `answer` the one for JSON output, which gains a field `matches`.
 pub fn print_registration<T: Serialize>(
     client: &ControlClient,
     output: Output,
@@ -92,7 +94,7 @@ pub fn print_registration<T: Serialize>(
         return output.print_success(answer, |_| text);
     }
 
-    // Ask the hub what the first few products match, so that the user notices a misspelt name.
+    // Ask the hub what they match. One request takes only a limited number of products.
     let request = PreviewRequest { products: products.iter().take(PREVIEWED_MAX).cloned().collect() };
     let matches = match client.post::<PreviewResponse>(PREVIEW_ROUTE, &request) {
         Ok(found) => found.matches,
@@ -104,6 +106,7 @@ pub fn print_registration<T: Serialize>(
         }
     };
 
+    // Append the matches, and say how to check the products that did not fit into the request.
     let mut text = format!("{}\n\n{}", text.trim_end(), format_previews(&matches));
     if products.len() > PREVIEWED_MAX {
         let others = pluralise_count(products.len() - PREVIEWED_MAX, "further product");

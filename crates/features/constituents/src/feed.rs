@@ -85,6 +85,8 @@ impl ConcernListBuilder {
 impl ConcernService {
     /// Lists one page of the objects that name an asset of `account`, newest first. `reader` is the account's own
     /// or an operator's. The cursor is the storage time and the id of the last object on the previous page.
+    ///
+    /// Assets are the networks, domains and products that the account's organisation wants to be warned about.
     pub fn list_newest_first(
         &self,
         reader: &Reader<'_>,
@@ -97,7 +99,7 @@ impl ConcernService {
             None => None,
         };
 
-        // Only the first page has the exploited vulnerabilities.
+        // Only the first page also lists the known exploited vulnerabilities in the account's products.
         if before.is_none() {
             builder.page.exploited = self.list_exploited_since(account, selection.since)?;
         }
@@ -106,6 +108,7 @@ impl ConcernService {
         let until = before.map_or(u64::MAX, |(time, _)| time);
         let candidates = self.find_candidates(reader, account, selection.since, until)?;
         for (&(time, id), handle) in candidates.iter().rev() {
+            // Several objects can share the cursor's second, so the id decides which were already listed.
             let was_on_earlier_page = before.is_some_and(|before| (time, id) >= before);
             if was_on_earlier_page {
                 continue;
@@ -114,6 +117,8 @@ impl ConcernService {
                 break;
             }
 
+            // Skip a candidate that is hidden or no real match. Add any other, with the cursor that continues after
+            // it.
             let Some(item) = self.match_object(reader, account, handle)? else { continue };
             let has_room = builder.try_add_item(item, format!("{time}.{}", id.hyphenated()));
             if !has_room {
@@ -191,17 +196,20 @@ impl ConcernService {
         while let Some(&(earliest, _)) = pending.keys().next()
             && !reader.is_cancelled()
         {
+            // Jump to the oldest remaining candidate, but never backwards, and read one page of the feed.
             position = access.cursor_at(UnixSeconds(earliest))?.max(position);
             let page = access.changes_after(position, CHANGES).next_page()?;
             let is_last_page = !page.more;
             position = page.next;
 
             for (cursor, handle) in page.into_stored_versions() {
-                // Skip other objects, and those that the client has already.
+                // Tick the candidate off. Skip other objects, and those that the client has already.
                 if !remove_candidate(&mut pending, &handle) || cursor <= after {
                     continue;
                 }
 
+                // Match it exactly. Its cursor has the time, for the next index search, and the position in the
+                // feed.
                 let Some(item) = self.match_object(reader, account, &handle)? else { continue };
                 let has_room =
                     builder.try_add_item(item, format!("{}.{}", handle.stored.0, access.encode_cursor(cursor)?));

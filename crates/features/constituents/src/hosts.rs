@@ -92,6 +92,8 @@ impl HostsExtract {
     /// whole, and a batch is an object that holds many IntelMQ events.
     fn for_each_row(formats: &Formats, view: &VerifiedView, mut emit: impl FnMut(usize, Option<usize>, HostRow)) {
         let schema = formats.schema(&view.share().media_type);
+
+        // Flag an object that, as a whole, is about a victim or a person and not about an attacker.
         let container = view.units().iter().enumerate().find(|(_, unit)| unit.kind == UnitKind::Container);
         if let Some((index, unit)) = container
             && is_about_non_attacker(&unit)
@@ -99,7 +101,8 @@ impl HostsExtract {
             emit(index, None, HostRow::Personal);
         }
 
-        // Match victims by the same identifiers that `Reader` uses to show a unit to the asset's owner.
+        // List the units about victims, by the same identifiers that `Reader` uses to show a unit to the asset's
+        // owner. The closure accepts all of them. They come in unit order, so the loop walks both lists together.
         let victims = VictimUnits::of(schema, view, |_, _, _| true);
         let mut victims = victims.units().peekable();
         let is_batch = view.share().media_type == INTELMQ_MEDIA_TYPE;
@@ -108,7 +111,8 @@ impl HostsExtract {
         for (index, unit) in view.units().iter().enumerate() {
             let identifiers = victims.next_if(|(at, _)| *at == index).map(|(_, identifiers)| identifiers);
 
-            // What a victim suffers from is hidden from other organisations, whatever products they have.
+            // Emit CVE ids, except from a batch or a unit about a victim. What a victim suffers from is hidden from
+            // other organisations, whatever products they have.
             if identifiers.is_none() && !is_batch {
                 for cve in extract_cve_ids(schema, &unit) {
                     emit(index, None, HostRow::Vulnerability(cve, unit.marking.exercise));
@@ -124,6 +128,8 @@ impl HostsExtract {
                 continue;
             }
 
+            // An IntelMQ event can span several units. `last_attack` remembers the one that describes the attack,
+            // from which a later unit of that event completes its report.
             let mut report = HostReport::from_unit(schema, &unit, identifiers.is_some());
             let draws_on = if is_batch { report.complete_from_event(&unit, index, &mut last_attack) } else { None };
             if let Some(row) = report.into_row(&values) {

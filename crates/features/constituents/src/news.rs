@@ -57,11 +57,15 @@ impl ConcernService {
 
     /// Returns the enabled accounts for which this version has news: a match with their assets that they may read, and that the
     /// previous version lacked. If `only` is set, only that account is considered.
+    ///
+    /// Assets are an organisation's registered hosts and products. For example, a revised advisory notifies the
+    /// users of a product that it adds, but one that only corrects a typo notifies nobody.
     pub fn find_accounts_to_notify(
         &self,
         handle: &ObjectHandle,
         only: Option<AccountId>,
     ) -> Result<Vec<AccountId>, StoreError> {
+        // Nothing to do if no account has assets, or if the object is gone.
         let (accounts, matcher) = self.load_matcher();
         let reader = self.operator_reader();
         if matcher.is_empty() {
@@ -69,7 +73,8 @@ impl ConcernService {
         }
         let Some(current) = reader.current_handle(&handle.object.uuid)? else { return Ok(Vec::new()) };
 
-        // Narrow the accounts down through the index of their assets.
+        // Find the accounts that may be concerned, by looking up what the object names in the index of all assets.
+        // `views` caches the parts of the object that policy shows to each reader.
         let products = self.load_exploited_products()?;
         let is_current = current.object == handle.object;
         let mut views = ObjectViewCache::new(&self.access, &products, handle, is_current);
@@ -84,6 +89,7 @@ impl ConcernService {
             return Ok(Vec::new());
         }
 
+        // Prepare the same cache for the previous version, if any. `false` says that it is not the current one.
         let previous = Self::find_previous_version(&reader, handle)?;
         let mut previous_views =
             previous.as_ref().map(|previous| ObjectViewCache::new(&self.access, &products, previous, false));

@@ -90,6 +90,8 @@ impl ProductPreview {
 /// The result in a sentence or two, without the product.
 impl Display for ProductPreview {
     /// Tells a user what a product name matches, as in "Matches 3 advisories (2 as affected) and 1 exploited CVE."
+    ///
+    /// It is printed when an operator registers or checks a product, to show whether that spelling finds anything.
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         // A name without matches may be misspelt, so suggest similar ones.
         if self.is_unknown() {
@@ -100,7 +102,8 @@ impl Display for ProductPreview {
             return Ok(());
         }
 
-        // Build the sentence, leaving out the clauses that have nothing to report.
+        // Build the sentence, leaving out the clauses that have nothing to report. `more` means that counting
+        // stopped at a limit.
         let advisories = |count: usize| format!("{count} advisor{}", if count == 1 { "y" } else { "ies" });
         write!(f, "Matches {}{}", if self.more { "at least " } else { "" }, advisories(self.advisories))?;
         if self.advisories > 0 {
@@ -113,6 +116,7 @@ impl Display for ProductPreview {
             write!(f, ", under names such as {}", self.names.join("; "))?;
         }
 
+        // End it, and mention separately the advisories that name the product without it being affected.
         match self.unaffected {
             0 => f.write_str("."),
             count => write!(f, ". It is named but not affected in {}.", advisories(count)),

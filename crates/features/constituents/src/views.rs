@@ -78,9 +78,11 @@ impl<'a> ObjectViewCache<'a> {
         output: OutputTarget,
         assets: &Assets,
     ) -> Result<Reasons, StoreError> {
+        // Readers who see the same part share one cache entry, under `digest`. A hidden object matches nothing.
         let Some(digest) = self.cache_view_and_get_key(principal, output)? else { return Ok(Vec::new()) };
         let Some(subjects) = self.subjects.get(&digest) else { return Ok(Vec::new()) };
 
+        // Match the hosts first. Products can match only an advisory, or an object that names vulnerabilities.
         let mut reasons: Reasons = subjects.match_hosts(assets).into_iter().map(Arc::new).collect();
         if subjects.advisory.is_none() && subjects.vulnerabilities.is_empty() {
             return Ok(reasons);
@@ -94,7 +96,8 @@ impl<'a> ObjectViewCache<'a> {
             reasons.extend(matches.iter().cloned());
         }
 
-        // Hosts keep the object's order, and precede products.
+        // Hosts keep the object's order, and precede products: `max` gives all hosts one key, and the sort is
+        // stable.
         reasons.sort_by_key(|reason| reason.status.max(AssetMatchStatus::Listed));
         Ok(reasons)
     }

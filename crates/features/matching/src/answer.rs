@@ -86,26 +86,35 @@ impl MatchingService {
         let known = self.load_received_query(handle)?;
         let usage = self.load_quota_usage(&handle.origin)?;
         match &known {
+            // Already dealt with, or expired.
             Some(query) if query.is_closed || self.now() >= query.until => return Ok(true),
+
+            // Still waiting for an operator's decision.
             Some(query) if query.decision == QueryDecision::Open && self.needs_approval() => return Ok(false),
             // The reply was published, but the query was not closed afterwards.
             Some(query) if self.has_replied(query)? => return self.close_query(query.clone(), None),
             // Each refusal costs a signature, so a hub that has had too many today is ignored.
             None if usage.refusals >= REFUSALS_MAX => return Ok(true),
+
+            // A reply is due, so fail early if this hub cannot send one now.
             _ => self.check_can_publish()?,
         }
 
-        // Read the query, decide on the reply, and carry that out.
+        // Read the query. One that is gone or is no query needs no reply.
         let Some(MatchMessage { id, at, body: MatchBody::Query { elements }, .. }) = self.open_message(handle)? else {
             return Ok(true);
         };
         let query = known.unwrap_or_else(|| build_query_record(handle, &id, at, elements.len()));
 
+        // Decide whether to answer, refuse or wait, and carry that out.
         let action = self.choose_reply_action(&handle.origin, &query, &elements, &usage)?;
         self.apply_reply_action(action, handle.origin, id, query, usage)
     }
 
     /// Carries out `action` for the query `id` of the hub `asker`, and updates that hub's usage. Returns whether the query is finished.
+    ///
+    /// The query asks privately whether this hub knows some values. `usage` counts the values and refusals that the
+    /// asker has had today. An unfinished query comes here again, so nothing may be counted twice.
     fn apply_reply_action(
         &self,
         action: ReplyAction,
@@ -117,11 +126,14 @@ impl MatchingService {
         let reply_uuid = ObjectUuid(query.reply);
         match action {
             ReplyAction::Wait => Ok(false),
+
+            // Store the query, so that an operator finds it in the list to approve.
             ReplyAction::AskPerson => {
                 self.records.put(&query)?;
                 Ok(false)
             }
             ReplyAction::Answer(offer, elements) => {
+                // Prepare the answer, addressed to the asker alone. It is sent below.
                 let outgoing =
                     self.plan_message(reply_uuid, MatchBody::Answer { query: id, offer, elements }, [asker].into())?;
 
@@ -178,6 +190,8 @@ impl MatchingService {
         if let QueryDecision::Refused(cause) = &query.decision {
             return Ok(ReplyAction::Refuse(MatchRejectionReason::from_name(cause)));
         }
+
+        // A hub that has not configured matching offers nothing.
         let Some(config) = &self.config else { return Ok(ReplyAction::Refuse(MatchRejectionReason::NoOffer)) };
 
         // A hub that is not a recipient of the current offer waits if it will get the next one.
@@ -185,10 +199,13 @@ impl MatchingService {
         else {
             return self.choose_action_without_offer(asker);
         };
+
+        // Do not answer from an offer that has not been checked lately, because it may be out of date.
         if !self.is_recently_validated(&offered) {
             return Ok(ReplyAction::Wait);
         }
 
+        // Enforce the asker's daily quota of values, unless an earlier attempt has already paid for this query.
         // Count pending queries too, so that operators are never asked to approve more than the quota allows.
         let needs_person = query.decision == QueryDecision::Open && self.needs_approval();
         let pending = if needs_person { self.count_pending_elements(&query.hub)? } else { 0 };
@@ -198,7 +215,7 @@ impl MatchingService {
             return Ok(ReplyAction::Refuse(MatchRejectionReason::Quota));
         }
 
-        // One invalid element makes the whole query invalid, and no operator is asked about it.
+        // Apply our key to each value. One invalid element makes the whole query invalid, and no operator is asked.
         let evaluated: Option<Vec<_>> = elements.iter().map(|element| key.blind_evaluate(element)).collect();
         let offer = ObjectUuid::parse_hyphenated(&offered.id).map_err(ServiceError::internal)?;
         Ok(match evaluated {

@@ -33,7 +33,8 @@ impl MatchingService {
         let holders = self.resolve_holders(&form.to)?;
         self.check_can_publish()?;
 
-        // Queries come in a few fixed sizes, which hides the exact number of values.
+        // Blind each value, which masks it with randomness from `seed`. Pad the query to one of a few fixed sizes,
+        // which hides the exact number of values.
         let size = QUERY_SIZES.into_iter().find(|size| *size >= question.values.len()).unwrap_or(VALUES_MAX);
         let id = new_id();
         let seed = new_seed()?;
@@ -43,7 +44,7 @@ impl MatchingService {
         let outgoing = self.plan_message(id, MatchBody::Query { elements }, holders.clone())?;
         outgoing.require_recipients()?;
 
-        // The values and their blinding seed are stored as secrets that expire.
+        // Store two secrets that expire: the values, to show the results, and the seed, to unmask the answers.
         let at = self.now();
         let plaintext_json = Zeroizing::new(serde_json::to_vec(&question).map_err(ServiceError::internal)?);
         let record = SentQuery {
@@ -57,7 +58,8 @@ impl MatchingService {
             reveals: Vec::new(),
         };
 
-        // Store the record before sending, because a response can arrive within milliseconds.
+        // Store the record before sending, because a response can arrive within milliseconds. If sending fails,
+        // destroy it again with its secrets.
         self.records.put(&record)?;
         if let Err(error) = self.release(outgoing) {
             self.destroy_query(&record)?;
@@ -173,12 +175,14 @@ impl MatchingService {
             return Ok(Some(HolderOutcome::OfferMissing));
         };
 
-        // The answer must cover the whole query. The padding is checked here, and the real elements below.
+        // The answer must cover the whole query, including the dummy values that hid its length. That padding is
+        // checked here, and the real elements below.
         let mut padding = elements.iter().skip(question.values.len());
         if elements.len() != query.size || !padding.all(oprf::is_valid) {
             return Ok(Some(HolderOutcome::Invalid));
         }
 
+        // A value matches if its tag is in the offer. The holder states the offer's time, so cap it at its arrival.
         Ok(Some(match find_offered_values(&question, &seed, elements, &tags) {
             Some(matches) => HolderOutcome::Answered { offer_at: at.min(handle.stored).0, matches },
             None => HolderOutcome::Invalid,

@@ -120,6 +120,7 @@ impl MatchingService {
         candidates: &mut MatchableCandidates,
         offer: &OfferRecord,
     ) -> Result<bool, ServiceError> {
+        // Renew one check interval before the day is over, so that the renewal is not late.
         let now = self.now();
         let age = self.now().abs_diff(offer.at);
         if age >= SECONDS_PER_DAY - SURVEY_EVERY_S {
@@ -131,14 +132,19 @@ impl MatchingService {
             return Ok(false);
         }
 
-        // The objects behind the offer may have changed, or newer ones may have arrived.
+        // `basis` is a digest of the objects that the offer was built from, up to the arrival time `newest`. It has
+        // changed if that digest differs now, or if the published offer is gone.
         let sources = self.list_offer_sources(&self.offer_reader(config.account.as_deref())?, candidates)?;
         let id = ObjectUuid::parse_hyphenated(&offer.id).map_err(ServiceError::internal)?;
         let has_changed = self.digest_offer_inputs(&sources, offer.newest) != offer.basis
             || self.message_reader().current_handle(&id)?.is_none();
+
+        // Sources are listed newest first, so the first shows whether any has arrived since.
         let has_grown = sources.first().is_some_and(|source| source.handle.stored.0 > offer.newest);
 
-        // Recipients store each offer for two days, so limit rebuilds for new values to the equivalent of one full offer a day.
+        // Recipients store each offer for two days, so limit rebuilds for new values to the equivalent of one full
+        // offer a day: at a quarter of the maximum size, one every six hours. A change waits `CHANGE_PAUSE_S` at
+        // most.
         let pause = SECONDS_PER_DAY * offer.size as u64 / TAGS_MAX as u64;
         Ok((has_changed && age >= pause.min(CHANGE_PAUSE_S)) || (has_grown && age >= pause))
     }
@@ -153,13 +159,15 @@ impl MatchingService {
         candidates: &mut MatchableCandidates,
         recipients: BTreeSet<HubId>,
     ) -> Result<OfferRecord, ServiceError> {
-        // Hash every matchable value under a new key.
+        // List the objects whose values may be offered. `newest` and the digest `basis` record this state, so that
+        // a later check can tell whether the offer is outdated.
         let reader = self.offer_reader(config.account.as_deref())?;
         let sources = self.list_offer_sources(&reader, candidates)?;
         let seed = new_seed()?;
         let newest = sources.first().map_or(0, |source| source.handle.stored.0);
         let basis = self.digest_offer_inputs(&sources, newest);
 
+        // Hash their values under a new key. `is_cut` says that not all of them fitted.
         let OfferTags { tags, held_back, is_cut } =
             self.compute_offer_tags((&reader, &sources), &OprfKey::from_seed(&seed), &recipients, TAGS_MAX)?;
 
@@ -176,7 +184,8 @@ impl MatchingService {
         let at = self.now();
         let recipients = to_id_strings(&outgoing.require_recipients()?);
 
-        // Destroy the old key first, so that a crash cannot orphan it.
+        // Swap the keys. Destroy the old one first, so that a crash cannot leave it behind without a record. There
+        // is only one offer record, stored under the empty name.
         let old = self.records.get::<OfferRecord>("")?;
         self.secrets.destroy(old.map(|old| old.key).as_slice())?;
         let key = self.secrets.put(seed.as_slice(), at.saturating_add(LIFETIME_S))?;

@@ -85,16 +85,18 @@ impl MatchingService {
     /// The query has asked other hubs, the holders, whether they know some values. A reveal is a matched value that
     /// was later disclosed to such a hub.
     fn build_query_view(&self, query: &SentQuery, question: QueryPlaintext) -> Result<QueryView, ServiceError> {
-        // The offer of a hub that has not answered says whether a person there must approve the query.
+        // To explain a delay, load the offers of the hubs that have not answered. An offer is what a hub publishes
+        // for matching, and says whether a person there must approve each query.
         let is_awaited = self.is_awaiting_replies(query);
         let waiting = query.holders.iter().filter(|(_, outcome)| is_awaited && *outcome == HolderOutcome::Waiting);
         let offers = self.load_newest_offers(waiting.filter_map(|(hub, _)| HubId::from_hex(hub).ok()).collect())?;
 
+        // List the hubs by name.
         let mut holders =
             Vec::from_iter(query.holders.iter().map(|(id, outcome)| (self.find_hub_name(id), id, outcome)));
         holders.sort_by(|(name, ..), (other_name, ..)| name.cmp(other_name));
 
-        // Outcomes and reveals refer to a value by its position in the query.
+        // By value: which hubs know it? Outcomes and reveals refer to a value by its position in the query.
         let mut values = Vec::new();
         for (position, value) in question.values.into_iter().enumerate() {
             let matching_hubs = list_matching_hubs(&holders, position);
@@ -103,6 +105,7 @@ impl MatchingService {
         }
         let revealed = self.list_revealed_values(query, &values);
 
+        // By hub: has it answered, and if not, why?
         let hubs =
             holders.into_iter().map(|(name, id, outcome)| build_holder_view(name, outcome, is_awaited, offers.get(id)));
         Ok(QueryView {
@@ -184,22 +187,29 @@ fn compute_verdict(query: &SentQuery, has_match: bool) -> Verdict {
 
 /// Returns the state to show for one queried hub and, if it gave no result, why. `is_awaited` is whether replies
 /// can still arrive.
+///
+/// The query asked whether the hub knows some values. Its answer can be read only together with its `offer`, the
+/// keyed hashes of its values, which travels separately.
 fn describe_outcome(
     outcome: &HolderOutcome,
     is_awaited: bool,
     offer: Option<&OfferMetadata>,
 ) -> (HolderState, Option<String>) {
     let (state, detail) = match outcome {
+        // Only a valid answer may say "no match". Silence or an error proves nothing.
         HolderOutcome::Answered { matches, .. } if matches.is_empty() => return (HolderState::NoMatch, None),
         HolderOutcome::Answered { .. } => return (HolderState::Match, None),
         HolderOutcome::NotAsked(reason) => return (HolderState::Unknown, Some(format!("not queried: {reason}"))),
 
+        // No answer: either the time is up, or the offer may explain the delay.
         HolderOutcome::Waiting if !is_awaited => (HolderState::Unknown, "it did not answer within two days"),
         HolderOutcome::Waiting => match offer {
             Some(offer) if offer.needs_approval => (HolderState::Waiting, "it requires manual approval of each query"),
             Some(_) => (HolderState::Waiting, "it has not answered yet"),
             None => (HolderState::Waiting, "it has not answered yet, and no offer from it has arrived"),
         },
+
+        // There is an answer, but nothing to compare it with.
         HolderOutcome::OfferMissing if is_awaited => {
             (HolderState::Waiting, "it has answered, but its offer has not arrived")
         }

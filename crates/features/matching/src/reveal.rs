@@ -25,12 +25,17 @@ const OBJECTS_MAX: usize = 20;
 
 impl MatchingService {
     /// Publishes a matched value to one hub as TLP:AMBER+STRICT, with a request for information. A repeat resends only the request.
+    ///
+    /// The private query `id` has shown that the hub knows the value, without that hub learning which it is. The
+    /// analyst now gives up that secrecy to ask for details. The label keeps the value within the recipient's
+    /// organisation.
     pub async fn reveal_value(
         self: &Arc<Self>,
         by: &AlertAuthor,
         id: ObjectUuid,
         form: RevealForm,
     ) -> Result<RevealedValue, ServiceError> {
+        // Check the question first, because the value cannot be made secret again once it is sent.
         let text = match form.text.trim() {
             "" => DEFAULT_TEXT.to_owned(),
             text => text.to_owned(),
@@ -39,6 +44,7 @@ impl MatchingService {
             return Err(ServiceError::usage_error(format!("the text has more than {TEXT_CHARS_MAX} characters")));
         }
 
+        // Send the value as an object of its own, unless an earlier call has done so.
         let author = by.clone();
         let revealed =
             self.run_blocking_with_service(move |matching| matching.publish_value(&author, &id, &form)).await?;
@@ -52,6 +58,7 @@ impl MatchingService {
                 .with_hint("the value was sent, but your question was not; fix the error and reveal the value again")
         })?;
 
+        // Store the question's id with the query, so that its results can refer to it.
         self.run_blocking_with_service(move |matching| {
             matching.record_request(&id, &revealed.object, &request.id)?;
             Ok(RevealedValue { request: Some(request.id), ..revealed })
@@ -80,6 +87,7 @@ impl MatchingService {
         id: &ObjectUuid,
         form: &RevealForm,
     ) -> Result<RevealedValue, ServiceError> {
+        // Load the query and the values that it asked about. The lock is held until the updated query is stored.
         let _asking = self.asking.lock();
         let mut query = self.load_sent_query(id)?;
         let hub = self.find_hub(&form.to)?;
@@ -94,7 +102,7 @@ impl MatchingService {
             ));
         };
 
-        // Reuse the object of an earlier reveal while it is still live.
+        // If this value has gone to this hub before, and that object has not been withdrawn, send nothing new.
         let reader = self.reader(by.principal());
         let is_same_reveal = |reveal: &RevealRecord| reveal.value == position && reveal.hub == holder;
         if let Some(previous) = query.reveals.iter().find(|reveal| is_same_reveal(reveal))
@@ -110,6 +118,8 @@ impl MatchingService {
         let record = RevealRecord { value: position, hub: holder.clone(), object: object.hyphenated(), request: None };
         query.reveals.push(record);
         self.records.put(&query)?;
+
+        // Note in the access log who has disclosed it.
         reader.record_access(AccessAction::Published, &object)?;
 
         Ok(self.describe_reveal(&observable, &holder, object.hyphenated()))

@@ -73,9 +73,15 @@ pub(crate) struct MatchableCandidates {
 
 impl MatchingService {
     /// Creates the service. `config` is the hub's `[matching]` section, if any.
+    ///
+    /// Private matching lets hubs ask each other whether they know a value, without showing it. Without `config`,
+    /// this hub offers no values of its own. No task is started here.
     pub fn new(context: &GatewayContext, alerts: Arc<AlertService>, config: Option<MatchingConfig>) -> Self {
         let hub = &context.hub;
         let storage = &context.storage;
+
+        // Two background jobs report their health: one keeps the offer (keyed hashes of our values) current, and
+        // the other handles queries and replies.
         let offer_schedule = ConnectorSchedule::from_interval_s(OFFER_EVERY_S).with_retry_max(OFFER_RETRY_S);
         let message_schedule = ConnectorSchedule::from_interval_s(MESSAGES_EVERY_S);
 

@@ -101,19 +101,22 @@ impl MatchingService {
 
         let mut sources = Vec::new();
         for id in candidates.ids.clone() {
+            // Forget an object that was withdrawn, or is no longer marked for matching.
             let Some(live) = self.access.live_version(&id)?.filter(|live| self.is_matchable(&live.handle)) else {
                 candidates.ids.remove(&id);
                 continue;
             };
 
-            // A victim notification contains victims' values, whatever its markings say.
+            // Skip what policy hides from `reader`. Also skip a victim notification: it contains victims' values,
+            // whatever its markings say.
             let grant = reader.resolve_visibility(&live.handle)?.grant();
             let Some(grant) = grant else { continue };
             if grant.kind() == ObjectKind::VictimNotification {
                 continue;
             }
 
-            // The digest shows later whether this object still contributes the same values.
+            // Hash all that decides which values the object contributes: its version, its visible parts (the grant)
+            // and the end of any embargo. Comparing this digest later reveals a change without reading the content.
             let numbers = [live.handle.object.version.0, grant.digest(), live.embargo_ends.map_or(0, |end| end.0)];
             let digest = sha256(&[&id.0, numbers.map(u64::to_be_bytes).as_flattened()]);
             sources.push(OfferSource { handle: live.handle, digest });
@@ -123,13 +126,16 @@ impl MatchingService {
         Ok(sources)
     }
 
-    /// Adds the matchable objects that were stored since the last scan.
+    /// Adds to `candidates` this hub's objects that were stored since the last scan and are marked as matchable,
+    /// meaning that other hubs may privately test their values against them. Remembering the ids saves scanning all
+    /// objects every few minutes.
     fn scan_for_candidates(
         &self,
         reader: &Reader<'_>,
         candidates: &mut MatchableCandidates,
     ) -> Result<(), ServiceError> {
-        // Do a full scan once a day, in case the clock went back or a publish was very slow.
+        // Continue from the last scan, with some overlap. The first scan of each day starts from zero, in case the
+        // clock went back or a publish was very slow.
         let now = self.now();
         let since = match candidates.scanned_at {
             Some(last_scan) if last_scan / SECONDS_PER_DAY == now / SECONDS_PER_DAY => {
@@ -180,8 +186,10 @@ impl MatchingService {
         let is_offerable =
             |marking: &Marking| may_offer(marking, now) && !excludes_any_recipient(marking, &snapshot, recipients);
 
+        // The collector hashes each value once, however many objects contain it.
         let mut collector = TagCollector { key, limit, seen: HashSet::new(), result: OfferTags::default() };
         for source in sources {
+            // An object may have been withdrawn or hidden since it was listed.
             let Some(opened) = reader.open_uncached(&source.handle)? else { continue };
             let view = opened.view();
 
@@ -198,14 +206,17 @@ impl MatchingService {
         Ok(collector.result)
     }
 
-    /// Hashes the matchable indicators of one object until `collector` is full, and counts those that markings hold back.
+    /// Adds keyed hashes of one object's indicators to `collector` until that is full. Other hubs use these hashes
+    /// to find out privately whether this hub knows a value. Each part (unit) of the object has a marking, its TLP
+    /// label and handling rules. Indicators whose marking fails `is_offerable` are only counted, as held back.
     fn collect_object_tags(
         &self,
         view: &VerifiedView,
         is_offerable: &dyn Fn(&Marking) -> bool,
         collector: &mut TagCollector<'_>,
     ) -> Result<(), ServiceError> {
-        // An object's top-level restrictions apply to each of its parts, whatever the parser reported.
+        // The container unit stands for the whole object. Its restrictions apply to each part, whatever the parser
+        // reported.
         let container = view.units().iter().find(|unit| unit.kind == UnitKind::Container);
         let is_container_offerable = container.is_some_and(|unit| is_offerable(&unit.marking));
 
@@ -215,11 +226,15 @@ impl MatchingService {
                 collector.result.held_back += 1;
                 continue;
             }
+
+            // Hashing a large object takes long, and must not delay a shutdown.
             if self.stop.is_cancelled() {
                 return Err(ServiceError::retryable_error("the hub is stopping"));
             }
 
             collector.add_unit(schema, &unit);
+
+            // The collector has reached its limit.
             if collector.result.is_cut {
                 break;
             }

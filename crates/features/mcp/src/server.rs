@@ -47,6 +47,8 @@ impl McpRequestHandler {
 
     /// Runs a tool with the caller's permissions. A mistake in the arguments becomes a tool result, so that the
     /// model can correct it.
+    ///
+    /// Tools, such as `search`, are what an AI assistant calls over the Model Context Protocol (MCP).
     async fn run_tool<S, E>(
         &self,
         tool: &'static McpTool<S, E>,
@@ -58,18 +60,22 @@ impl McpRequestHandler {
         E: From<QueryError> + Into<McpToolError> + 'static,
     {
         let started = Instant::now();
+
+        // The reader shows only what policy allows for both this account and an assistant.
         let task = read_as_caller(&self.context.access, self.caller.clone(), OutputTarget::ASSISTANT, move |reader| {
             Ok(tool.call(&service, reader, arguments).map_err(Into::<McpToolError>::into))
         });
         let outcome = task.await?;
 
-        // Pad the response time, so that it does not reveal hidden objects.
+        // Round the response time up, so that it does not reveal hidden objects. "Not found" gets a coarser step,
+        // because a hidden object must look like one that does not exist.
         if matches!(outcome, Ok(None)) {
             pad_latency(started).await;
         } else {
             pad_search_latency(started).await;
         }
 
+        // The model gets to read what it can act on. Any other failure fails the request.
         match outcome {
             Ok(Some(result)) => Ok(response::wrap_result(&result)),
             Ok(None) => Ok(response::not_found_error()),

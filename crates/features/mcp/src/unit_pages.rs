@@ -75,6 +75,7 @@ pub(crate) fn read_units_page(
     let prefix = format!("{}-", authorised.handle().object.version.0);
     let start = find_page_start(cursor, &prefix, units.len())?;
 
+    // Fill the page unit by unit. Rendering subtracts the bytes that it uses from `room`.
     let mut page = ObjectUnitsPage { object, total_units: units.len(), units: Vec::new(), next: None };
     let mut room = PAGE_BYTES;
     for (number, unit) in (start.unit..).zip(units.at(start.unit..units.len())) {
@@ -85,7 +86,7 @@ pub(crate) fn read_units_page(
             page.units.push(part);
         }
 
-        // The page is full.
+        // If some of this unit did not fit, the page is full, and the next one begins with that rest.
         if let Some(UnitPageCursor { unit, field, byte }) = rest {
             page.next = Some(format!("{prefix}{unit}-{field}-{byte}"));
             break;
@@ -123,6 +124,8 @@ impl UnitPart {
         from: UnitPageCursor,
         room: &mut usize,
     ) -> Option<(Self, Option<UnitPageCursor>)> {
+        // The path that all fields share is shown once, in the heading, and left out of their names. Units are
+        // numbered from 1 for display.
         let common_path = find_common_path(unit);
         let mut part = Self::new(unit, from.unit + 1, format_path(common_path));
         let mut heading_bytes = UNIT_BYTES + part.type_name.len() + part.at.len();
@@ -138,7 +141,8 @@ impl UnitPart {
                 name = format!("{name} (continued)");
             }
 
-            // The unit's heading is charged once, with its first field.
+            // Count the bytes around the value. `take` leaves zero, so the heading is charged only with the first
+            // field.
             let cost = std::mem::take(&mut heading_bytes) + FIELD_BYTES + name.len();
             let fitting = count_fitting_bytes(value, cost, *room);
 

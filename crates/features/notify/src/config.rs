@@ -212,6 +212,9 @@ impl ChannelConfig {
 
     /// Validates the channel's name, TLP ceiling, topics and filters. The error names the first setting that is
     /// wrong.
+    ///
+    /// A channel is one `[[notify]]` section: a mail or webhook destination, and the kinds of event (topics) that
+    /// it gets. Its ceiling is the strictest label whose content it may carry.
     pub(crate) fn validate_subscriptions(&self) -> Result<(), ConfigError> {
         let is_plain = self.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
         let is_valid_name = is_plain && (1..=NAME_BYTES_MAX).contains(&self.name.len());
@@ -227,12 +230,14 @@ impl ChannelConfig {
         )?;
         self.require_valid_setting(!self.subscribe.is_empty(), "subscribe", "name at least one topic")?;
 
-        // Early warnings and digests leave the organisation, so stricter rules apply to their channels.
+        // Early warnings go to EU bodies, and digests to the organisations that the hub serves. Both leave our own
+        // organisation, so stricter rules apply to their channels.
         if self.sends_early_warnings() {
             self.validate_early_warnings()?;
         }
         self.validate_digests()?;
 
+        // Last come the filters. A misspelt sector would otherwise silently match no alert.
         if let Some(sector) = self.sectors.iter().find(|sector| !SECTORS.contains(&sector.as_str())) {
             return Err(self.setting_error("sectors", format!("unknown sector `{sector}`; use {}", SECTORS.join(", "))));
         }
@@ -309,7 +314,11 @@ impl ChannelConfig {
         self.require_valid_setting(is_complete, "token_url", "needs `client_id`, `user` and `key_file`")
     }
 
+    /// Checks the settings of a notification channel that posts to a webhook, and returns its parsed URL. Notices
+    /// can be confidential, so the connection must be encrypted or local, and the receiver must be able to
+    /// authenticate them. The error names the first setting that is wrong.
     fn parse_webhook(&self, url: &str) -> Result<Url, ConfigError> {
+        // Refuse the settings for mail, including its OAuth sign-in, which would otherwise be silently ignored.
         let mail_only = "applies to mail only";
         self.require_valid_setting(self.tls.is_none(), "tls", mail_only)?;
         self.require_valid_setting(self.from.is_none(), "from", mail_only)?;
@@ -318,6 +327,7 @@ impl ChannelConfig {
         self.require_valid_setting(self.token_url.is_none(), "token_url", mail_only)?;
         self.validate_oauth()?;
 
+        // Allow plain HTTP only if the request never leaves this machine. Through a proxy, it might.
         let url = Url::parse(url).map_err(|error| self.setting_error("url", format!("invalid URL: {error}")))?;
         let is_local = url.host_str().is_some_and(is_loopback) && self.proxy.is_none();
         let is_protected = url.scheme() == "https" || (url.scheme() == "http" && is_local);
@@ -326,7 +336,8 @@ impl ChannelConfig {
         self.require_valid_setting(is_anonymous, "url", "must not contain a user or password")?;
 
         let missing = format!("missing; generate a signing key with `{KEY_COMMAND}`");
-        // A workflow checks no signature; its URL is the secret.
+        // Require a signing key, except for Microsoft Teams. Its workflows check no signature; the URL is the
+        // secret.
         self.require_valid_setting(
             self.key_file.is_some() || self.format == Some(WebhookFormat::Teams),
             "key_file",

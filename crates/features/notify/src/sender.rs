@@ -108,9 +108,11 @@ async fn deliver_entry(channel: &Channel, transport: &Transport, entry: &mut Out
     let Some(notice) = block_in_place(|| compose_notice(&channel.config, &channel.sources, &entry.item))? else {
         return Ok(());
     };
+
+    // What leaves the organisation must wait while the hub has stopped sharing, as in an emergency stop.
     check_may_send(channel, &entry.item)?;
 
-    // A digest goes to the constituent's own address, in place of the channel's recipients.
+    // A notice for one organisation has its own address, which replaces the channel's recipients.
     let recipients = match &notice.to {
         Some(address) => vec![address.clone()],
         None => transport.recipients(),
@@ -136,6 +138,7 @@ async fn deliver_entry(channel: &Channel, transport: &Transport, entry: &mut Out
         }
     }
 
+    // If this is an early warning for EU bodies, record it as delivered once any recipient has it.
     if !entry.accepted.is_empty() {
         record_early_warning(channel, &notice)?;
     }

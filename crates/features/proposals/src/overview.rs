@@ -44,8 +44,9 @@ pub(crate) struct CertificateExpiry {
 }
 
 impl ProposalOverview {
-    /// Summarises the open requests and proposals. `import_error` is why a fully signed roster could not be
-    /// imported.
+    /// Summarises which changes to the roster, the signed list of member hubs, are waiting and for whom. A change
+    /// takes effect once enough officers have signed it. `parts` has the requests, proposals and signatures
+    /// collected so far. `import_error` is why a fully signed roster could not be imported.
     pub(crate) fn new(
         parts: &OpenParts,
         roster: &VerifiedRoster,
@@ -57,9 +58,13 @@ impl ProposalOverview {
         if let Some(error) = import_error {
             warnings.push(error.to_owned());
         }
+
+        // Each officer can sign only one proposal, so with several, none may get enough signatures.
         if parts.proposals.len() > 1 {
             warnings.push(RIVALS.to_owned());
         }
+
+        // Without a connection, officers at other hubs cannot see what waits here.
         if is_isolated {
             warnings.push(ISOLATED.to_owned());
         }

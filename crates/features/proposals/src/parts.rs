@@ -84,6 +84,7 @@ impl OpenParts {
     fn verify_and_add(&mut self, part: &PacketPart, verifier: &PartVerifier) -> Result<(), Refusal> {
         let bytes = part.bytes.as_slice();
         match part.kind {
+            // An officer has approved or rejected a request.
             PartKind::DECISION => {
                 let body = verifier.verify_decision(bytes)?;
 
@@ -92,16 +93,22 @@ impl OpenParts {
                 let key = (body.role.clone(), body.request, is_rejection);
                 insert_if_newer(&mut self.decisions, key, body.issued, body, part);
             }
+
+            // A new hub asks to join.
             PartKind::JOIN_REQUEST => {
                 let request = verifier.verify_join_request(bytes)?;
                 insert_if_newer(&mut self.requests, request.digest, request.created, request, part);
             }
+
+            // A member asks to have new keys listed. Only its latest request is kept.
             PartKind::RENEWAL => {
                 // A renewal without new keys needs no officer, and is dropped.
                 if let Some((hub, request)) = verifier.verify_renewal(bytes)? {
                     insert_if_newer(&mut self.renewals, hub, request.created, request, part);
                 }
             }
+
+            // A draft of the next member list. The officers' signatures arrive as separate parts.
             PartKind::PROPOSAL => {
                 let body = verifier.chain.check_unsigned(bytes, verifier.now)?;
                 insert_if_newer(&mut self.proposals, roster_digest(bytes), body.issued, body, part);

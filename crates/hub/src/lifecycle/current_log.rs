@@ -19,6 +19,9 @@ const LOOK_PERIOD: Duration = Duration::from_millis(500);
 
 /// Finds out from peers which log the roster (the signed member list) names for this hub, and stores that log's
 /// manifest for the next start. Retries until a peer answers. The log must not be open.
+///
+/// A hub restored from old files may have started a newer log since. The manifest is the record that identifies a
+/// log and its keys. It is also the log's first entry (leaf), so peers have a copy.
 pub async fn discover_from_peers(
     data_dir: &DataDir,
     membership: &Membership,
@@ -29,7 +32,8 @@ pub async fn discover_from_peers(
         for peer in network.peers() {
             let Some(log) = fetch_listed_log(membership, network, peer.hub, clock).await else { continue };
 
-            // The manifest on this disk may be the right one already.
+            // The manifest on this disk may be the right one already. Only note that the log has begun, so that the
+            // hub does not start it afresh.
             let stored_manifest = data_dir.load_manifest()?;
             if LogManifest::log_id(&stored_manifest) == log {
                 return data_dir.mark_log_begun(&stored_manifest.value().origin);
@@ -42,6 +46,7 @@ pub async fn discover_from_peers(
             }
         }
 
+        // No connected peer could help. Wait, and ask again.
         tokio::time::sleep(LOOK_PERIOD).await;
     }
 }

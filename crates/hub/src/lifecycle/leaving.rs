@@ -143,8 +143,11 @@ fn destroy_received_objects(
 ) -> Result<DestructionStatus, LeavingError> {
     let at = lifecycle.log.now();
     let are_holds_stated = lifecycle.store.cursors.cursor(STATED)?.is_some();
+
+    // The legal reason for each object that must be kept.
     let grounds = collect_hold_grounds(lifecycle, leaving)?;
 
+    // The store visits each received object, and the closure decides what happens to it.
     let mut destruction = DestructionStatus::Complete;
     lifecycle.store.destroy_foreign_objects(&lifecycle.me, |record, leaf| {
         let hold = grounds.get(&record.object.uuid);
@@ -156,6 +159,7 @@ fn destroy_received_objects(
             }
         }
 
+        // Keep it if it has a hold, and else destroy it. The statement names it by its entry in its owner's log.
         let target = LeafRef { log: record.object.log, index: record.object.index, leaf };
         build_disposition(target, hold, at)
     })?;

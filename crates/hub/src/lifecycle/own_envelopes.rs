@@ -114,17 +114,23 @@ async fn recover_pending_range(
 }
 
 /// Tries once to recover the envelope of each of `leaves`, and stores which of them are left for the next attempt.
+///
+/// After a restore, the hub has its log entries (leaves) back, but not their encrypted content (envelopes), which
+/// other hubs may have kept. `queried_hubs` are those that have been asked so far.
 async fn recover_range(
     lifecycle: &Arc<LifecycleService>,
     leaves: Range<u64>,
     queried_hubs: &BTreeSet<HubId>,
 ) -> Result<(), StoreError> {
     let (recovered, missing) = recover_envelopes(lifecycle, &leaves).await?;
+
+    // Have the database rows that derive from these entries rebuilt in the background.
     cresset_tasks::block_in_place(|| {
         rebuild_queue::enqueue_own_leaves(&lifecycle.log, &lifecycle.log.id, leaves.clone())
     })?;
 
-    // Missing envelopes stay pending until every active hub has been asked.
+    // If an active hub has not been asked yet, the next attempt starts at the first missing envelope. Otherwise the
+    // search is over.
     let others_may_have_it = has_unasked_hub(lifecycle, queried_hubs);
     let next = match missing.first() {
         Some(index) if others_may_have_it => index.0,
@@ -148,6 +154,9 @@ fn has_unasked_hub(lifecycle: &LifecycleService, queried_hubs: &BTreeSet<HubId>)
 
 /// Tries to recover the envelope (encrypted content) of each log entry in `leaves`. Returns how many are back, and
 /// which are missing.
+///
+/// After a restore from backup, this hub's log names objects whose content it no longer has. Other hubs may still
+/// hold copies.
 async fn recover_envelopes(
     lifecycle: &Arc<LifecycleService>,
     leaves: &Range<u64>,
@@ -190,6 +199,7 @@ async fn recover_envelope(
     leaf: Leaf,
     header: EnvelopeHeader,
 ) -> Result<bool, StoreError> {
+    // Nothing to do if the content is here. Otherwise get the encrypted bytes, from a peer if need be.
     if is_fully_stored(lifecycle, index, &header)? {
         return Ok(true);
     }
@@ -197,7 +207,8 @@ async fn recover_envelope(
         return Ok(false);
     }
 
-    // The envelope is opened and stored by the same code as one from another hub.
+    // Decrypt and store it with the same code as an envelope from another hub. `Kept` points to the bytes that are
+    // now in the store.
     let body = ReceivedBody::Kept(header.digest(), header.terms().layout().body_bytes());
     let arrival = ArrivalRoute::Stored;
     let received = ReceivedEnvelope { log: lifecycle.log.id, index, leaf, header, body, arrival };

@@ -102,7 +102,10 @@ async fn resume_writer(lifecycle: &LifecycleService) {
 
 /// Recovers this hub's own log from its peers' copies, retrying until the log is complete or has ended. Returns
 /// `false` if another node signs the same log, which an operator must resolve.
+///
+/// After a restore from backup, the local log may be too short. Signing it would create two conflicting histories.
 async fn retry_until_recovered(lifecycle: &Arc<LifecycleService>) -> bool {
+    // Stop trying if an operator has given this log up, and asked for a new one (its next generation).
     while !matches!(lifecycle.log.data_dir.awaits_next_generation(), Ok(true)) {
         match recover_log(lifecycle).await {
             Ok(()) => return true,
@@ -116,10 +119,14 @@ async fn retry_until_recovered(lifecycle: &Arc<LifecycleService>) -> bool {
                 lifecycle.log.state.set_status(LogStatus::SecondNode { size });
                 return false;
             }
+
+            // A peer's copy contradicts ours. Show that in the status, and keep trying.
             Err(PullError::Diverged { hub, size }) => {
                 tracing::error!(%hub, size = size.0, "a peer holds another history of this log; nothing is signed");
                 lifecycle.log.state.set_status(LogStatus::Diverged { hub, size });
             }
+
+            // Anything else, such as too few peers being connected, may pass.
             Err(error) => {
                 tracing::warn!(%error, "this log is not complete yet; trying again");
                 report_progress(lifecycle, Some(error.to_string()));
@@ -297,6 +304,9 @@ fn key_period_start(lifecycle: &LifecycleService, head: &SignedCheckpoint) -> Op
 
 /// Downloads entries (leaves) of this hub's own log from the peer `hub`, until the local log is as long as the
 /// signed checkpoint `head`. Each batch is verified before it is stored.
+///
+/// This is how a hub gets back what it lost in a restore. The peer need not be trusted: the checkpoint is the log's
+/// size and root hash, signed by this hub itself.
 async fn fetch_leaves_from_peer(
     lifecycle: &Arc<LifecycleService>,
     hub: HubId,

@@ -142,7 +142,8 @@ fn describe_lost_statements(lifecycle: &LifecycleService) -> Result<Option<Strin
 
     let mut slots = Vec::new();
     for_each_leaf(lifecycle, |index, leaf| {
-        // Only its opening shows that a private leaf is a time slot. The statements are in its audit part.
+        // A private leaf is only a hash. Its opening, the record behind the hash, shows whether it is a time slot.
+        // The statements are stored separately, as its audit part, so look for slots that lack that.
         if leaf.kind == LeafKind::Private
             && let Some(opening) = logs.opening(log, index)?
             && codec::decode::<SlotShare>(&opening.share, SHARE_BYTES_MAX).is_ok()
@@ -244,9 +245,9 @@ async fn probe_stored_backups(
     Ok(answers.iter().map(Result::is_ok).collect())
 }
 
-/// Fetches one backup from `hub`, decrypts it, and stores the commitment openings that match their leaves.
-///
-/// Returns false if this hub's copy is unusable, so that the caller can try another hub.
+/// Fetches one of our encrypted backups from the peer `hub` after a disk loss, and stores what it contains. A
+/// private log entry (leaf) is only a hash, and the backup has the records behind such hashes, their openings.
+/// Returns `false` if that peer's copy is unusable, so that the caller can try another.
 async fn restore_backup(
     lifecycle: &Arc<LifecycleService>,
     hub: HubId,
@@ -255,13 +256,13 @@ async fn restore_backup(
 ) -> Result<bool, StoreError> {
     let Some(envelope) = fetch_backup(lifecycle, hub, candidate).await else { return Ok(false) };
 
-    // Check that the envelope is the one that the log names.
+    // The peer is not trusted, so check that these are the bytes that our log names.
     let Some((header, body)) = opening_backup::from_stored_bytes(&lifecycle.log, &candidate.header, &envelope) else {
         tracing::warn!(%hub, index = %candidate.index, "a hub sent data that is not the requested backup");
         return Ok(false);
     };
 
-    // Decrypt and parse it.
+    // Decrypt it with the offline recovery key, and parse it. `Search` tries each recipient entry in the header.
     let opened = open_direct(&header, &candidate.leaf, Cursor::new(body), StanzaChoice::Search, recovery_key);
     let (opening, payload) = match opened.and_then(|opened| Ok((opened.opening, opened.payload.into_vec()?))) {
         Ok(opened) => opened,
@@ -279,9 +280,10 @@ async fn restore_backup(
         }
     };
 
-    // Keep only what the log's leaves confirm.
+    // Keep only the openings that hash to their leaves in the log.
     let mut leaves = keep_matching_leaves(lifecycle, backup.leaves);
-    // The opening of the backup's own leaf is in the envelope, not in the payload.
+    // The backup was itself logged by a leaf. That leaf's opening is in the envelope, not in the list, so add it,
+    // with its statements for the auditor.
     let audit = Backup::slot_audit(&payload, &opening);
     leaves.push(BackedUpLeaf { index: candidate.index, opening, audit });
     lifecycle.store.logs.put_backed_up(&lifecycle.log.id, &leaves)?;

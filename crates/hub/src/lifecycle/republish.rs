@@ -72,11 +72,12 @@ fn republish_pending(lifecycle: &LifecycleService) -> Result<usize, StoreError> 
 /// A publish is cut off if its log has ended, or a restored hub decided it under an outdated policy. Its audit
 /// record still says how it was released.
 fn republish_object(lifecycle: &LifecycleService, closed: &ClosedPublish) -> Result<(), RepublishError> {
+    // Load the stored content, and recover the publisher's choices, such as the recipients, from the audit record.
     let view = stored_view::open_from_bytes(lifecycle.publisher.catalog(), &closed.object).map_err(permanent_error)?;
     let original = ReleaseAudit::from_bytes(&closed.audit.audit).map_err(permanent_error)?;
     let parameters = PublishParameters::from_release_audit(&original, Overrides::of_record(&closed.audit.audit));
 
-    // An imported object carries its origin's proof, and is planned from the stored view as it is.
+    // An object imported from another consortium carries its origin's proof, and is sent as it is stored.
     if view.share().origin_proof.is_some() {
         return republish_import(lifecycle, closed, &parameters);
     }
@@ -88,7 +89,8 @@ fn republish_object(lifecycle: &LifecycleService, closed: &ClosedPublish) -> Res
     // The default TLP for unlabelled objects may have changed.
     lifecycle.publisher.policy().current_engine().label(&mut object);
 
-    // Drop the plans that now reach no hub, unless the original reached none either.
+    // Ask policy again which hub gets which part; the answer is a plan. Drop the plans that now reach no hub,
+    // unless the original was also only stored here.
     let parsed = ParsedObject { object, warnings: Vec::new() };
     let mut plans =
         publish::plan_as_marked(&lifecycle.publisher, parsed, &parameters).map_err(classify_publish_error)?;
@@ -101,6 +103,7 @@ fn republish_object(lifecycle: &LifecycleService, closed: &ClosedPublish) -> Res
         carry_over_approval(planned, &original);
     }
 
+    // Log the new decision, and send the object.
     execute_plans(lifecycle, plans, &parameters)
 }
 

@@ -68,12 +68,15 @@ async fn create_next_generation(
     keys: &dyn KeyStore,
     reason: EndReason,
 ) -> Result<NextGeneration, SuccessionError> {
-    // The old log ends at the last tree that no peer contradicts.
+    // The old log ends at the last size and root hash that no peer contradicts.
     let (size, root) = find_last_common_tree(lifecycle).await?;
+
+    // The new log gets the next name (origin), and signing keys for its first key period, number 0.
     let origin = lifecycle.log.origin.next_generation().map_err(|_| SuccessionError::Generations)?;
     let names = log_keys::names_for_period(&origin, 0)?;
     let new_keys = cresset_tasks::block_in_place(|| log_keys::ensure_log_keys(keys, &names))?;
 
+    // The prologue links the new log to the end of the old one.
     let before = PreviousGeneration { log: lifecycle.log.id, origin: lifecycle.log.origin.clone(), size, root, reason };
     let manifest = Canonical::new(LogManifest {
         consortium: lifecycle.log.consortium,
@@ -84,8 +87,10 @@ async fn create_next_generation(
         created: lifecycle.log.now(),
     });
 
+    // The request asks the consortium's officers to put the new log on the member list.
     let request = sign_succession_request(lifecycle, keys, &names, &manifest)?;
 
+    // Keep the manifest. The hub switches to it at a restart, once it is listed.
     lifecycle.log.data_dir.add_next_manifest(&manifest)?;
     Ok(NextGeneration { request: request.to_bytes(), manifest, before })
 }

@@ -29,9 +29,13 @@ const HOUSEKEEPING_PERIOD: Duration = Duration::from_secs(60);
 const EXPIRED_PER_ROUND: usize = 4_096;
 
 /// Starts the loops that run for as long as the node does.
+///
+/// The supervisor `tasks` restarts a loop that fails. For that, `bind_task` pairs a service with its loop function
+/// in a closure that can be called again. The string is the task's name.
 pub(super) fn spawn_loops(tasks: &mut Supervisor, services: &HubServices, config: &HubConfig, peers: NetworkHandle) {
     let HubServices { log, policy, publisher, withdrawals, subjects, sightings, sync, lifecycle, .. } = services;
 
+    // Routine work: deleting expired data, keeping the sharing policy current, and sending delayed publishes.
     let relay_bytes = config.storage.relay_bytes;
     tasks.spawn_restarting("housekeeping", bind_task(log, move |log| run_housekeeping(log, relay_bytes)));
     tasks.spawn_restarting(

@@ -29,6 +29,8 @@ pub(super) async fn fill_own_gaps(
     clock: &Clock,
     own_log: LogId,
 ) -> Result<(), StoreError> {
+    // A database repair may have dropped damaged entries (leaves) of our own log. Start-up reads the policy and the
+    // erasures from that log, so first try to get them back from the copies that peers keep.
     let filler = GapFiller { store, network, consortium: membership.snapshot().consortium() };
     let deadline = Instant::now() + WAIT_MAX;
 
@@ -41,11 +43,13 @@ pub(super) async fn fill_own_gaps(
             tracing::warn!(
                 "no peer has sent the damaged leaves of this hub's log; check the connections, or restore a backup"
             );
-            // The hub can start with gaps, as long as the history of its policy is readable.
+            // The hub can start with gaps, as long as the history of its policy is readable. Load it only to check
+            // that.
             history::load_changes(store, &own_log)?;
             return Ok(());
         }
 
+        // A peer with a newer member list (roster) sends no leaves until we have that list too, so fetch it.
         catch_up_with_rosters(network, membership, clock, deadline).await;
         tokio::time::sleep(RETRY_PERIOD).await;
     }

@@ -59,34 +59,39 @@ impl HubServices {
     /// The order matters: the disk may have been restored from a backup, so whatever was withdrawn, erased or revoked
     /// since then is applied again before anything is served or signed.
     pub async fn start(config: &HubConfig, dependencies: HubDependencies) -> Result<Self, StartError> {
+        // Check the cryptographic primitives, and get access to the keys.
         self_test()?;
         let keys = dependencies.keys.clone();
         let data_dir = DataDir::from_backend(&dependencies.backend, config);
         let shared_keys = StandbyKeySync::restore(&dependencies.backend, config)?;
         if config.former_keys.is_some() {
-            // What the former token wrapped is rewrapped under the new one. Signing keys change through the roster.
+            // The hub is moving to another HSM token. Encrypt (wrap) its stored secrets under the new one. Signing
+            // keys change separately, through the roster.
             ensure_wrapping_key(&*keys, &wrapping_key_name()?)?;
             data_dir.rewrap_all_files(&*keys)?;
         }
 
-        // The roster decides which generation of the log is opened.
+        // Open the store. If the roster (the signed member list) names a newer log for this hub, switch to that
+        // first.
         let mut credentials = HubCredentials::read(data_dir.clone(), &*keys, &dependencies.clock)?;
         let snapshot = credentials.membership.snapshot();
         succession::adopt_listed_generation(&credentials.data_dir, &snapshot.roster, &credentials.me)?;
         let manifest = credentials.data_dir.load_manifest()?;
         let store = store::open(config, &dependencies.backend, &*keys, snapshot.consortium(), &manifest)?;
 
-        // Replay the journal, which has the restrictions that a restored database may lack.
+        // Replay the journal, a separate record of withdrawals and operator actions that survives a restore.
         let accounts_folder = dependencies.backend.national_directory(config);
         let was_restored =
             replay::attach_journal(config, &data_dir, &accounts_folder, &store, &*keys, &dependencies.clock)?;
         if was_restored {
+            // A restored queue of delayed publishes may hold some that were cancelled since.
             queue::stop_restored_holds(&store)?;
             // The journal may have restored blocks and revocations.
             credentials = HubCredentials::read(data_dir, &*keys, &dependencies.clock)?;
         }
         policy::reinstate_bundles(&store)?;
 
+        // Connect to the peers. `server` refuses their requests until it is attached below.
         let server = Arc::new(StoreServer::default());
         let network = credentials.start_network(config, &keys, &dependencies.clock, server.clone())?;
         // From here on, an error must free the ports for the next attempt.
@@ -113,6 +118,8 @@ impl HubServices {
         let key_check = services.spawn_essential_tasks(&mut tasks, config, channels, network.events)?;
         background::spawn_loops(&mut tasks, &services, config, peers);
         background::spawn_jobs(&mut tasks, &services, unapplied);
+
+        // Keep a copy of the software keys for a standby process that may have to take over.
         if let Some(shared_keys) = shared_keys {
             shared_keys.store_snapshot_if_changed(log.now())?;
             let clock = log.clock.clone();
@@ -122,11 +129,15 @@ impl HubServices {
 
         // Wait briefly, so that even the first response can report unreadable objects.
         let _ = tokio::time::timeout(KEY_CHECK_WAIT, key_check).await;
+
+        // Give peers a limited time to report what was withdrawn while this hub was down.
         catch_up::wait_for_withdrawals(&services.sync, Duration::from_secs(config.withdrawal.start_wait)).await;
         Ok(Self { accounts_folder, tasks, ..services })
     }
 
     /// Starts the tasks whose end stops the node. Returns a receiver that completes when the data keys are checked.
+    ///
+    /// Unlike other background loops, these are not restarted after a failure.
     fn spawn_essential_tasks(
         &self,
         tasks: &mut Supervisor,
@@ -137,16 +148,23 @@ impl HubServices {
         let TaskChannels { writer_events, seen_notes, status } = channels;
         let sync = &self.sync;
 
+        // Copy the other hubs' logs, while the lanes fetch the content of their entries. `noteworthy` tells the
+        // heartbeat below that one of those logs has news.
         let (noteworthy, changes) = mpsc::channel(1);
         let lanes = FetchLanes::start(sync, status.clone(), tasks);
         let replicating = ReplicationTask::resume(sync.clone(), lanes, noteworthy, status)?;
         tasks.spawn_essential("replication", replicating.run(network_events, seen_notes));
+
+        // Tell the peers whenever our own log has been signed.
         tasks.spawn_essential(
             "announcements",
             announce::handle_writer_events(sync.clone(), writer_events, self.sign_us.clone()),
         );
+
+        // Write the periodic log entries that confirm the other logs and record our receipts.
         tasks.spawn_essential("heartbeat", HeartbeatWriter::new(sync.clone()).run(changes));
 
+        // Watch for stored objects whose encryption key (data key) has been lost.
         let (keys_checked, key_check) = oneshot::channel();
         tasks.spawn_essential(
             "data key check",

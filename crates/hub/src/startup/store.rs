@@ -31,8 +31,11 @@ pub(super) fn open(
     let wrapping = wrapping_key_name()?;
 
     let store = match backend {
+        // A single node has its own database. With PostgreSQL, the process that holds the lease writes.
         StorageBackend::Embedded => Store::create(&path, &StoreOptions::default())?,
         StorageBackend::Writer(lease) => Store::create_postgres(lease, &path)?,
+
+        // A replica cannot write, so it skips the set-up below.
         StorageBackend::Replica(replica) => {
             let store = Store::open_replica(replica, &path)?;
             store.attach_data_keys(store.open_data_keys(&key_dir, keys, &wrapping)?);
@@ -40,7 +43,7 @@ pub(super) fn open(
         }
     };
 
-    // Binding fails for a database that belongs to another hub.
+    // Record whose database this is, which fails if it belongs to another hub, and register our log in it.
     let log = LogManifest::log_id(manifest);
     store.bind(&StoreIdentity { consortium, hub: manifest.value().hub, log })?;
     store.logs.register_log(&log, manifest.value().origin.as_str(), manifest.bytes())?;

@@ -66,6 +66,9 @@ struct PublisherDependencies {
 }
 
 /// Builds all services, each from those that it depends on.
+///
+/// This only connects them at start-up; nothing runs yet. Also returns the channel ends that the background tasks
+/// will need. `manifest` identifies this hub's log.
 pub(super) fn build_services(
     config: &HubConfig,
     dependencies: HubDependencies,
@@ -75,6 +78,8 @@ pub(super) fn build_services(
     peers: NetworkHandle,
 ) -> Result<(HubServices, TaskChannels), StartError> {
     let HubDependencies { backend, keys, clock, formats, detectors, checks, drafts } = dependencies;
+
+    // A lasting secret, from which the publisher derives its keys for pseudonyms and digests.
     let secret = credentials.data_dir.load_or_create_pseudonym_key(&*keys)?;
 
     // The hub's own log, and the publisher that writes to it.
@@ -85,7 +90,8 @@ pub(super) fn build_services(
     let catalog = publisher.catalog().clone();
     let review = publisher.review().clone();
 
-    // The services that publish, withdraw or erase through the publisher.
+    // The services that publish, withdraw or erase through the publisher. The ledger of erasures lives in the fence
+    // directory, which a restore from backup does not touch.
     let ledger = Arc::new(ErasureLedger::open(backend.fence_directory(config), backend.lease().is_some())?);
     let withdrawals = Arc::new(Withdrawals::new(publisher.clone(), review.clone(), config.withdrawal.destroy_after));
     let sites = Arc::new(SiteDeclarationService::new(publisher.clone()));
@@ -127,6 +133,9 @@ pub(super) fn build_services(
 }
 
 /// Builds this hub's own log. Its writer starts paused, and sends its events to `events`.
+///
+/// The log is the signed, append-only record of what the hub shares, and `manifest` identifies it. The result
+/// bundles its writer with the state that the services share. Nothing is signed until start-up resumes the writer.
 fn build_local_log(
     config: &HubConfig,
     credentials: HubCredentials,
@@ -151,6 +160,8 @@ fn build_local_log(
         membership,
         audiences: AudienceKeyManager::default(),
         state: LogState::default(),
+
+        // If the hub had begun to leave the consortium, it carries on after a restart.
         leaving: DepartureState::resume(data_dir.load_leave_decision()?),
         data_dir,
         outbox: Notify::new(),
@@ -159,6 +170,9 @@ fn build_local_log(
 }
 
 /// Builds the publisher with the policy, the catalog and the review queue that it uses.
+///
+/// The publisher is the service that sends documents to other hubs. Policy decides who may get what, the catalog
+/// indexes the stored objects, and the review queue holds what a person must decide.
 fn build_publisher(
     config: &HubConfig,
     log: &Arc<LocalLog>,
@@ -170,16 +184,21 @@ fn build_publisher(
     let me = log.me;
     let store = &log.store;
 
+    // This keeps a new hub from sharing until a majority of the hubs has confirmed its member list.
     let first_contact = FirstContactCheck::new(log.membership.clone(), network.clone());
     let policy = Arc::new(PolicyService::open(log.clone(), config.policy.second_person)?);
     let catalog = Arc::new(Catalog::new(me, store.clone(), formats));
     let review =
         Arc::new(ReviewQueue { me, store: store.clone(), log: log.clone(), config: config.review.clone(), drafts });
+
+    // Known harmless values, which are kept out of block lists.
     let benign = BenignValueService::open(log.clone(), catalog.clone(), checks.lists().clone(), &config.policy)?;
 
     // These keys derive from the hub's stored secret, so that pseudonyms and digests stay the same after a restart.
     let detectors = Detectors { pseudonyms: Some(PseudonymKey::new(secret.secret_bytes())), ..detectors };
     let key = SuppressionKey::derive(secret.secret_bytes());
+
+    // Suppressions are keyed hashes of erased values, with which the hub refuses them if they come again.
     let suppressions = SuppressionService::new(log.clone(), catalog.clone(), key, &config.fence_dir());
 
     Ok(Arc::new(Publisher::new(PublisherParts {

@@ -27,6 +27,9 @@ use crate::membership::Membership;
 use crate::policy;
 
 /// Builds the writer of this hub's log with the keys that the roster lists for it. It stays paused until [`start`].
+///
+/// The writer appends entries to the log and signs it. Peers accept only the keys in the roster, the signed member
+/// list, so this fails if the roster lacks the log, or has no current keys for a log that is still open.
 #[allow(clippy::too_many_arguments, reason = "one call, at start")]
 pub(super) fn build_paused_writer(
     config: &HubConfig,
@@ -50,15 +53,20 @@ pub(super) fn build_paused_writer(
     let writer_config = LogWriterConfig {
         log,
         origin,
+
+        // A read-only replica never signs.
         keys: if store.is_read_only() { Vec::new() } else { log_keys::find_signing_periods(&*keys, listed)? },
         active_hubs: snapshot.active_hubs().len(),
         pace: build_writer_timing(config),
+
+        // The fence records each signing outside the database, so that a restore to an older state is noticed.
         fence_dir: config.fence_dir(),
         clock,
     };
 
+    // Pass the writer's events to the task that announces new signatures to peers.
     let forward = Box::new(move |event| {
-        // The announcer only stops when the node does.
+        // Sending fails only if that task has ended, which means that the node is stopping.
         let _ = events.blocking_send(event);
     });
     Ok(LogWriter::paused(store.clone(), keys, writer_config, forward))
@@ -151,6 +159,9 @@ fn append_first_leaves(lifecycle: &LifecycleService, manifest: &Canonical<LogMan
 }
 
 /// Returns the public contents (shares) of the entries with which every new log begins, in their order.
+///
+/// They tell peers and auditors whose log this is, which earlier log it continues, and under which rules and member
+/// list (roster) it starts.
 fn build_first_shares(lifecycle: &LifecycleService, manifest: &Canonical<LogManifest>) -> Vec<PublicShare> {
     let suite = Suite::Hybrid2026;
     let roster = lifecycle.membership.snapshot().roster.clone();

@@ -44,6 +44,7 @@ impl DataSubjectService {
     /// The value is personal data, such as an address. A request with a replacement is a correction. Suppressing a
     /// value keeps it from entering the hub again.
     pub fn erase(&self, request: &SubjectEraseRequest, user: u32) -> Result<ErasureReport, ServiceError> {
+        // Validate the whole request first. `rest` says what becomes of the remainder of each affected object.
         let needle = SubjectValueMatcher::new(&request.value)?;
         request.rest.check(&needle)?;
         check_reason(&request.reason, &needle)?;
@@ -51,12 +52,13 @@ impl DataSubjectService {
 
         let is_correction = matches!(request.rest, RemainderAction::Replace(_));
         if !is_correction {
-            // Suppress the value first, so that its source cannot send it again during the erasure.
+            // Suppress the value first, so that its source cannot send it again during the erasure. `true` marks it
+            // as erased, and `false` below as only corrected.
             let _intake = self.intake.lock();
             self.publisher.suppressions().suppress_value(&request.value, true)?;
         }
 
-        // Erase it from what the operator has selected.
+        // Erase it from what the operator has selected: items such as queued documents, then stored objects.
         let mut report = ErasureReport::default();
         self.erase_items(&request.items, &needle, &mut report)?;
         for uuid in objects {
@@ -64,6 +66,7 @@ impl DataSubjectService {
         }
 
         if !is_correction {
+            // The selection came from an earlier search, so also cover what has arrived since then.
             self.erase_arrivals_since_search(&request.value)?;
         } else if report.objects.iter().any(|object| object.withdrawn) {
             // A wrong value is suppressed only once a correction has succeeded.
@@ -86,12 +89,14 @@ impl DataSubjectService {
             return Ok(());
         }
 
-        // The search erases each item for which the visitor returns true.
+        // Search again. The search erases each item for which this closure returns `true`.
         let chosen: BTreeSet<_> = items.iter().map(SubjectDataItem::key).collect();
         self.search_items(needle, &mut |item| {
             if !chosen.contains(&item.key()) {
                 return Ok(false);
             }
+
+            // A legal hold is a duty to keep the data, and overrides the request.
             if self.is_under_legal_hold(&item)? {
                 report.held_items.push(item);
                 return Ok(false);
@@ -118,6 +123,9 @@ impl DataSubjectService {
 
     /// Erases or corrects the value in one object. Own versions are withdrawn and destroyed, after the rest is
     /// republished if the request asks for that. Received copies are redacted or destroyed.
+    ///
+    /// This serves a person's request about their data, which `needle` finds. Our own versions are signed as a
+    /// whole, so the value cannot be cut out of them. The result reports what was done, and any obstacle.
     fn erase_value_from_object(
         &self,
         uuid: &ObjectUuid,
@@ -137,9 +145,11 @@ impl DataSubjectService {
             hits.into_iter().map(|hit| hit.record).partition(|record| record.origin == publisher.me());
 
         if let Some(newest) = own.iter().map(|record| record.object.version).max() {
-            // Republish before withdrawing, so that the rest is never lost and no MISP server permanently deletes the event in
-            // between.
+            // If the version that readers get has the value, publish a clean one. Do that before withdrawing, so
+            // that the rest is never lost and no MISP server permanently deletes the event in between.
             if is_served && let Err(error) = self.republish(uuid, needle, &request.rest, user, &mut erased) {
+                // `Invalid` means that this object cannot be republished, which is reported. Other errors end the
+                // request.
                 if error.kind != ErrorKind::Invalid {
                     return Err(error);
                 }
@@ -151,6 +161,7 @@ impl DataSubjectService {
                 }
             }
 
+            // Tell the other hubs to drop the affected versions, and destroy our own copies.
             self.withdraw_own_versions(uuid, newest, &request.reason, user)?;
             erased.withdrawn = true;
             self.destroy_own_versions(uuid, newest, &mut erased)?;
@@ -278,6 +289,9 @@ impl DataSubjectService {
     }
 
     /// Builds a document from the current version of an own object, with the value erased by `method`.
+    ///
+    /// When a person's data (`needle`) must go, this document can be published as the next version, so that the
+    /// rest of the object survives. Nothing is published here. An error tells the operator why that is impossible.
     fn build_revision_without_value(
         &self,
         uuid: &ObjectUuid,
@@ -289,6 +303,7 @@ impl DataSubjectService {
             return Err(ServiceError::usage_error("it came by transfer, and only its origin can publish it again"));
         }
 
+        // Open the stored content (the view), and work out how each of its parts (units) must change.
         let (_, view) =
             publisher.open_local_version(uuid)?.ok_or_else(|| ServiceError::usage_error("it is withdrawn"))?;
         let view = view.ok_or_else(|| ServiceError::usage_error("only a part of it was recovered after a restore"))?;
@@ -297,6 +312,7 @@ impl DataSubjectService {
         // The view may be large, and the revision loads the object again.
         drop(view);
 
+        // Apply the edits, then search the result once more, so that the value is never published again.
         let revised = revision::prepare_revision(publisher, uuid, |_, unit| eraser.plan_unit_edit(unit))?;
         if needle.is_in_document(&revised.document) {
             return Err(ServiceError::usage_error("the value is in a part of the object that this hub cannot edit"));

@@ -66,6 +66,9 @@ impl MatchingVersion {
 impl DataSubjectService {
     /// Searches the stored objects for a data subject's value, for a few seconds. If the result has `next`,
     /// the caller continues there. The last step also searches everything that is not an object.
+    ///
+    /// A data subject is a person who asks what the hub holds about them, such as their mail address. The index
+    /// does not cover free text, so every object must be read, which can take many calls.
     pub fn search_for_value(&self, request: &SubjectFindRequest) -> Result<SubjectSearchResults, ServiceError> {
         let needle = SubjectValueMatcher::new(&request.value)?;
         let store = self.publisher.store();
@@ -78,14 +81,19 @@ impl DataSubjectService {
                 ObjectUuid::parse_hyphenated(from).map_err(|_| ServiceError::usage_error("invalid position"))?
             }
             None => {
-                // An erasure that follows also has to cover what arrives from now on.
+                // This is the first step. Note the current end of the change feed, because an erasure that follows
+                // also has to cover what arrives from now on.
                 self.searches.insert(self.search_value_digest(&request.value), self.publisher.catalog().feed_head()?);
+
+                // Count the objects for the progress display, and start at the lowest UUID.
                 findings.total = Some(store.objects.object_count(usize::MAX)?);
                 ObjectUuid([0; 16])
             }
         };
 
         self.search_objects(&from, &needle, &request.rest, started, &mut findings)?;
+
+        // Add who has read the matching objects, according to the access log.
         self.add_readers(&mut findings.objects)?;
         if findings.next.is_none() {
             self.search_other_data(&needle, &mut findings)?;
@@ -105,7 +113,8 @@ impl DataSubjectService {
         started: Instant,
         findings: &mut SubjectSearchResults,
     ) -> Result<(), ServiceError> {
-        // Records are sorted by UUID. All copies of an object are searched at its first record.
+        // There is a record for each stored version, sorted by UUID. All versions of an object are searched at its
+        // first record, and the others are only counted.
         let mut last_uuid = None;
         for record in self.publisher.store().objects.objects_from(from) {
             let uuid = record?.object.uuid;
@@ -185,6 +194,9 @@ impl DataSubjectService {
 
     /// Reports on the matching copies of one object: where the value is, who got it, and what an erasure would do.
     /// `None` if `hits` is empty.
+    ///
+    /// An operator reads this before erasing a person's data (`needle`). `rest` is what they intend to do with the
+    /// remainder of the object. Nothing is changed here.
     fn describe_match(
         &self,
         hits: &[MatchingVersion],
@@ -210,6 +222,8 @@ impl DataSubjectService {
             legal_hold: self.withdrawals.legal_hold(&uuid)?.map(|hold| hold.ground),
             ..SubjectObjectMatch::default()
         };
+
+        // Objects that were made from this one may be affected too.
         found.derived = self.list_derived_objects(&uuid, &own_hits)?;
 
         // Name the hubs and the local accounts that got it.
@@ -266,6 +280,7 @@ impl DataSubjectService {
 
         let mut hubs = BTreeSet::new();
         for hit in own_hits {
+            // The release record says which hub got which unit of this version.
             let first_release = match ReleaseRecord::read(publisher, &hit.record.object)? {
                 Some(release) if !is_imported => release,
                 // Without the record of who got which unit, name too many rather than too few.
@@ -275,7 +290,7 @@ impl DataSubjectService {
                 }
             };
 
-            // Add those that got it at first, and those that were sent it later as history.
+            // Add the hubs that got it on publication, and those that were later sent it with other past objects.
             hit.add_recipients(&first_release, &mut hubs);
             for release in ReleaseRecord::read_history_releases(publisher, &hit.record)? {
                 hit.add_recipients(&release, &mut hubs);

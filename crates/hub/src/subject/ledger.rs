@@ -44,6 +44,9 @@ impl DataSubjectService {
     }
 
     /// Repeats the erasure of a version. Returns `false` if it must be retried, because it is missing or under a legal hold.
+    ///
+    /// Restoring a backup can bring back personal data that was erased from another hub's object. Such erasures are
+    /// therefore listed outside the database, and applied again. A legal hold is a duty to keep the object.
     fn repeat_erasure(&self, object: &ObjectRef) -> Result<bool, ServiceError> {
         let load_record = || {
             let records = self.publisher.store().catalog.object_records(&object.uuid)?;
@@ -51,22 +54,29 @@ impl DataSubjectService {
         };
 
         let Some(record) = load_record()? else { return Ok(false) };
+
+        // Without its encryption key, the content is destroyed already. At most its record needs tidying up.
         if record.data_key.is_none() {
             self.drop_if_fuller_copy_exists(&record)?;
             return Ok(true);
         }
 
+        // Remove all values that this hub remembers as erased, then look at the record again.
         let outcome = self.redact_or_destroy_copy(
             object,
             &self.publisher.suppressions().erased_values(),
             ErasureTrigger::Automatic,
         )?;
         Ok(match (outcome, load_record()?) {
+            // The copy had to go as a whole, which a legal hold may have prevented.
             (Some(CopyErasureOutcome::Whole(destruction)), _) => destruction == DestructionOutcome::Destroyed,
-            // The hub no longer knows the value, or never did: releases before the suppression list kept nothing of it.
+            // Nothing was found, yet the copy was never redacted. The hub no longer knows the value, or never did,
+            // because older releases kept nothing of it. So destroy the whole copy.
             (None, Some(record)) if !is_redacted_here(&record) => {
                 self.destroy_copy(&record)? == DestructionOutcome::Destroyed
             }
+
+            // It was redacted, now or earlier, or it is gone.
             _ => true,
         })
     }

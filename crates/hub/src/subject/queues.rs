@@ -47,7 +47,8 @@ fn search_and_redact_held_publishes(
             continue;
         }
 
-        // An approved publish cannot be redacted and requeued, because the approval covers the exact document.
+        // Try to make a copy without the value (`rest`), to queue in its place. Not for a refused publish, nor for
+        // an approved one, because the approval covers the exact document.
         let can_requeue = held.refused.is_none() && held.approvers.is_empty();
         let mut rest = None;
         if let Some((plan, document)) = queue::load_plan_and_document(publisher, number)?
@@ -57,9 +58,11 @@ fn search_and_redact_held_publishes(
                 .map(|redacted| (plan, redacted));
         }
 
+        // Show the match to the caller, saying whether the rest would survive. So far nothing has changed.
         let item = SubjectDataItem::new("publish on hold", number.0, held.objects.first().map(|(uuid, _)| uuid));
         if visit(item.with_rest_kept(rest.is_some()))? {
-            // Requeue the redacted document first, so that a failure loses nothing. The suppression list blocks the original.
+            // Queue the redacted document before cancelling, so that a failure loses nothing. The original cannot
+            // go out meanwhile, because the hub refuses erased values.
             if let Some((plan, redacted)) = rest {
                 requeue::replace_held_document(publisher, &held, &plan, redacted)?;
             }
@@ -82,13 +85,16 @@ fn search_and_redact_review_cases(
     for (number, case) in review::load_cases(publisher.review())? {
         // Other hubs' objects under review are stored like any object, so the main search covers them.
         let ReviewQueueCase::Own(case) = case else { continue };
+
+        // The value may be in the waiting document, or only in the title of the case.
         let document = ignore_unreadable(store.queues.document(Queue::Review, number))?
             .filter(|document| needle.is_in_document(document));
         if document.is_none() && !needle.is_in_text(&case.title) {
             continue;
         }
 
-        // If the version is already stored, the erasure request decides whether its remainder is republished.
+        // Try to make a copy without the value (`rest`). Skip that if the version is already stored as an object:
+        // the erasure request then decides whether its remainder is republished.
         let versions = own_versions(publisher.catalog(), &case.uuid)?;
         let is_stored = versions.iter().any(|record| record.object.version >= case.version);
         let rest = match document {
@@ -98,6 +104,7 @@ fn search_and_redact_review_cases(
             _ => None,
         };
 
+        // Show the match to the caller, saying whether the rest would survive. So far nothing has changed.
         let item = SubjectDataItem::new("review case", number.0, Some(&case.uuid));
         let is_selected = visit(item.with_rest_kept(rest.is_some()))?;
         if !is_selected {

@@ -43,13 +43,17 @@ pub(super) enum ErasureTrigger {
 
 impl DataSubjectService {
     /// Removes a value from a received copy, or else destroys the copy. `None` if the copy lacks the value or is unreadable.
+    ///
+    /// This erases a person's data (`needle`) from another hub's object, at this hub only. `trigger` says whether
+    /// an operator asked for it, or the hub itself found a value that was erased before.
     pub(super) fn redact_or_destroy_copy(
         &self,
         object: &ObjectRef,
         needle: &SubjectValueMatcher,
         trigger: ErasureTrigger,
     ) -> Result<Option<CopyErasureOutcome>, ServiceError> {
-        // One erasure at a time. The flag under the lock says that the last one stopped halfway.
+        // One erasure at a time. The flag under the lock says that the last one stopped halfway, so finish that
+        // first.
         let mut is_unfinished = self.ledger.erasing.lock();
         let catalog = self.publisher.catalog();
         self.finish_interrupted_replacement(&mut is_unfinished)?;
@@ -60,15 +64,18 @@ impl DataSubjectService {
         let Some(view) = catalog.open_if_readable(object)?.filter(is_hit) else { return Ok(None) };
         let rest = self.build_redacted_copy(&record, &view, needle)?;
 
-        // The ledger repeats an erasure after a restore or a legal hold. A new arrival needs no entry otherwise,
-        // because it is screened again after a restore.
+        // Note it in the ledger, the list of erasures to repeat after a restore, or when a duty to keep the object
+        // (legal hold) ends. An automatic erasure needs no entry otherwise: arrivals are screened again after a
+        // restore.
         if trigger == ErasureTrigger::Operator || self.withdrawals.legal_hold(&object.uuid)?.is_some() {
             self.ledger.add(*object).map_err(ServiceError::internal)?;
         }
 
+        // If no redacted version could be built, the whole copy goes.
         let Some(rest) = rest else { return self.erase_whole(record).map(Some) };
 
-        // No peer can resend the redacted copy, so it is stashed before the original is destroyed.
+        // No peer can resend the redacted copy, so save it aside before the original is destroyed. If either step
+        // fails, the flag stays set for the next call.
         *is_unfinished = true;
         self.stash_redacted_copy(&record, &rest)?;
         let outcome = self.replace_with_redacted_copy(&record, &rest)?;

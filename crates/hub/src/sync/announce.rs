@@ -14,6 +14,9 @@ use crate::log::relay::may_gossip;
 use crate::log::status::LogStatus;
 
 /// Handles the events of the log writer: announces what it has signed, and reports why it cannot sign.
+///
+/// The writer appends to this hub's log and signs it, but does no networking. It must never sign two different
+/// histories, so it stops when in doubt. `sign_us` receives the time that signing took, for the metrics.
 pub(crate) async fn handle_writer_events(
     sync: Arc<Replicator>,
     mut events: mpsc::Receiver<WriterEvent>,
@@ -21,9 +24,11 @@ pub(crate) async fn handle_writer_events(
 ) {
     while let Some(event) = events.recv().await {
         match event {
+            // A batch of entries has been signed: tell the peers.
             WriterEvent::FlushSigned(flush) => announce_flush(&sync, flush, &sign_us).await,
 
-            // Before it signs anything, the writer compares its log with the peers' copies.
+            // Before it signs anything, the writer has its log compared with the peers' copies. Either that check
+            // (the gate) passes, or a peer has more, and the recovery task is woken.
             WriterEvent::AskPeers => sync.log.state.heads_wanted.notify_one(),
             WriterEvent::GateOpened(opening) => {
                 sync.log.state.set_status(LogStatus::Writer);
@@ -34,7 +39,8 @@ pub(crate) async fn handle_writer_events(
                 sync.log.state.peer_is_ahead.notify_one();
             }
 
-            // These stop the log until somebody intervenes.
+            // These stop the log until somebody intervenes. The fence is a record of the last signed state, kept
+            // apart from the database.
             WriterEvent::Diverged { hub, head } => {
                 tracing::error!(%hub, size = head.size.0, "a peer holds another history of this log; nothing is signed");
                 sync.log.state.set_status(LogStatus::Diverged { hub, size: head.size });
@@ -52,7 +58,8 @@ pub(crate) async fn handle_writer_events(
                 )
             }
 
-            // The key store already logs when a token disconnects and reconnects. This event repeats twice a second in between.
+            // The token is the HSM with the signing keys. The key store already logs when it disconnects and
+            // reconnects, and this event repeats twice a second in between, so keep it quiet.
             WriterEvent::TokenTrouble(error) if error.is_transient() => {
                 tracing::debug!(%error, "the token did not sign")
             }

@@ -134,15 +134,17 @@ fn send_own_card(sync: &Replicator) -> Result<(), ContactsError> {
     let Some(mut card) = load_own_card(sync)? else { return Ok(()) };
     let snapshot = sync.membership.snapshot();
 
-    // Even while nothing may be sent, a replaced card must be destroyed.
+    // Send nothing while sharing is stopped, or our member list is unconfirmed. Even then, a replaced card must be
+    // destroyed.
     if sync.log.may_release().is_err() || sync.first_contact.require_confirmed_roster(sync.log.now()).is_err() {
         return Ok(erase_replaced(sync, &card)?);
     }
 
+    // Load who has been sent what. Cards expire at their recipients, so an old one gets a new date.
     let previous = load_delivery_state(sync)?;
     reissue_card_if_due(sync, &mut card, &previous)?;
 
-    // A new card, or a new generation of the log, starts with no recipients.
+    // Work out who lacks the card. After a new card, or a switch to a new log, that is everybody.
     let is_new = previous.issued != card.issued || previous.log != Some(sync.log.id);
     let mut next = if is_new {
         ContactCardDeliveryState { issued: card.issued, log: Some(sync.log.id), ..ContactCardDeliveryState::default() }
@@ -155,7 +157,7 @@ fn send_own_card(sync: &Replicator) -> Result<(), ContactsError> {
         return Ok(());
     }
 
-    // Encrypt the card for those hubs, a few in each envelope.
+    // Encrypt the card for those hubs, a few in each envelope. `false` means that the entries are not urgent.
     let maker = sync.log.leaf_maker(false);
     let mut leaves = Vec::new();
     for hubs in lacking.chunks(HUBS_PER_ENVELOPE) {
@@ -164,6 +166,8 @@ fn send_own_card(sync: &Replicator) -> Result<(), ContactsError> {
         leaves.push(leaf);
     }
     next.to.extend(lacking);
+
+    // Log and queue the envelopes, destroy the replaced ones, and store the new state.
     commit_card_leaves(sync, leaves, previous, &next)
 }
 
@@ -191,12 +195,14 @@ fn commit_card_leaves(
     previous: ContactCardDeliveryState,
     next: &ContactCardDeliveryState,
 ) -> Result<(), ContactsError> {
-    // Record the envelopes before they exist, or a crash could leave one that is never destroyed.
+    // First store a state that lists both the old and the new envelopes. Otherwise a crash could leave one that
+    // nothing refers to, and that is never destroyed.
     let mut replaced = previous.envelopes.clone();
     replaced.retain(|header| !next.envelopes.contains(header));
     let interim = ContactCardDeliveryState { envelopes: [replaced.as_slice(), &next.envelopes].concat(), ..previous };
     sync.store.cursors.set_cursor(SENT, &codec::encode(&interim))?;
 
+    // Appending the log entries also stores their envelopes. Go on only once they are safely on disk.
     if !leaves.is_empty() {
         let response = sync.log.writer.append_and_wait(leaves, Lane::Normal);
         if !is_durable(&response) {
@@ -208,6 +214,8 @@ fn commit_card_leaves(
     for header in &replaced {
         sync.store.envelopes.erase_envelope(header)?;
     }
+
+    // Store the final state, and wake the task that delivers the envelopes.
     sync.store.cursors.set_cursor(SENT, &codec::encode(next))?;
     sync.log.outbox.notify_one();
     Ok(())

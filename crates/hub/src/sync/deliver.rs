@@ -43,17 +43,18 @@ pub async fn run_outbox_loop(sync: Arc<Replicator>) {
     let mut senders = BTreeMap::new();
     let mut tasks = JoinSet::new();
 
-    // If a sender panics, the supervisor starts all of them again.
+    // A sender ends only by panicking. This loop then ends too, and the supervisor starts all of them again.
     while tasks.try_join_next().is_none() {
         let _ = tokio::time::timeout(OUTBOX_PERIOD, sync.log.outbox.notified()).await;
         let snapshot = sync.membership.snapshot();
 
-        // A restored disk may still queue what was withdrawn since.
+        // Send nothing while deliveries are stopped, or before the start-up check (the gate) has found our log up
+        // to date. A restored disk may still queue what was withdrawn since.
         if !sync.log.may_deliver() || !sync.log.writer.status().gate_open {
             continue;
         }
 
-        // There is no third hub that could confirm the membership, or none has done so in time.
+        // The check below needs a third hub. Waive it if there is none, or if we have waited long enough.
         let skip_confirmation = snapshot.active_hubs().len() <= 2 || start.elapsed() >= CONFIRMATION_WAIT_MAX;
 
         refresh_connected_hubs(&sync, &mut connected);
@@ -188,6 +189,9 @@ fn prepare_delivery(sync: &Replicator, number: QueueNumber, queued: &Queued) -> 
 }
 
 /// Finishes, parks or reschedules a delivery in the outbox, according to the recipient's response.
+///
+/// The outbox is the stored queue of messages that go directly to one hub, such as TLP:RED objects. `queued` is the
+/// entry that was just tried, and `number` its key in the queue.
 fn record_delivery_outcome(
     sync: &Replicator,
     number: QueueNumber,
@@ -196,11 +200,12 @@ fn record_delivery_outcome(
 ) -> Result<(), StoreError> {
     let to = queued.to;
     match outcome {
+        // The recipient has stored it, had it already, or will fetch it itself.
         Ok(DeliveryAck::Stored | DeliveryAck::Known | DeliveryAck::WillFetch) => {
             cresset_tasks::block_in_place(|| outbox::complete_delivery(&sync.log, number, &queued))
         }
 
-        // Sending the same bytes again cannot succeed.
+        // Sending the same bytes again cannot succeed, so park the entry: keep it, but never retry it.
         Err(RequestError::Refused(refusal @ (RequestRejection::Invalid | RequestRejection::DoesNotVerify))) => {
             tracing::error!(%to, %refusal, "a delivery was permanently rejected; it stays in the outbox for inspection");
             let _ = sync.store.queues.update_delivery(number, &Queued { next_try: NEVER, ..queued });
@@ -284,20 +289,23 @@ fn verify_delivery(
     let sender_log =
         snapshot.directory.log(&head.log).filter(|log| log.hub == from).ok_or(RequestRejection::NotAllowed)?;
 
+    // Read the header, and find out whether the leaf refers to this envelope. That is enforced at the end.
     let (header, leaf_binds_envelope) = check_direct_envelope(sync, delivery)?;
 
-    // The leaf must be under a checkpoint that the sender has signed.
+    // Verify the sender's signature on the checkpoint. A note is a checkpoint in its signed text form.
     let note = sender_log.parse_note(&head.note).map_err(|error| match error {
-        // Our roster may be older than the sender's.
+        // Our member list may not have the sender's new keys yet. `Busy` makes it try again later.
         NoteVerifyError::UnknownKeys => RequestRejection::Busy,
         _ => RequestRejection::DoesNotVerify,
     })?;
     let checkpoint =
         sender_log.verify_note(note, &cresset_crypto::Verifier).map_err(|_| RequestRejection::DoesNotVerify)?;
 
-    // The sender may have shown this checkpoint to nobody else, so check it for a fork too.
+    // The sender may have shown this checkpoint to nobody else. Hand it to the replication task, which checks that
+    // it does not contradict the log that others see.
     let _ = sync.seen_checkpoints.try_send((from, head.log, head.note.clone()));
 
+    // Complete the chain of proof: from the envelope to the leaf, and from the leaf to the signed root.
     let tree = &checkpoint.checkpoint;
     if !leaf_binds_envelope
         || verify_inclusion(&head.leaf.hash(), head.index, tree.size, &head.proof, &tree.root).is_err()
@@ -357,7 +365,8 @@ fn ingest_delivery(
 ) -> Result<DeliveryAck, RequestRejection> {
     let DeliveryHead { log, index, leaf, .. } = delivery.head;
 
-    // If this hub keeps the sender's backups, it stores the envelope although it cannot decrypt it.
+    // Hubs keep encrypted backups for each other. If this may be one for us to keep, copy the bytes now, because
+    // the next step consumes them.
     let mut backup = None;
     if opening_backup::may_be_backup(&header) && opening_backup::backup_hubs_for_log(&sync.log, &log).contains(&sync.me)
     {
@@ -368,17 +377,22 @@ fn ingest_delivery(
     let received = ReceivedEnvelope { log, index, leaf, header, body, arrival: ArrivalRoute::Delivered };
     match ingest::receive_envelope(&sync.ingest, received) {
         Ok(IngestOutcome::Known) => Ok(DeliveryAck::Known),
-        // Not acknowledged: the sender keeps it and tries again, so that it arrives after an upgrade.
+        // This hub cannot process it yet. Without an acknowledgement the sender tries again, so that it arrives
+        // after an upgrade.
         Ok(IngestOutcome::Deferred) => Err(RequestRejection::Busy),
+
+        // We cannot decrypt it, which is acceptable only for such a backup.
         Ok(IngestOutcome::NotForUs) => {
             let (digest, bytes) = backup.ok_or(RequestRejection::NotAllowed)?;
             store_backup(sync, &log, &digest, &bytes)
         }
         Ok(_) => {
-            // Its withdrawal may be in the mirror already.
+            // Our copy of the sender's log may already withdraw this object, so wake the task that checks.
             sync.withdrawals.arrived.notify_one();
             Ok(DeliveryAck::Stored)
         }
+
+        // The kind of refusal tells the sender whether another attempt could help.
         Err(error) => {
             tracing::warn!(%log, %index, %error, "cannot process a delivery");
             Err(if error.is_permanent() { RequestRejection::DoesNotVerify } else { RequestRejection::Failed })

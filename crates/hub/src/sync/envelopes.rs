@@ -61,6 +61,8 @@ impl EnvelopeFetcher {
         status: watch::Sender<ReplicationStatus>,
         has_inbox: bool,
     ) {
+        // The queue decides what to ask of which peer. Requests run in their own tasks, and report back on
+        // `answers`.
         let (answers, mut responses) = mpsc::channel(ANSWERS_WAITING_MAX);
         let queue = EnvelopeQueue::default();
         let mut fetcher =
@@ -83,7 +85,7 @@ impl EnvelopeFetcher {
             }
             fetcher.send_due_requests();
 
-            // Lets a stopping node cancel the task, and the requests start.
+            // Yield, so that the new requests can start, and a stopping node can cancel this task.
             tokio::task::yield_now().await;
         }
     }
@@ -233,10 +235,12 @@ pub(super) fn ingest_batch(
     batch: Vec<ReceivedEnvelope>,
     is_urgent: bool,
 ) -> Result<BTreeSet<LeafPosition>, StoreError> {
+    // Processing consumes the batch, so first note where each envelope is in its owner's log.
     let leaves: Vec<_> =
         batch.iter().map(|received| LeafPosition { log: received.log, index: received.index }).collect();
     let results = parallel::with_urgency(is_urgent, || ingest::receive_envelopes(ingest, batch))?;
 
+    // There is one result for each envelope, in the same order. A bad one does not affect the others.
     let mut refused = BTreeSet::new();
     for (leaf, result) in leaves.into_iter().zip(results) {
         let LeafPosition { log, index } = leaf;

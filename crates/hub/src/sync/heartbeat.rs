@@ -94,6 +94,7 @@ impl HeartbeatWriter {
     /// These leaves (log entries) are of two kinds: one records how far the other hubs' logs have grown, and the
     /// other commits to this hub's receipts of a time slot.
     pub async fn run(self, mut noteworthy: mpsc::Receiver<()>) {
+        // `heartbeat` is the schedule. It continues from the last time slot written before the restart.
         let last_slot = self.sync.store.cursors.number(LAST_SLOT).ok().flatten().map(UnixSeconds);
         let mut heartbeat = Heartbeat::resume(None, last_slot);
         let mut overdue = VecDeque::new();
@@ -101,6 +102,7 @@ impl HeartbeatWriter {
         let mut tick = tokio::time::interval(TICK);
 
         loop {
+            // News only updates the schedule. Writing happens on a tick.
             tokio::select! {
                 Some(()) = noteworthy.recv() => {
                     heartbeat.noteworthy_change(self.sync.log.now());
@@ -109,13 +111,15 @@ impl HeartbeatWriter {
                 _ = tick.tick() => {}
             }
 
-            // During the start-up check, due leaves wait here and not in the writer's queue.
+            // Collect what is due. While the log may not be written, as during the start-up check, it waits here
+            // and not in the writer's queue.
             self.queue_due_leaves(&mut heartbeat, &mut overdue);
             if overdue.is_empty() || !self.may_write() {
                 continue;
             }
 
-            // A random delay keeps two nodes with the same keys from signing before either can learn of the other.
+            // A second node may run with our keys by mistake. A random delay, chosen once for each write, keeps
+            // both from signing before either can learn of the other.
             let now = Instant::now();
             let write_at = *next_write.get_or_insert_with(|| Instant::now() + random_fraction_of(SPREAD));
             if now < write_at {
@@ -123,7 +127,8 @@ impl HeartbeatWriter {
             }
             next_write = None;
 
-            // An idle second node writes only heartbeat leaves, so check for it here.
+            // Ask a peer for its copy of our log. An idle second node writes only these leaves, so this is where it
+            // shows.
             gate::query_next_peer(&self.sync).await;
             self.write_overdue(&mut overdue).await;
         }
@@ -162,19 +167,24 @@ impl HeartbeatWriter {
     /// Appends a HEADS leaf: a log entry in which this hub witnesses the tree heads of the other logs that have
     /// grown since the last such entry. Returns `true`, without writing, if more of the earlier entries must be
     /// read first. The caller then calls again.
+    ///
+    /// A tree head is a log's size and root hash. Once others have recorded it, its owner cannot rewrite that
+    /// history.
     fn write_heads_leaf(&self) -> Result<bool, HeartbeatError> {
         // Each HEADS leaf builds on the previous one, so wait until that has its place in the log.
         if self.sync.log.writer.status().heads_wait {
             return Err(HeartbeatError::FormerWaits);
         }
 
+        // Bring the table of heads that we have already logged up to date, one page of our log for each call.
         let snapshot = self.sync.membership.snapshot();
         let mut logged = self.logged_heads.lock();
         if logged.ingest_next_heads_page(&self.sync)? {
             return Ok(true);
         }
 
-        // Work on a copy: the cached table must reflect only HEADS leaves that are already in the log.
+        // Find the logs that have grown since. Work on a copy: the cached table must reflect only HEADS leaves that
+        // are already in the log.
         let mut table = logged.table.clone();
         let moved = table.name_moved(self.collect_mirrored_heads()?, HEADS_PER_LEAF_MAX);
         let share = PublicShare::Heads(HeadsShare {
@@ -185,6 +195,7 @@ impl HeartbeatWriter {
             roster_digest: snapshot.roster.digest(),
         });
 
+        // The leaf lists only those changes, but commits to the hash of the whole table. `false` means not urgent.
         let leaf = self.sync.log.leaf_maker(false).build_public_leaf(&share, table.root())?;
         match self.append(leaf) {
             // The leaf is still queued, and a second one would add nothing.
@@ -238,16 +249,22 @@ impl HeartbeatWriter {
 
     /// Appends the log entry (leaf) for the time slot at `start`. Its `record` covers the queued receipts with these
     /// `numbers`. Returns whether another leaf has to follow, because the backup did not fit into this one.
+    ///
+    /// Every ten minutes, a hub logs one such entry for what it has received, and uses it to send out a backup.
     fn append_slot_with_backup(
         &self,
         start: UnixSeconds,
         record: BlindedRecord,
         numbers: Vec<QueueNumber>,
     ) -> Result<bool, HeartbeatError> {
-        // The leaf also carries a backup of this log's private records to the hubs that keep it.
+        // Encrypt the log's private records that have no backup yet, for the hubs that keep our backups. `covered`
+        // is how far earlier backups reach. The lock allows one backup at a time.
         let backing_up = self.sync.log.state.backing_up.lock();
         let covered = opening_backup::backed_up_size(&self.sync.log)?;
         let backup = opening_backup::encrypt_next_backup(&self.sync.log, &record)?;
+
+        // Attach the backup to a leaf that is not urgent (`false`). It counts as made only once that leaf is
+        // appended.
         let leaf = self.sync.log.leaf_maker(false).build_direct_leaf(
             record,
             &backup.header,
@@ -258,7 +275,7 @@ impl HeartbeatWriter {
         opening_backup::mark_backed_up(&self.sync.log, &backup)?;
         drop(backing_up);
 
-        // What earlier backups cover need not stay in the local journal.
+        // The local journal protects private records until they have a backup, so drop what earlier backups cover.
         if let AppendResponse::Signed { first, .. } = response
             && let Err(error) = opening_journal::prune_backed_up_openings(&self.sync.log, covered, first)
         {

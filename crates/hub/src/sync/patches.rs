@@ -83,13 +83,15 @@ struct PassProgress {
 /// A patch is a new version of an object that was sent as its difference from an earlier one. It waits in the
 /// store until the whole version has been rebuilt or fetched.
 pub(crate) async fn run_patch_expansion(sync: Arc<Replicator>) {
+    // All workers share two limits: one patch is applied at a time (`turn`), and only a few downloads run at once.
     let expander =
         Arc::new(PatchExpander { sync: sync.clone(), turn: Mutex::new(()), downloads: Semaphore::new(DOWNLOADS_MAX) });
     let mut workers = BTreeMap::<LogId, Arc<Notify>>::new();
     let mut tasks = JoinSet::<()>::new();
 
-    // If a task panics, the supervisor starts all of them again.
+    // A worker ends only by panicking. This loop then ends too, and the supervisor starts all of them again.
     while tasks.try_join_next().is_none() {
+        // Wake up when a patch arrives, and after each tick for the retries.
         let _ = tokio::time::timeout(TICK, sync.ingest.patch_arrived.notified()).await;
         let logs = match block_in_place(|| WaitingPatch::list_logs(&sync.store)) {
             Ok(logs) => logs,
@@ -99,7 +101,8 @@ pub(crate) async fn run_patch_expansion(sync: Arc<Replicator>) {
             }
         };
 
-        // Wake the worker of each log that has patches, starting it on first use.
+        // Each sending hub's log has its own worker, so that a slow hub delays only its own patches. Wake those
+        // that have work, starting them on first use.
         for log in logs {
             let wake = workers.entry(log).or_insert_with(|| {
                 let wake = Arc::new(Notify::new());
@@ -137,7 +140,8 @@ impl PatchExpander {
             let newest: BTreeMap<_, _> = page.iter().map(|patch| (patch.object.uuid, patch.object.index)).collect();
 
             for waiting in page {
-                // A patch is tried early if its base may just have been stored.
+                // A patch that has failed waits for its retry time, unless this pass has just completed another
+                // version of the same object, which may be the missing base.
                 let is_due = waiting.failure.as_ref().is_none_or(|failure| failure.next_try <= sync.log.now());
                 if !is_due && !progress.advanced.contains(&waiting.object.uuid) {
                     continue;
@@ -166,8 +170,9 @@ impl PatchExpander {
         let sync = &*self.sync;
         let ObjectRef { uuid, index, .. } = waiting.object;
 
-        // If one whole view has not completed the chain, this hub refuses or redacts each version, and needs only the
-        // newest. An origin needs all of its own, to be able to withdraw them.
+        // Avoid downloading every version. If a patch still does not apply after one download, this hub refuses or
+        // redacts each version and so never has a base. It then needs only the newest. The exception is our own
+        // objects: we need all their versions, to be able to withdraw them.
         let is_dispensable = progress.fetched.contains(&uuid) && !is_newest && !is_log_owner(&sync.log, sync.me, log);
         let has_fetched = match self.expand_or_fetch(&waiting, is_dispensable).await {
             Ok(has_fetched) => has_fetched,
@@ -179,7 +184,8 @@ impl PatchExpander {
         }
         progress.advanced.insert(uuid);
 
-        // The patch no longer waits.
+        // If it is our own object, being recovered, have its database rows rebuilt. Then take the patch off the
+        // list.
         block_in_place(|| rebuild_queue::enqueue_own_leaves(&sync.log, log, index.0..index.0 + 1))?;
         block_in_place(|| waiting.remove(&sync.store))
     }
@@ -200,12 +206,13 @@ impl PatchExpander {
         }
         drop(turn);
 
+        // The patch does not apply. If a newer version will replace this one anyway, just drop it.
         if is_dispensable {
             block_in_place(|| sync.store.queues.remove_inbox(&log, index))?;
             return Ok(false);
         }
 
-        // The base may still be on its way.
+        // If the base is in the inbox, the list of content still to be fetched, give it a little time to arrive.
         if seconds_waited(waiting, sync.log.now()) < BASE_WAIT_S
             && block_in_place(|| sync.store.queues.inbox_entry(&log, opened.patch.base.index))?.is_some()
         {
@@ -217,6 +224,7 @@ impl PatchExpander {
         let request = ViewRequest { log, index, target: opened.patch.target };
         let whole = fetch_whole_view(sync, &request).await?;
 
+        // Check and store it, again under the lock that bounds memory.
         let _turn = self.turn.lock().await;
         block_in_place(|| admit_whole_view(sync, opened, whole))?;
         Ok(true)
@@ -267,6 +275,9 @@ fn seconds_waited(waiting: &WaitingPatch, now: UnixSeconds) -> u64 {
 
 /// Handles a failed attempt to expand a patch: hides the object's earlier version if that is due, and schedules the
 /// next attempt or gives up.
+///
+/// A patch is a new version sent as a difference from an earlier one. Until it is expanded to the whole version,
+/// readers still get the earlier one, which its owner may have corrected or restricted since.
 fn handle_expansion_failure(
     sync: &Replicator,
     mut waiting: WaitingPatch,
@@ -275,9 +286,11 @@ fn handle_expansion_failure(
     let ObjectRef { uuid, log, index, .. } = waiting.object;
     let now = sync.log.now();
 
+    // Find the version that readers get now. The lock keeps another from being stored meanwhile.
     let origin: Option<HubId> = sync.membership.snapshot().roster.hub_by_log(&log).map(|hub| hub.id);
     let _intake = sync.ingest.ingest_lock.lock();
-    // A hub that merely claims another hub's UUID must not hide that object.
+    // It counts only if the patch's sender owns it. A hub that merely claims another's UUID must not hide that
+    // object.
     let served = sync.store.catalog.current(&uuid)?.live().filter(|record| Some(record.origin) == origin);
 
     if served.as_ref().is_some_and(|served| must_hide_served_version(sync, served, &waiting, now)) {
@@ -285,12 +298,14 @@ fn handle_expansion_failure(
         sync.withdrawals.hide_predecessors(&waiting.object, &waiting.marking)?;
     }
 
+    // Giving up removes the patch from both the list of content to process (inbox) and the waiting patches.
     if should_give_up(served.as_ref(), &waiting, error, now) {
         tracing::info!(object = uuid.hyphenated(), %log, %index, %error, "giving up on a patch");
         sync.store.queues.remove_inbox(&log, index)?;
         return waiting.remove(&sync.store);
     }
 
+    // Otherwise store the error, with the time of the next attempt.
     waiting.failure = Some(failure_with_retry_time(error, seconds_waited(&waiting, now), now));
     waiting.save(&sync.store)
 }

@@ -65,10 +65,13 @@ impl ReplicationTask {
     ) {
         let mut tick = tokio::time::interval(TICK);
         let mut changes = self.sync.membership.subscribe();
+
+        // One task for each connected peer keeps its member list in step with ours.
         let mut roster_pushes = BTreeMap::new();
 
         loop {
             tokio::select! {
+                // A peer has connected, left, or announced new log entries.
                 event = events.recv() => match event {
                     Some(event) => self.handle_network_event(event, &mut roster_pushes).await,
                     None => return,
@@ -77,10 +80,13 @@ impl ReplicationTask {
                 // The response to a request that the engine has made.
                 Some(input) = self.responses.recv() => self.step_engine(input).await,
 
-                // The checkpoint of a direct delivery, which may reveal a fork.
+                // A signed log state that came with a direct message. It may reveal that its sender keeps two
+                // histories.
                 Some((from, log, note)) = seen_notes.recv() => {
                     self.step_engine(SyncEngineInput::Notes { from, notes: vec![(log, note)] }).await;
                 }
+
+                // The member list has changed, and with it perhaps the logs and keys that are valid.
                 Ok(()) = changes.changed() => {
                     let directory = changes.borrow_and_update().directory.clone();
                     self.step_engine(SyncEngineInput::Directory(directory)).await;
@@ -101,7 +107,8 @@ impl ReplicationTask {
                 roster_pushes.insert(peer.hub, PushTask::start(self.sync.clone(), peer.hub));
                 tracing::info!(hub = %peer.hub, limited = peer.limited, "peer connected");
 
-                // A limited session serves to exchange membership state, and replicates no logs.
+                // A limited session only exchanges membership state. With a full one, start copying logs, fetching
+                // content and delivering the messages that wait for this peer.
                 if !peer.limited {
                     self.step_engine(SyncEngineInput::PeerUp(peer.hub)).await;
                     self.lanes.notify_peer_change(QueueInput::PeerUp(peer.hub)).await;
@@ -109,11 +116,14 @@ impl ReplicationTask {
                 }
             }
             NetworkEvent::PeerDown(hub) => {
+                // Dropping the task stops it.
                 roster_pushes.remove(&hub);
                 tracing::info!(%hub, "peer gone");
                 self.step_engine(SyncEngineInput::PeerDown(hub)).await;
                 self.lanes.notify_peer_change(QueueInput::PeerDown(hub)).await;
             }
+
+            // A hub says that a log has new entries. The engine verifies that.
             NetworkEvent::Announcement { id, from, bytes } => {
                 self.step_engine(SyncEngineInput::Announcement { from, id, bytes }).await;
             }
@@ -134,8 +144,12 @@ impl ReplicationTask {
     }
 
     /// Carries out one instruction of the sync engine, which itself neither sends nor stores anything.
+    ///
+    /// The engine is the state machine that keeps a verified copy (mirror) of every other hub's log. A head is the
+    /// size and root hash of a log, and a note is a head with its owner's signatures.
     async fn execute_output(&mut self, output: SyncEngineOutput) {
         match output {
+            // Tell the gossip layer whether an announcement was valid, and may be passed on.
             SyncEngineOutput::Report { id, from, verdict } => {
                 // The network may be stopping; then nobody waits for a verdict.
                 let _ = self.sync.network.report_validation(id, from, verdict).await;
@@ -151,6 +165,7 @@ impl ReplicationTask {
                 self.request_leaf_path(peer, PathRequest { log, index, size, root });
             }
 
+            // Store verified entries in the mirror, and only then start fetching their encrypted content.
             SyncEngineOutput::Commit(commit) => {
                 match cresset_tasks::block_in_place(|| self.commit_to_mirror(&commit)) {
                     Ok(()) => self.lanes.dispatch_envelopes(&commit).await,
@@ -165,9 +180,13 @@ impl ReplicationTask {
                 }
             }
 
-            // A peer has broken the protocol, or a hub has signed two histories of its log (a fork).
+            // A peer has broken the protocol.
             SyncEngineOutput::Misbehaviour { peer, what } => self.handle_violation(peer, what).await,
+
+            // A hub has provably signed two histories of its log (a fork). Stop trusting that log where they part.
             SyncEngineOutput::Convicted { at, evidence } => self.freeze_forked_log(at, &evidence),
+
+            // Put such a proof into our own log, for all to see.
             SyncEngineOutput::Testify(evidence) => {
                 cresset_tasks::block_in_place(|| evidence::append_evidence_leaf(&self.sync.log, &evidence))
             }

@@ -54,6 +54,7 @@ impl RosterPusher {
         let mut retry = RETRY_MIN;
 
         loop {
+            // This round covers all changes so far. One that happens during it starts the next round at once.
             changes.mark_unchanged();
             let version = self.sync.membership.snapshot().roster.version();
 
@@ -62,10 +63,13 @@ impl RosterPusher {
             retry = retry.saturating_mul(2).min(REPEAT_PERIOD);
             match self.synchronise_membership().await {
                 Ok(true) => {
+                    // Record that the peer confirms this version, and return to the slow, regular rhythm.
                     self.sync.membership.record_agreement(self.hub, version);
                     pause = REPEAT_PERIOD;
                     retry = RETRY_MIN;
                 }
+
+                // They still differ, so try again after the pause.
                 Ok(false) => {}
                 Err(error) => {
                     tracing::debug!(hub = %self.hub, %error, "cannot push membership state to a peer; retrying");
@@ -78,6 +82,8 @@ impl RosterPusher {
             tokio::select! {
                 changed = changes.changed() => match changed {
                     Ok(()) => retry = RETRY_MIN,
+
+                    // The channel has closed, so the hub is stopping.
                     Err(_) => return,
                 },
                 () = tokio::time::sleep(pause) => {}

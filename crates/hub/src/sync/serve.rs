@@ -146,11 +146,13 @@ fn handle_roster_request(sync: &Replicator, request: RosterRequest) -> Result<Ro
     let membership = &sync.membership;
 
     match request {
-        // Send as many as fit in one message.
+        // The peer is behind. Send as many of the versions after its own as fit in one message.
         RosterRequest::After(version) => {
             let first_message = split_into_messages(membership.next_rosters(version)).into_iter().next();
             Ok(RosterResponse::Rosters(first_message.unwrap_or_default()))
         }
+
+        // The peer has newer versions. They count because of their signatures, whoever delivers them.
         RosterRequest::Push(rosters) => {
             if let Err(error) = membership.verify_and_apply_rosters(&rosters, sync.log.now()) {
                 tracing::warn!(%error, "a pushed roster is refused");
@@ -168,6 +170,8 @@ fn handle_roster_request(sync: &Replicator, request: RosterRequest) -> Result<Ro
             }
             Ok(RosterResponse::Standing(membership.roster_state()))
         }
+
+        // A roster names the sharing policy only by its hash, so a peer may need the rules themselves.
         RosterRequest::Policy(digest) => policy::serve_bundle(&sync.policy, &digest).map(RosterResponse::Policy),
     }
 }

@@ -117,8 +117,11 @@ impl AlertService {
         tags
     }
 
-    /// Drafts a note, or an addition to a case. It is marked at least as strictly as each object that it names, can go only to the
-    /// hubs that are known to hold them all, and is withdrawn with any of them.
+    /// Turns an analyst's note on a shared object, or an addition to a joint case, into a document ready to
+    /// publish. A note can reveal what it talks about. So it inherits the marking (TLP label and handling rules) of
+    /// each object that it names, can go only to the hubs known to hold them all, and is withdrawn with any of
+    /// them. For example, a note on a TLP:AMBER event that two hubs have is at least AMBER, and reaches no third
+    /// hub.
     pub fn draft_note(&self, reader: &Reader<'_>, form: &NoteForm) -> Result<PublishDraft, AlertError> {
         let note = self.parse_note_form(reader, form)?;
 
@@ -136,13 +139,19 @@ impl AlertService {
             None => (self.now(), Tlp::Clear),
         };
         let label = note.label.unwrap_or(default_label);
+
+        // The marking lists the recipients, which fails for TLP:RED if they would learn of each other that way.
         let listed_hubs = self.list_hubs_for_marking(&note, &marking, label, &recipients)?;
+
+        // If the text could quote a more restricted part of the object, the author must have chosen a label.
         self.check_label_confirmed(&note, &marking, &part_markings)?;
 
-        // Record the named objects as inputs, so that withdrawing one withdraws the note.
+        // Write the note as a MISP event, with the stricter of the inherited and the chosen label.
         let mut event = build_label_fields(&raise_tlp(&marking, label), &listed_hubs);
         self.add_note_fields(&mut event, &note, &id, created);
         let mut draft = self.build_addressed_draft(&event.into(), &recipients);
+
+        // Record the named objects as its sources, so that withdrawing one withdraws the note.
         draft.query.derived_from = Some(inputs.into_iter().collect());
         Ok(draft)
     }

@@ -152,6 +152,7 @@ pub(super) fn read_timeline_entries(
     about: &ObjectUuid,
     opened: &AuthorisedView,
 ) -> Result<Vec<TimelineEntry>, ServiceError> {
+    // `opened` holds the parts of the event that this reader may see. Put them back together as JSON.
     let Some(event) = rebuild_event(opened) else { return Ok(Vec::new()) };
     let mut notes = iter_elements_about(&event, "Note", about).filter(|note| !get_text(note, "note").is_empty());
     let mut entries = Vec::new();
@@ -159,6 +160,8 @@ pub(super) fn read_timeline_entries(
     // In a case, each relationship adds an object. If the reader may not see the object, its comment is hidden too.
     if is_case(about) {
         for link in iter_elements_about(&event, "Relationship", about).take(ENTRIES_MAX) {
+            // Only in an event made for one addition does the note belong to the relationship. Take it before the
+            // checks below, so that it is dropped together with a hidden object.
             let comment = if is_single_note(&event) { notes.next() } else { None };
             let Some(object_id) = get_uuid(link, "related_object_uuid") else { continue };
             let Some(object) = describe_linked_object(hub, reader, &object_id)? else { continue };
@@ -184,6 +187,9 @@ fn iter_elements_about<'v>(
 }
 
 /// Builds the time line entry for one `element`, a note or a relationship, of a MISP `event`.
+///
+/// The entry tells an analyst who wrote `text` or added `object` to a case, and when. `opened` is the stored form
+/// of `event`: its handle says where it came from, and its grant what this reader may see of it.
 fn build_timeline_entry(
     hub: &HubInfo,
     opened: &AuthorisedView,
@@ -207,6 +213,8 @@ fn build_timeline_entry(
         kind: if object.is_some() { TimelineEntryKind::Object } else { TimelineEntryKind::Note },
         from: publisher_name(hub, handle, grant),
         own,
+
+        // An edit replaces the whole event, so it must be ours, hold only this note and be fully visible.
         replaceable: own && is_single_note(event) && grant.shows_all_unchanged(),
         tlp: grant.strictest_tlp(),
         exercise: grant.shows_exercise(),

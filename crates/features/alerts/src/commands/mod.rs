@@ -40,6 +40,9 @@ pub const EXAMPLES: &[&str] = &[
 ];
 
 /// Runs `cresset alert`: sends the subcommand to the hub's control socket, and prints the response.
+///
+/// Duty officers use it to warn other hubs and to respond to their warnings. The running hub does the work; each
+/// arm only builds a request and chooses how to format the answer.
 pub fn run(client: &ControlClient, command: &AlertCommand, output: Output) -> CommandResult {
     match command {
         AlertCommand::Send(arguments) => {
@@ -55,6 +58,7 @@ pub fn run(client: &ControlClient, command: &AlertCommand, output: Output) -> Co
             output.print_success(&client.post(&alert_path(id, "/acknowledge"), &())?, text::format_acknowledgement)
         }
 
+        // An update and the closing all-clear are later versions of an alert that this hub has sent.
         AlertCommand::Update(arguments) => {
             let sent = client.post(&alert_path(&arguments.id, "/update"), &build_update_form(arguments)?)?;
             output.print_success(&sent, |sent| text::format_send_result("Update of alert", sent))
@@ -64,6 +68,7 @@ pub fn run(client: &ControlClient, command: &AlertCommand, output: Output) -> Co
             output.print_success(&sent, |sent| text::format_send_result("All-clear for alert", sent))
         }
 
+        // Pass an alert on to the EU's crisis networks. Without `--send`, this is only a preview.
         AlertCommand::EarlyWarning { id, send, title, description, note } => {
             let form = EarlyWarningForm {
                 title: text_or_empty(title),
@@ -73,12 +78,15 @@ pub fn run(client: &ControlClient, command: &AlertCommand, output: Output) -> Co
             send_or_preview_early_warning(client, id, &form, *send, output)
         }
 
+        // The rest deal with messages between hubs: questions, answers and reports of false positives.
         AlertCommand::Ask { about, message } => {
             let form = build_message_form(MessageKind::Request, about.as_ref(), message);
             send_message(client, MessageKind::Request, &form, output)
         }
         AlertCommand::Answer { request, message, all_holders } => {
             let mut form = build_message_form(MessageKind::Answer, Some(request), message);
+
+            // The answer may also go to every hub that has the object in question.
             form.all_holders = *all_holders;
             send_message(client, MessageKind::Answer, &form, output)
         }

@@ -189,10 +189,13 @@ fn partition_aliases(entity: &EntityProfile) -> (Vec<&str>, Vec<String>) {
 }
 
 /// Tabulates what catalogues say about an entity, such as a threat actor or a technique. Empty rows are left out.
+///
+/// This is the "who is this?" part of `cresset lookup`. Catalogues are reference works such as MITRE ATT&CK.
 fn build_identity_table(entity: &EntityProfile) -> Table {
     // Reports under an alias that can also mean another entity are not counted, so such aliases get their own row.
     let (own_aliases, shared_aliases) = partition_aliases(entity);
 
+    // Tactics, the attacker's goals such as "Initial Access", are shown only for a technique.
     let mut tactics = Vec::new();
     if entity.topic.starts_with("technique:") {
         tactics.extend(entity.tactics.iter().map(|tactic| tactic.name.as_str()));

@@ -80,11 +80,13 @@ impl ProfileEvidence {
         for indicator in matching.into_iter().filter(|indicator| indicator.to_detect) {
             let Some(value) = find_covering_value(subject, &indicator).cloned() else { continue };
 
+            // Record the report, with the totals of its sightings if it has any.
             let report = IndicatorReport::from_indicator(&indicator, reader.reported_at(handle)?);
             let summary = summaries.get(&indicator.uuid).copied().unwrap_or_default();
             self.add_report(object, report.with_sightings(summary));
 
-            // Objects are visited newest first.
+            // Keep the newest indicator, reduced to the matching value, for the later check for false positives.
+            // Objects are visited newest first, so that is the first one.
             if self.newest.is_none() {
                 self.newest = Some((handle.clone(), Indicator { observables: vec![value], ..indicator }));
             }
@@ -128,8 +130,9 @@ impl ProfileEvidence {
         self.sightings.values().cloned().collect()
     }
 
-    /// Scores the subject, or returns `None` if no object marks it for detection. If older objects were omitted (`is_partial`),
-    /// their false-positive reports still count.
+    /// Scores how current and well confirmed the value is that the user looked up, from the reports collected so
+    /// far. Returns `None` if no object marks it for detection. `is_partial` means that older objects were left
+    /// unread; reports that call the value a false positive still count then.
     pub(super) fn assess_subject(
         &self,
         context: &GatewayContext,
@@ -138,11 +141,15 @@ impl ProfileEvidence {
     ) -> Result<Option<ValueAssessment>, StoreError> {
         let Some((handle, indicator)) = &self.newest else { return Ok(None) };
 
+        // The collected reports may miss a false-positive report. If one is known, or objects were left unread, ask
+        // the hub's general assessor, and use its answer only if it finds the value disputed.
         let is_reported =
             !context.sightings.load_false_positives()?.find_excluding_sightings(reader, indicator).is_empty();
         if is_partial || is_reported {
             let detector = IndicatorAssessor::new(reader, &context.sightings)?;
             let decision = detector.assess_indicators(Some(handle), std::slice::from_ref(indicator))?.pop();
+
+            // With a minimum score of 0, a low score is never the reason for exclusion.
             let is_disputed = |result: &ValueAssessment| {
                 matches!(result.exclusion_reason(0), Some(ExclusionReason::ReportedFalsePositive(_)))
             };
@@ -151,6 +158,7 @@ impl ProfileEvidence {
             }
         }
 
+        // Otherwise score the collected reports. Objects that come from the same source count as one reporter.
         let groups = reader.group_by_source(&self.holders)?;
         let reports = self.reports.iter().map(|(holder, report)| (groups.reporter(*holder), *report));
         Ok(Some(assess_reports(reports, context.hub.now().0)))

@@ -18,7 +18,9 @@ const LISTED_MAX: usize = 20;
 /// Maximum number of visible objects that are examined.
 const EXAMINED_MAX: usize = 50;
 
-/// The newest objects, other than the `reports` about a topic, that have its name in a title or text.
+/// Lists the newest objects that mention a topic, such as a threat actor, by name in a title or text. `reports` are
+/// the objects already known to be about the topic, and are left out. This shows an analyst passing references that
+/// nobody has tagged.
 pub(super) fn find_mentions(
     context: &GatewayContext,
     reader: &Reader<'_>,
@@ -30,6 +32,8 @@ pub(super) fn find_mentions(
 
     let mut rows = Vec::new();
     let mut examined = 0;
+
+    // Go through the candidates from the word index, and skip any that comes without its content.
     reader.visit_timeline(&timeline, LISTED_MAX, |_, object| {
         let Some(object) = object else { return Ok(ControlFlow::Continue(())) };
 
@@ -39,6 +43,7 @@ pub(super) fn find_mentions(
             rows.push(ObjectRow::from_view(context, &object).with_origin(reader, object.handle(), object.grant())?);
         }
 
+        // Stop when the list is full. Rejected candidates cost time too, so the number examined is also limited.
         examined += 1;
         let is_done = rows.len() == LISTED_MAX || examined == EXAMINED_MAX;
         Ok(if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })

@@ -110,7 +110,8 @@ pub fn build_profile(
     let assessment = scan.evidence.assess_subject(context, reader, scan.more)?;
     let (exploited, mut summary) = describe_exploitation(context, &subject)?;
 
-    // Decide, and explain who reported it.
+    // Say who reported it. If several hubs repeat the same sources, say that too, since repetition is no
+    // confirmation. Then decide the verdict.
     let coverage = scan.compute_coverage(context);
     let reporters = tally_reporters(&scan.rows);
     let sources = reader.group_by_source(&scan.covered)?;
@@ -124,6 +125,7 @@ pub fn build_profile(
     let days = tally_days(&scan.rows);
     scan.truncate_rows(limit);
 
+    // Choose the name to display. An actor, malware, campaign or technique also gets its catalogue details.
     let mut seen_with_topics = scan.seen_with.list_top_topics();
     let (name, entity) =
         resolve_name_and_entity_profile(context, reader, &catalogue, &subject, &mut scan, &mut seen_with_topics)?;
@@ -133,6 +135,8 @@ pub fn build_profile(
         kind: subject.kind().to_owned(),
         verdict,
         explanation,
+
+        // A harmless value shows no score, whatever was reported.
         score: if verdict == ProfileVerdict::Benign { None } else { assessment.map(|assessment| assessment.score()) },
         exploited,
         coverage,
@@ -178,10 +182,12 @@ fn scan_objects<'c>(
     let mut scan = ProfileScan::new(catalogue, subject);
     let mut units_read = 0;
     reader.visit_timeline(&timeline, OBJECTS_MAX, |listed, object| {
-        // Catalogues, and texts copied from them, are not reports.
+        // Skip reference works such as ATT&CK, which describe a subject without reporting it.
         let Some(object) = object.filter(|object| !reader.is_catalogue(object)) else {
             return Ok(ControlFlow::Continue(()));
         };
+
+        // Likewise skip an object that names the subject only in a description copied from such a work.
         let schema = context.access.formats().schema(&object.view().share().media_type);
         let units = object.view().units();
         if is_only_in_copied_text(subject, &topic_matcher, schema, units) {
@@ -245,6 +251,9 @@ fn find_benign_reason(
 }
 
 /// Decides a profile's verdict, and extends the `summary` of its reports to an explanation.
+///
+/// The verdict is the short answer for an analyst who has looked up a value, tag or topic. The first ground that
+/// applies wins: known to be harmless, scored as an indicator, listed as exploited, or merely reported.
 fn decide_verdict(
     subject: &ProfileSubject,
     benign_reason: Option<String>,
@@ -264,19 +273,24 @@ fn decide_verdict(
     }
 
     if !exploited_lists.is_empty() {
+        // A vulnerability on a list such as CISA's KEV.
         (ProfileVerdict::Exploited, summary)
     } else if coverage.objects == 0 {
+        // No object that the analyst may see contains it.
         (ProfileVerdict::Unknown, summary)
     } else if matches!(subject, ProfileSubject::Value { .. }) {
+        // Reports contain the value, but only as context.
         (ProfileVerdict::Reported, format!("{summary} The value itself is not marked for detection."))
     } else {
+        // A tag or topic needs no remark about detection.
         (ProfileVerdict::Reported, summary)
     }
 }
 
-/// Returns the subject's display name and, if it is an actor, malware, campaign or technique, its profile as an entity.
-///
-/// The entity takes over the spellings of `scan`, and is removed from `seen_with` if it is listed there.
+/// Returns the display name of what the user looked up (the subject). For an actor, malware, campaign or technique,
+/// also returns its details as an entity of catalogues such as ATT&CK. Two arguments are changed: the spellings
+/// that the reports use move from `scan` into the entity, and the subject is removed from `seen_with`, the topics
+/// that occur beside it, if it is listed there.
 fn resolve_name_and_entity_profile(
     context: &GatewayContext,
     reader: &Reader<'_>,
@@ -285,6 +299,7 @@ fn resolve_name_and_entity_profile(
     scan: &mut ProfileScan<'_>,
     seen_with: &mut Vec<Mention>,
 ) -> Result<(String, Option<EntityProfile>), StoreError> {
+    // Find the topic that the subject stands for, or else one of the same name among those seen with it.
     let topic = subject.resolve_topic(catalogue).or_else(|| take_topic_named_as_subject(subject, seen_with));
 
     // A catalogue's name goes before the spelling in the newest report, and that before the user's.
@@ -302,7 +317,8 @@ fn resolve_name_and_entity_profile(
     let mut entity = EntityProfile::new(catalogue, &named_topic, seen_with);
     entity.spellings = std::mem::take(&mut scan.spellings);
 
-    // If the scan has left reports out, they could not be told from mere mentions.
+    // Add the objects that only mention the name in their text. Skip this if the scan stopped early, because the
+    // reports that it left out would pass for mere mentions.
     if matches!(subject, ProfileSubject::Topic(_)) && kind != TopicKind::Technique && !scan.more {
         entity.mentioned_in = find_mentions(context, reader, &named_topic, &scan.covered)?;
     }

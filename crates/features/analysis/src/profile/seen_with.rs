@@ -169,7 +169,10 @@ impl<'c> Cooccurrences<'c> {
         schema: &dyn Schema,
         view: &VerifiedView,
     ) -> ObjectContents {
+        // An object may be a batch of independent events, of which only those with the subject count.
         let is_unrelated = build_unrelated_event_filter(matcher, schema, view);
+
+        // Find the subject's catalogue entry, if any, and the positions of the units that only cite a source.
         let entity = self.topic.as_ref().and_then(|topic| self.catalogue.find_entity(topic));
         let cited = citations(schema, view.units());
 

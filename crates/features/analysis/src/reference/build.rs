@@ -51,6 +51,7 @@ impl CatalogueBuilder {
     /// A catalogue is MITRE ATT&CK or a MISP galaxy, whose records are called clusters. An entity is one actor,
     /// malware or technique, merged from all catalogues and identified by its position.
     fn add_records(&mut self, source: &ReferenceSource) {
+        // Set aside the records that the catalogue has revoked in favour of a successor.
         let (revoked, current): (Vec<KeyedRecord<'_>>, Vec<_>) =
             source.records.iter().partition(|(key, _)| source.successors.contains_key(*key));
 
@@ -63,7 +64,8 @@ impl CatalogueBuilder {
             }
         }
 
-        // The other clusters of a galaxy may still join an entity through an alias.
+        // The other clusters of a galaxy may still join an entity through an alias, as "Sofacy" is one of "APT28".
+        // A record that finds no position becomes a new entity.
         let similar = if source.is_galaxy() { self.match_clusters(&unmatched, source) } else { BTreeMap::new() };
         for (key, record) in unmatched {
             let position = similar.get(key).copied().or_else(|| self.find_group_for_cluster(record, source));

@@ -46,6 +46,9 @@ async fn handle_status(State(store): State<ReferenceStore>) -> ApiResult<Referen
 }
 
 /// Imports the catalogue file that is streamed in the request body, and logs the operator's action.
+///
+/// This serves `cresset reference import`, which loads reference data such as MITRE ATT&CK. `force` accepts a file
+/// that is older or much shorter than the loaded one.
 async fn handle_import(
     State(store): State<ReferenceStore>,
     Extension(action_log): Extension<OperatorActionLog>,
@@ -53,18 +56,21 @@ async fn handle_import(
     Params(ImportQuery { force }): Params<ImportQuery>,
     body: Body,
 ) -> ApiResult<ReferenceImportResponse> {
+    // The log names the operator by Unix user id, so require one before anything changes.
     let uid = caller.require_uid()?;
     let mut file = BodyReader { chunks: body.into_data_stream(), chunk: Bytes::new() };
 
-    // This task also receives the body, so it must not block while waiting for it.
+    // Parse on another thread. This task also receives the body, so it must not block while waiting for it.
     let result = run_blocking(move || {
         let result = store.import(&mut file, force);
-        // A client that is still sending would see a closed socket in place of the refusal.
+        // Read and discard the rest. A client that is still sending would otherwise see a closed socket in place of
+        // the refusal.
         let _ = io::copy(&mut file.take(FILE_BYTES_MAX as u64), &mut io::sink());
         result
     })
     .await?;
 
+    // The import has succeeded. Record who made it, and what it changed.
     let change = format!("{} added, {} removed{}", result.added, result.removed, if force { ", forced" } else { "" });
     block_in_place(|| {
         action_log.record_action(uid, format!("import reference data: {}", result.catalogue.name), change)

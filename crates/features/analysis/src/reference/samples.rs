@@ -51,6 +51,9 @@ fn build_relationship(number: u8, from: &Value, kind: &str, to: &Value) -> Value
 }
 
 /// Builds a small, invented ATT&CK catalogue for tests, without the collection object that marks a whole release.
+///
+/// Each builder takes a small number from which the object's UUID is made. Ids such as `G9001` for a group and
+/// `T1601` for a technique imitate those of ATT&CK.
 pub(crate) fn build_attack_objects() -> Vec<Value> {
     // Four threat groups, two of which share an alias.
     let group = |number, id, name, aliases: Value| {
@@ -72,6 +75,7 @@ pub(crate) fn build_attack_objects() -> Vec<Value> {
     let tactics = [tactic(5, "Initial Access", "initial-access"), tactic(6, "Execution", "execution")];
     let columns = json!({ "tactic_refs": [tactics[0]["id"], tactics[1]["id"]] });
 
+    // The matrix, the parent of the sub-technique, and the links between the objects above.
     let mut objects = vec![
         build_attack_entry("x-mitre-matrix", 7, "enterprise-attack", "Enterprise", &columns),
         build_technique(10, "T1601", "Interpreter", "execution"),

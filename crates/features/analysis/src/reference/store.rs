@@ -66,6 +66,8 @@ impl ReferenceStore {
 
     /// Imports a file, or changes nothing. A complete catalogue replaces the loaded one of its name, and a partial one is merged
     /// into it. `force` accepts a complete one that is older or much shorter.
+    ///
+    /// A catalogue is reference data such as MITRE ATT&CK. The response counts the entries added and removed.
     pub fn import(&self, file: impl Read, force: bool) -> Result<ReferenceImportResponse, ServiceError> {
         let file = parse(file).map_err(import_refused_error)?;
         let complete = file.is_complete;
@@ -75,6 +77,8 @@ impl ReferenceStore {
         let old = self.load_or_start_source(&file.name)?;
         let added = file.records.keys().filter(|key| !old.records.contains_key(*key)).count();
         let removed = old.records.keys().filter(|key| complete && !file.records.contains_key(*key)).count();
+
+        // Do not let an outdated or incomplete download replace good data.
         if complete && !force {
             ensure_plausible_successor(&old, &file, removed).map_err(import_refused_error)?;
         }
@@ -142,6 +146,8 @@ impl ReferenceStore {
         let count_before = decisions.len();
         decisions.retain(|earlier| !is_superseded(earlier, &catalogue, &topic, &key, request.action));
         let was_decided = decisions.len() < count_before;
+
+        // With no earlier decision to take back, check the action against the aliases that the catalogues list.
         if !was_decided {
             let is_alias =
                 known_aliases.iter().any(|known| name_identity_key(topic.kind, &known.name).as_ref() == Some(&key));
@@ -158,6 +164,7 @@ impl ReferenceStore {
             });
         }
 
+        // Save the decisions, and rebuild the merged catalogue with them.
         self.write_row(ALIASES.to_owned(), Some(&decisions))?;
         Ok(self.load_catalogue()?.status())
     }

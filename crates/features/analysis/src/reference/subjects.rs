@@ -27,10 +27,15 @@ pub(crate) struct ReportSubjects<'c> {
 }
 
 impl<'c> ReportSubjects<'c> {
-    /// Collects the names in a report's title, fields and tags.
+    /// Collects the names of actors and malware in a report's title, fields and tags. Where a name appears later
+    /// helps to tell what the report is about from what it only mentions. Generic names are dropped, and aliases
+    /// are replaced by the preferred (canonical) name in `catalogue`.
     pub(crate) fn new(catalogue: &'c ReferenceCatalogue, object: &ObjectNames) -> Self {
         let title = NormalisedWords::of(&object.title);
         let stated = select_specific_canonical_topics(catalogue, object.stated.clone());
+
+        // Tags give names in two ways: a whole tag may name the report's subject (`coined`), or its text may
+        // contain a name that the catalogue knows (`tagged`).
         let subject_tags = object.tags.iter().filter_map(|tag| catalogue.parse_subject_tag(tag, &object.title));
         let coined = select_specific_canonical_topics(catalogue, subject_tags.collect());
         let tagged = select_specific_canonical_topics(
@@ -45,6 +50,7 @@ impl<'c> ReportSubjects<'c> {
             repeated.chain(catalogue.find_topics_in_text(&object.title)).collect(),
         );
 
+        // List each name once: those of the title first, then those of fields, then those of tags.
         let mut names = Vec::<Topic>::new();
         for name in in_title.iter().chain(&stated).chain(&tagged) {
             if !names.contains(name) {
@@ -52,6 +58,7 @@ impl<'c> ReportSubjects<'c> {
             }
         }
 
+        // Also keep every tag as if it were the name of a malware family, for later comparison.
         let tags = object.tags.iter().filter_map(|tag| Topic::new(TopicKind::Malware, tag));
         let tags = tags.map(|topic| catalogue.canonical_topic(&topic)).collect();
         Self { catalogue, title, names, in_title, stated, tags, coined }

@@ -42,7 +42,9 @@ impl SavedSearches {
             .collect()
     }
 
-    /// Saves a search. What it finds now is not new. If the account has saved the same conditions, that search is returned.
+    /// Saves a search for the reader's account, so that an analyst can later see which hits have arrived since.
+    /// Whatever it finds at this moment does not count as new. If the account has already saved the same
+    /// conditions, that search is returned.
     pub fn save(&self, reader: &Reader<'_>, request: &SaveRequest) -> Result<SavedSearch, AnalysisError> {
         let conditions = extract_conditions(&request.search)?;
         if request.name.chars().count() > NAME_CHARS_MAX {
@@ -50,7 +52,8 @@ impl SavedSearches {
             return Err(QueryError::new("name", reason).into());
         }
 
-        // A trial run validates the conditions, and fixes whether the words will match as prefixes.
+        // A trial run for one hit validates the conditions. It also fixes whether words will match as prefixes
+        // ("ransom" finding "ransomware"), so that later runs all match alike.
         let include_red = request.include_red;
         let trial = SearchRequest { limit: Some(1), ..conditions.clone() };
         let as_prefixes = search(&self.context, &reader_with_optional_red(reader, include_red), &trial)?.as_prefixes;
@@ -67,7 +70,8 @@ impl SavedSearches {
             read_through: None,
         };
 
-        // Times are whole seconds, so objects that arrived earlier in this second would otherwise count as new.
+        // Mark the present hits as read. Times are whole seconds, so objects that arrived earlier in this second
+        // would otherwise count as new.
         let existing_hits = self.find_unread_hits(reader, &stored, None, READ_HITS_MAX + 1)?;
         stored.mark_read(existing_hits.into_iter().map(|(position, _)| position));
 

@@ -123,6 +123,8 @@ fn read_page_by_arrival(
 
 /// Reads a page of hits sorted by title. Titles are encrypted and have no sorted index, so every page reads all
 /// hits.
+///
+/// `after` is the last hit of the previous page. Fails if too many objects match, or if that hit no longer does.
 fn read_page_by_title(
     scan: &ObjectScan<'_, '_>,
     mode: MatchMode,
@@ -150,6 +152,7 @@ fn read_page_by_title(
         found.drain(..=last);
     }
 
+    // Keep one page, and say where the next begins if hits are left over.
     let has_more = found.len() > limit;
     found.truncate(limit);
     let next = if has_more { next_page_start(&found) } else { None };

@@ -106,9 +106,12 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
             // This group is used up. Read the next one only if the page has room left.
             let Some(next_group) = next_group else { return Ok(page) };
             if page.found.len() == limit {
+                // The page ends exactly with this group, so the next page begins at the top of the next one.
                 page.next = Some(PageStart::Ranked(next_group, None));
                 return Ok(page);
             }
+
+            // Go on from the top of the next group. `below` applied to the first group only.
             start = next_group;
             below = None;
         }
@@ -148,12 +151,16 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
     ) -> Result<(), StoreError> {
         let matcher = TermMatcher::new(excluded);
         let excluded_count = excluded.len();
+
+        // Ask for enough hits to fill the group, and one more to learn whether another group follows.
         let expected = RANKED_TOGETHER + 1 - group.hits.len();
 
-        // An excluded match may be anywhere in the object, so its beginning alone is not enough then.
+        // Reading only the beginning of an object saves time, but an excluded match may be anywhere in it.
         let timeline = TimelineQuery { accepts_beginning: excluded.is_empty(), ..timeline };
         self.scan.visit_matches(self.mode, timeline, expected, |listed, opened| {
             let Some(opened) = opened else { return Ok(ControlFlow::Continue(())) };
+
+            // This keeps an object that was ranked for its headline from appearing again among the other hits.
             let is_excluded = excluded_count > 0
                 && self.scan.reader.find_matching_values(&opened, &matcher, excluded_count).len() == excluded_count;
             if is_excluded {

@@ -105,7 +105,9 @@ impl FromStr for SearchSortOrder {
 }
 
 impl SearchRequest {
-    /// Builds the query from `terms`, which were parsed from `text`, and the request's other conditions.
+    /// Translates a user's search into a query of the hub's index, or names the first invalid field. `terms` were
+    /// already parsed from the free text. Each inner list holds alternatives, and an object must match one of every
+    /// list. The request's other conditions are added here.
     pub(super) fn to_timeline_query(
         &self,
         context: &GatewayContext,
@@ -113,6 +115,8 @@ impl SearchRequest {
         mut terms: Vec<Vec<SearchTerm>>,
     ) -> Result<TimelineQuery, QueryError> {
         terms.extend(self.parse_term_groups(catalogue)?);
+
+        // The index knows the hub that published an object, so turn each country into its hubs.
         let origins =
             parse_entries("countries", &self.countries, |country| find_hubs_in_country(context, country))?.concat();
 

@@ -61,17 +61,22 @@ impl<'s, 'a> ObjectScan<'s, 'a> {
     }
 
     /// Collects up to `limit` hits of `timeline`, and returns whether there are more.
+    ///
+    /// `timeline` is an index query that yields objects in order of arrival, and `mode` says whether words match
+    /// whole or as prefixes. Each hit pairs the object with what the result list shows of it.
     pub(crate) fn collect_hits(
         &self,
         mode: MatchMode,
         timeline: TimelineQuery,
         limit: usize,
     ) -> Result<(Vec<ListedHit>, bool), StoreError> {
+        // The scan consumes the query, so keep its terms for the excerpts that show where each object matched.
         let terms = timeline.query.terms.clone();
         let mut found = Vec::new();
         let mut has_more = false;
 
-        // Ask for one hit beyond the limit, to learn whether there are more.
+        // Reading the beginning of an object may be enough here. Ask for one hit beyond the limit, to learn whether
+        // there are more.
         let timeline = TimelineQuery { accepts_beginning: true, ..timeline };
         self.visit_matches(mode, timeline, limit + 1, |listed, opened| {
             if found.len() == limit {

@@ -66,6 +66,7 @@ impl Snippet {
     /// A snippet is the excerpt that is shown under a search hit. `units` are the parts of the object, and a passage
     /// is one text in such a part. Each group holds the alternative terms for one condition of the search.
     fn from_best_passage(schema: &dyn Schema, units: &Units, groups: &[Vec<SearchTerm>]) -> Option<Self> {
+        // Only conditions that can match text are of use for an excerpt.
         let groups = Vec::from_iter(groups.iter().filter(|terms| terms.iter().any(is_textual)));
         let mut best = None;
         let mut best_count = 0;
@@ -78,6 +79,8 @@ impl Snippet {
 
             for passage in passages(schema, &unit) {
                 let text = PassageText::new(&unit, &passage);
+
+                // This also adds the groups that match here to `matched_groups`, which ends the outer loop.
                 let matched_terms = match_groups(&text, &groups, &mut matched_groups);
 
                 // The earlier passage wins a tie. The snippet shows its first matching term.

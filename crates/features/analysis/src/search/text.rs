@@ -191,7 +191,7 @@ fn parse_phrase_condition(part: &str, phrase: Phrase) -> Result<SearchTextCondit
     let bare = part.trim_matches(QUOTES);
     let value_term = || SearchTerm::Value(SearchValue::read(bare));
 
-    // Refuse a `*` that follows too few characters, or that stands inside a word.
+    // A final `*` asks for a prefix, as in `ransom*`. Refuse one that is too short to search for.
     let last_word = phrase.words().next_back().unwrap_or_default();
     let is_long_enough = last_word.chars().count() >= PREFIX_CHARS_MIN;
     let is_prefix = bare.ends_with('*');
@@ -199,6 +199,7 @@ fn parse_phrase_condition(part: &str, phrase: Phrase) -> Result<SearchTextCondit
         return Err((0, format!("a prefix has at least {PREFIX_CHARS_MIN} characters before `*`; type more")));
     }
 
+    // Refuse a `*` inside ordinary text. In a value such as a URL, it is just a character.
     let observable = Observable::read(bare);
     if matches!(observable, Observable::Text(_))
         && let Some(at) = find_inner_asterisk(part)
@@ -206,9 +207,11 @@ fn parse_phrase_condition(part: &str, phrase: Phrase) -> Result<SearchTextCondit
         return Err((at, "`*` can only end a word, as in `ransom*`; remove it here".to_owned()));
     }
 
-    // Choose the index terms. An ordinary, unquoted word is left for the caller to match.
+    // Choose the index terms. An ordinary, unquoted word stays `Plain`, so that the caller can match it whole or as
+    // a prefix. Everything else is `Fixed`.
     let is_plain = !part.contains(QUOTES) && is_long_enough && last_word.chars().all(char::is_alphabetic);
     let terms = match observable {
+        // `usize::MAX` keeps the prefix at the length that the user typed.
         _ if is_prefix => vec![SearchTerm::Words(phrase.to_prefix(usize::MAX))],
         Observable::Text(_) if is_plain => return Ok(SearchTextCondition::Plain(phrase)),
         Observable::Text(_) => vec![SearchTerm::Words(phrase)],

@@ -108,6 +108,8 @@ pub(super) fn run(client: &ControlClient, arguments: &AddArguments, output: Outp
     let file_error = |source| CommandError::file_error(path, source);
     let file = open_regular_file(path)?;
     let request = build_upload_request(arguments, &file.metadata().map_err(file_error)?)?;
+
+    // If the file belongs to a shared object, such as an alert, make sure that the hub has that object.
     if let Some(about) = &request.description.about {
         require_object(client, about)?;
     }
@@ -124,9 +126,12 @@ pub(super) fn run(client: &ControlClient, arguments: &AddArguments, output: Outp
         None => None,
     };
 
+    // Send the content, resuming an earlier attempt if there is one. Nothing is published yet.
     let upload = start_upload(client, arguments, &request)?;
     upload_or_cancel_if_changed(client, path, &file, &request, &upload, output)?;
 
+    // With `--plan-out`, only save the plan for approval. Otherwise publish, under the approved plan if one was
+    // given.
     match &arguments.plan_out {
         Some(plan_path) => save_plan(client, &format!("{UPLOADS}/{}", upload.id), plan_path, output),
         None => finish_upload(client, &upload.id, approved_plan, output),
@@ -154,6 +159,9 @@ fn cancel_upload(client: &ControlClient, id: &str) -> Result<DropContentResponse
 }
 
 /// Uploads the rest of a file, and cancels the upload if the file has changed meanwhile.
+///
+/// Uploading a large file takes long, and another program may still be writing it. `request` has the size and a
+/// fingerprint of the file's metadata from before the upload, and `upload` says how much the hub already has.
 fn upload_or_cancel_if_changed(
     client: &ControlClient,
     path: &Path,
@@ -234,6 +242,9 @@ fn print_response(answer: &PublishResponse, output: Output) -> ExitCode {
 }
 
 /// Uploads the rest of the file, and returns the offset that the hub reached.
+///
+/// The file goes in large parts, one request each, starting where an earlier attempt stopped. The result is less
+/// than the announced size if the file has shrunk meanwhile.
 fn upload_content(
     client: &ControlClient,
     path: &Path,

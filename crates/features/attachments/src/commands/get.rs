@@ -96,6 +96,9 @@ fn format_result(result: &GetAttachmentOutput) -> String {
 
 /// Asks the hub to fetch an attachment from its origin, and polls until it has arrived or `wait_s` seconds have
 /// passed.
+///
+/// An attachment is a large file that stays at the hub that published it until somebody wants it. `target` is its
+/// path in our hub's API. Without `wait_s` there is no time limit.
 fn fetch_and_wait(
     client: &ControlClient,
     target: &str,
@@ -116,17 +119,20 @@ fn fetch_and_wait(
             }
         }
 
+        // Running out of time ends only this command. The hub goes on fetching.
         let time_left = Duration::from_secs(wait_s.unwrap_or(u64::MAX)).saturating_sub(started_at.elapsed());
         if time_left.is_zero() {
             return Err(still_fetching_error(&status));
         }
 
+        // Reading TLP:RED is logged, so the pause between polls depends on the label.
         let pause = choose_poll_pause(status.manifest.tlp, started_at);
         std::thread::sleep(pause.min(time_left));
         status = client.get(target)?;
         bar.set_position(status.bytes_here);
     }
 
+    // The fetch has ended, either with the content or with a failure.
     if status.state == ContentState::Here { Ok(status) } else { Err(fetch_failed_error(status)) }
 }
 
@@ -152,6 +158,9 @@ fn fetch_failed_error(status: AttachmentSummary) -> CommandError {
 
 /// Downloads content from the hub into a partial file, and renames that to `out` if its SHA-256 matches the
 /// manifest.
+///
+/// The manifest is the publisher's description of the attachment, with its size and hash. Renaming last means that
+/// `out` never holds incomplete or corrupt content.
 fn save_to_file(
     client: &ControlClient,
     target: &str,
@@ -167,6 +176,7 @@ fn save_to_file(
     print_resume_note(output, part.bytes, manifest.size);
     download_with_retries(client, target, &mut part, manifest.size, arguments.wait, output)?;
 
+    // A corrupt partial file is deleted, so that the next run starts afresh. `force` allows overwriting `out`.
     let is_intact = part
         .verify_and_rename_or_delete(&manifest.sha256, out, arguments.force)
         .map_err(|source| CommandError::file_error(out, source))?;

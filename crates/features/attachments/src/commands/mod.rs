@@ -91,9 +91,13 @@ fn format_list(list: &AttachmentList) -> String {
     if out.is_empty() { "No attachments.".to_owned() } else { out }
 }
 
-/// Formats one entry of the list: a line of facts, the title, and any problem with the fetch.
+/// Formats one attachment for `cresset attachment list`. The first line has its id, sender, kind, TLP label, size
+/// and whether the content is at this hub. Indented lines follow with the title, and any problem with fetching it.
+/// The manifest is the description that the sender has published.
 fn format_attachment(attachment: &AttachmentSummary) -> String {
     let manifest = &attachment.manifest;
+
+    // The first word of the sender's name is enough for a list.
     let origin = attachment.origin.as_deref().and_then(|name| name.split(' ').next());
     let state = format_state(attachment);
 
@@ -107,6 +111,8 @@ fn format_attachment(attachment: &AttachmentSummary) -> String {
         format_byte_size(manifest.size),
         escape_untrusted(&manifest.description.title),
     );
+
+    // The title defaults to the file name, which then need not be repeated.
     if manifest.description.name != manifest.description.title {
         out.push_str(&format!(" ({})", escape_untrusted(&manifest.description.name)));
     }

@@ -235,7 +235,8 @@ impl FetchManager {
             .await
     }
 
-    /// Classifies an interruption: `Ok` means retry later, and `Err` means give up. Both carry the reason.
+    /// Decides whether to try again after the download of an attachment from the hub `origin` has broken off. `Ok`
+    /// means retry later, and `Err` means give up. Both carry the reason to show to the user.
     fn classify_interruption(
         &self,
         interruption: FetchInterruption,
@@ -244,6 +245,8 @@ impl FetchManager {
     ) -> Result<Problem, Problem> {
         let origin = self.context.hub_name(origin);
         match interruption {
+            // A piece did not have the published hash. Count it for the metrics, and give up only if the same piece
+            // keeps failing, which `mismatches` tracks.
             FetchInterruption::Mismatch(piece) => {
                 self.context.bad_chunks.fetch_add(1, Ordering::Relaxed);
                 classify_mismatch(piece, &origin, mismatches)

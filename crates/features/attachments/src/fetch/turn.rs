@@ -55,20 +55,24 @@ pub(super) async fn fetch_missing_chunks(
     let layout = file.layout;
     let object = manifest.id;
 
-    // The manifest's root vouches for the digests, and they vouch for each chunk, including any left by a crash.
+    // Get the list of chunk hashes (digests), which a request without chunks asks for. The root hash in the
+    // manifest proves that the list is authentic.
     let digests_request = AttachmentRequest { object, chunks: None };
     let digests = Arc::new(load_or_fetch_digests(&mut stream, &file, &digests_request, &manifest.root).await?);
+
+    // Find where to resume. Chunks that a crash may have left half written are checked against that list.
     let first_missing =
         block_in_place(|| file.recover(|number, chunk| Ok(chunks::matches_digest(&digests, number, &chunk))))?;
     item.set_stored_bytes(layout.bytes_before(first_missing));
 
-    // Finish the writer even after an error, so that the next turn can resume from what has arrived.
+    // Download the rest, while the writer verifies and stores chunks in the background. Finish the writer even
+    // after an error, so that the next turn can resume from what has arrived.
     let mut writer = ChunkWriter::new(context.directory.clone(), item.clone(), file, first_missing);
     let missing = MissingChunks { object, layout, first: first_missing, digests };
     let received = receive_chunks(context, &mut stream, &mut writer, &missing, on_answer).await;
     let written = writer.finish().await;
     let stored_chunks = match (received, written) {
-        // If both failed, report the error for the earlier chunk.
+        // The writer lags behind the network, so if both failed, its error is about the earlier chunk.
         (Ok(()) | Err(FetchInterruption::Peer(_)), Err(error)) => return Err(error.into()),
         (Err(interruption), _) => return Err(interruption),
         (Ok(()), Ok(written)) => written,
@@ -154,13 +158,14 @@ async fn receive_chunks(
     let mut next_to_request = missing.first;
 
     for number in missing.first..total {
+        // Keep requests in flight, so that the sender never idles. None is added after the deadline.
         next_to_request = missing.request_ahead(stream, number, next_to_request, deadline).await;
         if number == next_to_request {
             // The turn is over, and every requested chunk has arrived.
             break;
         }
 
-        // Let urgent traffic go first, then read one chunk.
+        // Let urgent traffic, such as alerts, go first. Then read one chunk, whose encrypted length is known.
         context.log.urgency.wait_for_urgent_work().await;
         let mut chunk = spare_buffers.lock().pop().unwrap_or_default();
         chunk.resize(missing.layout.sealed_chunk_len(number), 0);
@@ -170,6 +175,7 @@ async fn receive_chunks(
             on_answer();
         }
 
+        // Verify and store it in the background. The job then returns its buffer to `spare_buffers`.
         writer.push(missing.build_write_job(number, chunk, spare_buffers.clone())).await?;
     }
 

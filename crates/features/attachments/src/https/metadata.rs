@@ -13,8 +13,11 @@ const KEYS: &str = "filename, filetype, title, kind, label, to, group, only, abo
 /// Maximum number of characters of an unknown key that an error quotes.
 const QUOTED_CHARS_MAX: usize = 40;
 
-/// Builds an upload request, or an error message for the client. Accounts cannot override the hub's delay before sending.
+/// Builds an upload request from the `Upload-Metadata` header of tus, the protocol for resumable uploads. The
+/// header's key-value pairs describe the file and say who may get it. An error is a message for the client. There
+/// is no key for the hub's delay before sending, so accounts cannot override that.
 pub(super) fn parse_upload_request(header: &str, size: u64) -> Result<NewUpload, String> {
+    // Each step removes the keys that it knows from `pairs`.
     let mut pairs = parse_metadata(header)?;
     let only = take_only_flag(&mut pairs)?;
     let description = take_description(&mut pairs)?;
@@ -31,7 +34,8 @@ pub(super) fn parse_upload_request(header: &str, size: u64) -> Result<NewUpload,
         ..PublishQuery::default()
     };
 
-    // A misspelt `only` or `destroy_by` would share more, or for longer, than was meant.
+    // Refuse any key that is left. If ignored, a misspelt `only` or `destroy_by` would share more, or for longer,
+    // than was meant.
     if let Some(key) = pairs.keys().next() {
         let key: String = key.chars().take(QUOTED_CHARS_MAX).collect();
         return Err(format!("Upload-Metadata has the unknown key `{key}`. Valid keys are {KEYS}."));
@@ -50,8 +54,12 @@ fn take_only_flag(pairs: &mut BTreeMap<&str, String>) -> Result<bool, &'static s
 }
 
 /// Removes the keys that describe the file from `pairs`, and parses their values.
+///
+/// `pairs` is the metadata that a client sent with an upload. Removing each known key lets the caller refuse those
+/// that are left. An error is a message for the client.
 fn take_description(pairs: &mut BTreeMap<&str, String>) -> Result<AttachmentDescription, &'static str> {
-    // Browser clients send both spellings, and a `relativePath` that is ignored.
+    // Browser clients send both spellings, and a `relativePath` that is ignored. `or` evaluates its argument
+    // eagerly, so both spellings are removed.
     let name = take_value(pairs, "filename").or(take_value(pairs, "name"));
     let media_type = take_value(pairs, "filetype").or(take_value(pairs, "type"));
     pairs.remove("relativePath");
@@ -81,6 +89,8 @@ fn take_description(pairs: &mut BTreeMap<&str, String>) -> Result<AttachmentDesc
         name,
         media_type: media_type.trim().to_owned(),
         kind,
+
+        // The UUID of a shared object that the file belongs to.
         about: take_value(pairs, "about").map(|about| about.to_lowercase()),
         recorded_at,
         licence: take_value(pairs, "licence"),

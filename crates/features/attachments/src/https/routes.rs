@@ -108,9 +108,14 @@ async fn content(
     headers: HeaderMap,
 ) -> Result<Response, HttpError> {
     let id = parse_uuid(&id)?;
+
+    // An attachment's content stays at the hub that published it until somebody asks for it. Find out, with the
+    // caller's rights, whether it is here yet.
     let download = read_as_caller(&routes, caller, move |attachments, reader| {
         match attachments.status(reader, &id)?.availability {
             ContentAvailability::Here => {}
+
+            // The caller may see only part of the description, and the file might reveal the rest.
             ContentAvailability::Withheld => {
                 let message =
                     "Policy removes fields of this attachment for this account or hub, and content cannot be redacted.";
@@ -125,6 +130,7 @@ async fn content(
             ))?,
         }
 
+        // Open the file, or the range of it that the headers ask for.
         Ok(AttachmentDownload::open(attachments, reader, &id, &method, &headers)?)
     });
 

@@ -130,6 +130,9 @@ impl AttachmentRoutes {
 
     /// Handles a tus request for an existing upload: `GET` and `HEAD` report its progress, `PATCH` appends to it,
     /// and `DELETE` cancels it.
+    ///
+    /// tus is an HTTP protocol for resumable uploads. `method` is passed separately, because a client may send a
+    /// `POST` and name the real method in a header.
     async fn handle_upload_request(
         self: Arc<Self>,
         caller: Caller,
@@ -141,7 +144,8 @@ impl AttachmentRoutes {
         let id = parse_uuid(&id)?;
         let (head, body) = request.into_parts();
 
-        // Read-only keys may call every `GET` route, but this one ends a `PATCH` and can publish.
+        // Read-only API keys may normally call every `GET` route. Refuse them here, because even a `GET` interrupts
+        // a running `PATCH`, and publishes the file if it is complete.
         if head.extensions.get::<KeyScope>() != Some(&KeyScope::Full) {
             return Err(HttpError::forbidden("This key is read-only. Use the key that began the upload."));
         }
@@ -152,6 +156,7 @@ impl AttachmentRoutes {
 
         require_tus_version(&head.headers)?;
         if method == Method::PATCH {
+            // tus has no final request, so the one that brings the last byte also publishes the file.
             let upload = self.append(owner, &id, &head.headers, body).await?;
             let (upload, _) = self.publish_if_complete(caller, upload).await?;
             Ok((StatusCode::NO_CONTENT, build_progress_headers(&upload)).into_response())
@@ -219,7 +224,9 @@ impl AttachmentRoutes {
         }
     }
 
-    /// Publishes an upload that has all its bytes. A tus client treats the final offset as success, so this must happen first.
+    /// Publishes an uploaded file to the other hubs if all its bytes have arrived. Returns the upload's status and,
+    /// if it was complete, the result of publishing. A client of the tus upload protocol treats the final offset as
+    /// success, so this must happen before that offset is reported.
     async fn publish_if_complete(
         self: Arc<Self>,
         caller: Caller,
@@ -234,7 +241,8 @@ impl AttachmentRoutes {
         let account = account.ok_or_else(|| HttpError::forbidden("The account is disabled."))?;
         let owner = authorise_uploader(&account)?;
 
-        // Spawn a task, so that the access log is written even if the client disconnects.
+        // Publish the manifest, the description from which other hubs learn of the file. Do it in a separate task,
+        // so that the access log is written even if the client disconnects.
         let finishing = cresset_tasks::spawn(async move {
             let response = self
                 .attachments
@@ -249,6 +257,7 @@ impl AttachmentRoutes {
             Ok::<_, ServiceError>(response)
         });
 
+        // The outer error is a failure of the task, and the inner one a failure to publish.
         let response = finishing.await.map_err(|error| HttpError::internal(&error))?.map_err(to_http_error)?;
         Ok((UploadStatus { is_finished: true, ..upload }, Some(response)))
     }

@@ -217,26 +217,33 @@ impl UploadService {
 
     /// Registers a new upload and reserves its disk space, or finds the unfinished upload that `request` repeats.
     /// Returns the upload's id.
+    ///
+    /// This is the first step of adding a large file. A client whose connection broke can send the same request
+    /// again, and continue where it stopped.
     fn create_or_find_upload(&self, uploader: Uploader, request: NewUpload) -> Result<ObjectUuid, ServiceError> {
         check_upload_request(&request)?;
 
-        // Refuse a file that could not be released before any of its content is sent.
+        // Try publishing as a dry run, with dummy hashes, so that a refusal comes before any content is sent.
         let id = new_id()?;
         let uploader_name = uploader.name();
         let now = self.context.log.now();
         self.plan_with_placeholders(uploader, id, &request, &request.query)?;
 
-        // A repeated request resumes its upload, and so does not count against the limits.
+        // List the open uploads: those that are neither published (`answer`) nor expired. The lock keeps two
+        // requests from taking the last free place.
         let _changing = self.changing.lock();
         let mut unfinished = self.register.list_slots()?;
         unfinished.retain(|slot| slot.entry().answer.is_none() && slot.entry().expires > now.0);
         let own_slots = Vec::from_iter(unfinished.iter().filter(|slot| slot.entry().uploader == uploader_name));
+
+        // A repeated request resumes its upload, and so does not count against the limits.
         if let Some(existing_id) = self.find_resumable(&own_slots, &request)? {
             return Ok(existing_id);
         }
         check_upload_limits(own_slots.len(), unfinished.len())?;
 
-        // Create the file first, and delete it again if its record cannot be stored.
+        // Choose the key that will encrypt the content. Create the file first, and delete it again if its record
+        // cannot be stored.
         let secret = UploadSecret { key: random_bytes().map_err(ServiceError::internal)?, upload: request };
         self.context.reserve_file(id, FileStage::Upload, secret.upload.size)?;
         if let Err(error) = self.register.add(id, uploader_name, &secret, now) {
@@ -340,14 +347,18 @@ impl UploadService {
         // A finished upload accepts only an empty body.
         if before.is_finished {
             return match interrupt.run_until_cancelled(body.next()).await {
+                // The three `Some`s mean: not interrupted, the body has another piece, and that piece could be
+                // read.
                 Some(Some(Some(piece))) if !piece.is_empty() => Err(AppendError::TooLong(before.size)),
                 _ => Ok(before),
             };
         }
 
+        // Abandoned uploads are deleted after a while, and this one is still in use.
         self.extend_expiry(&guard.slot)?;
 
-        // Only accounts count against the limit on concurrent appends. An operator needs no permit.
+        // Wait for a place among the concurrent appends. Only accounts are limited: an operator asks for zero
+        // permits.
         let permits = u32::from(matches!(uploader, Uploader::Account { .. }));
         let Some(_receiving) = interrupt.run_until_cancelled(self.receiving.acquire_many(permits)).await else {
             return Err(AppendError::Interrupted(offset));
@@ -415,13 +426,15 @@ impl UploadService {
             return Ok(response);
         }
 
+        // If the client has stated the file's hash and the content differs, discard the upload and fail.
         let (manifest, UploadSecret { key, upload }) = self.build_manifest(guard)?;
         self.verify_or_discard(&manifest, options.sha256.as_deref())?;
 
         let publisher = &self.context.publisher;
         let item = self.open_session(guard)?.item.clone();
 
-        // Complete the file before publishing, because a peer may request the content as soon as it has the manifest.
+        // The publisher calls this just before it publishes. It moves the file into place, because a peer may
+        // request the content as soon as it has the manifest, and records an uploading account as the owner.
         let prepare = || {
             self.context.directory.mark_complete(&item)?;
             if let Some(claim) = build_ownership_claim(uploader, manifest.id) {
@@ -429,6 +442,9 @@ impl UploadService {
             }
             Ok(())
         };
+
+        // Publish now, or queue it if it has to wait. `plan` is a list of recipients that a person approved
+        // earlier.
         let document = encode_manifest(&manifest, key);
         let response = publisher.release_or_hold_manifest(
             uploader.user(),

@@ -71,7 +71,9 @@ impl UploadSession {
         self.file.layout.bytes_before(self.chunks) + self.tail.bytes as u64
     }
 
-    /// Durably stores as much of `body` as arrives. A body that is too long is discarded entirely.
+    /// Appends one request body to a resumable upload, and returns how the body ended. Whatever arrives is stored
+    /// durably, in encrypted chunks of a fixed size, even if the connection breaks. Only a body that exceeds the
+    /// announced file size is discarded entirely.
     pub(super) async fn append(
         &mut self,
         body: AppendBody,
@@ -92,6 +94,8 @@ impl UploadSession {
         let received = self.receive_chunks(body, interrupt, &mut pipeline).await;
         let flushed = if received.is_ok() { pipeline.flush().await } else { Ok(()) };
         let written = pipeline.writer.finish().await.map_err(convert_write_error);
+
+        // Now report the first error. `partial_chunk` has the trailing bytes that do not fill a chunk.
         let (end, partial_chunk) = received?;
         flushed?;
         let chunks = written?;
@@ -122,6 +126,9 @@ impl UploadSession {
 
     /// Reads `body` and pushes each complete chunk into `pipeline`. Returns how the body ended, and the bytes after
     /// the last complete chunk.
+    ///
+    /// The network delivers pieces of any size, but the file is encrypted in chunks of a fixed size, so `buffer`
+    /// collects bytes until a chunk is full.
     async fn receive_chunks(
         &mut self,
         mut body: AppendBody,
@@ -133,6 +140,8 @@ impl UploadSession {
         let mut buffer = chunks::allocate_buffer();
 
         let end = loop {
+            // From the outside in, the layers of `next` say: not cancelled, not timed out, not at the end, and
+            // readable.
             let next = interrupt.run_until_cancelled(tokio::time::timeout(IDLE_MAX, body.next())).await;
             let piece = match next {
                 Some(Ok(Some(Some(piece)))) => piece,
@@ -140,6 +149,8 @@ impl UploadSession {
                 // The append was cancelled, the client fell silent, or the body failed.
                 _ => break UploadBodyEnd::Interrupted,
             };
+
+            // The client is sending more than the file size that it announced.
             if piece.len() as u64 > layout.size() - offset {
                 break UploadBodyEnd::TooLong;
             }
@@ -148,7 +159,8 @@ impl UploadSession {
             offset += piece.len() as u64;
         };
 
-        // Store the last chunk only after the body ends, because an oversized body must be rejected.
+        // Store the file's last chunk only now that the body has ended, so that an oversized body cannot complete
+        // it.
         let has_last_chunk = offset == layout.size() && pipeline.next < layout.count();
         if has_last_chunk && end != UploadBodyEnd::TooLong {
             pipeline.push(self.take_chunk(pipeline.next, &mut buffer)?).await?;

@@ -173,13 +173,18 @@ impl AdvisoryProductTree {
         }
     }
 
-    /// Adds a CSAF product, with the vendor, name and version that it inherits from the branches above it.
+    /// Adds one product of a CSAF security advisory, so that it can be compared with the products that
+    /// organisations use. CSAF nests products in branches, typically vendor, then product name, then version.
+    /// `branch` has what those above this product say. Publishers fill them in differently, so missing parts are
+    /// read from the full name.
     fn add_product(&mut self, product: &Value, branch: BranchContext<'_>) {
         let full_name = get_text(product, "name").unwrap_or_default();
         // Without a `product_name` branch, fall back to the full name. Red Hat lists packages this way.
         let versioned_name = branch.product.unwrap_or(full_name);
         let (name, version) = split_name_and_version(versioned_name);
         let mut listed = ListedProduct::from_names(&name, full_name, branch);
+
+        // Make it findable by the words of its names, and by the vendor's order numbers.
         self.add_lookup_keys(&[branch.vendor, branch.family.unwrap_or_default(), versioned_name, full_name]);
         self.add_order_numbers(product, &mut listed);
 
@@ -196,6 +201,8 @@ impl AdvisoryProductTree {
         let stated_version = branch.stated_version(full_name, version.as_deref());
         let version_in_full_name = if branch.version.is_none() { split_name_and_version(full_name).1 } else { None };
         let guessed_version = version.as_deref().or(version_in_full_name.as_deref());
+
+        // Store it under its product id, by which the rest of the advisory refers to it.
         let parts = self.add_listed_product(product, listed, stated_version, guessed_version);
         self.insert_entry(product, parts);
     }

@@ -98,6 +98,7 @@ pub(super) fn most_severe_verdict(hits: &[Hit<'_>]) -> Option<(ProductVerdict, B
     let direct = Vec::from_iter(hits.iter().filter(|hit| hit.relation == ComponentRelation::Itself));
     let is_known_safe = direct.iter().copied().any(Hit::is_known_safe);
 
+    // Judge each hit that matters, and group the entries by their verdict.
     let mut verdicts = BTreeMap::<ProductVerdict, BTreeSet<usize>>::new();
     let mut contradictions = HashMap::new();
     for hit in select_decisive_hits(hits, &direct) {
@@ -105,7 +106,8 @@ pub(super) fn most_severe_verdict(hits: &[Hit<'_>]) -> Option<(ProductVerdict, B
 
         // "Affected" becomes uncertain if another entry contradicts it.
         if status == AssetMatchStatus::Affected && doubt.is_none() {
-            // The doubt depends only on these two properties, and an advisory may list thousands of versions.
+            // Cache the search, because an advisory may list thousands of versions and the result depends only on
+            // these two properties.
             let cached = contradictions.entry((hit.comparison.is_bounded, hit.comparison.nearness));
             doubt = *cached.or_insert_with(|| find_contradiction(hit.comparison, &direct));
             if doubt.is_some() {
@@ -118,6 +120,8 @@ pub(super) fn most_severe_verdict(hits: &[Hit<'_>]) -> Option<(ProductVerdict, B
             verdicts.entry((status, doubt)).or_default().insert(hit.entry);
         }
     }
+
+    // The map is sorted, so its first verdict is the most severe.
     verdicts.pop_first()
 }
 
@@ -193,12 +197,13 @@ fn decide_verdict(
     match (status, is_inside) {
         (ProductStatus::NotAffected, _) => None,
 
-        // Red Hat and others list only the fixed versions.
+        // Red Hat and others list only the fixed versions. A version that is not older has the fix, and any other
+        // may need the update.
         (ProductStatus::Fixed, _) if is_itself && is_older == Some(false) => None,
         (ProductStatus::Fixed, _) if is_itself => uncertain(MatchUncertainty::Update),
 
         // The registered version is not a listed one. It may still be affected if the advisory gives only one end
-        // of the range.
+        // of the range: "first affected: 2.0" leaves 2.1 in doubt, but not 1.9.
         (ProductStatus::FirstAffected, Some(false)) if is_itself && is_older != Some(true) => {
             uncertain(MatchUncertainty::Bound)
         }
@@ -207,7 +212,9 @@ fn decide_verdict(
         }
         (_, Some(false)) => None,
 
-        // The version may be a listed one, but something leaves a doubt.
+        // The version may be a listed one, but something leaves a doubt. In order: the product only hosts the
+        // vulnerable component, or contains a fixed one; no status is given; the versions cannot be compared; or
+        // the name fits only in part or as a series.
         _ if relation == ComponentRelation::Platform => uncertain(MatchUncertainty::Platform),
         (ProductStatus::Fixed, _) => uncertain(MatchUncertainty::Update),
         (ProductStatus::Nothing, _) => uncertain(MatchUncertainty::NoStatus),
@@ -215,6 +222,7 @@ fn decide_verdict(
         _ if fit == NameFit::Part => uncertain(MatchUncertainty::Name),
         _ if fit == NameFit::Series => uncertain(MatchUncertainty::Series),
 
+        // Name and version both fit, so the advisory's status applies as it stands.
         (ProductStatus::UnderInvestigation, _) => Some((AssetMatchStatus::UnderInvestigation, None)),
         (ProductStatus::Affected | ProductStatus::FirstAffected | ProductStatus::LastAffected, _) => {
             Some((AssetMatchStatus::Affected, None))

@@ -226,12 +226,17 @@ fn add_range_word(
     // "later".
     let last = bounds.last_mut().map(|(operator, _)| operator).filter(|operator| **operator == Is);
     match (version, last) {
+        // The word was only an operator, or a "to" with no exact version before it.
         ("", _) | ("~", None) => {}
+
+        // "8.0 to ...", "8.2 and earlier" and "8.2 and later" each change the preceding version.
         ("~", Some(last)) => *last = AtLeast,
         (word, Some(last)) if DOWNWARDS.contains(&word) => *last = UpTo,
         (word, Some(last)) if UPWARDS.contains(&word) => *last = AtLeast,
+
+        // A version takes the waiting operator, or else is exact.
         (version, last) if is_version(version) && !may_be_range(version) => {
-            // In `8.x < 8.2`, the first version is a bound too.
+            // In `8.x < 8.2`, the first version is a lower bound too, unless the text is a list of alternatives.
             if !is_list
                 && matches!(pending_operator, Some(Below | UpTo))
                 && let Some(last) = last

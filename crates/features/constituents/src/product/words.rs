@@ -92,11 +92,13 @@ pub(super) fn join_words(words: &[Word]) -> String {
 ///
 /// For the vendor "Siemens" and the name "Siemens AG Simatic", these are 1 and 2.
 pub(super) fn find_vendor_ends(name: &[Word], vendor: &[Word]) -> Vec<usize> {
+    // A shortcut: most names differ from the vendor in their very first letter.
     if name.first().and_then(Word::first_byte) != vendor.first().and_then(Word::first_byte) {
         return Vec::new();
     }
 
-    // People shorten a vendor to its first words, so the product may follow any number of them.
+    // People shorten a vendor to its first words, as in "Palo Alto" for "Palo Alto Networks", so the product may
+    // follow any number of them. Words are compared joined together, so that spacing does not matter.
     let whole_vendor = join_words(vendor);
     let mut prefix = String::new();
     let mut ends = Vec::new();
@@ -110,7 +112,7 @@ pub(super) fn find_vendor_ends(name: &[Word], vendor: &[Word]) -> Vec<usize> {
         }
     }
 
-    // It may also follow each legal form after that.
+    // It may also follow each legal form after that, such as "AG" or "Inc".
     while let Some(next) = ends.last().and_then(|end| find_company_form_end(name, *end)) {
         ends.push(next);
     }
@@ -148,21 +150,28 @@ pub(super) fn contains_required_words_in_order(
     name: &[Word],
     may_skip: impl Fn(usize, &Word) -> bool,
 ) -> bool {
-    // Bit sets of the positions in `name` that can be reached after `at` sought words, and after one more.
+    // There can be several ways to line up two product names, so all are tracked at once. Bit `i` of `reached` says
+    // that the first `at` sought words can cover the first `i` words of `name`. `reached_next` says the same for
+    // one more sought word. At the start, only bit 0 is set.
     let mut reached = 1_u64;
     let mut reached_next = 0_u64;
 
     for at in 0..=sought.len() {
+        // From each position, also step over the words of `name` that need no match.
         reached = skip_words(reached, name, |word| word.is_optional || may_skip(at, word));
 
         // After the last sought word, the end of `name` must be reachable.
         let Some(word) = sought.get(at) else { return reached & (1 << name.len()) != 0 };
+
+        // Match this sought word alone (`after_one`), or joined with the next (`after_two`).
         let (after_one, after_two) = match_next_words(reached, sought, at, name);
         reached_next |= after_one;
 
-        // An optional word may also be left out.
+        // Advance by one sought word. An optional one may also be left out, which keeps the old positions.
         reached = if word.is_optional { reached_next | reached } else { reached_next };
         reached_next = after_two;
+
+        // No way of lining them up is left.
         if reached == 0 && reached_next == 0 {
             break;
         }

@@ -106,16 +106,23 @@ pub fn run(client: &ControlClient, command: &MatchCommand, output: Output) -> Co
 }
 
 /// Sends the request of one subcommand to the running hub, and prints the response.
+///
+/// `cresset match` lets an analyst ask whether other hubs know a value, such as an address, without showing it to
+/// them. `id` identifies such a query.
 fn send_request_and_print(client: &ControlClient, command: &MatchCommand, output: Output) -> CommandResult {
     let path = |id: &str, action: &str| format!("{ROUTE}/{}{action}", percent_encode(id));
 
     match command {
         MatchCommand::Ask(arguments) => run_ask(client, arguments, output),
+
+        // The hub waits up to `wait` seconds for outstanding answers.
         MatchCommand::Show { id, wait } => {
             let parameters = QueryStringBuilder::default().with_parameter("wait_s", Some(*wait));
             let query = client.get_with_query(&path(id, ""), parameters)?;
             Ok(print_results(&query, output))
         }
+
+        // After a match, disclose the value to that hub and ask what it knows.
         MatchCommand::Reveal { id, value, to, text: question } => {
             let form = RevealForm { value: value.clone(), to: to.clone(), text: question.clone().unwrap_or_default() };
             output.print_success(&client.post(&path(id, "/reveal"), &form)?, text::format_revealed_value)
@@ -124,12 +131,16 @@ fn send_request_and_print(client: &ControlClient, command: &MatchCommand, output
             let parameters = QueryStringBuilder::default().with_parameter("limit", *limit);
             output.print_success(&client.get_with_query(ROUTE, parameters)?, text::format_overview)
         }
+
+        // These two decide on a query that another hub has sent to us.
         MatchCommand::Approve { id } => {
             output.print_success(&client.post(&path(id, "/approve"), &())?, text::format_decision)
         }
         MatchCommand::Refuse { id } => {
             output.print_success(&client.post(&path(id, "/refuse"), &())?, text::format_decision)
         }
+
+        // Rebuild the offer, the keyed hashes of our own values that others match against.
         MatchCommand::Refresh => output.print_success(&client.post(&path("offer", ""), &())?, text::format_own_offer),
     }
 }

@@ -90,6 +90,9 @@ async fn handle_show_query(State(matching): Service, viewer: Viewer, Path(id): P
 }
 
 /// Handles the form that reveals a matched value to a hub. Shows the form again if the user can correct the error.
+///
+/// The private query `id` has shown that another hub knows a value, without that hub learning which. An operator
+/// now chooses to disclose the value, in order to ask about it.
 async fn handle_reveal(
     State(matching): Service,
     viewer: Viewer,
@@ -105,9 +108,11 @@ async fn handle_reveal(
         return render_query_page(&matching, &viewer, id, fields).await;
     };
 
+    // Browsers send the line breaks of the question as CRLF.
     let form =
         RevealForm { value: value.to_owned(), to: to.to_owned(), text: fields.text("text").replace("\r\n", "\n") };
     match matching.reveal_value(&AlertAuthor::from_console_account(&viewer.account), id, form).await {
+        // Redirect to the query's page, so that a reload does not send the form again.
         Ok(_) => Ok(Redirect::to(&format!("/matching/{}", id.hyphenated())).into_response()),
         Err(error) => {
             show_error_in_form(&mut fields, error)?;

@@ -39,6 +39,9 @@ pub(super) fn collect_arrivals(channel: &Channel) -> Result<bool, ServiceError> 
 
 /// Selects the newly stored alerts that the channel must report. Returns their outbox items, and the state to store
 /// with them.
+///
+/// A channel is a mail or webhook destination, and its outbox is the queue of notices to send. The state records
+/// which versions were reported, and which alerts could not be read yet. Nothing is written here.
 fn collect_alerts<'a>(
     channel: &Channel,
     stored: impl Iterator<Item = &'a ObjectHandle>,
@@ -55,6 +58,7 @@ fn collect_alerts<'a>(
     let mut hidden = BTreeMap::new();
     let mut handled = BTreeSet::new();
     for (id, since) in retries.chain(arrivals) {
+        // An alert can be both a retry and a new arrival. Handle it once.
         if !handled.insert(id.clone()) {
             continue;
         }
@@ -75,6 +79,7 @@ fn collect_alerts<'a>(
         }
     }
 
+    // Rewrite the retry list only if it has changed.
     if hidden != hidden_before {
         state.push(encode_state_row(HIDDEN, &hidden));
     }

@@ -66,7 +66,8 @@ fn run_digest_round(channel: &Channel, now: u64) -> Result<bool, ServiceError> {
         embargoed: embargoed_before.clone(),
     };
 
-    // Gather the news from its three sources.
+    // Gather the news: objects whose embargo has ended, newly stored objects (the feed), and vulnerabilities newly
+    // known to be exploited.
     round.add_ended_embargoes(&embargoed_before, now)?;
     let page = round.add_feed_changes()?;
     let exploited_position = round.add_exploited_vulnerabilities()?;
@@ -80,6 +81,8 @@ fn run_digest_round(channel: &Channel, now: u64) -> Result<bool, ServiceError> {
     if round.embargoed != embargoed_before {
         state.push(encode_state_row(EMBARGOED, &round.embargoed));
     }
+
+    // Store the digests together with the new positions, so that a crash neither loses nor repeats any.
     page.enqueue_and_advance(items, state)
 }
 

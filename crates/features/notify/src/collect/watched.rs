@@ -26,6 +26,7 @@ const BACKLOG_MAX: u64 = 10_000;
 /// A channel is a mail or webhook destination with a watch list of values. Objects under an embargo, which hides
 /// content until a set time, are remembered for a later check.
 pub(super) fn collect_watched_objects(channel: &Channel) -> Result<bool, ServiceError> {
+    // If the channel has unsubscribed, forget its position, so that subscribing again does not report the gap.
     if !channel.config.is_subscribed_to(NotificationTopic::Watch) {
         delete_topic_state(channel, EMBARGOED)?;
         return delete_topic_state(channel, POSITION);
@@ -36,6 +37,7 @@ pub(super) fn collect_watched_objects(channel: &Channel) -> Result<bool, Service
         return Ok(false);
     }
 
+    // Check the newly stored objects, and those whose embargo has ended. This also updates `embargoed`.
     let sources = &channel.sources;
     let page = FeedPage::read(channel, POSITION)?;
     let embargoed_before: BTreeMap<String, PendingEmbargo<usize>> =
@@ -109,6 +111,9 @@ fn select_candidates(sources: &ChannelSources, stored: &[ObjectHandle]) -> Resul
 
 /// Whether this version adds a watched value to the object, so that an event that is edited daily is reported only once. Keeps the
 /// object in `embargoed` while an embargo may hide further values.
+///
+/// A watched value, such as a domain, is one that a user wants to hear of. An embargo hides content until a set
+/// time.
 fn detect_or_defer_watched_value(
     sources: &ChannelSources,
     reader: &Reader<'_>,
@@ -120,6 +125,8 @@ fn detect_or_defer_watched_value(
     // Check the embargo first, so that one that ends during the read is not missed.
     let embargo_end = sources.access.live_version(uuid)?.and_then(|live| live.embargo_ends);
     let found = find_watched_in_version(sources, reader, handle)?;
+
+    // While an embargo lasts, record the values visible so far (`told`). Both arms return the previous record.
     let earlier_embargo = match embargo_end {
         Some(embargo_end) => {
             embargoed.insert(uuid.hyphenated(), PendingEmbargo { ends: embargo_end.0, told: found.clone() })
@@ -130,7 +137,7 @@ fn detect_or_defer_watched_value(
         return Ok(false);
     }
 
-    // Under an embargo, compare with what was visible at the last check.
+    // If the last check was under an embargo, compare with what was visible then.
     if let Some(earlier_embargo) = earlier_embargo {
         return Ok(!found.is_subset(&earlier_embargo.told));
     }

@@ -35,15 +35,24 @@ pub(super) fn compose_digest(
     // The configuration may have changed while the digest waited, and the destination with it.
     let to = match &config.account {
         _ if !config.is_subscribed_to(NotificationTopic::Concerns) => return Ok(None),
+
+        // The channel serves this one account: no address is needed, as it has its own recipients.
         Some(only) if only == id => None,
+
+        // The channel serves all accounts: mail this one directly.
         None if account.email.is_some() => account.email.clone(),
+
+        // The channel now serves another account, or this one has no address.
         _ => return Ok(None),
     };
+
+    // Give up on an account's mailbox once the digest, queued at `since`, is too old.
     if to.is_some() && sources.hub.now().0.saturating_sub(since) > AGE_MAX_S {
         tracing::warn!(channel = config.name, account = id, "dropping a digest that could not be delivered for a week");
         return Ok(None);
     }
 
+    // Read the objects only now, so that nothing is sent that was withdrawn in the meantime.
     let Some(mut notice) = compose_asset_match_notice(config, sources, &account, id, objects)? else { return Ok(None) };
     notice.to = to;
     Ok(Some(notice))
@@ -51,6 +60,8 @@ pub(super) fn compose_digest(
 
 /// Composes the notice about the reports and exploited vulnerabilities in `objects` that match an account's assets.
 /// Returns `None` if none does any more.
+///
+/// Assets are an organisation's registered hosts and products. `objects` mixes report UUIDs and CVE ids.
 fn compose_asset_match_notice(
     config: &ChannelConfig,
     sources: &ChannelSources,
@@ -58,22 +69,26 @@ fn compose_asset_match_notice(
     id: &str,
     objects: &[String],
 ) -> Result<Option<Notice>, ServiceError> {
-    // The channel carries content only up to its TLP ceiling.
+    // The ceiling is the strictest TLP label that this mail or webhook channel may carry. Reports above it are
+    // mentioned by id only.
     let items = load_items(sources, account, objects)?;
     let exploited = sources.concerns.list_exploited_by_cve(account, objects)?;
     let carried: Vec<&ConcernItem> = items.iter().filter(|item| item.object.label() <= config.ceiling).collect();
 
     // The notice gets the strictest label of what it carries or, if it carries nothing, of what it withholds.
+    // Exploited vulnerabilities come from public lists, and count as TLP:CLEAR.
     let mut carried_tlp = carried.iter().map(|item| item.object.label()).max();
     if carried_tlp.is_none() && !exploited.is_empty() {
         carried_tlp = Some(Tlp::Clear);
     }
     let strictest_tlp = items.iter().map(|item| item.object.label()).max();
     let Some(content_tlp) = carried_tlp.or(strictest_tlp) else { return Ok(None) };
-    // An organisation's registered assets are not public, even if the object is.
+    // An organisation's assets are not public, even if the report is, so use at least GREEN if the ceiling allows.
     let tlp = content_tlp.max(Tlp::Green.min(config.ceiling));
 
     let mut notice = Notice::new(&sources.hub.name(), NotificationTopic::Concerns, tlp, format_heading(items.len()));
+
+    // One real match is enough to make the notice more than an exercise.
     notice.is_exercise =
         exploited.is_empty() && items.iter().flat_map(|item| &item.reasons).all(|reason| reason.exercise);
     notice.is_withheld = carried_tlp.is_none();

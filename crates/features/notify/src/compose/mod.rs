@@ -17,6 +17,9 @@ use crate::sources::ChannelSources;
 
 /// Reads what an outbox item refers to, and composes its notice. Returns `None` if that has since been withdrawn,
 /// hidden, superseded or resolved.
+///
+/// The outbox queues references for a mail or webhook channel. The text is written only now, just before sending,
+/// so that it reflects what the channel may see at this moment.
 pub(crate) fn compose_notice(
     config: &ChannelConfig,
     sources: &ChannelSources,
@@ -30,19 +33,29 @@ pub(crate) fn compose_notice(
             let entry = sources.load_alert(id)?.filter(|entry| entry.version == *version);
             Ok(entry.map(|entry| alert::compose_alert_notice(config, &hub, &entry)))
         }
+
+        // An alert was not acknowledged in time. Report it only if that is still so.
         OutboxItem::Overdue { id } => {
             let escalations = sources.alerts.list_escalations(&sources.listing_reader())?;
             let escalation = escalations.iter().find(|escalation| escalation.entry.id == *id);
             Ok(escalation.map(|escalation| alert::compose_overdue_notice(config, &hub, escalation)))
         }
+
+        // A message between hubs, such as a request for information.
         OutboxItem::Message { id, stored } => {
             let Some(entry) = sources.load_message(id, *stored)? else { return Ok(None) };
             Ok(Some(compose_message_notice(config, &hub, &entry)))
         }
+
+        // Objects that contain a value on the channel's watch list.
         OutboxItem::Watched { objects } => watched::compose_watch_notice(config, sources, objects),
+
+        // A summary of the reports that name one organisation's hosts or products.
         OutboxItem::Digest { account, objects, since } => {
             digest::compose_digest(config, sources, account, objects, *since)
         }
+
+        // States that need an operator, such as waiting reviews. Report only those that still hold.
         OutboxItem::Conditions { topic, keys } => {
             let texts = describe_lasting_conditions(sources, *topic, keys)?;
             if texts.is_empty() {

@@ -34,6 +34,9 @@ pub(super) fn compose_watch_notice(
 }
 
 /// Describes an object that contains values from the channel's watch list. Returns `None` if it no longer does.
+///
+/// The result is one entry of a mail or webhook notice: a `line` for people, and JSON `content` for programs.
+/// `ceiling` is the strictest TLP label whose content the channel may carry.
 fn describe_object(
     sources: &ChannelSources,
     reader: &Reader<'_>,

@@ -87,6 +87,9 @@ async fn handle_show(
 
 /// Handles a channel's form: saves or resets the subscription, or sends a test message. Shows the form again after
 /// an error.
+///
+/// A channel is a mail or webhook destination, and its subscription says which events it gets. Here an operator can
+/// override the subscription from the configuration file.
 async fn handle_channel_form(
     State(notifier): Service,
     viewer: Viewer,
@@ -97,6 +100,7 @@ async fn handle_channel_form(
     viewer.require_operator()?;
     let page = ChannelPage::new(&notifier, &viewer, &name)?;
 
+    // `action` is the button that was pressed. Parsing records any mistakes in `fields`.
     let action = fields.text("action").to_owned();
     let new_subscription = match action.as_str() {
         "save" => Some(parse_subscription(&mut fields)),
@@ -120,6 +124,7 @@ async fn handle_channel_form(
         }
     }
 
+    // Only invalid input gets here. Show the form with what the user typed, and the errors.
     render_with_status(fields.status(), &ChannelPage { form: fields, ..page })
 }
 

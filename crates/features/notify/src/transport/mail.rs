@@ -88,12 +88,16 @@ impl Mailer {
 
     /// Mails a notice to one recipient. Each gets its own SMTP session, so that an unknown mailbox does not block
     /// the others.
+    ///
+    /// `delivery` identifies the notice, and is the same in every attempt. `Rejected` concerns only this mail,
+    /// while `Unavailable` means that the server cannot be used at the moment.
     pub(super) async fn send(
         self: &Arc<Self>,
         recipient: &str,
         delivery: &str,
         notice: &Notice,
     ) -> Result<(), DeliveryError> {
+        // Resolve the server's name, keeping only the addresses that the hub is allowed to connect to.
         let Self { route, egress, .. } = &**self;
         let mut addresses = egress.allow_list.resolve_allowed_addresses(&route.host, route.port).await?;
         if route.security == SmtpSecurity::None {
@@ -104,6 +108,8 @@ impl Mailer {
         let Some(message) = self.build_message(recipient, delivery, notice) else {
             return Err(Rejected(format!("cannot compose a mail to {recipient}")));
         };
+
+        // Get the credentials first: for OAuth, that may mean fetching a token.
         let login = match &self.login {
             Some(login) => Some(login.obtain_sasl_credentials().await?),
             None => None,
@@ -116,6 +122,7 @@ impl Mailer {
             send_mail_and_close(mailer.connect_and_authenticate(&addresses, login)?, &message, &recipient)
         });
 
+        // Three things can fail, in this order: the time limit, the thread, and the session itself.
         let outcome = tokio::time::timeout(SESSION_TIMEOUT, session).await.map_err(|_| OutboundError::Timeout)?;
         outcome.map_err(|error| Unavailable(error.to_string()))?
     }
@@ -155,6 +162,8 @@ impl Mailer {
             Unavailable(format!("{step} {}:{} failed: {}", route.host, route.port, format_smtp_error(&error)))
         };
 
+        // Depending on the configuration, TLS starts with the first byte (implicit), after a plain greeting
+        // (STARTTLS), or not at all. The final `None` lets the system choose the local address.
         let hello = ClientId::Domain(route.from.email.domain().to_owned());
         let implicit_tls = if route.security == SmtpSecurity::Tls { tls.as_ref() } else { None };
         let mut connection = SmtpConnection::connect(addresses, Some(REPLY_TIMEOUT), &hello, implicit_tls, None)

@@ -58,6 +58,8 @@ impl Webhook {
             WebhookFormat::Teams => teams::build_card_message(notice).to_string(),
         };
 
+        // The headers follow the Standard Webhooks specification. The signature covers id, time and body, so the
+        // receiver can detect forged and replayed notices.
         let now = jiff::Timestamp::now().as_second();
         let mut request = self
             .remote
@@ -72,7 +74,7 @@ impl Webhook {
 
         // Only the status counts. A failure to read the body would repeat a notice that has arrived.
         let response = self.remote.send_ignoring_body(request.body(body)).await?;
-        // Do not quote the redirect target, which usually contains the secret path.
+        // A redirect is an error. Do not quote its target, which usually contains the webhook's secret path.
         if response.redirect_target().is_some() {
             return Err(Unavailable("the webhook redirects; put its real address in `url`".to_owned()));
         }

@@ -100,6 +100,9 @@ pub fn verify_and_store_welcome(
 }
 
 /// Like [`verify_and_store_welcome`] for a running hub, which adopts the roster, passes it on and presents the certificate.
+///
+/// A welcome bundle is the consortium's answer to a request to join or renew. It has this hub's TLS certificate and
+/// the roster, the signed list of members. Returns a summary for the operator.
 pub fn adopt_welcome(lifecycle: &LifecycleService, bundle: &[u8]) -> Result<WelcomeReport, ServiceError> {
     let data_dir = &lifecycle.log.data_dir;
     let now = lifecycle.log.now();
@@ -108,12 +111,16 @@ pub fn adopt_welcome(lifecycle: &LifecycleService, bundle: &[u8]) -> Result<Welc
         None => ServiceError::integrity_error(error),
     };
 
+    // Verify everything before anything is stored.
     let verified = verify_welcome(data_dir, &*lifecycle.keys, bundle, now, WelcomePurpose::Enrolment);
     let (chain, certificates) = verified.map_err(to_service_error)?;
 
-    // No hub releases under a roster without its policy, and peers may be able to fetch that only from this hub.
+    // Import the sharing policy that the roster names, if the bundle has it. No hub shares under a roster without
+    // its policy, and peers may be able to fetch that only from this hub. A failure is only a warning.
     let policy_error = find_roster_policy(bundle, &chain.effective())
         .and_then(|named| policy::import_bundle(lifecycle.publisher.policy(), &named).err());
+
+    // Switch to the new roster, store the certificate, and wake the task that puts it into use.
     lifecycle
         .membership
         .verify_and_apply_rosters(&chain.to_file().rosters, now)
@@ -154,14 +161,16 @@ fn verify_welcome(
     let (welcome, packet) = unpack_welcome(bundle, &me)?;
     check_addressee(&welcome, consortium, me)?;
 
+    // Our private encryption keys are stored encrypted (wrapped) by a key on the HSM token.
     let pairs = data_dir.unwrap_encryption_keys(keys, &HubKeyNames::standard()?.wrapping)?;
     let mut content = decrypt_welcome(&welcome, &pairs)?;
-    // The welcome bundles of a packet share one roster chain.
+    // A packet carries the bundles of several hubs, and the rosters only once for all of them.
     if let Some(shared) = packet.as_ref().and_then(Packet::rosters) {
         content.rosters.rosters.extend(RosterFile::from_bytes(shared)?.rosters);
     }
 
-    // The roster in force must be unexpired and list this hub as active.
+    // Verify the rosters back to the consortium's id, and merge them with those on disk. The one in force must be
+    // unexpired and list this hub as active.
     let arrived = RosterChain::verify_file(&consortium, &content.rosters, now, &Verifier)?;
     let chain = merge_with_stored_chain(data_dir, arrived, now)?;
     let roster = chain.effective();

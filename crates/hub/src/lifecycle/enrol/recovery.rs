@@ -61,6 +61,9 @@ pub fn read(path: &Path) -> Result<RecoveryFile, RecoveryError> {
 
 /// Appends to the recovery file at `path` whichever of the given keys and log manifest it still lacks, one hex line
 /// each. What the file already has is never changed.
+///
+/// The operator keeps this file offline, to rebuild the hub after the loss of its disk. The manifest identifies the
+/// hub and its log. There is one encryption key for each period of time.
 pub fn append_missing_parts(
     path: &Path,
     encryption_keys: &[(KeyPeriod, EncryptionKeyPair)],
@@ -82,6 +85,8 @@ pub fn append_missing_parts(
     if existing.manifest.is_none() {
         lines.push_str(&format!("{MANIFEST}{}\n", HEXLOWER.encode(manifest.bytes())));
     }
+
+    // These exist only if the HSM token lacks ML-DSA. The token has encrypted them, so `format!` is safe here.
     if let Some(snapshot) = software_keys
         && existing.software_keys.is_none()
     {

@@ -40,6 +40,9 @@ pub struct EnrolmentParams {
 
 /// Builds this hub's request to join the consortium, generating any keys that are missing. Returns the signed
 /// request, and the result of validating it as the consortium's officers will.
+///
+/// The consortium is the group of hubs that share with each other, and its officers decide who joins. Running this
+/// again reuses the keys, so an interrupted attempt can simply be repeated.
 pub fn build_enrolment_request(
     data_dir: &DataDir,
     keys: &dyn KeyStore,
@@ -47,6 +50,8 @@ pub fn build_enrolment_request(
     now: UnixSeconds,
 ) -> Result<(EnrolmentRequest, CheckedEnrolment), EnrolError> {
     let consortium = data_dir.load_consortium_id()?;
+
+    // The origin is the name of the hub's log, and `names` are the labels of its keys in the key store.
     let origin = Origin::new(&params.domain, FIRST_GENERATION)?;
     let names = HubKeyNames::standard()?;
 
@@ -56,6 +61,8 @@ pub fn build_enrolment_request(
         Err(DataDirError::Missing { .. }) => create_keys_and_manifest(data_dir, keys, &names, consortium, origin, now)?,
         Err(error) => return Err(error.into()),
     };
+
+    // A stored manifest must still fit the key store and these parameters.
     check_manifest(&manifest, keys, &names, &params)?;
 
     // The body states who the hub is, and lists its public keys.
@@ -76,6 +83,8 @@ pub fn build_enrolment_request(
         log_manifest: manifest.bytes().to_vec(),
         encryption_keys: ensure_first_encryption_key(data_dir, keys, &names.wrapping, log.created)?,
         recovery_key: params.recovery_key,
+
+        // How the post-quantum keys are protected, and the evidence that the state has designated this hub.
         pq: keys.pq_custody(),
         evidence: vec![params.designation],
     };

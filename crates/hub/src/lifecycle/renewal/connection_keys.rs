@@ -173,6 +173,7 @@ fn reuse_or_generate_key<K>(
     was_listed: impl Fn(&K) -> bool,
     generate: impl Fn(&KeyName) -> Result<K, KeyStoreError>,
 ) -> Result<NamedPublicKey<K>, KeyStoreError> {
+    // An earlier renewal request may have made a key that still waits for approval. Repeating it uses the same key.
     if let Some(waiting) = held.iter().position(|(_, key)| !was_listed(key)) {
         return Ok(held.swap_remove(waiting));
     }

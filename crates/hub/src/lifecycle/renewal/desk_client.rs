@@ -117,6 +117,9 @@ impl DeskClient {
     }
 
     /// Sends one HTTP request over a new connection, and returns the body of a 200 response of at most `bytes_max`.
+    ///
+    /// The server is the consortium's issuing service (the desk), which renews the hubs' certificates. This is
+    /// plain HTTP, so callers must verify what they get.
     async fn send_request(
         &self,
         method: Method,
@@ -135,8 +138,11 @@ impl DeskClient {
 
         // The text of a rejection comes from the server, so it is cleaned before anybody sees it.
         match response.map_err(|_| DeskError::Timeout)?.map_err(DeskError::Http)? {
+            // The body was cut off or too long.
             None => Err(DeskError::InvalidResponse),
             Some((StatusCode::OK, body)) => Ok(body.into()),
+
+            // Kept apart from other errors, because an older service lacks some routes.
             Some((StatusCode::NOT_FOUND, _)) => Err(DeskError::NotFound),
             Some((status, body)) => Err(DeskError::Rejected {
                 status: status.as_u16(),

@@ -72,12 +72,16 @@ fn append_key_epoch(
         encryption_period,
     });
 
-    // Auditors compare the key with the leaf's time, and the next period may have begun since the key was chosen.
+    // Build the leaf, without the urgent flag (`false`), and date it `at`. Auditors compare the key with the leaf's
+    // time, and the next period may have begun since the key was chosen.
     let mut maker = lifecycle.log.leaf_maker(false);
     maker.time = at;
+
+    // The binding ties a leaf to other data, such as encrypted content. This leaf has none, so it is zero.
     let leaf = maker.build_public_leaf(&share, Binding([0; 32]))?;
 
-    // The idempotency key prevents a duplicate leaf after a crash between leaf and mark.
+    // Append the leaf, and only then move the mark. The writer recognises a repeated `key`, so a crash between the
+    // two does not log the change twice.
     let key = PublishKey(domain::LOG.digest(&[name.as_bytes(), lifecycle.log.id.as_bytes(), &number.to_be_bytes()]));
     let outcome = lifecycle.log.writer.append_and_wait(vec![NewLeaf { publish_key: Some(key), ..leaf }], Lane::Urgent);
     if !is_append_accepted(&outcome) {

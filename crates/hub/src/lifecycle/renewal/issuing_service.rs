@@ -69,6 +69,8 @@ impl DeskSettings {
 
 /// Keeps in touch with the service that issues this hub's TLS certificate. Calls it at the start, when the
 /// membership changes, daily, and after a failure until a call succeeds.
+///
+/// These calls renew the certificate before it expires, without an operator.
 pub(crate) async fn poll_issuing_service(lifecycle: Arc<LifecycleService>, settings: DeskSettings) {
     let mut changes = lifecycle.membership.subscribe();
     let mut pause = PAUSE_MIN;
@@ -85,10 +87,15 @@ pub(crate) async fn poll_issuing_service(lifecycle: Arc<LifecycleService>, setti
             pause = PAUSE_MIN;
         }
 
-        // A change of membership makes the next call due at once. After a failure, the pause doubles.
+        // Sleep for `pause`, or until the membership changes.
         match tokio::time::timeout(pause, changes.changed()).await {
+            // It has changed: make the next call due at once.
             Ok(Ok(())) => last_success = None,
+
+            // The channel has closed, so the hub is stopping.
             Ok(Err(_)) => return,
+
+            // The pause is over. After a failed call, wait twice as long next time.
             Err(_) if last_success.is_none() => pause = (pause * 2).min(PAUSE_MAX),
             Err(_) => {}
         }
@@ -147,6 +154,8 @@ async fn sync_rosters_certificate_and_revocations(
     network: &HubNetworkConfig,
 ) -> Result<(), IssuerError> {
     let client = DeskClient::new(address, network)?;
+
+    // A service older than 0.4.0 has no status, and exchanges no rosters.
     let mut status = client.fetch_status().await?;
 
     // If the member lists (rosters) differ, exchange them, and read the status that results.

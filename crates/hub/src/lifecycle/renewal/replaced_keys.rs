@@ -32,7 +32,8 @@ impl ReplacedKeyCleaner {
         hub: &HubEntry,
     ) -> Result<(), RenewalError> {
         let digest = snapshot.roster.digest();
-        // The roster that resolves a conflict may list the old keys again.
+        // Skip a roster that is done. Also wait while two rosters conflict: the one that resolves the conflict may
+        // list the old keys again.
         if self.finished_roster == Some(digest) || lifecycle.membership.has_roster_conflict() {
             return Ok(());
         }
@@ -43,11 +44,12 @@ impl ReplacedKeyCleaner {
             return Ok(());
         }
 
+        // An old authentication key is kept until every active hub has the roster that replaces it.
         let (tls_name, tls_key) = &current.tls;
         destroy_replaced_tls_keys(lifecycle, hub, tls_name)?;
         let has_kept_key = destroy_replaced_authentication_keys(lifecycle, snapshot, hub)?;
 
-        // Come back to this roster for as long as a replaced key is still needed.
+        // Come back to this roster if such a key was kept, or if the TLS key in use is itself no longer listed.
         let has_keys_left = has_kept_key || !hub.tls_keys.contains(&p384_spki_digest(tls_key));
         self.finished_roster = if has_keys_left { None } else { Some(digest) };
         Ok(())

@@ -130,6 +130,9 @@ pub(super) fn build_certificate_request_for_keys(
 
 /// Builds the signed request to list new keys of this hub in the roster, the consortium's member list. `options`
 /// selects which kinds of key are renewed. Blocks on the HSM token.
+///
+/// The consortium's officers must approve the request before the new keys are used. Calling this again in the
+/// meantime reuses them.
 pub fn prepare_renewal(
     lifecycle: &LifecycleService,
     options: &RenewalOptions,
@@ -138,7 +141,7 @@ pub fn prepare_renewal(
     let snapshot = lifecycle.membership.snapshot();
     let hub = snapshot.roster.hub(&lifecycle.me).ok_or(RenewalError::NotListed)?;
 
-    // New keys must be protected at least as well as the roster states.
+    // The roster states how our post-quantum keys are protected. New keys must be protected at least as well.
     if !meets_listed_custody(hub.pq, &*lifecycle.keys) {
         return Err(RenewalError::WeakerCustody);
     }
@@ -167,6 +170,8 @@ pub fn prepare_renewal(
     let entries = encryption.into_iter().map(|(key, _)| key).collect();
     let now = lifecycle.log.now();
     let request = sign_request(&*lifecycle.keys, lifecycle.log.consortium, lifecycle.me, now, entries, &signers)?;
+
+    // The hub's offline recovery file lacks the new secret keys, so encrypt them into a supplement for it.
     let supplement = seal_supplement(lifecycle, hub, &pairs)?;
 
     Ok(PreparedRenewal {

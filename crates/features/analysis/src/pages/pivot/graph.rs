@@ -69,7 +69,8 @@ impl RelatedGraph {
         let hits = result.related.get(..OBJECTS_MAX).unwrap_or(&result.related);
         let chosen = select_features(hits);
 
-        // The shorter column is centred beside the longer one.
+        // `node_y` is the centre of a row in a column of `count` nodes. Half of the unused height goes above the
+        // column, which centres the shorter one beside the longer.
         let rows = chosen.len().max(hits.len());
         let node_y = |row: usize, count: usize| TOP + ((rows - count) * ROW + (2 * row + 1) * ROW) / 2;
 
@@ -80,12 +81,14 @@ impl RelatedGraph {
             let feature = RelatedGraphNode::from_feature(page, reason, node_y(row, chosen.len()));
             for (hit_row, hit) in hits.iter().enumerate() {
                 if hit.reasons.contains(reason) {
+                    // An edge is the height of each end, and a CSS class.
                     edges.push((feature.y, node_y(hit_row, hits.len()), feature.class));
                 }
             }
             features.push(feature);
         }
 
+        // Place the objects in the other column, best first.
         let mut objects = Vec::new();
         for (row, hit) in hits.iter().enumerate() {
             objects.push(RelatedGraphNode::from_object(&hit.object, node_y(row, hits.len())));
@@ -138,6 +141,9 @@ fn select_features(hits: &[RelatedObject]) -> Vec<&Mention> {
 
 impl ReportChart {
     /// Plots an object and its related objects by the time of their reports, with a row for each country.
+    ///
+    /// The chart shows an analyst which country reported a threat first, and who followed. Only the layout is
+    /// computed here: the time axis runs from the earliest report to the latest, and heights are in pixels.
     pub(super) fn new(result: &RelatedObjects) -> Self {
         // The object itself comes last, so that it is drawn on top.
         let objects = Vec::from_iter(result.related.iter().map(|hit| &hit.object).chain([&result.object]));

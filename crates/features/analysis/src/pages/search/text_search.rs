@@ -78,9 +78,13 @@ pub(super) async fn show_newest(viewer: Viewer) -> PageResult {
 }
 
 /// Runs the search in `form`, and responds with a page of results, or with a file if the form asks for an export.
+///
+/// This handles the search box of the web console. `viewer` is the signed-in user, and only what that user may see
+/// is searched.
 pub(super) async fn handle_search(viewer: Viewer, mut form: FormFields) -> PageResult {
     let export_format = parse_export_format(&form);
     let request = SearchRequest {
+        // An export is not limited to the rows of one page.
         limit: if export_format.is_some() { None } else { Some(ROWS) },
         cursor: form.optional_text("cursor"),
         export: export_format,
@@ -99,6 +103,7 @@ pub(super) async fn handle_search(viewer: Viewer, mut form: FormFields) -> PageR
         }
     };
 
+    // Only a successful search is exported. After a mistake, the user gets the form back.
     if let (Some(results), Some(format)) = (&results, export_format) {
         return export_hits(&results.found, format);
     }
@@ -178,6 +183,9 @@ fn find_named_topics(context: &GatewayContext, reader: &Reader<'_>, name: &str) 
 
 impl TextSearchResults {
     /// Runs a search. For its first page, also finds the value, topics or name that the search text stands for.
+    ///
+    /// These let the page offer a summary beside the hits. A value is something like an IP address, and a topic is
+    /// a named actor, campaign, malware or technique.
     fn run_search(
         context: &GatewayContext,
         reader: &Reader<'_>,
@@ -185,6 +193,8 @@ impl TextSearchResults {
     ) -> Result<Self, AnalysisError> {
         let mut results =
             Self { found: search(context, reader, request)?, value: None, topics: Vec::new(), name: None };
+
+        // Exports and later pages, which have a cursor, need only the hits.
         if request.text.is_empty() || request.export.is_some() || request.cursor.is_some() {
             return Ok(results);
         }
@@ -196,6 +206,7 @@ impl TextSearchResults {
             return Ok(results);
         }
 
+        // Other text may name a topic, such as "APT28", with or without quotes.
         let name = request.text.trim_matches('"');
         results.topics = find_named_topics(context, reader, name)?;
 

@@ -92,7 +92,9 @@ impl AttackObjects {
         self.add_record(uuid, kind, object)
     }
 
-    /// Adds an actor, malware, campaign or technique, and counts it for its domain.
+    /// Adds an actor, malware, campaign or technique from a MITRE ATT&CK file, and counts it for its domain, the
+    /// part of ATT&CK that it belongs to, such as Enterprise or Mobile. An object without a valid name or ATT&CK id
+    /// is skipped, and one without a domain is added but not counted. Both return `None`.
     fn add_record(&mut self, uuid: String, kind: TopicKind, object: &AttackObject) -> Option<()> {
         // The kill chain tells the domain best. Otherwise take a stated one, and Enterprise before the others.
         let phases = Vec::from_iter(
@@ -101,6 +103,8 @@ impl AttackObjects {
         let phase_domain = phases.iter().find_map(|phase| parse_domain(&phase.kill_chain_name));
         let domain = phase_domain.or(object.stated_domain());
 
+        // The file comes from outside, so validate each name and cap each list. Aliases may be in either of two
+        // fields.
         let aliases = object.aliases.iter().chain(&object.x_mitre_aliases).flatten();
         let record = ReferenceRecord {
             kind,
@@ -108,6 +112,8 @@ impl AttackObjects {
             id: Some(object.attack_id().filter(|id| is_attack_id(kind, id))?.to_owned()),
             aliases: aliases.filter_map(|alias| trim_and_validate_name(alias)).take(ALIASES_MAX).collect(),
             description: summarise_description(object.description.as_deref().unwrap_or_default()),
+
+            // ATT&CK states the tactics of a technique as phases of its kill chain.
             tactics: phases
                 .iter()
                 .filter_map(|phase| trim_and_validate_name(&phase.phase_name))
@@ -142,6 +148,7 @@ impl AttackObjects {
     /// Returns `None` if a field that is needed is missing or invalid.
     fn add_tactic_matrix_or_collection(&mut self, uuid: String, object: &AttackObject) -> Option<()> {
         match object.type_name.as_str() {
+            // A tactic is an attacker's goal. Techniques refer to it by its short name, such as `initial-access`.
             "x-mitre-tactic" => {
                 let short_name = trim_and_validate_name(object.x_mitre_shortname.as_deref()?)?;
                 let name = trim_and_validate_name(object.name.as_deref()?)?;
