@@ -43,15 +43,15 @@ impl ReadCheckpoint {
 }
 
 impl Reader<'_> {
-    /// The visible objects in the order in which their current versions were stored, each with the cursor after it. `None` if the
-    /// cursor is invalid.
-    ///
-    /// These cursors are for append-only streams, and stay valid when the policy or roster changes. Objects before the cursor that
-    /// such a change makes visible are not reported.
+    /// Lists the objects that this reader may see, in the order in which their current versions were stored. Each
+    /// comes with a cursor, a bookmark from which a polling client can continue. `None` if `cursor` is invalid.
+    /// These cursors are for append-only streams and survive changes of policy or roster: an older object that such
+    /// a change makes visible is not reported.
     pub fn list_stored_after(
         &self,
         cursor: Option<&str>,
     ) -> Result<Option<impl Iterator<Item = FeedItemResult>>, StoreError> {
+        // Continue from the client's bookmark, or start at the beginning if it has none.
         let catalog = &self.access.catalog;
         let start = match cursor {
             Some(text) => catalog.decode_cursor(text)?,
@@ -68,7 +68,7 @@ impl Reader<'_> {
                     return Ok(Some(item));
                 }
 
-                // This page is used up.
+                // This page is used up. Load the next, unless the request was cancelled or the feed has ended.
                 if self.is_cancelled() {
                     return Ok(None);
                 }
@@ -77,6 +77,7 @@ impl Reader<'_> {
             }
         };
 
+        // Each step of the iterator runs the closure once; its `Ok(None)` ends the iteration.
         Ok(Some(std::iter::from_fn(move || next_visible().transpose())))
     }
 

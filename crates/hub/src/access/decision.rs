@@ -416,9 +416,9 @@ impl AccessDecider<'_> {
         Some(obligations)
     }
 
-    /// Asks policy whether units of one marking class may be shown on `surface`.
-    ///
-    /// Returns the redactions to apply to them, or `None` if they are hidden.
+    /// Decides whether the client may see those parts of an object that share one set of handling rules (`class`),
+    /// such as all of its TLP:AMBER parts. `surface` is the kind of output in which they would appear. Returns the
+    /// redactions to apply first, such as removing comments, or `None` if the parts are hidden.
     fn decide_class_access(
         &self,
         class: &MarkingClass,
@@ -428,13 +428,14 @@ impl AccessDecider<'_> {
         // The answer can change when an embargo ends or the retention runs out, so cached results must expire by then.
         self.shorten_cache_expiry(class, context.now);
 
-        // These two limits hold whatever policy says.
+        // Two limits hold whatever policy says: TLP:RED must be asked for explicitly, and the output must accept
+        // such parts.
         let is_unrequested_red = class.tlp == Tlp::Red && !self.includes_red;
         if is_unrequested_red || !self.output.admits_class(class, context.now) {
             return None;
         }
 
-        // Ask for the permit that every reader needs.
+        // Ask for the permit that every reader needs. Here and below, `?` returns `None` if policy refuses.
         let client = &self.client;
         let input = self.build_input(class, surface, context);
         let mut obligations = self.evaluate_policy(&input)?;

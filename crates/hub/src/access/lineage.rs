@@ -112,7 +112,10 @@ impl Reader<'_> {
         Ok(inherited.is_some_and(|markings| may_quote_all(view, &markings, now)))
     }
 
-    /// The restrictions that versions after `source` put on what an author saw. `None` if `stored_markings` is damaged.
+    /// Collects the handling rules that a text inherits from the object that it was written about. For example, an
+    /// analyst quotes a TLP:GREEN address, and a later version makes that address TLP:RED. `source` is the version
+    /// that the author read, and `author_tlp` the strictest label that they could see. `None` if `stored_markings`
+    /// is damaged.
     fn collect_restrictions(
         &self,
         source: &LineageSource,
@@ -121,7 +124,7 @@ impl Reader<'_> {
         stored_markings: Option<&InheritedMarkings>,
         now: UnixSeconds,
     ) -> Result<Option<Vec<MarkingClass>>, StoreError> {
-        // Start with the versions that are stored now.
+        // Find the parts that the later versions, as far as they are still stored, mark more strictly.
         let catalog = &self.access.catalog;
         let raised = RaisedParts::from_later_versions(catalog, source, &ALL_VERSIONS, now)?;
         let mut inherited = Vec::from_iter(raised.inherited_markings(author_tlp).cloned());

@@ -118,14 +118,17 @@ impl Reader<'_> {
         Ok(ControlFlow::Continue(()))
     }
 
-    /// Returns a candidate from the index if it is visible and matches the search, with its content if that was read.
+    /// Checks an object that the search index has suggested, since the index knows nothing about access rights.
+    /// Returns the object if the reader may see it and it really matches, with its content if that was read. `view`
+    /// is the content, if the caller has loaded it already.
     fn match_candidate(
         &self,
         search: &TimelineSearch<'_>,
         handle: ObjectHandle,
         mut view: Option<AuthorisedView>,
     ) -> Result<Option<(VisibleObject, Option<AuthorisedView>)>, StoreError> {
-        // Ask policy, unless it was asked when the object was read ahead.
+        // Find out which parts the reader may see (the grant). Content that was loaded ahead brings its grant
+        // along.
         let grant = match &view {
             Some(view) => Some(view.grant().clone()),
             None => self.resolve_visibility(&handle)?.grant(),
@@ -141,6 +144,8 @@ impl Reader<'_> {
             if !view.as_ref().is_some_and(|view| self.is_search_match(search, view)) {
                 return Ok(None);
             }
+
+            // Only a confirmed hit counts as a read, which for TLP:RED must be logged.
             self.log_read_if_red(grant.strictest_tlp() == Tlp::Red, &handle)?;
         }
 
@@ -166,7 +171,8 @@ impl Reader<'_> {
         handles
     }
 
-    /// Applies the filters that depend on what the principal sees of an object.
+    /// Whether an object passes a search's filters for TLP label, origin, date and topic. They are judged by
+    /// `grant`, the parts that this reader may see, so that a filter cannot reveal anything hidden.
     fn passes_timeline_filters(
         &self,
         search: &TimelineSearch<'_>,
@@ -174,6 +180,8 @@ impl Reader<'_> {
         grant: &ReadGrant,
     ) -> Result<bool, StoreError> {
         let TimelineQuery { query, tlps, reported, .. } = search.timeline;
+
+        // An empty list accepts any label. Otherwise the strictest visible label must be listed.
         if !tlps.is_empty() && !tlps.contains(&grant.strictest_tlp()) {
             return Ok(false);
         }
@@ -189,13 +197,14 @@ impl Reader<'_> {
             return Ok(false);
         }
 
+        // A search for a topic, such as a threat actor, skips reference catalogues, which list topics wholesale.
         let is_excluded_catalogue = search.seeks_topic && self.is_known_catalogue(grant);
         Ok(!is_excluded_catalogue)
     }
 
-    /// Opens as little of an object as is needed to confirm a search hit, unless it is `opened` already. Returns
-    /// only the object's beginning if that has the search terms and may stand for the whole. The read is not
-    /// logged.
+    /// Decrypts as little of an object as is needed to confirm a search hit, unless it is `opened` already. If a
+    /// long report has the search terms in its first parts, and the search allows it, only that beginning is
+    /// returned. `grant` says which parts the reader may see. The read is not logged.
     fn open_for_search(
         &self,
         search: &TimelineSearch<'_>,
@@ -203,7 +212,8 @@ impl Reader<'_> {
         grant: &ReadGrant,
         mut opened: Option<AuthorisedView>,
     ) -> Result<Option<AuthorisedView>, StoreError> {
-        // Try the first units alone. Not for STIX, because only the whole bundle tells whether it is a catalogue.
+        // Try the beginning alone. Not for STIX: only the whole bundle tells whether it is a mere reference
+        // catalogue.
         let may_cut = search.tries_beginning && handle.media_type() != Some(STIX_MEDIA_TYPE);
         if opened.is_none() && may_cut {
             opened =
@@ -216,7 +226,8 @@ impl Reader<'_> {
         }
         let Some(authorised) = opened else { return Ok(None) };
 
-        // Cut whole views too, so that ranks and snippets do not tell whether anything is hidden.
+        // If more than the beginning was opened, cut it the same way. Otherwise differences in ranks and snippets
+        // would tell the reader whether anything is hidden.
         let is_long = authorised.view().units().len() > BEGINNING_UNITS;
         if may_cut && is_long && self.has_terms_in_beginning(search, &authorised) {
             let schema = self.access.schema_of(authorised.view());

@@ -43,7 +43,9 @@ impl Reader<'_> {
         self.apply_asset_filter(handle, grant, draft)
     }
 
-    /// Narrows policy's grant to the victims within the principal's assets, which are its own networks and domains.
+    /// Narrows what policy lets a reader see (`grant`) to the victims within the reader's assets, which are its own
+    /// networks and domains. From a list of infected hosts, for example, a provider sees only those in its address
+    /// ranges. `draft` is the content of an object that is not stored yet.
     fn apply_asset_filter(
         &self,
         handle: &ObjectHandle,
@@ -58,14 +60,18 @@ impl Reader<'_> {
             Some(assets) if grant.may_show_victims() => assets,
             // Telemetry that cannot be matched against assets, such as a packet capture, is treated as outside them.
             _ if needs_own_victim => return Ok(Visibility::Hidden),
+
+            // The reader has no assets, or no victim is shown, so there is nothing to narrow.
             _ => return Ok(Visibility::Visible(grant)),
         };
 
+        // Find out which victims the object names, and whether one is the reader's own.
         let Some(victims) = self.load_victim_index(handle, &grant, draft)? else { return Ok(Visibility::Unreadable) };
         if needs_own_victim && !victims.has_victim_in(assets) {
             return Ok(Visibility::Hidden);
         }
 
+        // Leave out the parts about other victims, which can hide the object altogether.
         match grant.restrict_to_assets(victims, assets) {
             Some(narrowed) => Ok(Visibility::Visible(narrowed)),
             None => Ok(Visibility::Hidden),

@@ -152,7 +152,9 @@ impl BenignValueService {
 }
 
 impl HubSites {
-    /// Sorts a hub's declared sites into those that this hub keeps out of block lists and those that it does not.
+    /// Works out what becomes of the sites that another hub has declared harmless and asked us never to block. They
+    /// are sorted into `guarded`, which we keep out of block lists, and `not_guarded`. A site is guarded only while
+    /// that hub is active, and unless one of our operators' `refusals` covers it.
     fn new(hub: &HubEntry, is_active: bool, declaration: Option<&SiteDeclaration>, refusals: Vec<SiteRefusal>) -> Self {
         // A refusal that names no site covers the whole hub.
         let status = if refusals.iter().any(|refusal| refusal.site.is_none()) {

@@ -105,8 +105,10 @@ impl BenignValueService {
         *self.constituents.write() = Box::new(names);
     }
 
-    /// The current allowlist. The first call after a change rebuilds it, which takes seconds for a million names.
+    /// Returns the guard: the allowlist that keeps harmless values, such as public DNS resolvers, out of block
+    /// lists. It is cached. The first call after a change rebuilds it, which takes seconds for a million names.
     pub fn current_guard(&self) -> Arc<Guard> {
+        // The lock is held throughout, so concurrent callers wait for one rebuild instead of each doing their own.
         let mut cache = self.cached_guard.lock();
         let now = self.log.now().0;
         let inputs = self.read_guard_inputs();
@@ -119,7 +121,8 @@ impl BenignValueService {
             return cached.guard.clone();
         }
 
-        // Build a new one from the warning lists and this hub's own values.
+        // Build a new one from the lists of known false positives and this hub's own values. The old index of the
+        // lists is handed over for reuse.
         let previous_lists = cache.take().map(|outdated| outdated.lists);
         let lists = self.index_warning_lists(&inputs.stored, previous_lists, now);
         let values = self.collect_local_values(&inputs, now);

@@ -93,12 +93,15 @@ impl StoredBenignEntries {
         Ok(())
     }
 
-    /// Writes the entries and the file of a new list, and deletes the lists that no entry names, all in one batch.
+    /// Saves the operators' allowlist entries, and deletes the imported lists that no entry names any more, all in
+    /// one atomic write. `file` is the SHA-256 digest and JSON of a newly imported list. Fails without writing if
+    /// the lists would be too large.
     pub(super) fn save_and_prune_lists(
         &mut self,
         store: &Store,
         file: Option<(String, Vec<u8>)>,
     ) -> Result<(), ServiceError> {
+        // Drop the unused lists. In `rows`, a value of `None` deletes that key.
         let named: BTreeSet<&String> = self.entries.iter().filter_map(|entry| entry.sha256.as_ref()).collect();
         let unused = self.lists.keys().filter(|sha256| !named.contains(sha256));
         let mut rows: Vec<(String, Option<Vec<u8>>)> = unused.map(|sha256| (format!("{LIST}{sha256}"), None)).collect();
@@ -111,12 +114,16 @@ impl StoredBenignEntries {
             .with_hint("remove one with `cresset benign remove NAME`"));
         }
 
+        // Refusals get a row of their own: release 0.3.0 cannot parse them, and would lose every entry beside them.
         let (refusals, others): (Vec<&BenignEntry>, Vec<&BenignEntry>) =
             self.entries.iter().partition(|entry| entry.kind == BenignEntryKind::Refused);
         let json = serde_json::to_vec(&others).map_err(ServiceError::internal)?;
         let refusals_json = serde_json::to_vec(&refusals).map_err(ServiceError::internal)?;
+
+        // From this digest, other processes can tell that they must reload.
         self.revision = Some(NATIVE.digest(&[json.as_slice(), refusals_json.as_slice()]).to_vec());
 
+        // Write the row of refusals only if there are some, or if an old row must be emptied.
         if !refusals.is_empty() || store.cursors.cursor(REFUSALS)?.is_some() {
             rows.push((REFUSALS.to_owned(), Some(refusals_json)));
         }

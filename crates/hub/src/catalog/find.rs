@@ -248,8 +248,10 @@ impl<T> SearchProgress<T> {
 }
 
 impl Catalog {
-    /// Returns up to `limit` results per value. `match_batch` receives the candidates in batches and returns, in candidate order, one
-    /// result for each value that a candidate contains, or `None` to end the search.
+    /// Searches for many values, such as a list of addresses, in one pass, and returns up to `limit` results for
+    /// each. The index only suggests candidates, which `match_batch` confirms. It returns, in candidate order, a
+    /// result for each value that a candidate contains, with that value's position in `values`; or `None` to end
+    /// the search.
     pub fn find_matches_per_value<T>(
         &self,
         values: &[Vec<SearchTerm>],
@@ -271,7 +273,8 @@ impl Catalog {
             let Some(results) = match_batch(batch, &matcher)? else { break };
             progress.add_results(results);
 
-            // Stop reading candidates for the values that are finished.
+            // When too many reads are wasted on finished values, continue from the same place with only the
+            // unfinished ones.
             if progress.should_restart_scan() {
                 let open_terms = progress.reset_and_list_open_terms(values);
                 records = self.scan_for_any_term(open_terms, order, progress.last_key)?;

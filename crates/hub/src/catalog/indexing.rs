@@ -115,8 +115,10 @@ impl Catalog {
         }
     }
 
-    /// Indexes every object that the store lists as unindexed, in UUID order, and logs the progress.
+    /// Adds to the search index every object that is missing from it, as after a migration or repair. This can take
+    /// long, so it works through the objects in batches, in UUID order, and logs its progress.
     async fn index_all_unindexed(&self) -> Result<(), StoreError> {
+        // Begin at the lowest possible UUID.
         let mut next_uuid = Some(ObjectUuid([0; 16]));
         let mut objects = 0u64;
         let mut last_logged = Instant::now();
@@ -131,6 +133,8 @@ impl Catalog {
 
                 self.index_versions(&uuid).await?;
                 objects += 1;
+
+                // The next batch starts just after this object.
                 next_uuid = increment_uuid(&uuid);
             }
         }

@@ -124,13 +124,16 @@ pub struct CatalogCounters {
 }
 
 impl Catalog {
-    /// Creates the catalog over a store, and subscribes to the store's changes.
+    /// Creates the catalog, the index through which the objects in `store` are listed and searched. `me` is this
+    /// hub.
     pub(crate) fn new(me: HubId, store: Arc<Store>, formats: Formats) -> Self {
+        // Wake the catalog's subscribers whenever the store changes.
         let changed = watch::Sender::new(());
         let sender = changed.clone();
         store.catalog.on_change(move || sender.send_replace(()));
 
-        // An empty store has no older objects, so its word index is complete from the start.
+        // Asking for just one object tells whether any awaits indexing, and whether there are any at all. An empty
+        // store has no older objects, so its word index is complete from the start.
         let is_indexed = store.catalog.unindexed(&ObjectUuid([0; 16]), 1).is_ok_and(|found| found.is_empty());
         let is_empty = store.objects.object_count(1).is_ok_and(|count| count == 0);
 

@@ -152,13 +152,17 @@ impl Catalog {
         }
     }
 
-    /// The origin country of an imported copy; `None` unless imported. Reads the store only for objects of importing hubs.
+    /// Finds the country in which an object imported from a partner consortium was first published. The record
+    /// itself names only the hub that imported it. Returns `None` unless the object is imported, and the
+    /// placeholder `ZZ` if its origin cannot be verified.
     pub(crate) fn origin_country(
         &self,
         membership: &MembershipSnapshot,
         record: &ObjectRecord,
     ) -> Result<Option<Country>, StoreError> {
         let roster = &membership.roster;
+
+        // Only some hubs import. For the objects of all others, the store need not be read.
         if !membership.importers.contains(&record.origin) {
             return Ok(None);
         }
@@ -166,7 +170,8 @@ impl Catalog {
         // An import of unknown origin must not pass as coming from the importing hub's country.
         let unknown = Country::parse(UNKNOWN_COUNTRY).ok();
 
-        // A local copy may have no PUBLISH leaf. Its origin was verified with the transfer file.
+        // If we imported it ourselves, use our record of the import, which was verified with the transfer file. The
+        // log may have no PUBLISH entry for it.
         if record.origin == self.me {
             let Some(import) = self.load_import_record(&record.object.uuid)? else { return Ok(None) };
             return Ok(self.find_import_country(roster, &import)?.or(unknown));
@@ -175,6 +180,7 @@ impl Catalog {
         // Another hub's import carries a proof of its origin in the log.
         let Some(share) = self.load_logged_share(record)? else { return Ok(None) };
         match self.verify_origin(roster, &record.origin, &share) {
+            // Without a proof, it is that hub's own object.
             Ok(None) => Ok(None),
             Ok(Some((_, origin))) => Ok(Some(origin.country)),
             Err(OriginVerificationError::Store(error)) => Err(error),
@@ -194,7 +200,9 @@ impl Catalog {
         Ok(chain.effective().hub(&origin).map(|hub| hub.country))
     }
 
-    /// Verifies the origin proof in an object's publication metadata, and returns partner and origin; `None` without a proof.
+    /// Checks the claim of `publisher`, a hub of our consortium, that an object was imported from a partner
+    /// consortium. The proof is in `share`, the object's publication metadata, and points to an entry in the
+    /// original hub's log. Returns the partner and the verified origin, or `None` if there is no proof.
     pub(crate) fn verify_origin(
         &self,
         roster: &VerifiedRoster,
@@ -209,12 +217,14 @@ impl Catalog {
             _ => return Err(OriginVerificationError::NoPartner(proof.consortium())),
         };
 
-        // The proof must verify under the partner's own rosters, and its leaf must be the object's only parent.
+        // Verify the proof with the keys in the partner's own rosters, its signed member lists.
         let chain = self.load_verified_chain(&partner)?;
         let origin = match proof.verify(share, &chain, &self.origins.verifier) {
             Err(error) if error.needs_newer_roster() => return Err(OriginVerificationError::NoRoster),
             origin => origin?,
         };
+
+        // The object must name the proven log entry as its only source.
         if share.parents != Some(vec![origin.leaf]) {
             return Err(OriginVerificationError::Parents);
         }

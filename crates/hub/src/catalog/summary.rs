@@ -60,9 +60,9 @@ impl UnitClassification {
         Self::classify_and_visit(units, schema, &victims, |_, _| {})
     }
 
-    /// Gives every unit a marking class, and calls `visit` with the unit and the index of that class.
-    ///
-    /// `None` for a view without its top-level unit.
+    /// Groups the parts (units) of an object into classes that policy treats alike, so that it is asked once for
+    /// each class instead of once for each of thousands of parts. Calls `visit` with every unit and the index of
+    /// its class. `None` if the container, the top-level unit with the object's title, is missing.
     fn classify_and_visit(
         units: &Units,
         schema: &dyn Schema,

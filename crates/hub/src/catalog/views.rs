@@ -96,11 +96,14 @@ impl Catalog {
         })
     }
 
-    /// Lists the views of the release at one RELEASE leaf, with their recipients, or that leaf itself if it has none.
-    /// A view is the version as redacted for one group of hubs.
+    /// Reads from the log who was sent what of a version, for example in order to withdraw it. Publishing logs a
+    /// RELEASE entry (a leaf) with the decision, and then one entry for each view: the version as redacted for one
+    /// group of hubs. Returns those views with their recipients, or the RELEASE entry itself if there are none.
     pub(crate) fn views_of_release(&self, object: &ObjectRef) -> Result<Vec<ReleasedView>, StoreError> {
         let log = object.log;
         let release_index = object.index;
+
+        // The decision's record says how many views there are. It may have been lost.
         let release =
             self.store.logs.opening(&log, release_index)?.and_then(|opening| ReleaseShare::decode(&opening.share).ok());
         let is_release_lost = release.is_none();
@@ -110,6 +113,8 @@ impl Catalog {
             version: object.version,
             is_direct: leaf.kind != LeafKind::Publish,
             hubs: hubs.into_iter().collect(),
+
+            // The entry of a view holds the digest of its encrypted envelope. The RELEASE entry has no envelope.
             envelope: (index != release_index).then_some(HeaderDigest(leaf.binding.0)),
             is_release_lost,
         };
@@ -120,7 +125,8 @@ impl Catalog {
             return Ok(vec![new_view(release_index, &self.store.logs.entry(&log, release_index)?.leaf, Vec::new())]);
         }
 
-        // The views were logged in the order of their recipients, which are unknown without the decision table.
+        // Views and recipient groups are in the same order, so pair them up. If the table of recipients is lost,
+        // the views name none.
         let mut recipients = self.load_recipient_groups(object)?.into_iter();
         let mut views = Vec::new();
         for (index, leaf) in self.load_view_leaves(object, count)? {

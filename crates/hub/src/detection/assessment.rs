@@ -107,11 +107,14 @@ impl ReportPeriods {
     }
 }
 
-/// Assesses a value from the reports visible to a reader. An anonymous report has no reporter, and adds no source.
+/// Combines all reports of one value, such as an IP address, that a reader may see. The result says whether the
+/// value is valid at `now`, how many sources back it, and when that may next change. An anonymous report has no
+/// reporter, and adds no source.
 pub fn assess_reports(
     reports: impl Iterator<Item = (Option<Reporter>, IndicatorReport)> + Clone,
     now: u64,
 ) -> ValueAssessment {
+    // Feedback on the value (sightings), such as "false positive" or "expired", can end a report's validity early.
     let sightings = CombinedVerdict::from_reports(reports.clone().map(|(_, report)| report));
     let time = to_u32_seconds(now);
     let is_valid = |report: &IndicatorReport| (report.from..sightings.validity_end(report)).contains(&time);

@@ -228,8 +228,9 @@ impl<'a> IndicatorAssessor<'a> {
             .collect())
     }
 
-    /// Decides on one indicator from its own report and from the cached assessments of its `values` in all visible
-    /// objects.
+    /// Decides whether an indicator should be used for detection or blocking, with what score, and until when that
+    /// answer holds. `report` is what its own object says about it. What all visible objects say about its `values`
+    /// is taken from the cache, which the caller has filled.
     fn decide_indicator(
         &self,
         indicator: &Indicator,
@@ -240,20 +241,24 @@ impl<'a> IndicatorAssessor<'a> {
         let assessed = self.assessed.borrow();
         let of_values = values.iter().filter_map(|value| assessed.get(value).copied().flatten());
 
-        // What all objects say about the values takes precedence over this report alone.
+        // Prefer what all objects say to this report alone. An indicator of several values, such as a domain with
+        // an address, is only as good as its weakest one.
         let assessment = self.find_weakest_part(&report, of_values.clone()).unwrap_or(alone);
         let score = assessment.score();
 
+        // Its author did not mean it for detection, and time does not change that.
         if !indicator.to_detect {
             let exclusion = Some(ExclusionReason::NotForDetection);
             return DetectionDecision { exclusion, score, changes_at: None, assessment, benign: None };
         }
 
+        // Exclude it if it is on the allowlist of harmless values, or else if it is invalid or scores too low.
         let benign = self.guard.check_indicator(indicator);
         let exclusion =
             if benign.is_some() { Some(ExclusionReason::Benign) } else { assessment.exclusion_reason(self.min_score) };
 
-        // The decision holds until any of the assessments changes, or the report itself starts or ends.
+        // The decision holds until any assessment changes, or the report itself starts or ends. The minimum score
+        // of 0 ignores the fading of the report's own score.
         let changes = of_values.chain([assessment]).filter_map(|part| part.next_change_time(self.min_score));
         let changes_at = changes.chain(alone.next_change_time(0)).min();
         DetectionDecision { exclusion, score, changes_at, assessment, benign }

@@ -110,7 +110,8 @@ impl HistoryProgress {
         job: &HistoryJob,
         hub: &HubEntry,
     ) {
-        // A group's grant lists its old members too.
+        // A grant for a sharing group also lists its old members, who need nothing. Show only hubs that the job has
+        // counted objects for.
         if request.group.is_some() && !job.pass.counts.contains_key(&hub.id) {
             return;
         }
@@ -130,20 +131,23 @@ impl HistoryProgress {
         });
     }
 
-    /// Adds an entry for each hub that has sent history to this one, or is expected to.
+    /// Adds the incoming side to the status report on history: the older objects that other hubs send to one that
+    /// joined the consortium or a sharing group late. There is one row for each hub that has sent us some, or is
+    /// expected to.
     fn load_incoming(
         &mut self,
         log: &LocalLog,
         snapshot: &MembershipSnapshot,
         other_hubs: &[&HubEntry],
     ) -> Result<(), StoreError> {
-        // Only a hub that a grant names gets history.
+        // We get history only if a grant, the permission to receive it, names us.
         let own_grants = Vec::from_iter(snapshot.history.iter().filter(|request| request.hubs.contains(&log.me)));
         if own_grants.is_empty() {
             return Ok(());
         }
 
-        // A hub that joined the consortium late also lists the members that have sent nothing yet.
+        // A grant without a group means that we are new to the whole consortium. Then members in good standing are
+        // listed even if they have sent nothing yet.
         let is_late_member = own_grants.iter().any(|request| request.group.is_none());
         for hub in other_hubs {
             let received = history::load_received_history(&log.store, &hub.id)?;

@@ -99,9 +99,13 @@ impl Selector<'_> {
         Ok(Some(copies))
     }
 
-    /// Compares what is due of the release `earlier` with what each hub that joined later has got in all `tables`.
+    /// Finds out which hubs that joined after a version was published are still owed parts of it. `earlier` is the
+    /// decision of that time, and `tables` are all recorded decisions on who got which parts. Parts are compared by
+    /// their markings. A hub can be in several of the resulting sets: due now, awaiting approval, and already sent
+    /// something.
     fn classify_newcomers(&self, earlier: &ReleaseAudit, tables: &[ReleaseAudit]) -> Newcomers {
-        // Some markings may be sent at once, and others only after an operator's approval.
+        // Some parts may be sent at once. Those that need an operator's approval are all that approval would allow,
+        // minus these.
         let eligible_classes = self.scope.eligible_classes(earlier);
         let unapproved_classes = &self.scope_if_approved().eligible_classes(earlier) - &eligible_classes;
         let due_now = markings_of_classes(earlier, &eligible_classes);

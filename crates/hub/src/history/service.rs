@@ -194,7 +194,8 @@ impl HistoryService {
         catalog.feed_head()
     }
 
-    /// Releases the local copies of one page to the new members that they are due to, and updates the job's counts.
+    /// Sends one page of this hub's older objects (`copies`) to the hubs that joined after they were published, and
+    /// adds the results to the job's progress counts. `request` says which hubs are entitled to this history.
     fn send_page(
         &self,
         snapshot: &MembershipSnapshot,
@@ -207,6 +208,7 @@ impl HistoryService {
             self.lifecycle.sync.withdrawals.withdraw_late_history(copy)?;
         }
 
+        // Work out who is owed what. The records are read in bulk, and stay cached while `_prefetch` lives.
         let _prefetch = self.publisher.store().prefetch_records(copies.iter().map(|copy| copy.object.uuid));
         let selections = self.select_copies(request, job, copies)?;
 
@@ -238,13 +240,15 @@ impl HistoryService {
         Ok(selections)
     }
 
-    /// Publishes a batch as history. Returns each object that is in the log now, paired with each of its
-    /// recipients.
+    /// Sends a batch of older objects to hubs that joined after they were published. Returns an (object, recipient)
+    /// pair for everything that is in the log now. A temporary failure is an error, so that the caller tries again.
     fn release_batch(
         &self,
         snapshot: &MembershipSnapshot,
         batch: &[Selection],
     ) -> Result<BTreeSet<(ObjectUuid, HubId)>, ServiceError> {
+        // Skip objects none of whose recipients may receive right now. For the rest, policy plans who gets which
+        // parts.
         let candidates = batch.iter().map(|selection| &selection.candidate);
         let due = candidates.filter(|candidate| candidate.hubs.iter().any(|hub| snapshot.may_receive(hub)));
         let plans = plan_history(&self.publisher, snapshot, due.collect())?;
@@ -252,6 +256,7 @@ impl HistoryService {
         let mut released = BTreeSet::new();
         for outcome in publish::execute_plans(&self.publisher, plans, &PublishParameters::default()) {
             match outcome {
+                // The entry has a position in the log, so all of its recipients count as served.
                 ExecutionOutcome::Published(published) if has_index(&published.answer) => {
                     let plan = &published.planned.plan;
                     released.extend(plan.views.iter().flat_map(|view| &view.hubs).map(|hub| (plan.object, *hub)));
@@ -265,6 +270,8 @@ impl HistoryService {
                 ExecutionOutcome::Refused(planned, error) => {
                     tracing::info!(object = %planned.plan.object.hyphenated(), %error, "an object is withheld from history");
                 }
+
+                // There was nothing to release.
                 ExecutionOutcome::Unreleased(_) => {}
             }
         }

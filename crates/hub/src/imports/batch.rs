@@ -48,7 +48,9 @@ enum ImportDecision {
 }
 
 impl ImportService {
-    /// Imports a batch of a partner's objects, and returns the outcome of each, in order.
+    /// Imports objects that arrived from a partner consortium, by publishing them in ours under the same UUID and
+    /// version. Returns the outcome of each, in the order given. An object that is refused or already known does
+    /// not stop the others.
     pub(super) fn import_batch(
         &self,
         source: &ImportSource<'_>,
@@ -56,6 +58,7 @@ impl ImportService {
     ) -> Result<Vec<ImportOutcome>, ServiceError> {
         let publisher = &*self.publisher;
 
+        // Note each object's UUID, version and origin first, because filtering consumes the objects.
         let identities = self.identify_objects(&objects)?;
 
         // Reduce each object to the units that may be imported.
@@ -79,6 +82,7 @@ impl ImportService {
         }
         drop(prefetch);
 
+        // The outcomes are keyed by position, which puts them back in the original order.
         outcomes.extend(self.publish_imports(source, views, imports)?);
         Ok(outcomes.into_values().collect())
     }
@@ -94,7 +98,9 @@ impl ImportService {
         Ok(identities)
     }
 
-    /// Publishes `views`, each of which belongs to the same entry of `imports`. Returns the outcomes by position in the batch.
+    /// Publishes a partner consortium's objects to the hubs of ours. `views` holds the content of each object, and
+    /// `imports` its bookkeeping, in the same order. Returns the outcomes, keyed by each object's position in the
+    /// batch.
     fn publish_imports(
         &self,
         source: &ImportSource<'_>,
@@ -102,10 +108,12 @@ impl ImportService {
         imports: Vec<PendingImport>,
     ) -> Result<BTreeMap<usize, ImportOutcome>, ServiceError> {
         let publisher = &*self.publisher;
+
+        // Address them to the sharing group, if any, that is set for this partner's TLP:AMBER content.
         let addressing = Addressing { groups: source.amber_to.into_iter().collect(), ..Addressing::default() };
         let parameters = PublishParameters { addressing, ..PublishParameters::default() };
 
-        // An object that cannot be planned does not stop the others.
+        // Let policy plan which hub gets which parts. An object that cannot be planned does not stop the others.
         let mut outcomes = BTreeMap::new();
         let mut plans = Vec::new();
         let mut planned_imports = Vec::new();
@@ -121,10 +129,13 @@ impl ImportService {
             }
         }
 
-        // If the partner withdrew content and now resends it, that is its decision, so the suppression list does not block it.
+        // Flag content that was erased or withdrawn here and must not return. What the partner itself withdrew is
+        // exempt: resending that is its own decision.
         imported::flag_suppressed_imports(publisher, &mut plans, &|uuid, _| {
             self.withdrawals.is_withdrawn_by_partner(uuid)
         })?;
+
+        // Record where the objects came from, and only then publish them.
         self.record_owners_and_drop_replaced(&plans, &mut planned_imports)?;
 
         for (import, execution) in planned_imports.iter().zip(publish::execute_plans(publisher, plans, &parameters)) {
@@ -167,8 +178,9 @@ impl ImportService {
         Ok(ImportIdentity { uuid: share.uuid, version: share.version, root: share.object_root, origin, is_repeat })
     }
 
-    /// Decides whether a partner's object is published, by comparing it with its stored copies. Withdraws copies
-    /// that reveal more than the partner now shares.
+    /// Decides whether an object from a partner consortium must be published here, or is already settled, for
+    /// example as a duplicate. `filtered` is what our import policy has left of it, and `position` its place in the
+    /// batch. As a side effect, withdraws stored copies that reveal more than the partner now shares.
     fn decide_import(
         &self,
         source: &ImportSource<'_>,
@@ -180,7 +192,7 @@ impl ImportService {
         let partner = source.partner.consortium;
         let ImportIdentity { uuid, version, .. } = identity;
 
-        // An import is stored as this hub's own object.
+        // Check for a clash with what is stored under this UUID. Earlier imports count as this hub's `own` objects.
         let records = catalog.store.catalog.object_records(&uuid)?;
         let (own, others): (Vec<_>, Vec<_>) = records.into_iter().partition(|record| record.origin == catalog.me);
         if let Some(conflict) = self.find_conflict(partner, identity, &own, &others)? {
@@ -196,15 +208,15 @@ impl ImportService {
             return Ok(ImportDecision::Done(outcome));
         }
 
-        // Otherwise it is published.
+        // Otherwise it is to be published. Note whether we still serve an older version, which it will replace.
         let update = self.build_store_update(partner, identity, &own, &mut foreign)?;
         let has_earlier = own.iter().any(|record| record.object.version < version && has_own_status(record));
         Ok(ImportDecision::Publish(Box::new(foreign), PendingImport { position, update, has_earlier }))
     }
 
-    /// Compares a partner's view with this hub's copies of the same version, and notes in it whether it is stored.
-    ///
-    /// Returns an outcome if the view must not be published.
+    /// Handles a version that a partner sends again, perhaps with more or fewer parts, by comparing the new content
+    /// (`foreign`) with our `own` copies. Sets `foreign.is_stored` if one is identical, and withdraws ours if the
+    /// partner now shares less. Returns an outcome if the content must not be published, and `None` to go ahead.
     fn reconcile_stored_copies(
         &self,
         identity: ImportIdentity,
@@ -220,10 +232,11 @@ impl ImportService {
             return Ok(Some(PublishError::Withdrawn { uuid: uuid.hyphenated(), version }.into()));
         }
 
-        // A served copy with units that the new view lacks is withdrawn, unless the partner still sends them.
+        // Compare it with each copy that we still serve.
         for copy in copies.iter().filter(|copy| has_own_status(copy)) {
             let Some(stored) = catalog.open_if_readable(&copy.object)? else { continue };
             if !has_all_fields_of(&foreign.view, &stored) {
+                // Our copy has fields that the new content lacks. It may stay only if the partner still sends them.
                 if is_repeat {
                     return Ok(Some(ImportOutcome::Unchanged));
                 }
@@ -259,8 +272,9 @@ impl ImportService {
         Ok(update)
     }
 
-    /// Returns the outcome of an import that conflicts with the stored records of its UUID: this hub's `own`, and those
-    /// of `others`.
+    /// Checks that importing a partner's object would not take over somebody else's UUID, go back to an older
+    /// version, or change a stored one. `own` and `others` are the records under that UUID from this hub and from
+    /// other hubs. Returns the outcome that ends the import, or `None` if there is no conflict.
     fn find_conflict(
         &self,
         partner: ConsortiumId,
@@ -278,7 +292,7 @@ impl ImportService {
             return Ok(Some(ImportOutcome::OtherOwner));
         }
 
-        // Versions only go up, and one version has only one content.
+        // Versions only go up, and one version has only one content, which its root hash identifies.
         if own.iter().any(|record| record.object.version > identity.version) {
             return Ok(Some(ImportOutcome::Older));
         }
@@ -344,7 +358,9 @@ impl ImportService {
         Ok(self.publisher.store().update(update)?)
     }
 
-    /// Runs the steps after a publish. They also run for a repeated publish, because a crash may have interrupted them.
+    /// Completes the import of a partner's object once it has been submitted to our log, and says how it ended:
+    /// published, kept at this hub only, or unchanged. The steps also run for a repeated publish, because a crash
+    /// may have interrupted them the first time.
     fn finish_import(
         &self,
         import: &PendingImport,
@@ -360,7 +376,7 @@ impl ImportService {
             _ => {}
         }
 
-        // Record the sightings that the object carries.
+        // Record any sightings in the object: reports that an indicator was seen.
         if let Some(foreign) = &planned.foreign {
             let received = sightings::extract_received(publisher.me(), publisher.log().now(), &foreign.view);
             sightings::add(publisher.store(), &received)?;

@@ -51,7 +51,9 @@ enum AdmissionDecision {
 }
 
 impl IngestBatch<'_> {
-    /// Admits a verified view, holds it for review or refuses it, and fills `reception` with what must be stored.
+    /// Decides what becomes of an object from another hub, once it is decrypted and verified: it is admitted, held
+    /// for a person to review, or refused. What must be stored is put into `reception`, which the caller commits.
+    /// The view is the part of the object that we were sent, and the envelope its encrypted form.
     pub(super) fn admit_hold_or_refuse(
         &mut self,
         received: &ReceivedEnvelope,
@@ -71,14 +73,19 @@ impl IngestBatch<'_> {
             return Ok(IngestOutcome::Admitted);
         }
 
-        // Of classified content, store only the rejection: neither the envelope nor the decrypted commitment opening.
+        // Of content with a classification mark, keep only the refusal: neither the envelope nor the decrypted log
+        // record.
         if let Some(mark) = classified {
             reception.destroyed = Some(received.digest());
             return Ok(record_refusal(ingest, received, NotAcceptedReason::Classified, &mark, reception));
         }
 
-        // Check the content and then its origin, which may have to wait for a roster.
+        // The checks compare with the store, so first write any other version of this object that waits in the
+        // batch.
         self.commit_if_other_version_pending(uuid)?;
+
+        // Check the content, then its origin. An import from a partner may have to wait for that partner's member
+        // list.
         let decision = decide_content_admission(ingest, &received.leaf, &object.record, &view, erased, format_fault)?;
         let Some(decision) = apply_origin_check(ingest, decision, &object.record, &view)? else {
             return Ok(IngestOutcome::Postponed);
@@ -86,6 +93,8 @@ impl IngestBatch<'_> {
 
         // The object may arrive again after a repair. What happened to it before still applies.
         let (decision, is_hidden) = apply_stored_state(ingest, decision, &object.record.object)?;
+
+        // Each sender has limited room in the review queue. If it is full, the envelope is retried later.
         if matches!(decision, AdmissionDecision::Hold(..)) && !self.reserve_review_slot(&received.log)? {
             return Err(ReceiveError::ReviewFull);
         }
@@ -122,8 +131,9 @@ impl IngestBatch<'_> {
         Ok(())
     }
 
-    /// Puts the results of a decision into `reception`: a receipt, the object unless it is refused, and a review case if
-    /// it is held.
+    /// Turns the decision on a received object into what must be stored, and puts that into `reception` for the
+    /// caller to commit: a receipt that tells the sender the outcome, the object unless it is refused, and a case
+    /// for a human reviewer if it is held.
     fn record_decision(
         &mut self,
         received: &ReceivedEnvelope,
@@ -135,7 +145,7 @@ impl IngestBatch<'_> {
         let origin = object.record.origin;
         let first_released = history::first_released(&opening.share);
 
-        // From here on the envelope counts as handled, whatever the outcome.
+        // Storing the decrypted log record (the opening) marks the envelope as handled, whatever the outcome.
         reception.opening = Some(opening);
 
         let mut hold_reason = None;
@@ -143,7 +153,8 @@ impl IngestBatch<'_> {
             AdmissionDecision::Refuse(reason, explanation) => {
                 return Ok(record_refusal(ingest, received, reason, &explanation, reception));
             }
-            // A repair must not serve a hidden version again. It is stored because a waiting patch may build on it.
+            // A hidden version that a repair fetches again stays hidden. It is still stored, because a later
+            // version may arrive as a patch against it.
             _ if is_hidden => ObjectStatus::Withdrawn,
             AdmissionDecision::Admit => {
                 self.sightings.extend(sightings::extract_received(origin, ingest.log.now(), &view));
@@ -155,7 +166,10 @@ impl IngestBatch<'_> {
             }
         };
 
+        // If this is an older object, sent because we joined late, count it for the progress report.
         self.count_history_arrival(origin, &view, first_released)?;
+
+        // A private log entry means that it was delivered directly to us. Register that for a later withdrawal.
         if received.leaf.kind == LeafKind::Private {
             withdrawal::register_direct_view(&ingest.store, &received.log, received.index)?;
         }
@@ -309,14 +323,16 @@ pub fn find_refusal_reason(ingest: &IngestService, origin: HubId, leaf: &Leaf, v
     }
 }
 
-/// Asks the ingress policy in force whether a view that `origin` logged in `leaf` may be admitted.
+/// Asks this hub's policy for incoming data whether to admit an object, hold it for review or refuse it. `view` is
+/// the content that the hub `origin` sent, and `leaf` the entry for it in that hub's log. This gathers the facts
+/// that rules can test: who sent it, when, and by which route.
 fn apply_ingress_policy(ingest: &IngestService, origin: HubId, leaf: &Leaf, view: &VerifiedView) -> AdmissionDecision {
     let snapshot = ingest.membership.snapshot();
     let (Some(hub), Some(this_hub)) = (snapshot.roster.hub(&origin), snapshot.roster.hub(&ingest.me)) else {
         return AdmissionDecision::Refuse(NotAcceptedReason::UnknownOrigin, "the origin is not in the roster".into());
     };
 
-    // The policy's principal is the origin, with the sharing groups that it is known to be in.
+    // Describe the sender, with the sharing groups that it is known to be in.
     let principal = HubPrincipal {
         groups: snapshot.groups_of(hub),
         refused_by: snapshot.groups_refusing(hub),
@@ -324,7 +340,8 @@ fn apply_ingress_policy(ingest: &IngestService, origin: HubId, leaf: &Leaf, view
     };
 
     let schema = ingest.catalog.formats.schema(&view.share().media_type);
-    // Only a private leaf is delivered directly. An announced envelope is relayed, whatever its header says.
+    // Describe the delivery. The kind of log entry tells whether it came directly or was relayed; the envelope's
+    // header is not trusted for that.
     let is_direct = leaf.kind == LeafKind::Private;
     let context = DecisionContext {
         own_groups: snapshot.groups_of(this_hub),
@@ -334,7 +351,7 @@ fn apply_ingress_policy(ingest: &IngestService, origin: HubId, leaf: &Leaf, view
             origin: Some(OriginHub { hub: hub.id, country: hub.country }),
             logged: Some(leaf.time),
             kind: stated_kind_in(schema, view.units()),
-            // The leaf is covered by its owner's verified checkpoint; other hubs witness it only later.
+            // So far only the sender has signed this entry. Other hubs confirm it later.
             anchoring: Some(Anchoring::Signed),
         },
         ..DecisionContext::new(ingest.log.now(), this_hub.country).with_direct_delivery(is_direct)
@@ -343,9 +360,9 @@ fn apply_ingress_policy(ingest: &IngestService, origin: HubId, leaf: &Leaf, view
     decide_marking_classes(schema, &ingest.policy.current_engine(), view.units(), &principal, &context)
 }
 
-/// Evaluates the ingress policy for each class of equally marked units, and returns the strictest decision.
-///
-/// One refused unit refuses the whole object, since units cannot be removed from it.
+/// Asks policy about all parts (units) of an object received from the hub `principal`, once for each class of
+/// equally marked parts. The strictest answer wins: refuse, then hold for review, then admit. One refused part
+/// refuses the whole object, since parts cannot be removed from it.
 fn decide_marking_classes(
     schema: &dyn Schema,
     engine: &Engine,

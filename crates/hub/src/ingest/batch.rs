@@ -39,16 +39,21 @@ impl<'a> IngestBatch<'a> {
         }
     }
 
-    /// Acts on the result of decrypting one envelope, and adds what must be stored for it to the batch.
+    /// Processes one encrypted message (envelope) from another hub, given the result of decrypting it. All that
+    /// must be stored for it is collected in `reception` and queued in this batch, which may commit at once. That
+    /// happens for most failures too, so that they can be retried.
     pub(super) fn add_envelope(
         &mut self,
         received: ReceivedEnvelope,
         opened: Result<DecryptionOutcome, ReceiveError>,
     ) -> Result<IngestOutcome, ReceiveError> {
-        // If the peer sent the wrong bytes, the leaf keeps waiting for its envelope.
+        // If the peer sent the wrong bytes, record nothing: the log entry keeps waiting for the right ones.
         if matches!(opened, Err(ReceiveError::Body)) {
             return Err(ReceiveError::Body);
         }
+
+        // Decryption ran ahead of this batch, so its result may be out of date: a missing key may have arrived
+        // since.
         let opened = opened.and_then(|opened| self.refresh_decryption(&received, opened));
         let is_erased = matches!(opened, Ok(DecryptionOutcome::Erased));
 
@@ -162,7 +167,9 @@ impl<'a> IngestBatch<'a> {
         Ok(())
     }
 
-    /// Handles each kind of content that an envelope can have, and fills `reception` with what must be stored.
+    /// Acts on whatever an encrypted message (envelope) from another hub turned out to contain, and fills
+    /// `reception` with what must be stored. An `opening` is the decrypted record of the envelope's log entry;
+    /// storing it marks the envelope as handled.
     fn handle_decrypted(
         &mut self,
         received: &ReceivedEnvelope,
@@ -170,14 +177,16 @@ impl<'a> IngestBatch<'a> {
         reception: &mut ProcessedLeaf,
     ) -> Result<IngestOutcome, ReceiveError> {
         Ok(match opened {
+            // The usual case: an object, which also replaces its earlier versions.
             DecryptionOutcome::View(opened) => self.admit_and_supersede(received, *opened, reception)?,
 
-            // A background task expands the patch, and submits the whole view.
+            // Only the differences from an earlier version. A background task rebuilds the whole and submits it.
             DecryptionOutcome::Patch(waiting, _) => {
                 waiting.save_if_absent(self.ingest)?;
                 IngestOutcome::Postponed
             }
 
+            // It failed verification and is refused, but it still makes earlier versions outdated.
             DecryptionOutcome::Invalid(reason, opening) => {
                 self.hide_predecessors_of_unreadable(received, &opening)?;
                 // Storing the leaf's opening marks it as handled, so that a repeated delivery does not log a second receipt.
@@ -185,7 +194,7 @@ impl<'a> IngestBatch<'a> {
                 admit::record_refusal(self.ingest, received, NotAcceptedReason::NotVerified, &reason, reception)
             }
 
-            // No receipt yet: the owner gets one when the object becomes readable.
+            // It needs newer software, so try again after an upgrade. The sender gets its receipt only then.
             DecryptionOutcome::Unreadable(reason, opening) => {
                 if let Some(opening) = &opening {
                     self.hide_predecessors_of_unreadable(received, opening)?;
@@ -196,12 +205,14 @@ impl<'a> IngestBatch<'a> {
                 IngestOutcome::Deferred
             }
 
+            // The sending hub's contact details.
             DecryptionOutcome::Contacts(issued, card, opening) => {
                 self.store_contact_card(&received.log, issued, &card)?;
                 reception.opening = Some(opening);
                 IngestOutcome::Admitted
             }
 
+            // A key for a group of recipients (an audience) that includes us. It may unlock waiting envelopes.
             DecryptionOutcome::Grant(key, opening) => {
                 audiences::record_key_grant(&self.ingest.store, &received.log, &opening.share)?;
                 reception.audience_key = Some(key);
@@ -209,6 +220,8 @@ impl<'a> IngestBatch<'a> {
                 self.may_have_new_key = true;
                 IngestOutcome::KeyLearnt
             }
+
+            // A key for a group without us. Remember that, so as not to wait for it.
             DecryptionOutcome::Outside(audience) => {
                 keys::record_exclusion(self.ingest, &received.log, &audience)?;
                 IngestOutcome::NotForUs
@@ -217,7 +230,8 @@ impl<'a> IngestBatch<'a> {
             DecryptionOutcome::NotForUs => IngestOutcome::NotForUs,
             DecryptionOutcome::AwaitsKey => IngestOutcome::AwaitsKey,
 
-            // The envelope is stored unopened, and is due in the inbox at once.
+            // It is large, or has to wait. Store it unopened, and put it in the inbox of unfinished work, due at
+            // once.
             DecryptionOutcome::KeptFirst => {
                 let later =
                     inbox::next_retry_entry(self.ingest, &received.log, received.index, InboxWaitReason::Opening)?;
@@ -250,7 +264,8 @@ impl<'a> IngestBatch<'a> {
         Ok(fits)
     }
 
-    /// Makes the results so far durable, and notifies waiters.
+    /// Writes all that this batch has received to disk, and then triggers the work that waited for it. The batch is
+    /// empty afterwards and can be used again.
     pub fn commit(&mut self) -> Result<(), StoreError> {
         self.uuids.clear();
         self.pending_bytes = 0;
@@ -262,20 +277,23 @@ impl<'a> IngestBatch<'a> {
         // The write consumes `pending`, so note first what has to follow it.
         let PendingSummary { object_count, held_versions, logs_with_new_key } = PendingSummary::new(&pending);
 
-        // Store sightings first. Otherwise a crash in between would lose them, because their objects would count as known.
+        // Store sightings (reports that an indicator was seen) before their objects. In the other order, a crash in
+        // between would lose them, because a stored object is not processed again.
         sightings::add(&self.ingest.store, &std::mem::take(&mut self.sightings))?;
         self.ingest.store.receive(pending)?;
 
-        // A version supersedes the earlier ones even while it is held for review.
+        // A version replaces the earlier ones even while it waits for review, so follow up on objects derived from
+        // those.
         for version in &held_versions {
             self.ingest.withdrawals.cascade_successor_to_derived(version)?;
         }
 
-        // Retry all rows that wait for a key in a log that has just granted one.
+        // Where a hub has just sent a key, retry its envelopes that could not be decrypted before.
         for log in &logs_with_new_key {
             self.ingest.store.queues.wake_inbox(log, InboxWaitReason::Key, inbox::ROUND)?;
         }
 
+        // Update the progress counters.
         history::record_arrivals(&self.ingest.store, std::mem::take(&mut self.history), self.ingest.log.now())?;
         self.ingest.received.fetch_add(object_count, Ordering::Relaxed);
         Ok(())

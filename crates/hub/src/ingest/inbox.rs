@@ -73,13 +73,16 @@ struct InboxRound {
 }
 
 impl InboxRound {
-    /// Sorts the due inbox rows of one log into ready and postponed ones, and adds missing envelopes to the download `queue`.
+    /// Decides the next step for inbox rows whose retry time has come. Each row is an entry of a hub's log whose
+    /// encrypted payload (envelope) we have yet to process. It becomes ready if the envelope can be opened now, and
+    /// is otherwise postponed with what it waits for. Missing envelopes are added to the download `queue`.
     fn triage_rows(
         &mut self,
         ingest: &IngestService,
         queue: &mut EnvelopeQueue,
         rows: &[(LogId, LeafIndex, InboxEntry)],
     ) {
+        // All rows belong to one log, so their entries can be loaded together.
         let Some((log, ..)) = rows.first() else { return };
         let indexes: Vec<LeafIndex> = rows.iter().map(|(_, index, _)| *index).collect();
 
@@ -95,6 +98,8 @@ impl InboxRound {
                     if !queue_download(ingest, queue, leaf, &header) {
                         break;
                     }
+
+                    // Look at the row again later, in case the download fails.
                     self.postpone_row(ingest, leaf, row, InboxWaitReason::Envelope);
                 }
             }
@@ -180,8 +185,9 @@ pub fn load_entries(ingest: &IngestService, log: &LogId, indexes: &[LeafIndex]) 
     indexes.iter().map(read).collect()
 }
 
-/// Receives the stored envelopes of these leaves, in batches of bounded size. Large ones go to `open_large`
-/// instead.
+/// Decrypts and processes encrypted payloads (envelopes) that are already on disk, for example because they arrived
+/// before their key. `leaves` names their log entries. Small ones are handled here in batches, and large ones are
+/// handed to `open_large`. One that cannot be loaded is logged and skipped.
 fn receive_stored(
     ingest: &IngestService,
     leaves: &[(LogId, LeafIndex)],
@@ -200,12 +206,14 @@ fn receive_stored(
             Err(error) => tracing::warn!(%log, %index, %error, "cannot process an envelope"),
         }
 
+        // Process a full batch right away, to bound memory use.
         if batch_bytes >= PENDING_BYTES_MAX {
             receive_and_log_failures(ingest, std::mem::take(&mut batch))?;
             batch_bytes = 0;
         }
     }
 
+    // Process the remainder.
     receive_and_log_failures(ingest, batch)
 }
 
@@ -261,7 +269,8 @@ fn classify_or_discard_entry(
     classify_envelope_state(ingest, log, index, header, HeaderDigest(entry.leaf.binding.0))
 }
 
-/// Finds out whether an envelope, the encrypted payload of a log entry, must be fetched or can be opened.
+/// Finds the next step for an envelope, the encrypted payload of a log entry: download it, wait for its key, or
+/// open it. If this hub must not have it, its row is deleted from the inbox of unfinished work.
 fn classify_envelope_state(
     ingest: &IngestService,
     log: &LogId,
@@ -272,6 +281,8 @@ fn classify_envelope_state(
     match ingest.store.envelopes.status(&digest)?.map(|status| status.holding) {
         // A withdrawn or erased envelope is never fetched again.
         Some(EnvelopeRetention::Erased) => return discard_row(ingest, log, index),
+
+        // We have received it before, so go on below.
         Some(_) => {}
         // Check again that this hub may fetch it: the software version that queued the leaf may not have understood its header.
         None if *log != ingest.log.id && !may_fetch(&ingest.log, header.terms().relay) => {

@@ -60,7 +60,8 @@ pub(super) fn find_earlier_outcome(
     Ok(None)
 }
 
-/// Decrypts an envelope, unless it was handled before, has to wait, or needs a later software version.
+/// Decrypts a hub's encrypted message (envelope), unless it was handled before, has to wait, or needs a later
+/// software version. The outcome `KeptFirst` tells the caller to store it unopened and come back to it.
 fn open_or_skip(
     ingest: &IngestService,
     keys: &AudienceKeys,
@@ -74,6 +75,8 @@ fn open_or_skip(
     if received.arrival == ArrivalRoute::Fetched && received.log != ingest.log.id && received.is_large() {
         return Ok(DecryptionOutcome::KeptFirst);
     }
+
+    // It also waits while our operator has blocked its sender.
     if blocked::must_wait(ingest, received) {
         return Ok(DecryptionOutcome::KeptFirst);
     }
@@ -83,6 +86,8 @@ fn open_or_skip(
         return Ok(DecryptionOutcome::Unreadable(format!("leaf {}", received.leaf.kind), None));
     }
 
+    // Decrypt it; the sink discards an extra copy of the plaintext that is not needed here. An object is then
+    // cleared of personal data that was erased at this hub.
     match decrypt_by_addressing(ingest, keys, received, &mut io::sink()) {
         Ok(DecryptionOutcome::View(opened)) => remove_erased_values(ingest, keys, received, opened),
         Err(ReceiveError::Open(OpenError::Header(error @ HeaderError::UnknownSuite(_)))) => {
@@ -92,7 +97,9 @@ fn open_or_skip(
     }
 }
 
-/// Removes values that were erased here. Other hubs may send them again, and they must not reach the index or the change feed.
+/// Removes from a received object the values that were erased here, such as an email address at its owner's
+/// request. Other hubs may send them again, and they must not reach the index or the change feed. The result's
+/// `erased` field says whether removal worked. An object without such values is returned as it is.
 fn remove_erased_values(
     ingest: &IngestService,
     keys: &AudienceKeys,
@@ -102,13 +109,15 @@ fn remove_erased_values(
     let erased_values = ingest.suppressions.erased_values();
     let formats = &ingest.catalog.formats;
 
-    // This hub's own objects are erased by a withdrawal, which a restored hub finds in its log.
+    // Only other hubs' objects need this. Our own are erased by a withdrawal, which a restored hub finds in its
+    // log.
     let is_foreign = opened.object.as_ref().is_ok_and(|object| object.record.origin != ingest.me);
     if !is_foreign || !has_value(formats, &opened.view, &erased_values) {
         return Ok(DecryptionOutcome::View(opened));
     }
 
-    // Payloads are streamed. Decrypt this one again, rather than buffer every payload for this rare case.
+    // Redacting needs the raw bytes, which were streamed and not kept. Decrypt again, rather than buffer every
+    // payload for this rare case.
     drop(opened);
     let mut payload = Vec::new();
     let mut opened = match decrypt_by_addressing(ingest, keys, received, &mut payload)? {

@@ -21,10 +21,9 @@ use super::decrypted::{DecryptionOutcome, ErasedValues, OpenedView};
 use super::{IngestService, ReceiveError, ReceivedBody, ReceivedEnvelope, WaitingPatch, checks};
 use crate::catalog::stored_view;
 
-/// Verifies a decrypted payload against its publication record, or sets it aside if it is a patch.
-///
-/// With its `key`, the envelope is relayed from the stored view instead of being stored too. The view is also
-/// written to `tee`.
+/// Checks that decrypted content (a view of an object) is what its sender logged, and copies it to `tee`. A patch,
+/// which has only the differences from an earlier version, cannot be checked yet and is set aside. Given the
+/// encryption `key`, the hub can later recreate the envelope for relaying instead of storing it too.
 pub(super) fn verify_payload_or_defer_patch(
     ingest: &IngestService,
     received: &ReceivedEnvelope,
@@ -33,6 +32,8 @@ pub(super) fn verify_payload_or_defer_patch(
     tee: &mut dyn Write,
 ) -> Result<DecryptionOutcome, ReceiveError> {
     let OpenedEnvelope { opening, mut payload } = opened;
+
+    // Parse the sender's publication record, which has the hash that the content must match.
     let share = match PublishShare::from_bytes(&opening.share) {
         Ok(share) => share,
         Err(error) => return Ok(share_error_outcome(error, opening)),
@@ -44,6 +45,7 @@ pub(super) fn verify_payload_or_defer_patch(
 
     // Only a plain view can reproduce its envelope, so only that is stored with the key.
     let source = if let ReceivedBody::Expanded(.., whole) = &received.body {
+        // A patch that was set aside earlier, and has now been rebuilt into the whole view.
         ViewSource { len: whole.len() as u64, reader: Box::new(whole.as_slice()), key: None }
     } else if has_patch {
         let waiting = WaitingPatch { object: object_ref(received, &share), marking: share.marking, failure: None };
@@ -94,8 +96,9 @@ struct ViewSource<'a> {
     key: Option<ObjectKey>,
 }
 
-/// Verifies a view against the Merkle root in `share`, and spools it to the store in the same pass. The spooled copy is
-/// discarded if the object is refused.
+/// Verifies received content (a view) against the root hash in `share`, the sender's publication record. Content
+/// can be large, so it is read once, and copied to the store and to `tee` on the way. The stored copy (the spool)
+/// is provisional, and is discarded if the object is refused.
 fn verify_and_spool(
     ingest: &IngestService,
     received: &ReceivedEnvelope,
@@ -104,6 +107,7 @@ fn verify_and_spool(
     source: ViewSource<'_>,
     tee: &mut dyn Write,
 ) -> Result<DecryptionOutcome, ReceiveError> {
+    // The stored form begins with the publication record and the content's length.
     let mut spool = ingest.store.objects.view_writer(&object_ref(received, share))?;
     stored_view::write_front(&opening.share, source.len, &mut spool).map_err(StoreError::of_stream)?;
 
@@ -114,13 +118,16 @@ fn verify_and_spool(
     if let Some(fault) = reader.fault {
         return Err(fault.into());
     }
+
+    // Bad content is an outcome to record, whereas a failure to read or decrypt is an error.
     let (view, digest) = match verification {
         Ok(verified) => verified,
         Err(ReadError::View(error)) => return Ok(view_error_outcome(error, opening)),
         Err(ReadError::Source(error)) => return Err(OpenError::from(error).into()),
     };
 
-    // Admission acts on these results. They are computed here, where envelopes are handled in parallel.
+    // Look for format faults and classification marks, and prepare the index entries. Only the later decision to
+    // admit needs them, but here the work runs in parallel.
     let format_fault = checks::find_format_fault(&ingest.catalog.formats, &view);
     let classified = checks::find_classification_mark(&view);
     let payload = spool.finish(view.units(), source.key.as_ref().map(|key| (key, source.len)))?;
@@ -146,7 +153,8 @@ fn parse_patch(waiting: WaitingPatch, opened: OpenedEnvelope<impl Read>) -> Resu
     })
 }
 
-/// Builds the catalog record and the index entries of a verified view, without storing them.
+/// Builds the database record and the search index entries for verified content (`view`) that a hub has sent.
+/// Nothing is stored yet, because the object may still be refused.
 fn build_object(
     ingest: &IngestService,
     received: &ReceivedEnvelope,
@@ -154,6 +162,7 @@ fn build_object(
     payload: NewPayload,
     digest: ViewDigest,
 ) -> Result<NewObject, ReceiveError> {
+    // The object's origin is the hub in whose log it appeared.
     let snapshot = ingest.membership.snapshot();
     let origin = snapshot.roster.hub_by_log(&received.log).ok_or(ReceiveError::UnknownLog(received.log))?;
 
@@ -161,7 +170,7 @@ fn build_object(
     let record = ObjectRecord {
         object: object_ref(received, share),
         origin: origin.id,
-        // Admission sets the final status and time.
+        // Placeholders: the decision to admit the object sets the final status and time.
         standing: ObjectStatus::Held,
         stored: ingest.log.now(),
         object_root: share.object_root,

@@ -89,8 +89,9 @@ impl AudienceKeyManager {
         })
     }
 
-    /// Returns the encryption key for a set of recipient hubs. If none is in force, generates one, and also returns
-    /// the key grant that the caller has to log. `members` need not include this hub.
+    /// Returns the key with which to encrypt for a set of recipient hubs (an audience). `members` need not include
+    /// this hub. If they have no valid key, generates one and also returns its grant: the log entry that gives the
+    /// key to the members, which the caller has to append.
     pub(crate) fn get_or_grant_key(
         &self,
         store: &Store,
@@ -103,7 +104,7 @@ impl AudienceKeyManager {
         let mut state = self.state.lock();
         let audience = (snapshot.roster.digest(), members.clone());
 
-        // Reuse the key of this audience while it is in force.
+        // Reuse this audience's key while it is valid. Each use counts towards the key's limit.
         if let Some(open) = state.open.get_mut(&audience).filter(|open| open.is_in_force(maker.time)) {
             open.envelopes += 1;
             return Ok(GrantedAudienceKey { key: open.key.clone(), grant: None });
@@ -120,7 +121,8 @@ impl AudienceKeyManager {
         let info = AudienceKeyInfo { serial, granted: maker.time, destroy_after: None };
         store.keys.put_audience_key(maker.log, key.id(), key.secret_bytes(), info)?;
 
-        // Every roster change starts new audiences, so the keys of earlier rosters are forgotten.
+        // Forget expired keys, and those made under an earlier member list (roster): each new roster starts new
+        // audiences.
         state.open.retain(|(digest, _), open| *digest == snapshot.roster.digest() && open.is_in_force(maker.time));
 
         // Other publishes get the key only once its grant is logged.
@@ -204,7 +206,8 @@ pub(crate) fn roster_key_context(snapshot: &MembershipSnapshot, period: KeyPerio
     RosterKeyContext { version: snapshot.roster.version(), digest: snapshot.roster.digest(), period }
 }
 
-/// Builds the KEYGRANT leaf whose envelope gives an audience key to `members`.
+/// Builds the KEYGRANT log entry (leaf) that hands a new shared key to `members`, so that they can decrypt what
+/// this hub sends them until `use_until`. The key travels encrypted for each member. The caller appends the entry.
 fn build_grant_leaf(
     maker: &LeafMaker<'_>,
     snapshot: &MembershipSnapshot,
@@ -212,8 +215,10 @@ fn build_grant_leaf(
     members: &BTreeSet<HubId>,
     use_until: UnixSeconds,
 ) -> Result<NewLeaf, AudienceError> {
+    // Look up the members' current public keys.
     let (period, recipients) = collect_recipient_keys(snapshot, members, maker.time)?;
 
+    // Describe the grant. The record is blinded with random bytes, so its hash in the public log reveals nothing.
     let share = KeyGrantShare {
         kind: KindTag,
         suite: Suite::Hybrid2026.code(),
@@ -226,7 +231,7 @@ fn build_grant_leaf(
     };
     let record = build_blinded_record(codec::encode(&share), Vec::new())?;
 
-    // A key grant reveals no recipient and holds no content, so every member may relay it.
+    // Encrypt the key. The envelope has an empty payload and reveals no recipient, so every hub may relay it.
     let draft = maker.draft_envelope(RelayScope::Members, &record.opening, b"");
     let mut body = Vec::new();
     let header = encrypt_grant(&draft, &roster_key_context(snapshot, period), &recipients, key, &mut body)?;

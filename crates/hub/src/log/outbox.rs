@@ -32,7 +32,9 @@ impl OutboxIndex {
         }
     }
 
-    /// Lists the deliveries of objects that `hub` has not acknowledged, and updates the index.
+    /// Lists the objects that wait in the outbox because `hub` has not acknowledged them. The outbox holds other
+    /// messages too, so this index remembers how far it has read and which entries carry an object. Later calls
+    /// then skip the rest.
     pub(crate) fn list_object_deliveries(
         &mut self,
         local: &LocalLog,
@@ -58,6 +60,7 @@ impl OutboxIndex {
             found.add_entries(local, page)?;
         }
 
+        // Update the index last, so that an error above leaves it as it was.
         *self = Self { next, with_object: found.numbers };
         Ok(found.objects)
     }

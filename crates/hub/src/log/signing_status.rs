@@ -25,7 +25,9 @@ impl fmt::Display for SigningStatus {
     }
 }
 
-/// Whether the hub is currently signing checkpoints of its log and, if not, why.
+/// Tells operators whether the hub is signing its log and, if not, why and what to do. Most stops prevent a fork:
+/// two different signed histories of one log, as could follow from restoring an old disk or running two nodes with
+/// the same keys. In the messages, a leaf is a log entry, and a head a signed state of the log.
 pub fn current_signing_status(local: &LocalLog) -> SigningStatus {
     if let Some(leaving) = local.leaving.leave_decision() {
         let reason = format!("closed: this hub is leaving the consortium, or has left, by order of {}", leaving.order);
@@ -61,7 +63,8 @@ pub fn current_signing_status(local: &LocalLog) -> SigningStatus {
             )
         }
 
-        // No recovery is in progress, so the writer's own state decides.
+        // No recovery is in progress, so the log writer's own state decides. Its gate opens once the start-up check
+        // has found the log up to date.
         LogStatus::Writer if writer.halted => describe_halt(local).to_owned(),
         LogStatus::Writer if writer.gate_open => return SigningStatus::Open,
         LogStatus::Writer => describe_closed_gate(local),

@@ -39,9 +39,9 @@ use cresset_protocol::membership::verify::RosterError;
 use super::{LATER, Membership, MembershipError};
 
 impl Membership {
-    /// Verifies rosters in order, and puts the valid ones in force. Returns whether any was new.
-    ///
-    /// The first refusal is returned as the error, after the rosters before it have been accepted.
+    /// Verifies new versions of the roster, the member list that the consortium's officers sign, and puts the valid
+    /// ones in force. Returns whether any was new. They are checked in order: the first refusal is returned as the
+    /// error, after the rosters before it have been accepted.
     pub fn verify_and_apply_rosters(
         &self,
         rosters: &[SignedRoster],
@@ -100,7 +100,9 @@ impl ChainExtension {
     }
 }
 
-/// Verifies rosters and adds them to `chain`, which begins as a copy of `original`. Stops at the first refusal.
+/// Verifies rosters (signed member lists) and adds them to `chain`, the history of their versions, which begins as
+/// a copy of `original`. Stops at the first refusal, but keeps what was added before it. Returns whether the chain
+/// has changed, and the refusal if there was one.
 fn extend_chain(
     chain: &mut RosterChain,
     original: &RosterChain,
@@ -112,10 +114,14 @@ fn extend_chain(
     for signed in rosters {
         match chain.accept(signed, now, &Verifier) {
             Ok(RosterAcceptance::Known) => {}
+
+            // A new version, signed by the officers or, in a rescue, by the root key and a majority of the hubs.
             Ok(RosterAcceptance::Newer(roster) | RosterAcceptance::Rescued(roster)) => {
                 log_authority_changes(&roster);
                 has_changed = true;
             }
+
+            // Validly signed, but different from a known roster with the same version number.
             Ok(RosterAcceptance::Twin(_)) => {
                 tracing::error!(
                     "two valid rosters of one version: if it is the newest, no newer rights are given until officers resolve it"

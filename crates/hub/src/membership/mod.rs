@@ -58,8 +58,9 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// Loads and verifies the stored rosters, suspensions and restrictions, and builds the first snapshot. Fails
-    /// unless the roster in force lists this hub.
+    /// Loads and verifies, at start-up, who belongs to the consortium: the rosters (signed member lists), the
+    /// officers' suspensions and our operator's own restrictions. Fails unless the roster in force lists this hub.
+    /// `root` is the consortium's root certificate, and `keys` decrypt the descriptions of our sharing groups.
     pub fn open(
         me: HubId,
         data_dir: DataDir,
@@ -71,6 +72,8 @@ impl Membership {
         let known_groups = known_groups.into_iter().map(|document| (document.id, document)).collect();
         let keys: EncryptionKeys = keys.into_iter().map(|(period, pair)| (period, Arc::new(pair))).collect();
 
+        // The rosters' dates were checked on acceptance. Passing `LATER` for the time lets the hub start even if
+        // its clock has been set back since.
         let chain = data_dir.load_roster_chain(LATER, &Verifier)?;
         let roster = chain.effective();
         // Fail even if a conflicting roster lists this hub: no peer would connect, so the start-up check could not run.
@@ -78,6 +81,7 @@ impl Membership {
             return Err(MembershipError::NotListed(roster.version()));
         }
 
+        // Load all that can shut out a listed hub: suspensions, local blocks and revoked certificates.
         let suspensions = load_suspensions(&data_dir, &chain)?;
         let state = StoredMembership { suspensions, restrictions: data_dir.load_operator_restrictions()?, chain };
         let root = CertificateDer::from(root);

@@ -119,7 +119,9 @@ impl MembershipSnapshot {
     }
 }
 
-/// Builds the snapshot of the membership that is in force at `now`, with the sharing groups that this hub can read.
+/// Builds a read-only picture of the consortium at `now`: who is a member, who is suspended or blocked, and which
+/// sharing groups this hub can read. The rest of the hub consults this snapshot instead of the stored chain of
+/// rosters (signed member lists).
 pub(super) fn build_snapshot(
     me: &HubId,
     keys: &EncryptionKeys,
@@ -128,18 +130,28 @@ pub(super) fn build_snapshot(
     now: UnixSeconds,
 ) -> MembershipSnapshot {
     let roster = state.chain.effective();
+
+    // Group descriptions are encrypted, so we get only those that we know already or that our keys open.
     let groups = read_group_documents(me, keys, known_groups, &roster);
 
     let directory = LogDirectory::from_roster(roster.consortium(), roster.body());
+
+    // Keep the suspension statements that other hubs may still need to hear of.
     let suspensions = state.suspensions.iter().filter(|suspension| suspension.is_news(now));
     MembershipSnapshot {
         directory: Arc::new(directory),
+
+        // Which late joiners are entitled to older objects.
         history: history::collect_requests(&state.chain, &groups),
         groups,
         associates: state.chain.associates(),
         barred: state.blocked_hubs(now),
+
+        // The operator's emergency stop, if there is one.
         stopped: state.restrictions.releases.clone(),
         suspensions: suspensions.map(|suspension| suspension.signed().clone()).collect(),
+
+        // While two valid rosters of one version (twins) conflict: the hubs that they take out.
         removed_by_conflict: state.chain.is_disputed().then(|| state.chain.taken_out_by_twins()),
         importers: collect_importers(&state.chain),
         roster,

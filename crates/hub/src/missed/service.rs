@@ -45,11 +45,13 @@ impl MissedUpdateService {
         Self { publisher, lifecycle, follower, turn: Mutex::default() }
     }
 
-    /// Lists, for each member hub, the objects of which it has missed an update.
+    /// Reports, for each member hub, the objects of which it has missed an update, for example while it was blocked
+    /// or suspended. Hubs that have missed nothing are left out. Both the count and the list of objects are capped.
     pub fn report(&self) -> Result<Vec<MissedUpdates>, ServiceError> {
         let publisher = &self.publisher;
 
-        // The queue may lag behind the change feed, so the changes that it has not seen correct it below.
+        // A background task queues the missed updates, and may lag. Read ahead in the changes that it has not seen
+        // yet, to correct its queue below.
         let position = self.follower.position()?.unwrap_or(Cursor::START);
         let page = publisher.catalog().changes_after(position, UNSEEN_CHANGES_MAX).next_page()?;
         let unseen = queue::find_owed_updates(publisher, &page.items)?;

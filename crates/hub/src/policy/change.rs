@@ -119,7 +119,9 @@ fn try_apply_required_policy(policy: &PolicyService, write_guard: &PolicyWriteGu
     Ok(())
 }
 
-/// Logs the new policy and applies it, with no decision in between.
+/// Switches the hub to a new sharing policy, compiled as `engine`. The change is logged first, so that an auditor
+/// can tell under which policy each decision was made. `_write_guard` proves that the caller holds the lock that
+/// keeps decisions out between the two steps.
 pub(super) fn log_and_activate(
     policy: &PolicyService,
     _write_guard: &PolicyWriteGuard<'_>,
@@ -127,6 +129,7 @@ pub(super) fn log_and_activate(
     engine: Arc<Engine>,
     at: UnixSeconds,
 ) -> Result<(), PolicyError> {
+    // The log must be open for signing, which it is not until the start-up check has passed.
     if !policy.log.writer.status().gate_open {
         return Err(PolicyError::NotLogged);
     }
@@ -138,7 +141,8 @@ pub(super) fn log_and_activate(
         if !matches!(answer, AppendResponse::Unavailable) {
             return Err(PolicyError::NotLogged);
         }
-        // Until the append's outcome is known, it is unclear which policy a decision would be logged under.
+        // `Unavailable` means that the entry may or may not have been written. Until that is known, neither policy
+        // can be used, so set a fault that blocks all releases.
         policy.in_force.write().fault = Some(PolicyError::Unsure);
         return Err(PolicyError::Unsure);
     }

@@ -33,7 +33,9 @@ pub enum PolicyChangeOutcome<T> {
     SecondWord(UnixSeconds),
 }
 
-/// Puts a national bundle in force. On any error the current policy stays.
+/// Puts an operator's proposal in force as this hub's national policy, the rules that a country adds to the
+/// consortium's. Returns the new bundle (a versioned set of rules), or `SecondWord` with a deadline if another
+/// operator must confirm it first. On any error the current policy stays.
 pub fn adopt_bundle(
     policy: &PolicyService,
     proposal: &NationalPolicyProposal,
@@ -49,9 +51,11 @@ pub fn adopt_bundle(
         return Err(AdoptionError::TooLarge(bytes.len()));
     }
 
-    // The bundle must load on top of the lower layers. If it lifts a second-person rule, it needs two operators.
+    // Check that the rules compile together with the consortium's.
     let selection = PolicyBundleSelection { consortium, national: Some(bundle.clone()) };
     let engine = selection.build_engine()?;
+
+    // One operator alone must not remove a rule that requires a second person's approval.
     if let Some(until) = second_approval_deadline(policy, &engine, approval)? {
         return Ok(PolicyChangeOutcome::SecondWord(until));
     }

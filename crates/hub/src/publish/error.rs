@@ -363,7 +363,8 @@ pub enum InputErrorKind {
 }
 
 impl InputError {
-    /// The message for the operator, with a hint on what to do.
+    /// Tells the operator why a derived object, such as a report, cannot be published with one of its inputs (the
+    /// objects that it was made from), and hints at what to do.
     pub(super) fn to_problem(&self) -> Problem {
         let input = match self.input {
             Some(uuid) => format!("input `{}`", uuid.hyphenated()),

@@ -74,14 +74,17 @@ impl Publisher {
         .collect()
     }
 
-    /// The objects whose direct delivery is not acknowledged, by recipient. Former members are left out.
+    /// Lists the objects sent directly to a hub (TLP:RED) that it has not acknowledged yet, so that operators can
+    /// see who is still missing them. There is one entry for each hub and reason, such as "not connected". Former
+    /// members are left out.
     pub fn list_waiting_deliveries(&self) -> Result<Vec<(QueuedRecipient, BTreeSet<ObjectUuid>)>, StoreError> {
         let connected = self.connected_hubs();
         let snapshot = self.membership.snapshot();
         let mut waiting = BTreeMap::new();
         let mut indexes = self.outbox_indexes.lock();
 
-        // Until the signing gate opens, recovery may cut the log and renumber its deliveries, so no index is cached.
+        // A cached index for each hub saves rereading its outbox. It is used only once the log is open for signing,
+        // because until then recovery may cut the log and renumber the deliveries.
         let is_numbering_stable = self.log.writer.status().gate_open;
 
         for hub in snapshot.roster.hubs().iter().filter(|hub| hub.status.in_standing()) {

@@ -133,13 +133,14 @@ impl RetentionService {
         Ok(())
     }
 
-    /// Destroys the expired versions of `objects`. Returns the objects to try again, because of an error or a legal
-    /// hold.
+    /// Destroys those versions of `objects` that have reached the end of their retention period. Returns the
+    /// objects to try again later, because of an error or a legal hold, which forbids destroying a copy.
     fn destroy_expired(
         &self,
         objects: &BTreeSet<ObjectUuid>,
         now: UnixSeconds,
     ) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
+        // Collect the expired versions. `None` means that an object could not be dealt with now.
         let mut expired = Vec::new();
         let mut to_retry = BTreeSet::new();
         for uuid in objects {

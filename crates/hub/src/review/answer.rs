@@ -75,7 +75,9 @@ pub fn apply_answer(
     Ok(AppliedAnswer { corrected, version, remembered })
 }
 
-/// Writes an answer into a document, and into `entry` what the document cannot carry. `None` if it stays unchanged.
+/// Applies a reviewer's answer to a document (`native`) that was held back because its handling was unclear. Where
+/// the format allows, the answer becomes a tag in the document. What the document cannot carry goes into `entry`,
+/// for the hub to remember. Returns the new document, or `None` if it is unchanged.
 fn correct_document(
     format: &dyn Format,
     case: &LocalReviewCase,
@@ -84,25 +86,26 @@ fn correct_document(
     answer: &ReviewerAnswer,
     entry: &mut RememberedAnswer,
 ) -> Result<Option<CorrectedDocument>, AnswerError> {
-    // Signs are passages of text that hint at a restriction.
+    // Signs are passages that hint at a restriction, such as "do not share" in a comment.
     let signs = unresolved_restriction_fingerprints(parsed);
 
     match answer {
-        // A label settles all of them.
+        // The reviewer chose a TLP label, which settles all signs.
         ReviewerAnswer::Label(tlp) => {
             entry.signs = signs.to_vec();
             entry.label = Some(*tlp);
             add_label(format, native, *tlp, !signs.is_empty())
         }
 
-        // So does a false alarm, which only the hub remembers.
+        // The reviewer found the signs harmless. Only the hub remembers that.
         ReviewerAnswer::FalseAlarm if signs.is_empty() => Err(AnswerError::NoSign),
         ReviewerAnswer::FalseAlarm => {
             entry.signs = signs.to_vec();
             Ok(None)
         }
 
-        // A role without units is for all those that the case asks about.
+        // The reviewer said whom an identifier belongs to, such as a victim. If no parts (units) are named, that
+        // holds for all that were in question.
         ReviewerAnswer::Role { units, role } => {
             let units_in_question = case.units_of_unknown_role(&parsed.object);
             let units = if units.is_empty() { &units_in_question } else { units };
@@ -127,7 +130,9 @@ fn add_to_remembered(
     Ok(Some((before, after)))
 }
 
-/// Sets the version of the answered object in `entry`. If it has to be raised, also writes it into the document.
+/// Chooses the version under which an object is published after a reviewer has corrected it, and sets it in
+/// `entry`, the hub's record of the reviewer's answer. If the version has to be raised, it is also written into the
+/// `corrected` document, where the format allows.
 fn assign_version(
     queue: &ReviewQueue,
     format: &dyn Format,
@@ -150,7 +155,8 @@ fn assign_version(
     let amendment = Amendment { timestamp: Some(min_version), ..Amendment::default() };
     match format.amend(corrected.native.clone(), &[amendment]) {
         Ok(native) if stated_version(format, &native) == Some(min_version) => corrected.native = native,
-        // The document keeps its own version, which the hub maps to the new one.
+        // The format cannot carry it. Remember the document's own version, so that the hub can map it to the new
+        // one.
         _ => entry.stated_version = Some(entry.version),
     }
     entry.version = min_version;
@@ -183,7 +189,9 @@ fn add_label(
     if has_signs { Ok(None) } else { Err(error.into()) }
 }
 
-/// Tags the units' elements with the role. Units that cannot be tagged are recorded in `entry` instead.
+/// Records a reviewer's answer on whom some identifiers belong to, for example that these addresses are victims'.
+/// `units` are the numbers of those parts of the object. The role becomes a tag in the document (`native`) where
+/// possible, and otherwise goes into `entry`. Returns the new document if anything was tagged.
 fn add_role_tags(
     format: &dyn Format,
     native: &[u8],
@@ -192,7 +200,7 @@ fn add_role_tags(
     role: IdentifierRole,
     entry: &mut RememberedAnswer,
 ) -> Result<Option<CorrectedDocument>, AnswerError> {
-    // The answer must name at least one unit, and only units that exist.
+    // The answer must name at least one unit, and only units that exist. The set is sorted, so check the last.
     let last = *units.last().ok_or(AnswerError::NotAsked)?;
     if last as usize >= object.units.len() {
         return Err(AnswerError::NoUnit(last));
@@ -202,7 +210,7 @@ fn add_role_tags(
     let elements = object.units.numbered(units).filter_map(|(_, unit)| find_element_to_tag(object, &unit)).collect();
     let corrected = tag_elements(format, native, elements, role)?;
 
-    // Remember the role of the others.
+    // Remember the role of the others under a fingerprint, by which they are recognised next time.
     for (_, unit) in object.units.numbered(units) {
         let is_tagged = corrected.is_some() && find_element_to_tag(object, &unit).is_some();
         if !is_tagged {

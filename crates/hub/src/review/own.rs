@@ -81,8 +81,9 @@ impl ResolvedCases {
     }
 }
 
-/// Opens a review case for each object of a document that raises questions. Returns the earlier cases that the
-/// document resolves or replaces. `operator` is the user who publishes it, if a person does.
+/// Queues for human review each object of a document on which rules cannot decide, for example because a label is
+/// unreadable. Returns the earlier review cases that the document resolves or replaces, for the caller to close.
+/// `operator` is the user who publishes it, if a person does.
 pub fn open_review_cases(
     queue: &ReviewQueue,
     native: &[u8],
@@ -96,7 +97,7 @@ pub fn open_review_cases(
 
     let mut _prefetch;
     for batch in candidates.chunks(PREFETCHED) {
-        // Read ahead the rows that these objects look up.
+        // Read the database rows for this batch in one go. They stay cached while `_prefetch` holds them.
         let uuids = batch.iter().map(|candidate| &candidate.plan.object);
         let rows = uuids.flat_map(|uuid| [reviewed_row_name(uuid), open_case_row_name(uuid)]);
         _prefetch = queue.store.prefetch_cursors(rows);
@@ -112,7 +113,9 @@ pub fn open_review_cases(
     Ok(resolved)
 }
 
-/// Returns the review case to open for one object, if any. Adds its earlier case to `resolved` if that is obsolete.
+/// Decides whether an object being published needs a new review case: an entry in the queue of questions that only
+/// a person can answer. Returns that case, if any. If the object's open case is now obsolete, it is added to
+/// `resolved`. Nothing is written here.
 fn plan_case_changes(
     queue: &ReviewQueue,
     candidate: &ReviewCandidate<'_>,
@@ -122,6 +125,8 @@ fn plan_case_changes(
 ) -> Result<Option<LocalReviewCase>, StoreError> {
     let uuid = candidate.plan.object;
     let version = candidate.plan.version;
+
+    // A reviewer has decided on this version already.
     if is_reviewed(queue, &uuid, version)? {
         return Ok(None);
     }
@@ -138,11 +143,13 @@ fn plan_case_changes(
     let case = build_case(queue, candidate, parameters, distribution, opened_at);
     let Some((number, previous)) = previous else { return Ok(case) };
 
-    // A feed repeats objects every few minutes, sometimes older versions.
+    // Keep the open case if it is newer or identical: a feed repeats objects every few minutes, even older
+    // versions.
     if previous.version > version || Some(&previous) == case.as_ref() {
         return Ok(None);
     }
 
+    // Otherwise it is obsolete. Note its version if a later one replaces it.
     let superseded = if previous.version < version { Some(previous.version) } else { None };
     resolved.0.push(ResolvedCase { uuid, number, version: superseded });
     Ok(case)
@@ -166,13 +173,16 @@ fn find_distribution_question(
     is_operators_file.then_some(distribution)
 }
 
-/// Adds the new cases of the document `native` to the review queue, unless that is full.
+/// Adds cases to the queue for human review, each with the text of its object from the document `native`.
+/// `closing_count` is how many old cases are about to be closed. A full queue is logged and takes none of them, but
+/// does not fail the publish.
 fn store_cases(
     queue: &ReviewQueue,
     native: &[u8],
     new_cases: BTreeMap<ObjectUuid, (LocalReviewCase, &ReviewCandidate<'_>)>,
     closing_count: usize,
 ) -> Result<(), OpenCaseError> {
+    // All cases come from one document, so the first tells the format.
     let Some(format) = new_cases.values().next().map(|(_, candidate)| candidate.format) else { return Ok(()) };
 
     // Cases that are about to be closed do not count towards the limit.
@@ -206,7 +216,9 @@ fn enqueue_cases(queue: &ReviewQueue, uuids: &[ObjectUuid], entries: Vec<NewQueu
     Ok(())
 }
 
-/// Builds the review case for an object. Returns `None` if it raises no question, or is classified.
+/// Builds the entry that asks a reviewer about an object on which rules cannot decide. `distribution` is a MISP
+/// distribution level to ask about too, and `opened_at` the date of a case that this one replaces. Returns `None`
+/// if there is no question, or the object is marked as classified.
 fn build_case(
     queue: &ReviewQueue,
     candidate: &ReviewCandidate<'_>,
@@ -231,6 +243,8 @@ fn build_case(
         title: title(candidate.format.schema(), &object.units),
         source: creator_organisation_name(candidate.format.schema(), &object.units),
         questions,
+
+        // The publisher's options, with which it is published after the review.
         order: parameters.without_amendments(),
         since: opened_at.unwrap_or_else(|| queue.log.now()),
         overrides: candidate.overrides,

@@ -264,7 +264,8 @@ impl SightingRoutes {
     }
 
     /// Decides where a sighting (a report about an indicator, such as "seen") is forwarded, and under which
-    /// marking. It goes to the hubs that have the indicator. `None` if it is too sensitive, or has nobody to go to.
+    /// handling rules. Only an event's owner knows who has the indicator, so other hubs report to the owner, who
+    /// passes it on to them all. `None` if it is too sensitive, or has nobody to go to.
     fn route_sighting(
         &self,
         service: &SightingService,
@@ -272,8 +273,10 @@ impl SightingRoutes {
     ) -> Option<(SightingAudience, MarkedSighting)> {
         let (marking, hubs) = self.attributes.get(&reported.sighting.attribute)?;
         let (marking, max_tlp, is_passed_on) = match &reported.reporter {
+            // Our own users' sightings are sent up to TLP:AMBER, under the indicator's marking.
             SightingReporter::Account { .. } => (marking.clone(), Tlp::Amber, false),
-            // Forward another hub's sighting only up to TLP:GREEN, and only if that hub was sent the attribute.
+            // Another hub's is passed on only up to TLP:GREEN, if we own the event and that hub was sent the
+            // indicator. The stricter of the two markings applies.
             SightingReporter::Hub { hub, marking: stated, .. } if self.is_own && hubs.contains(hub) => {
                 (marking.merge(stated), Tlp::Green, true)
             }

@@ -74,8 +74,9 @@ impl SightingService {
         Ok(true)
     }
 
-    /// Builds a false-positive record for each value of the attributes that local accounts have reported in an
-    /// event.
+    /// Turns our users' reports (`sightings`) that indicators in an event are false positives into one record for
+    /// each value, such as an address. A report thus applies to the value itself, also beyond this event. The
+    /// caller stores the records.
     fn collect_false_positives(
         &self,
         event: &ObjectUuid,
@@ -86,9 +87,11 @@ impl SightingService {
 
         let mut values = Vec::new();
         for ReportedSighting { sighting, stored, reporter, authority } in sightings {
+            // Skip reports from other hubs, and those whose indicator is not in the current version.
             let SightingReporter::Account { organisation, .. } = reporter else { continue };
             let Some(indicator) = indicators.get(&sighting.attribute) else { continue };
-            // TLP:RED must not affect a value that is shared more widely.
+            // Only indicators meant for detection matter. A TLP:RED one must not affect a value that is shared more
+            // widely.
             if !indicator.to_detect || indicator.marking.tlp == Tlp::Red {
                 continue;
             }
@@ -100,6 +103,8 @@ impl SightingService {
                     event: *event,
                     organisation: *organisation,
                     authority: *authority,
+
+                    // A report cannot be dated later than its arrival.
                     reported: sighting.seen.min(*stored),
                     origin: record.origin,
                     stored: record.stored,

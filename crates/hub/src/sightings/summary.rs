@@ -90,7 +90,9 @@ impl SightingService {
         self.latest_sightings_by_attribute(reader, handle, HiddenAttributes::Tolerated)
     }
 
-    /// For each attribute of an object, the newest sighting of each kind that counts for readers with these rights.
+    /// Finds, for each attribute (indicator) of an object, when it was last reported as seen, as a false positive
+    /// and as expired. Only the reports (sightings) that count for this reader are used. `hidden` says whether the
+    /// result may also cover attributes that the reader cannot see.
     fn latest_sightings_by_attribute(
         &self,
         reader: &Reader<'_>,
@@ -99,14 +101,15 @@ impl SightingService {
     ) -> Result<HashMap<ObjectUuid, AttributeSightings>, StoreError> {
         let sightings = super::load_for_event(&self.store, &handle.object.uuid)?;
 
-        // "Seen" counts only where the reader may see the attribute's times. Finding those attributes opens the object, so
-        // avoid it if possible.
+        // "Seen" counts only for attributes whose times the reader may see. Listing those (`timed`) opens the
+        // object, so skip that if there is no such report, or all times are visible.
         let has_seen = sightings.iter().any(|reported| reported.sighting.kind == SightingKind::Seen);
         let shows_all_times = has_seen
             && hidden == HiddenAttributes::Tolerated
             && reader.resolve_visibility(handle)?.grant().is_some_and(|grant| grant.keeps_all_times());
         let timed = if has_seen && !shows_all_times { reader.attributes_with_visible_times(handle)? } else { None };
 
+        // Keep the newest time of each kind. `decisions` caches policy's answer for each reporting hub and marking.
         let mut summaries = HashMap::<ObjectUuid, AttributeSightings>::new();
         let mut decisions = HashMap::new();
         for reported in &sightings {

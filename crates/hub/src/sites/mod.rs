@@ -67,12 +67,14 @@ impl SiteDeclarationService {
         Ok(recipients.iter().filter_map(|id| membership.roster.hub(id)).map(|hub| hub.country.to_string()).collect())
     }
 
-    /// Applies `change` to the declared sites, validates the result, and publishes it as the next version of the
-    /// declaration. Returns the hubs that receive it.
+    /// Changes the declaration: the list of this country's sites that other hubs are asked never to block. `change`
+    /// gets the current sites and returns the new ones, which are validated and published as the next version.
+    /// Returns the hubs that receive it.
     fn update_declaration(
         &self,
         change: impl FnOnce(&BTreeSet<String>) -> Result<BTreeSet<String>, ServiceError>,
     ) -> Result<Vec<HubId>, ServiceError> {
+        // One change at a time, so that none overwrites another.
         let _changing = self.changing.lock();
         let publisher = &self.publisher;
         self.check_ready()?;

@@ -310,7 +310,8 @@ impl DataDir {
         self.keys.write(&encryption_key_name(period), &wrapped)
     }
 
-    /// Unwraps all encryption keys that are kept, ascending by period.
+    /// Loads this hub's private encryption keys, one for each key period, oldest first. On disk each is wrapped:
+    /// encrypted under the key named `wrapping` in the key store, such as a hardware security module.
     pub fn unwrap_encryption_keys(
         &self,
         keys: &dyn KeyStore,
@@ -318,6 +319,7 @@ impl DataDir {
     ) -> Result<Vec<(KeyPeriod, EncryptionKeyPair)>, DataDirError> {
         let mut out = Vec::new();
         for name in self.keys.list_file_names()? {
+            // The files are named like `encryption-7.wrapped`, for period 7. Skip all others.
             let Some(number) = name.strip_prefix("encryption-").and_then(|rest| rest.strip_suffix(".wrapped")) else {
                 continue;
             };
@@ -325,6 +327,7 @@ impl DataDir {
             let period =
                 period.map_err(|_| DataDirError::Damaged { path: self.keys.path(&name), what: "a key period" })?;
 
+            // The period is part of the decryption context, so a file renamed to another period does not decrypt.
             let secret = keys.unwrap(
                 wrapping,
                 &encryption_key_wrap_context(period),

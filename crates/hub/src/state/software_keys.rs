@@ -93,7 +93,8 @@ impl SoftwareKeys {
         Ok(written)
     }
 
-    /// Writes the key files of one folder of a snapshot to `directory`, and returns how many changed.
+    /// Restores the key files of one folder from a backup (`snapshot`) into `directory`, and returns how many
+    /// changed. A different key under the same name is set aside first. `taken` is the time of the snapshot.
     fn write_folder(
         snapshot: &KeySnapshot,
         folder: &str,
@@ -110,6 +111,8 @@ impl SoftwareKeys {
                 Ok(existing) => {
                     write_atomically(&path.with_extension(format!("replaced-{}", snapshot.taken.0)), &existing)?
                 }
+
+                // No readable file is there, so the directory may be missing too.
                 Err(_) => create_private_directory(directory)?,
             }
 

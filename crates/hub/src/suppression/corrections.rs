@@ -87,7 +87,9 @@ impl SuppressionService {
         self.store_entries(changes)
     }
 
-    /// Opens the first version after `newest`, unless that or a closer one has been compared. Versions can arrive in any order.
+    /// Finds the correction of a version that was withdrawn for personal data (`newest`): the first readable later
+    /// version in `stored`. What it leaves out shows which values must not come back. Versions can arrive in any
+    /// order, so this returns `None` unless it beats the correction known so far.
     fn find_closer_successor<'r>(
         &self,
         newest: &WithdrawnVersionDigests,
@@ -95,7 +97,8 @@ impl SuppressionService {
     ) -> Result<Option<Successor<'r>>, StoreError> {
         for record in stored {
             let version = record.object.version;
-            // A version with a single unit is only a notice that the object is no longer shared with this hub.
+            // Skip versions that are not later, are destroyed (no key), or have only one part (unit). That is a
+            // mere notice that the object is no longer shared with this hub.
             if version <= newest.version || record.data_key.is_none() || record.units <= 1 {
                 continue;
             }
@@ -108,6 +111,8 @@ impl SuppressionService {
             }
             let Some(view) = self.catalog.open_if_readable(&record.object)? else { continue };
 
+            // Hash its content for the comparison, and note whether it is known to follow with no version in
+            // between.
             let digests = self.digest_units(&record.format, view.units());
             let is_direct = self.follows_directly(newest, &record.object, stored)?;
             return Ok(Some(Successor { record, is_edition: self.catalog.is_edition(record)?, is_direct, digests }));

@@ -196,9 +196,10 @@ impl SubjectValueMatcher {
         })
     }
 
-    /// Finds the longest erased value that starts at the token `first`, and returns its range in the text and its
-    /// digest. Values are known only by keyed digests, so each possible length is hashed in turn. `behind` has the
-    /// tokens before `first`, and `ahead` buffers those after it, which come from `rest`.
+    /// Looks for erased personal data, such as a name, that starts at the token `first` of a text. Returns the
+    /// range and digest of the longest match. The hub keeps only keyed digests of such values, so each possible
+    /// length is hashed in turn. `behind` has the tokens before `first`, and `ahead` buffers those after it, which
+    /// come from `rest`.
     fn match_longest(
         &self,
         first: &Token,
@@ -206,17 +207,19 @@ impl SubjectValueMatcher {
         ahead: &mut VecDeque<Token>,
         rest: &mut impl Iterator<Item = Token>,
     ) -> Option<(Range<usize>, KeyedDigest)> {
-        // The short digest rules out most tokens cheaply.
+        // Look up how many tokens the values that start like this have. For most tokens there are none.
         let lengths = self.lengths.get(&self.key.short_digest(&first.text))?;
 
         for length in lengths.iter().rev() {
-            // Buffer the spelling and what follows it, which decides whether it stands alone.
+            // Read far enough ahead, and split that into the rest of the candidate and the `tail` after it. If the
+            // text ends too early, try a shorter length.
             let missing = (length + TAIL_TOKENS_MAX).saturating_sub(ahead.len());
             ahead.extend(rest.by_ref().take(missing));
             let Some((others, tail)) = ahead.make_contiguous().split_at_checked(length.saturating_sub(1)) else {
                 continue;
             };
 
+            // It matches if its digest is known, and the tokens around it allow a match in this place.
             let digest = digest_tokens(&self.key, std::iter::once(first).chain(others));
             if self.contexts.get(&digest).is_some_and(|context| context.allows_match_between(behind, tail)) {
                 let last = others.last().unwrap_or(first);

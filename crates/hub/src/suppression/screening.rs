@@ -269,8 +269,9 @@ impl SuppressionScreener<'_> {
         Ok(found.find(|(_, digests)| !digests.is_subset(&served)).map(|(position, _)| position))
     }
 
-    /// Finds a withdrawn version whose content this object brings back. Returns the cause with the position of the
-    /// matching unit, or with none if the object matches as a whole.
+    /// Checks whether an object would bring back withdrawn content, as when a feed sends a deleted event again.
+    /// Such content is known only by its digests. Returns the withdrawn version as the cause, with the position of
+    /// the offending part, or with none if the object matches as a whole.
     fn find_withdrawn_content(
         &mut self,
         object: &CtiObject,
@@ -286,6 +287,8 @@ impl SuppressionScreener<'_> {
             return Ok(None);
         }
 
+        // A shared digest is no proof yet. The verdict also depends on who numbered the version, whether it is a
+        // feed's list (an edition), and whether a person publishes it.
         let has_source_version = (arrival.has_stated_version)()?;
         let is_edition = !has_source_version && has_feed_tag(object);
         let by_operator = arrival.by_operator;
@@ -307,13 +310,16 @@ impl SuppressionScreener<'_> {
         Ok(None)
     }
 
-    /// Finds what an object brings back of one withdrawn version. `hits` are the digests that the two share.
+    /// Decides whether a submitted object really brings back a withdrawn version, or merely overlaps with it.
+    /// `hits` are the content digests that the two share. Returns what to refuse, the whole object or one part, or
+    /// `None` if it may be published.
     fn find_returned_content(
         &mut self,
         screened: &ScreenedObject<'_>,
         withdrawn: &WithdrawnVersionDigests,
         mut hits: Vec<(KeyedDigest, &DigestMatch)>,
     ) -> Result<Option<ReturnedContent>, StoreError> {
+        // If it is the same object and its source numbers the versions, the number often settles it.
         let is_same_object = screened.is_same_object(withdrawn);
         if is_same_object && screened.has_source_version {
             // The source has sent the withdrawn version again, or an older one.
@@ -331,7 +337,7 @@ impl SuppressionScreener<'_> {
             hits.retain(|(_, hit)| !hit.is_observation());
         }
 
-        // The whole object is refused if it has all the content of the withdrawn version.
+        // It is refused whole if it has all the withdrawn content, unless all of that is still being served anyway.
         if screened.may_be_copy_of(withdrawn, &hits) {
             let details = screened.details.get_or_init(|| self.digest_details(screened.schema, screened.object));
             if self.is_unserved_copy(withdrawn, &screened.object.uuid, details)? {
@@ -339,7 +345,8 @@ impl SuppressionScreener<'_> {
             }
         }
 
-        // Otherwise a single part may still be refused.
+        // Otherwise a single part may be refused. A correction (the same object, or our operator replacing one of
+        // ours) may reuse the identities of the withdrawn parts.
         let is_correction = is_same_object || (withdrawn.is_own && screened.by_operator);
         let Some(hit) = self.find_suppressed_part(withdrawn, &hits, is_correction)? else { return Ok(None) };
         Ok(Some(ReturnedContent { unit: hit.source.as_ref().map(|(position, _)| *position) }))
@@ -366,7 +373,9 @@ impl SuppressionScreener<'_> {
         Ok(digests.any(|digest| !self.served.contains_key(digest)))
     }
 
-    /// Finds the digests of an object, and of each of its units, that are on the suppression list.
+    /// The first, cheap step in keeping withdrawn content from being published again. Hashes an object and each of
+    /// its parts (units), and returns the digests that are on the `list` of withdrawn content, each with where it
+    /// was found and its TLP label.
     fn find_listed_digests(
         &self,
         list: &SuppressionIndex,
@@ -456,7 +465,9 @@ impl SuppressionScreener<'_> {
         *widest = tlp.min(*widest);
     }
 
-    /// Caches the digests of an object's served version.
+    /// Remembers the digests of all that the current version of an object still serves. Content that was in a
+    /// withdrawn version, but is still served, need not be refused when it is submitted again. Each object is read
+    /// at most once; one that is gone or unreadable adds nothing.
     fn cache_served_object(&mut self, uuid: &ObjectUuid) -> Result<(), StoreError> {
         let SuppressionService { catalog, key, .. } = self.service;
         if !self.opened.insert(*uuid) {
@@ -467,7 +478,8 @@ impl SuppressionScreener<'_> {
         let Some(view) = catalog.open_if_readable(&record.object)? else { return Ok(()) };
         let schema = catalog.formats.schema(&record.format);
 
-        // The object as a whole: its exact content, and its UUID.
+        // The object as a whole: its exact content, and its UUID. With TLP:CLEAR, the widest label, these count as
+        // served under any label.
         for digest in key.digest_exact_content(schema, view.units()) {
             self.cache_digest(digest, Tlp::Clear);
         }

@@ -83,7 +83,10 @@ impl SuppressionService {
         }
     }
 
-    /// Computes the digests of a withdrawn version. `None` if it is unreadable, or its existing entry needs no update.
+    /// Builds the record by which a withdrawn version is recognised if somebody submits it again. It has only keyed
+    /// digests, so that the content itself can be destroyed. `class` is the kind of reason, and `is_newest` marks
+    /// the last version that the withdrawal covers. `None` if it is unreadable, or its existing record needs no
+    /// update.
     fn build_withdrawn_entry(
         &self,
         object: &ObjectRef,
@@ -97,11 +100,13 @@ impl SuppressionService {
         }
         let Some(view) = self.catalog.open_if_readable(object)? else { return Ok(None) };
 
-        // A value that this hub has erased has an entry of its own, which explains the withdrawal.
+        // Note whether our own object has a value that was erased here. That value is blocked separately, and
+        // explains the withdrawal.
         let is_own = record.origin == self.catalog.me;
         let listed = self.suppressed_values();
         let has_listed_value = is_own && !listed.is_empty() && view.units().iter().any(|unit| listed.is_in_unit(&unit));
 
+        // Start with the digest of the UUID; `compute_digests` adds those of the content.
         let mut entry = WithdrawnVersionDigests {
             object: object.uuid,
             version: object.version,

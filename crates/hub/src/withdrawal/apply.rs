@@ -24,11 +24,9 @@ use crate::{review, suppression};
 type CasesByLeaf = BTreeMap<(LogId, LeafIndex), WithdrawalCase>;
 
 impl Withdrawals {
-    /// Stops serving copies that `origin` has withdrawn, and opens a case for the destruction of each, in one
-    /// write.
-    ///
-    /// If the origin withdraws too much in a day, its key may be stolen, and the cases wait for a person's
-    /// confirmation.
+    /// Stops serving the copies that the hub `origin` has withdrawn, and in the same write opens a case for each: a
+    /// record that tracks its later destruction. If the origin withdraws too much in a day for the size of its log
+    /// (`log_size`), its key may be stolen. Destruction then waits for a person's confirmation.
     pub(super) fn hide_and_open_cases(
         &self,
         origin: HubId,
@@ -39,13 +37,15 @@ impl Withdrawals {
         let now = self.log.now();
         let mut update = WithdrawalBatch::default();
 
-        // Local copies are passed one object at a time. The mass withdrawal limit counts each partner separately from this hub.
+        // Load the day's count. Objects that we imported count against their partner consortium instead of us. Our
+        // own copies come one object at a time, so the first tells which applies.
         let first = withdrawn.first().and_then(|(_, copy)| copy.as_ref()).map(|copy| copy.object);
         let partner = self.partner_of(origin, first)?;
         let counter_name = partner.map_or_else(|| origin.to_string(), |partner| partner.to_string());
         let mut recent = RecentWithdrawals::load(&self.store, &counter_name, now)?;
         let was_mass = recent.exceeds_mass_limit(log_size);
 
+        // Add the hiding to `update`, and count these withdrawals. Repeats yield no case.
         let mut cases = self.start_or_escalate_cases(origin, withdrawn, now, &mut recent, &mut update)?;
         if cases.is_empty() {
             return Ok(());
@@ -57,7 +57,7 @@ impl Withdrawals {
             self.add_open_cases(origin, partner, &mut cases)?;
         }
 
-        // Store the cases and the day's count together with the hiding of the copies.
+        // Write it all together: the hiding, the cases, the follow-up on derived objects, and the new count.
         for case in cases.values_mut() {
             case.is_mass |= recent.requires_confirmation(case, log_size);
             case.save_as_open(&mut update);
@@ -72,7 +72,9 @@ impl Withdrawals {
         Ok(())
     }
 
-    /// Starts or escalates a case for each withdrawal, and counts it in `recent`. Mere repeats are left out.
+    /// Creates a case, the record that tracks a copy until its destruction, for each withdrawal. An existing case
+    /// is escalated if the new reason is stronger, such as personal data after a mere error; plain repeats are left
+    /// out. Returns the cases for the caller to save, and counts them in `recent` towards the daily limit.
     fn start_or_escalate_cases(
         &self,
         origin: HubId,
@@ -87,6 +89,7 @@ impl Withdrawals {
 
         let mut cases = CasesByLeaf::new();
         for (withdrawal, copy) in withdrawn {
+            // Starting a case also adds the hiding of its copy to `update`.
             let case = match self.find_case(&cases, &withdrawal)? {
                 Some(existing) => escalate_case(existing, &withdrawal),
                 None => Some(self.start_case(origin, &withdrawal, copy, now, update)?),
@@ -119,7 +122,9 @@ impl Withdrawals {
         }
     }
 
-    /// Handles the first withdrawal of a leaf: stops serving its copy and fetching its envelope, and returns the new case.
+    /// Handles the first withdrawal of something that the hub `origin` has published. Adds the hiding of our
+    /// `copy`, if we have one, to `update`. Returns the new case, the record that tracks the copy until it is
+    /// destroyed.
     fn start_case(
         &self,
         origin: HubId,
@@ -132,6 +137,8 @@ impl Withdrawals {
         if let Some(record) = &copy {
             self.stop_serving(record, update)?;
         }
+
+        // If it is still waiting to be downloaded or decrypted, drop that work.
         self.store.queues.remove_inbox(&log, index)?;
 
         // A copy without its data key cannot be decrypted, so nothing is left to destroy.
@@ -144,6 +151,8 @@ impl Withdrawals {
             object: copy.map(|record| record.object),
             class: WithdrawCode(class),
             since: at,
+
+            // As in a mass withdrawal, this makes destruction wait for a person's confirmation.
             is_mass: needs_person,
             is_confirmed: false,
             destroyed: if is_destroyed { Some(now) } else { None },

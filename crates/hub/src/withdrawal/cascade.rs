@@ -141,19 +141,22 @@ impl Withdrawals {
         follower.process_next_page(|changes| self.cascade_change_page(changes))
     }
 
-    /// Checks the new versions in one page of the change feed, both as inputs and as derived objects.
+    /// Keeps derived objects, such as reports, in step with the inputs that they were made from. Each newly stored
+    /// version in `changes` is checked in both roles: as an input that may have become stricter, and as a derived
+    /// object whose input may be gone. Affected objects are withdrawn or hidden.
     fn cascade_change_page(&self, changes: &[Change]) -> Result<(), ServiceError> {
         let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
         let (own, received): (Vec<_>, Vec<_>) = stored.clone().partition(|record| record.origin == self.log.me);
 
-        // Where no inputs were declared at this hub, they have to be discovered first.
+        // Nobody has declared the inputs of received objects and of annotations here, so find them first. If no
+        // derived object is known even then, there is nothing to check.
         self.discover_inputs_of_received(received)?;
         self.discover_inputs_of_annotations(&own)?;
         if dependents::is_empty(&self.store)? {
             return Ok(());
         }
 
-        // Read ahead the rows that link them to other objects.
+        // Read their links to other objects in bulk. The rows stay cached while these guards live.
         let uuids = stored.clone().map(|record| record.object.uuid);
         let _declared = lineage::prefetch_sources_and_dependents(&self.store, uuids.clone());
         let _discovered = dependents::prefetch(&self.store, uuids);
@@ -279,8 +282,9 @@ impl Withdrawals {
         self.propagate_input_changes(dependents::find_direct_dependents(&self.publisher, input)?, among)
     }
 
-    /// Withdraws or hides each derived object whose input is withdrawn, no longer shared, or restricted by one of
-    /// `input_versions`.
+    /// Takes back derived objects (`dependents`), such as reports, when the input that they were made from is
+    /// withdrawn, no longer shared, or restricted by one of `input_versions`. Our own are withdrawn; those of other
+    /// hubs can only be hidden here.
     fn propagate_input_changes(
         &self,
         dependents: impl IntoIterator<Item = Dependent>,
@@ -291,16 +295,19 @@ impl Withdrawals {
         // Many objects may share an input, whose versions are then compared only once.
         let mut raised_by_input = BTreeMap::new();
         for dependent in dependents {
+            // A withdrawn input takes the derived object with it. The class is the kind of reason.
             if let Some(class) = self.input_withdrawal_class(&dependent)? {
                 self.withdraw_or_hide_dependent(&dependent, class, INPUT_WITHDRAWN)?;
                 continue;
             }
 
-            // Skip the comparison if even its strongest result would change nothing.
+            // A stricter input leads at most to a withdrawal for source protection. Skip the comparison if even
+            // that would change nothing.
             if !self.would_withdrawal_apply(&dependent.record, Class::SourceProtection)? {
                 continue;
             }
 
+            // Find the parts of the input that have become stricter (raised), and act if they affect this object.
             let raised = match raised_by_input.entry(dependent.source) {
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(new) => new.insert(self.find_raised_parts(&dependent.source, input_versions, now)?),

@@ -155,14 +155,16 @@ impl Withdrawals {
         Ok(outcomes)
     }
 
-    /// Adds the destruction of one copy to `erasure`, or its legal hold. `None` if the copy is left as it is.
+    /// Adds the destruction of one stored copy to `erasure`, a batch that the caller commits. If a legal hold
+    /// forbids destroying it, it is hidden instead and the ground is recorded. With `UnheldCopies::Keep`, only such
+    /// holds are handled, and any other copy is left alone, with the result `None`.
     fn add_to_erasure(
         &self,
         copy: &ObjectRecord,
         unheld: UnheldCopies,
         erasure: &mut Erasure,
     ) -> Result<Option<DestructionOutcome>, ServiceError> {
-        // A copy without its data key is destroyed already.
+        // A copy is destroyed by deleting its encryption key, so one without a key is gone already.
         let Some(record) = self.store.objects.object(&copy.object)?.filter(|record| record.data_key.is_some()) else {
             return Ok(Some(DestructionOutcome::Destroyed));
         };
@@ -175,10 +177,12 @@ impl Withdrawals {
             return Ok(None);
         }
 
-        // Nothing keeps it, so state its destruction, and list everything that goes with it.
+        // Queue our statement that it was destroyed, and list the copy and the encrypted envelope in which it came.
         self.queue_erase_statement(&record, erasure.cause, erasure.now, None, &mut erasure.update)?;
         erasure.update.erased.push(copy.object);
         erasure.envelopes.extend(record.header);
+
+        // Destroying an object of our own must also be entered in our log.
         if record.origin == self.log.me {
             erasure.own_copies.push(record);
         }

@@ -43,21 +43,25 @@ pub(super) fn scanned_size(store: &Store, log: &LogId) -> Result<u64, StoreError
 }
 
 impl Withdrawals {
-    /// Scans one batch of new leaves from each log; returns whether more remain. `intake` is the ingest lock, which prevents an
-    /// object from being stored between its lookup and the recording of its withdrawal.
+    /// Looks for withdrawals in the next batch of entries of every hub's log, and applies them to our copies.
+    /// Returns whether more entries remain. `intake` is the lock for receiving objects: it keeps one from being
+    /// stored between its lookup and the recording of its withdrawal.
     pub(crate) fn apply_withdrawals_from_logs(&self, intake: &CountedLock) -> Result<bool, StoreError> {
         let _following = self.following.lock();
         let mut more = false;
         let mut last_error = None;
         let snapshot = self.log.membership.snapshot();
 
-        // One damaged log must not block withdrawals from the others.
+        // One damaged log must not block withdrawals from the others, so errors are reported only at the end. A gap
+        // in a log is not reported here.
         let mut record_result = |round: Result<bool, StoreError>| match round {
             Ok(has_more) => more |= has_more,
             Err(StoreError::Gap { .. }) => {}
             Err(error) => last_error = Some(error),
         };
 
+        // Withdrawals of directly delivered (TLP:RED) objects do not name their target openly. First update the
+        // index by which we recognise them.
         record_result(self.index_direct_views());
         for log in self.store.logs.logs()? {
             if let Some(origin) = snapshot.roster.hub_by_log(&log.id) {
@@ -71,7 +75,9 @@ impl Withdrawals {
         }
     }
 
-    /// Applies the withdrawals in the next batch of one log's leaves. Returns whether more leaves remain.
+    /// Reads the next batch of entries in the log of the hub `origin`, from where the last call stopped, and
+    /// applies the withdrawals among them to our copies. Returns whether to go on with another batch. `intake` is
+    /// the lock that keeps objects from being received meanwhile.
     fn apply_withdrawals_from_log(
         &self,
         origin: &HubEntry,
@@ -81,7 +87,7 @@ impl Withdrawals {
         let size = self.store.logs.log_size(log)?.0;
         let start = scanned_size(&self.store, log)?;
         if start >= size {
-            // The log may have become shorter, and the position must not stay beyond its end.
+            // Nothing is new. The log may even have become shorter, and the position must not stay beyond its end.
             self.rewind_scan_to(log, LeafIndex(size))?;
             return Ok(false);
         }
@@ -89,10 +95,13 @@ impl Withdrawals {
         let entries = self.store.logs.entries(log, start..size.min(start + LEAVES_PER_ROUND))?;
         let found = self.find_withdrawals(origin, log, start, &entries)?;
 
+        // Another hub's withdrawals hide our copies. Our own are replayed, in case a crash or restore has undone
+        // them.
         if origin.id != self.log.me {
             self.apply_received(origin.id, log, size, found, intake)?;
             self.stop_fetching_erased(log, &entries, intake)?;
         } else if !self.try_apply_own_withdrawals(log, found, intake)? {
+            // A local withdrawal is in progress. Keep the position, and scan this batch again later.
             return Ok(false);
         }
 
@@ -131,7 +140,9 @@ impl Withdrawals {
         Ok(true)
     }
 
-    /// The valid withdrawals and supersessions among `entries`, the first of which has the index `start`.
+    /// Picks out the log entries (leaves) with which the hub `origin` takes back something that it published, or
+    /// declares it replaced by a newer version, and finds the target of each. `start` is the log position of the
+    /// first of `entries`.
     fn find_withdrawals<'l>(
         &self,
         origin: &HubEntry,
@@ -141,7 +152,8 @@ impl Withdrawals {
     ) -> Result<Vec<FoundLeaf<'l>>, StoreError> {
         let leaves = (start..).map(LeafIndex).zip(entries.iter().map(|entry| &entry.leaf));
 
-        // A version that went to nobody is withdrawn by a private leaf, which only its own hub can resolve.
+        // A version that went to nobody is withdrawn by an urgent private entry, whose target only its own hub can
+        // work out. So do that first if this is our log.
         let is_own_log = origin.id == self.log.me;
         let private =
             leaves.clone().filter(|(_, leaf)| is_own_log && leaf.kind == LeafKind::Private && leaf.flags.urgent);
@@ -149,7 +161,7 @@ impl Withdrawals {
 
         let mut found = Vec::new();
         for (index, leaf) in leaves {
-            // Leaves after a fork are not trusted.
+            // Ignore entries after a fork, the point from which the log has two conflicting signed histories.
             if let Some(withdrawal) = self.resolve_withdrawal(origin, leaf, &own_targets)?
                 && !self.store.logs.is_behind_fork(log, index)?
             {

@@ -245,25 +245,30 @@ impl Withdrawals {
         if rows.is_empty() { Ok(()) } else { self.store.cursors.change_cursors(rows) }
     }
 
-    /// Logs the withdrawal of those `views` that are not withdrawn yet, and stops serving the local copies `own`.
+    /// Carries out a withdrawal: announces it in our log, which tells the other hubs, and then stops serving our
+    /// `own` copies. `views` are the versions as they were sent to each group of hubs; those withdrawn before are
+    /// skipped. Returns whether anything new was logged, and whether it is signed yet.
     pub(super) fn withdraw_views(
         &self,
         request: &LocalWithdrawalRequest,
         views: &[ReleasedView],
         own: &[ObjectRecord],
     ) -> Result<LogOutcome, ServiceError> {
-        // Keeps the scan of the local log from taking this withdrawal for one that a crash interrupted.
+        // This lock keeps the background scan of our log from mistaking this withdrawal for one that a crash
+        // interrupted.
         let _ordering = self.ordering.read();
         let remaining = self.exclude_withdrawn_views(request, views.to_vec())?;
         let logged = self.log_withdrawal(request, &remaining)?;
 
-        // With the journal, a restored hub can repeat the withdrawal without any peer.
+        // Also write it to the journal, which survives a restore from backup, so that it can be repeated without
+        // any peer.
         let journal_entry = match logged {
             LogOutcome::NothingNew => None,
             LogOutcome::Stored | LogOutcome::Signed => Some(self.journal_request(request, &remaining, own)?),
         };
 
-        // Update the register last, because a replay of the log skips withdrawals that are already in it.
+        // Hide our copies, and only then enter it in the register of withdrawals: recovery after a crash skips
+        // whatever is registered.
         self.hide_own_copies(own, request.class, self.log.now(), DestructionRule::ByClass)?;
         self.register_and_delete_envelopes(request, &remaining, self.log.now())?;
 
@@ -299,7 +304,9 @@ impl Withdrawals {
         Ok(views)
     }
 
-    /// Builds the leaf that withdraws one view. The reason goes into its audit part, which other hubs never get.
+    /// Builds the log entry (leaf) that withdraws one view: a version as it was sent to one group of hubs. It
+    /// points to the entry that published the view, and gives the kind of reason. The written reason goes into its
+    /// audit part, which other hubs never get.
     fn build_withdrawal_leaf(
         &self,
         request: &LocalWithdrawalRequest,
@@ -311,13 +318,17 @@ impl Withdrawals {
             suite: Suite::Hybrid2026,
             target: target.index,
             target_leaf: target.leaf,
+
+            // The log is named only if it is not our current one.
             target_log: (target.log != self.log.id).then_some(target.log),
             reason: WithdrawCode(request.class),
         };
         let record = build_blinded_record(share.to_bytes(), request.reason.clone().into_bytes())
             .map_err(ServiceError::internal)?;
 
-        // A public leaf would reveal a direct delivery. Only its recipients can compute the private binding.
+        // A public entry would reveal a direct (TLP:RED) delivery. For that, derive a tag from the delivery's
+        // random secret `r`, so that only its recipients recognise it. In both cases, `true` makes the entry
+        // urgent.
         let leaf = if view.is_direct {
             let opening = self.store.logs.opening(&target.log, target.index)?.ok_or_else(missing_record_error)?;
             self.log.leaf_maker(true).build_private_leaf(record, withdrawal_binding(&opening.r, request.class))
@@ -325,6 +336,7 @@ impl Withdrawals {
             self.log.leaf_maker(true).build_withdraw_leaf(record, target.leaf, request.class)
         };
 
+        // By this key the log writer recognises a repeat of the same withdrawal.
         let key = withdrawal_key(&target.leaf, request.class);
         Ok(NewLeaf { publish_key: Some(key), ..leaf })
     }
@@ -350,15 +362,19 @@ impl Withdrawals {
             .with_hint("`cresset status` says why; then repeat the command"))
     }
 
-    /// Applies withdrawals found in the local log, with their reasons. This has an effect only after a crash or restore.
+    /// Applies again the withdrawals `found` in this hub's own log, each with its written reason. A withdrawal is
+    /// logged before our copies are hidden, so a crash or a restored backup can leave it logged but not applied. At
+    /// any other time this has no effect.
     pub(super) fn replay_own_withdrawals(&self, found: Vec<(LoggedWithdrawal, String)>) -> Result<(), StoreError> {
-        // The log has a leaf for each view, so group them into one request for each object and class.
+        // The log has an entry for each group of recipients. Merge them into one request for each object and kind
+        // of reason.
         let mut requests = BTreeMap::new();
         let mut unknown = Vec::new();
         for (withdrawal, reason) in found {
             let LoggedWithdrawal { log, index, class, at, .. } = withdrawal;
             let Some((uuid, _)) = version_at(&self.store, &log, index)? else {
-                // The envelope may still come back from a hub that has not heard of the withdrawal.
+                // We no longer know what this entry published. It may still come back from a hub that has not heard
+                // of the withdrawal, so it must be recorded anyway.
                 unknown.push((withdrawal, None));
                 continue;
             };
@@ -374,6 +390,9 @@ impl Withdrawals {
         for replayed in requests.into_values() {
             self.replay_request(replayed)?;
         }
+
+        // Record the unknown ones, without a copy. The 0 stands for the log size, from which the daily limit on
+        // withdrawals is computed.
         self.hide_and_open_cases(self.log.me, 0, unknown)
     }
 

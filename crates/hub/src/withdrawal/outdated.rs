@@ -62,9 +62,10 @@ impl Withdrawals {
         Ok(())
     }
 
-    /// Queues a check or the withdrawal of the objects derived from `uuid`, if its next version is not served here.
-    ///
-    /// `superseded_up_to` is the newest version that `update` records as superseded by a leaf.
+    /// Protects an object whose next version is not served here, for example because we refused it. That version
+    /// may restrict something that derived objects, such as reports, still quote. So this queues in `update` either
+    /// a check of those objects or their removal. `superseded_up_to` is the newest version that `update` itself
+    /// records as replaced.
     pub(super) fn queue_derived_objects(
         &self,
         origin: HubId,
@@ -76,7 +77,8 @@ impl Withdrawals {
         let Some(newest) = versions.last().filter(|newest| newest.origin == origin) else { return Ok(()) };
         let successor = UnservedSuccessor::find_for_copy(&self.store, &newest.object)?;
 
-        // The next version of a blocked origin waits unopened.
+        // Go on only if we know of such a version, or the owner is blocked, so that its next version would wait
+        // unopened.
         let is_cut_off = origin != self.log.me && !self.log.membership.snapshot().may_receive(&origin);
         if successor.is_none() && !is_cut_off {
             return Ok(());
@@ -85,14 +87,15 @@ impl Withdrawals {
         // The owner logs a version as superseded if the next one restricts something.
         let is_restricted = self.is_logged_as_superseded(newest)? || superseded_up_to >= Some(newest.object.version);
 
-        // If both versions can be read, a comparison tells which derived objects are affected.
+        // An ordinary check is enough if nothing was restricted, or if we can read the new version and compare the
+        // two.
         let can_compare = self.has_readable_copy(origin, uuid, successor.map(|next| next.version))? && !is_cut_off;
         if !is_restricted || can_compare {
             cascade::queue_dependents_check(uuid, update);
             return Ok(());
         }
 
-        // Without one, any part may be the restricted one.
+        // Something was restricted and we cannot tell what, so all derived objects must go.
         self.queue_hiding_of_derived(&versions, update)
     }
 
@@ -132,7 +135,9 @@ impl Withdrawals {
         Ok(())
     }
 
-    /// Makes sure that no version up to `last` is served, or can be accepted in review. Copies from other hubs are left alone.
+    /// Hides the versions up to `last` of an object from the hub `origin`, because a newer one has replaced them.
+    /// The changes are added to `update`, and nothing is destroyed. Copies of the same UUID from other hubs are
+    /// left alone.
     pub(super) fn hide_up_to(
         &self,
         origin: HubId,
@@ -140,7 +145,7 @@ impl Withdrawals {
         last: ObjectVersion,
         update: &mut WithdrawalBatch,
     ) -> Result<(), StoreError> {
-        // No older version ever takes the place of the current one, so only that needs hiding.
+        // Of the accepted versions only the current one needs hiding, since an older one never takes its place.
         let current = self.store.catalog.current(uuid)?.live().map(|record| record.object.version);
 
         for record in self.store.catalog.object_records(uuid)? {
@@ -149,6 +154,7 @@ impl Withdrawals {
             }
 
             match record.standing {
+                // It waits for review, and a reviewer must no longer be able to accept it.
                 ObjectStatus::Held => self.hide_in_batch(&record, update)?,
                 ObjectStatus::Own | ObjectStatus::Admitted if Some(record.object.version) == current => {
                     hide_served(&record.object, update);

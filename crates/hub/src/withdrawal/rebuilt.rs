@@ -16,10 +16,11 @@ use crate::publish::rebuild::pending::COPIES;
 const REASON: &str = "the object was withdrawn before this version was recovered";
 
 impl Withdrawals {
-    /// Applies to the copies that were rebuilt after a restore the withdrawals that they missed. Returns `false` if
-    /// that has to wait for the log.
+    /// After a restore from backup, this hub rebuilds its lost objects from its log and from other hubs. Some may
+    /// have been withdrawn since they were published, so this applies those withdrawals to the rebuilt copies,
+    /// which are listed under `COPIES`. Returns `false` if it has to wait for the log and be called again.
     pub(crate) fn apply_to_rebuilt_copies(&self, intake: &CountedLock) -> Result<bool, ServiceError> {
-        // Rebuilding may have found inputs, too.
+        // Rebuilding may also have found what objects were derived from, so wake the task that checks those.
         self.cascading.notify_one();
 
         // While the log is closed nothing can be logged, so the work is done only if no copy waits.
@@ -30,13 +31,15 @@ impl Withdrawals {
         let names = self.store.cursors.cursor_names(COPIES)?;
         let copies = BTreeSet::from_iter(rows::load_all::<ObjectRef>(&self.store, COPIES)?);
 
-        // The scan restarts at the earliest copy, or at the beginning for one from an earlier log generation.
+        // Find where to reread our log: from the earliest copy, or from the start if one is in a predecessor of
+        // this log.
         let position = |copy: &ObjectRef| if copy.log == self.log.id { copy.index } else { LeafIndex(0) };
         let Some(first) = copies.iter().map(position).min() else { return Ok(true) };
 
+        // First apply the withdrawals in the journal, the record that survives a restore.
         self.apply_journaled_requests_to(&copies)?;
 
-        // The withdrawals in the log come first, so that none is logged twice.
+        // Then those in the log. Only after that log the missing ones, so that none is logged twice.
         if !self.rescan_own_log(first, intake)? {
             return Ok(false);
         }

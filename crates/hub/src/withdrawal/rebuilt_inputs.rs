@@ -35,8 +35,9 @@ impl Withdrawals {
         Ok(has_arrivals)
     }
 
-    /// Links one rebuilt derived version to those of its `pending` inputs that have arrived. Returns whether any
-    /// has.
+    /// After a restore from backup, links a derived object, such as a report, to the inputs that it was made from
+    /// as they come back from other hubs. All `pending` rows belong to one derived version. Returns whether any
+    /// input has arrived. If one was withdrawn and will never arrive, the derived object is withdrawn too.
     fn resolve_inputs(&self, pending: &[PendingRow]) -> Result<bool, ServiceError> {
         let Some(derived) = pending.first().map(|row| row.input.derived) else { return Ok(false) };
         let mut sources = BTreeSet::new();
@@ -55,7 +56,8 @@ impl Withdrawals {
 
         lineage::store_sources(self.publisher.catalog(), derived.uuid, derived.version, sources.clone())?;
 
-        // Each input may have been withdrawn or restricted while the link was missing.
+        // Delete those rows, and queue a check of each input: it may have been withdrawn or restricted while the
+        // link was missing.
         let mut update = WithdrawalBatch { cursors: resolved, ..WithdrawalBatch::default() };
         for source in sources {
             cascade::queue_dependents_check(&source.uuid, &mut update);

@@ -143,7 +143,9 @@ impl Withdrawals {
         names.iter().filter_map(|name| rows::get(&self.store, &format!("{RECALL}{name}")).transpose()).collect()
     }
 
-    /// Adds logged withdrawals to the register, and deletes their envelopes, so that nobody can fetch them or is sent them.
+    /// Enters a logged withdrawal in the register, where this hub collects the other hubs' receipts for it. `views`
+    /// are the withdrawn versions as they were sent to each group of hubs. Their encrypted messages (envelopes) are
+    /// deleted, so that nobody can still fetch them or be sent them.
     pub(super) fn register_and_delete_envelopes(
         &self,
         request: &LocalWithdrawalRequest,
@@ -162,7 +164,7 @@ impl Withdrawals {
             return Ok(());
         }
 
-        // Add the others to it, and delete their envelopes.
+        // Add the others to it, keyed by the hash of their log entry, and delete their envelopes.
         let LocalWithdrawalRequest { uuid, class, reason, by } = request.clone();
         let class = WithdrawCode(class);
         let mut all_views = previous.map(|record| record.views).unwrap_or_default();
@@ -173,7 +175,8 @@ impl Withdrawals {
         }
         self.store.envelopes.erase_envelopes(&envelopes)?;
 
-        // Earlier receipts do not cover the new views, so every hub is asked again.
+        // Earlier receipts do not cover the new views. Save the record without any, and wake the task that asks for
+        // them.
         let record = WithdrawalRecord { uuid, class, reason, by, at, views: all_views, reports: BTreeMap::new() };
         self.save_records(&[record])?;
         self.recalled.notify_one();

@@ -23,7 +23,9 @@ impl Withdrawals {
         Ok(expected.is_some_and(|expected| expected.entry.leaf == *leaf))
     }
 
-    /// Stops serving and relaying these views of one origin. The caller holds the ingest lock.
+    /// Stops serving and relaying what the hub `origin` has declared replaced by a newer version. `views` are the
+    /// log entries that published the old content. Unlike in a withdrawal, our copies are only hidden, never
+    /// destroyed. The caller holds the ingest lock, so that nothing is received meanwhile.
     pub(super) fn apply_supersessions(&self, origin: HubId, views: &[LeafRef]) -> Result<(), StoreError> {
         let mut update = WithdrawalBatch::default();
         let mut envelopes = Vec::new();
@@ -35,11 +37,15 @@ impl Withdrawals {
                 continue;
             }
 
+            // Mark it as replaced, and note its encrypted message (envelope) and the object version that it
+            // carried.
             envelopes.push(self.end_view(view, &mut update)?);
             if let Some((uuid, version)) = version_at(&self.store, &view.log, view.index)? {
                 let last = newest_by_object.entry(uuid).or_insert(version);
                 *last = version.max(*last);
             }
+
+            // If we received a copy, state that we have acted: an auditor expects an answer.
             self.acknowledge_view(origin, view, &mut update)?;
         }
         if envelopes.is_empty() {
@@ -52,6 +58,7 @@ impl Withdrawals {
             self.queue_derived_objects(origin, &uuid, Some(last), &mut update)?;
         }
 
+        // Delete the envelopes, write the changes, and wake the task that checks derived objects.
         self.store.envelopes.erase_envelopes(&envelopes)?;
         self.store.update(update)?;
         self.cascading.notify_one();

@@ -88,7 +88,9 @@ impl Withdrawals {
         self.withdraw_from_excluded_hubs(new, Confirmation::Absent)
     }
 
-    /// Withdraws the versions before `new` from the hubs that were given something which `new` withholds from them.
+    /// Takes earlier versions back from the hubs that have something which the `new` version withholds from them,
+    /// as when an address goes from TLP:GREEN to TLP:RED. If one publish causes many such withdrawals, they may be
+    /// set to wait for an operator; `confirmation` says whether the operator has agreed.
     fn withdraw_from_excluded_hubs(&self, new: &ObjectRecord, confirmation: Confirmation) -> Result<(), ServiceError> {
         let uuid = new.object.uuid;
         let version = new.object.version;
@@ -103,23 +105,27 @@ impl Withdrawals {
         let load_units = || Ok(catalog.open_if_readable(&new.object)?.map(|view| to_planned_order(view.units())));
         let mut excluded = narrowing::find_excluded_hubs(catalog, &earlier, &table, load_units)?;
 
-        // Usually no withdrawal of this object waits for an operator's confirmation.
+        // Usually nothing waits for an operator's confirmation, so withdraw at once.
         let unconfirmed = UnconfirmedWithdrawal::load(&self.publisher, &uuid)?;
         let Some(waiting) = unconfirmed.filter(|waiting| waiting.version <= version) else {
             return self.withdraw_from_hubs(new, &earlier, &excluded);
         };
 
         if waiting.version < version {
-            // A later version resolves it: it either releases the units again, or they are withdrawn now.
+            // The wait was for an earlier version, and this one settles it. Compare with the versions before that
+            // too: whatever is still withheld is withdrawn now.
             let before = Vec::from_iter(earlier.iter().filter(|old| old.object.version < waiting.version).cloned());
             excluded.extend(narrowing::find_excluded_hubs(catalog, &before, &table, load_units)?);
         } else if confirmation == Confirmation::Absent
             && self.log.check_may_log_release().is_ok()
             && !excluded.is_empty()
         {
+            // The wait is for this very version, and nobody has confirmed. It applies only while the hub can
+            // publish.
             return self.postpone_withdrawal(new, &earlier, &excluded);
         }
 
+        // Withdraw, and only then clear the wait.
         self.withdraw_from_hubs(new, &earlier, &excluded)?;
         waiting.remove(&self.publisher)?;
         Ok(())

@@ -16,9 +16,9 @@ const OPENINGS_PER_READ: usize = 4_096;
 
 pub(super) type WithdrawnLeaf = (LogId, LeafIndex, Class);
 
-/// Finds out which log entries this hub's private `leaves` withdraw, keyed by each leaf's binding. A private leaf
-/// hides its target; the opening stored with it names it. If a restore has lost that opening, the target is
-/// searched for in all `generations` of this hub's log.
+/// Finds out what this hub's private log entries (`leaves`) withdraw. Such an entry shows only an opaque tag, its
+/// binding, by which the result is keyed. The target is named in its opening, a secret record stored beside it. If
+/// a restore has lost that, the target is searched for in this hub's current and earlier logs (`generations`).
 pub(super) fn resolve_targets<'l>(
     store: &Store,
     log: &LogId,
@@ -39,8 +39,10 @@ pub(super) fn resolve_targets<'l>(
         }
     }
 
-    // A hub that was recovered without a backup may lack an earlier log generation.
+    // Drop targets that we do not have: a hub that was recovered without a backup may lack an earlier log.
     found.retain(|_, (log, index, _)| store.logs.log_size(log).is_ok_and(|size| index.0 < size.0));
+
+    // A binding is derived from its target's opening, so the remaining targets can be found by trying those.
     if !unopened.is_empty() {
         found.extend(scan_generations(store, generations, unopened)?);
     }

@@ -107,13 +107,16 @@ struct Ranker<'a> {
 }
 
 impl Ranker<'_> {
-    /// Ranks a candidate by what it shares with the subject. `None` if the two are not related.
+    /// Scores how closely a candidate is related to the subject, the object that the user is looking at. The score
+    /// draws on the values (such as addresses) and topics (such as threat actors) that both have, and on the time
+    /// between them. `compare` judges how well their names match. `None` if the two are not related.
     fn rank_candidate<'c>(
         &self,
         mut candidate: Candidate<'c>,
         compare: impl Fn(&ObjectNames, &ObjectNames, &[&Topic]) -> NameMatch,
     ) -> Option<RankedCandidate<'c>> {
-        // Exercise data never relates to real data.
+        // A muted object, such as a reference catalogue, relates to nothing. Exercise data never relates to real
+        // data.
         let FeatureHolder { object, signature } = candidate.holder;
         if signature.is_muted || signature.is_exercise != self.fingerprint.is_exercise {
             return None;
@@ -124,6 +127,7 @@ impl Ranker<'_> {
         let kinds = Vec::from_iter(shared.iter().map(|topic| topic.kind));
         shared.retain(|topic| topic.kind != TopicKind::Technique);
 
+        // Gather all that the two have in common, and score it. `guard` knows which values are harmless.
         let days_apart = self.count_days_apart(object);
         let overlap = Overlap {
             objects: [self.fingerprint, &**signature],
@@ -180,10 +184,12 @@ impl Reader<'_> {
         self.find_related_with_names(subject, guard, |_| Vec::new(), |_, _, _| NameMatch::NotCompared)
     }
 
-    /// Like [`Self::find_related`], and also finds the objects that share names.
+    /// Like [`Self::find_related`], which finds objects with the same values as `subject`, but also finds those
+    /// that name the same things, such as one threat actor under two aliases. The best matches come first.
     ///
-    /// `resolve` gets the subject's names, and returns those to look up with their aliases, each once and the most important first.
-    /// `compare` gets the names of the subject and of another object, and those of the former that were found in the latter.
+    /// `resolve` gets the subject's names, and returns those to look up with their aliases, each once and the most
+    /// important first. `compare` gets the names of the subject and of another object, and those of the former that
+    /// were found in the latter.
     pub fn find_related_with_names(
         &self,
         subject: &AuthorisedView,
@@ -191,7 +197,7 @@ impl Reader<'_> {
         resolve: impl FnOnce(&ObjectNames) -> Vec<EntityTerms>,
         compare: impl Fn(&ObjectNames, &ObjectNames, &[&Topic]) -> NameMatch,
     ) -> Result<Correlation, StoreError> {
-        // Choose the subject's values and names to look up.
+        // Choose the subject's values and names to look up. A muted subject is exempt from correlation.
         let mut selection = FeatureSelection::default();
         let schema = self.access.schema_of(subject.view());
         let own = FeatureFingerprint::from_view(schema, subject.view(), |key, feature| {
@@ -199,7 +205,7 @@ impl Reader<'_> {
         });
         let names = if own.is_muted { Vec::new() } else { resolve(&own.names) };
 
-        // Without a complete index, each lookup would read every object.
+        // Skip the lookups while their index is still being built: each would have to read every object.
         let is_indexing = self.access.is_indexing();
         let values: &[_] = if self.access.catalog.is_indexing() { &[] } else { selection.values.as_slice() };
 
@@ -217,6 +223,7 @@ impl Reader<'_> {
         }
         ranked.sort_by(RankedCandidate::compare_best_first);
 
+        // Return the best hits, with counts that tell the user how complete the search was.
         let total = ranked.len();
         Ok(Correlation {
             hits: build_hits(ranked, &topics),

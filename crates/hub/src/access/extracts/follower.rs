@@ -239,8 +239,9 @@ impl AccessService {
         Ok(missing)
     }
 
-    /// Computes the missing extracts of one version: precomputed rows that spare readers from opening the object.
-    /// Adds them to `writes`, with the older ones that they make obsolete.
+    /// Computes the missing extracts of one object version. An extract is a set of precomputed rows, such as the
+    /// object's indicators, that spares readers from decrypting the whole object. Nothing is stored yet: the new
+    /// extracts, and the older ones that they replace, are added to `writes`.
     fn extract_version(
         &self,
         version: &PendingVersion,
@@ -252,9 +253,12 @@ impl AccessService {
         let object = version.record.object;
         let handle = ObjectHandle::from(version.record.clone());
         let classes = classes_digest(&summary);
+
+        // The decryption key of an attachment must not end up in an extract.
         let view = without_key(view);
 
-        // Rows are made from the whole object and tagged with their unit's marking class. Policy applies when they are read.
+        // Rows are made from the whole object, and filtered by policy only when read. For that, `by_unit` says
+        // which set of handling rules covers each part. It is not needed if all parts share one set.
         let grant = ReadGrant::allow_all(self.new_profile(&handle, summary)?);
         let by_unit = if grant.verdict.len() == 1 {
             None
@@ -283,7 +287,8 @@ impl AccessService {
                 writes.new.push((object, *id, self.encode_extract(&header, &rows, &mut earlier)?));
             }
 
-            // Encoding has removed from `earlier` the extracts that the new one is a patch against.
+            // The new extract may be stored as a difference from earlier ones, which encoding has then removed from
+            // `earlier`. The rest can be deleted.
             writes.obsolete.append(&mut earlier);
         }
         Ok(())

@@ -62,13 +62,15 @@ impl<'a> Reader<'a> {
         Ok(entries.into_iter().map(move |(handle, ahead)| self.read_extract_prefetched::<E>(handle, ahead)))
     }
 
-    /// Fills in the profile and the stored extract of each small object, with two batched reads of the store.
+    /// Loads ahead what is needed to read many small objects, with two store reads in all instead of two for each.
+    /// It fills in each entry's profile (the facts on which access is decided) and its extract (rows precomputed
+    /// from its content). Entries that stay empty are loaded singly later.
     fn prefetch_extracts(
         &self,
         extractor: Extractor,
         entries: &mut [(&ObjectHandle, ReadAhead)],
     ) -> Result<(), StoreError> {
-        // Only small objects are read ahead, so that a batch needs little memory.
+        // Pick the small objects, so that the batch needs little memory. The three lists share one order.
         let mut small = Vec::new();
         let mut records = Vec::new();
         let mut ids = Vec::new();

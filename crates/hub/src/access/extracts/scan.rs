@@ -179,9 +179,10 @@ impl AccessService {
 }
 
 impl Reader<'_> {
-    /// Passes most visible objects that were stored since a time to `visit`, oldest first, with their visible rows.
-    ///
-    /// Returns all other objects that have changed since then and may be visible, for [`Self::read_extract`]. Never serve that list.
+    /// The fast way to read many objects: scans their precomputed rows (extracts), and asks policy only once for
+    /// each group of similar objects. Most visible objects stored since `since` go to `visit`, oldest first, with
+    /// their visible rows. Returns all other objects that have changed since then, for [`Self::read_extract`].
+    /// Never serve that list: it may name hidden objects.
     pub fn scan_extracts<E: Extract>(
         &self,
         since: UnixSeconds,
@@ -190,18 +191,21 @@ impl Reader<'_> {
         let mut changed = ChangedObjects::load_since(self.access, since)?;
         let engine = &self.decider.engine;
 
-        // Assets and confirmations make the decision differ within a group.
+        // A group cannot share a decision if the rows draw on all parts together, or if access depends on the
+        // reader's own networks or on other hubs' confirmations. Then leave every object to the caller.
         if E::USES_ALL_UNITS || self.principal().assets.is_some() || engine.reads_anchoring() {
             return Ok(changed.remaining_uuids());
         }
 
+        // Decisions need to know which logs are forked, that is, proven to have two signed histories.
         let store = &self.access.log.store;
         let forked = BTreeSet::from_iter(store.logs.all_evidence()?.into_iter().map(|(log, ..)| log));
         let revision = Extractor::new::<E>().revision;
         let mut decisions = GroupDecisions { forked, known: HashMap::new() };
 
         store.catalog.scan_extracts(E::KIND as u8, since, |id, bytes| {
-            // An object that is not marked as done stays among those that the caller reads one by one.
+            // Handle an object here if its extract decodes, it has a group, it is unchanged since it was stored,
+            // and the group can be decided. Any other is not marked as done, and so is left to the caller.
             if let Some(layer) = ExtractLayer::decode(bytes, revision)
                 && let Some(group) = layer.header.group
                 && let Some(is_done) = changed.done_flag_if_untouched(&layer.header.uuid)
@@ -209,6 +213,8 @@ impl Reader<'_> {
             {
                 *is_done |= decision.visit_member::<E>(&layer, id, &mut visit);
             }
+
+            // Returning `false` stops the scan.
             Ok(!self.is_cancelled())
         })?;
         Ok(changed.remaining_uuids())

@@ -20,9 +20,9 @@ const HIDDEN: Class = Class::Error;
 const STRICTER: Class = Class::SourceProtection;
 
 impl TransferReader<'_> {
-    /// Finds the versions of an object that a partner has received and must now withdraw, each with the class of
-    /// reason. `offer` is the version that would be sent now, and `is_hidden` means that the current version may
-    /// not be transferred.
+    /// Finds the versions of an object that we have sent to a partner consortium and must now take back. Each comes
+    /// with a `Class`: the kind of reason, which decides whether the partner hides or destroys its copy. `offer` is
+    /// the version that would be sent now, and `is_hidden` means that the current version may not be transferred.
     pub(super) fn find_retractions(
         &self,
         uuid: &ObjectUuid,
@@ -42,7 +42,8 @@ impl TransferReader<'_> {
             newest.entry(class).and_modify(|known| *known = version.max(*known)).or_insert(version);
         };
 
-        // First, the delivered versions that this hub no longer serves.
+        // First, the delivered versions that were withdrawn here. Old editions of a feed that were merely cleaned
+        // up (pruned) are judged differently.
         let last_pruned = self.reader.last_pruned_version(uuid)?;
         for record in &records {
             if let Some(class) = self.classify_withdrawn(record, delivered, offer, is_hidden, last_pruned)? {
@@ -60,9 +61,10 @@ impl TransferReader<'_> {
         Ok(newest.into_iter().map(|(class, version)| (version, class)).collect())
     }
 
-    /// The class with which to retract a version that was delivered and has since been withdrawn here.
-    ///
-    /// `offer` is the version that would be sent now. Returns `None` if the receiver need not be told.
+    /// Decides whether a partner must take back a version that it got from us and that has since been withdrawn
+    /// here. Returns the kind of reason (`HIDDEN` hides the partner's copy, `STRICTER` destroys it), or `None` if
+    /// the partner need not be told. `offer` is the version that would be sent now; `is_hidden` means that the
+    /// current version may not be sent.
     fn classify_withdrawn(
         &self,
         record: &ObjectRecord,
@@ -76,20 +78,23 @@ impl TransferReader<'_> {
             return Ok(None);
         }
 
-        // An outdated edition of a feed is retracted only if no later one replaces it at the receiver.
+        // An old edition of a feed that was merely cleaned up here is taken back only if the partner still serves
+        // it and gets no replacement.
         if self.is_only_pruned(record, last_pruned)? {
             let is_live_at_receiver = delivered.live.as_ref().is_some_and(|sent| sent.version == version);
             let class = if is_hidden { STRICTER } else { HIDDEN };
             return Ok((offer.is_none() && is_live_at_receiver).then_some(class));
         }
 
-        // A supersession can arrive before the version that shows how much the receiver loses.
+        // The partner's latest copy was replaced by a version that it may not have in full, which counts as
+        // stricter marking. The notice of replacement can arrive before that version, so this is checked here.
         let is_withheld_now = is_hidden || offer.is_some_and(|later| !later.grant.shows_all_unchanged());
         let is_last_delivered = delivered.newest() == Some(version);
         if is_withheld_now && is_last_delivered && superseded::is_hidden(&self.reader.access.log.store, record)? {
             return Ok(Some(STRICTER));
         }
 
+        // Otherwise pass on the reason for which it was withdrawn here.
         self.withdrawal_class(record).map(Some)
     }
 
@@ -112,8 +117,10 @@ impl TransferReader<'_> {
             .map_or(without_case, |case| case.class.0))
     }
 
-    /// The class with which to retract the last transferred version, although its owner has not withdrawn it. A version that is
-    /// damaged locally, or missing after a restore, is not retracted.
+    /// Decides whether a partner must take back the version last `sent`, although its owner has not withdrawn it,
+    /// for example because our policy has tightened. Returns the kind of reason (`HIDDEN` hides the partner's copy,
+    /// `STRICTER` destroys it), or `None` if it may stay. A version that is damaged locally, or missing after a
+    /// restore, is not retracted. `offer` is what would be sent now.
     fn decide_retraction_class(
         &self,
         sent: &TransferDisclosure,
@@ -121,6 +128,7 @@ impl TransferReader<'_> {
         offer: Option<&TransferOffer>,
         is_hidden: bool,
     ) -> Result<Option<Class>, StoreError> {
+        // Find our own copy. One from a log with two conflicting histories (a fork) is no longer trusted.
         let record = match find_sent_copy(records, sent.version) {
             SentCopy::Served(record) => record,
             SentCopy::Forked => return Ok(Some(HIDDEN)),
@@ -146,7 +154,8 @@ impl TransferReader<'_> {
             return Ok(Some(STRICTER));
         }
 
-        // If a later version was withdrawn or lost, the receiver must not fall back to this one.
+        // Finally, hide it if less of it would be sent today, or if a later version was withdrawn or lost: the
+        // receiver must not fall back to this one.
         let is_replaced = offer.is_none() && has_removed_successor(records, sent.version);
         Ok((is_replaced || disclosure.is_narrower_than(sent)).then_some(HIDDEN))
     }
@@ -176,7 +185,9 @@ impl TransferReader<'_> {
         }
     }
 
-    /// Whether a later version still has a field that an earlier one showed, and withholds it.
+    /// Whether a later version withholds a field that an earlier one showed under `grant`, as when an address goes
+    /// from TLP:GREEN to TLP:RED. A field that was simply deleted does not count, nor one that is still shown
+    /// elsewhere in the object.
     fn withholds_more(
         &self,
         later: &TransferOffer,
@@ -187,7 +198,8 @@ impl TransferReader<'_> {
             return Ok(false);
         }
 
-        // One version at a time, since either may be large.
+        // Sort the later version's fields into shown and withheld. Only hashes are kept, so that the two versions,
+        // which may be large, are never in memory together.
         let hasher = RandomState::new();
         let mut withheld = HashSet::new();
         let mut shown = HashSet::new();

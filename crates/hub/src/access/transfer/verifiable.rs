@@ -64,16 +64,21 @@ impl TransferReader<'_> {
         }
     }
 
-    /// Reads an offered version, redacts it under its grant, and attaches the proof of its origin.
+    /// Prepares an object version for sending to another consortium: reads it, removes the parts that the offer's
+    /// grant does not allow, and attaches the proof of who published it. The outcome is `Withheld` if it may not
+    /// leave, and `Unreadable` if our copy cannot be read.
     fn open_offer_with_proof(&self, offer: &TransferOffer) -> Result<OpenOfferOutcome, StoredViewError> {
         let access = self.reader.access;
         let TransferOffer { handle, grant, .. } = offer;
         let Some(stored) = access.log.store.objects.read_payload(&handle.object)? else {
             return Ok(OpenOfferOutcome::Unreadable);
         };
+
+        // The stored bytes begin with the publication metadata (the share), followed by the content.
         let (share, mut stream) = stored_view::split_share_and_payload(stored)?;
 
-        // A bridge never forwards imported objects, which prevents loops.
+        // Except to our own isolated network (an air gap), never forward imported objects, which prevents loops, or
+        // objects that we released to no hub or only to named ones.
         if !self.boundary.is_air_gap() && (share.origin_proof.is_some() || self.has_limited_release(offer)?) {
             return Ok(OpenOfferOutcome::Withheld);
         }
@@ -81,7 +86,8 @@ impl TransferReader<'_> {
         let mut payload = Vec::new();
         stream.read_to_end(&mut payload).map_err(StoreError::of_stream)?;
 
-        // Remove what the receiver may not have. The marking becomes that of the remaining units.
+        // If some parts are not allowed, or the label is stricter than this link may carry (its ceiling), cut the
+        // content down. The marking becomes that of the remaining parts.
         let mut marking = share.marking.clone();
         if !grant.shows_all_unchanged() || Some(marking.tlp) > self.boundary.ceiling() {
             let Some(whole) = access.open_unredacted(handle)? else { return Ok(OpenOfferOutcome::Unreadable) };
@@ -167,7 +173,9 @@ impl TransferReader<'_> {
         Some(redacted.units() == ordinary_read.units())
     }
 
-    /// Picks the origin's log record to send as proof: the one with the lowest TLP that is at least as strict as `marking`.
+    /// Picks the log record with which a partner can verify who published an object that we pass on. Of the records
+    /// of this version that are marked at least as strictly as what we send (`marking`), returns the one with the
+    /// lowest TLP, together with that TLP. `None` if there is none.
     fn find_origin_publication(
         &self,
         stored: &PublishShare,
@@ -180,6 +188,9 @@ impl TransferReader<'_> {
         for record in store.catalog.object_records(&stored.uuid)? {
             let log = record.object.log;
             let index = record.object.index;
+
+            // It must be an accepted copy of the same content, and we must have its opening: the data that reveals
+            // what the log entry records.
             if (record.object.version, record.object_root) == (stored.version, stored.object_root)
                 && record.standing == ObjectStatus::Admitted
                 && let Some(opening) = store.logs.opening(&log, index)?

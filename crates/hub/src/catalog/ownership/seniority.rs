@@ -38,19 +38,21 @@ impl<'c> OwnershipResolver<'c> {
         Ok(self.load_owned_versions(object)?.map(|history| history.owner))
     }
 
-    /// Sorts `objects` by when this hub first stored `element` from their owner; ties keep their order. Withdrawn objects count
-    /// too, because correcting a STIX object replaces its whole document.
+    /// Settles who came first when several owners publish the same `element`, such as one STIX id. Returns
+    /// `objects` with their owners, sorted by when this hub first stored the element from that owner; ties keep
+    /// their order. Withdrawn objects count too, because correcting a STIX object replaces its whole document.
     pub fn rank_by_seniority(
         &mut self,
         element: &ObjectUuid,
         objects: &[ObjectUuid],
     ) -> Result<Vec<(ObjectUuid, Owner)>, StoreError> {
+        // Look up the owners, leaving out objects that have none.
         let mut ranked = Vec::with_capacity(objects.len());
         for object in objects {
             ranked.extend(self.owner(object)?.map(|owner| (*object, owner)));
         }
 
-        // With only one owner there is nothing to decide.
+        // Each owner's earliest time starts as "never". With only one owner there is nothing to decide.
         let mut earliest_by_owner: BTreeMap<_, _> =
             ranked.iter().map(|(_, owner)| (*owner, UnixSeconds(u64::MAX))).collect();
         if earliest_by_owner.len() < 2 {

@@ -55,8 +55,10 @@ impl Publisher {
         Ok(PublishResponse { objects: vec![object], plan, hold: None })
     }
 
-    /// Releases a manifest or puts it on hold, according to `plan` or else `query`. Calls `prepare` once all checks pass.
-    /// Idempotent.
+    /// Publishes the manifest of a large file: the small document with its name, digest and key, with which other
+    /// hubs fetch the content. It goes out now, or after a waiting time in which it can be cancelled (a hold).
+    /// Recipients come from the saved `plan` of a dry run, or else from `query`. `prepare` is called once all
+    /// checks pass. Repeating the call is harmless.
     pub fn release_or_hold_manifest(
         &self,
         user: Option<u32>,
@@ -65,10 +67,11 @@ impl Publisher {
         plan: Option<&[u8]>,
         prepare: impl FnOnce() -> Result<(), ServiceError>,
     ) -> Result<PublishResponse, ServiceError> {
+        // Let policy work out which hub would get what.
         let parameters = self.resolve_manifest_parameters(query)?;
         let planned = self.plan_and_screen_manifest(user, &document, &parameters)?;
 
-        // A repeated request gets the hold that the first one created.
+        // If the same manifest is waiting already, answer as for the first request.
         if let Some(response) = self.find_held_manifest(&planned)? {
             return Ok(response);
         }
@@ -176,7 +179,9 @@ impl Publisher {
     }
 }
 
-/// Fails unless a plan gives an attachment, with the key of its content, to some hub without a review.
+/// Checks that publishing a large file (an attachment) would be of use: at least one hub must get it together with
+/// the key that decrypts it, and without a human review. `planned` is policy's decision on who gets what. Each
+/// error tells the publisher what to change.
 fn check_key_reaches_a_hub(planned: &PlannedPublish) -> Result<(), ServiceError> {
     // Attachments cannot be reviewed: the queue would hold another copy of the key, and a reviewer could not see the content.
     if let Some(question) = planned.plan.unclear().first() {
@@ -194,6 +199,7 @@ fn check_key_reaches_a_hub(planned: &PlannedPublish) -> Result<(), ServiceError>
         return Err(ServiceError::usage_error(format!("no hub would get the attachment: {reason}")).with_hint(hint));
     }
 
+    // A hub from which policy withholds some fields gets no key, because the file itself cannot be redacted.
     if find_key_recipients(&planned.plan.audit).is_empty() {
         let cause =
             "no hub would get the key of the attachment: policy removes fields from it, and content cannot be redacted";

@@ -74,24 +74,27 @@ fn add_warnings(mut response: PublishResponse, notes: Vec<String>) -> PublishRes
 }
 
 impl Publisher {
-    /// Like [`Publisher::publish`], for a file in any format. Skipped parts of the file are reported as warnings.
+    /// Like [`Publisher::publish`], for a file in any format: a spreadsheet of indicators, for example, is first
+    /// converted to a document that the hub can share. Skipped parts of the file are reported as warnings.
     pub async fn publish_file(
         self: &Arc<Self>,
         user: Option<u32>,
         mut body: Vec<u8>,
         mut query: PublishQuery,
     ) -> Result<PublishResponse, ServiceError> {
-        // Ahead of the file, the body may have a list of inputs, and then trial policies or a saved plan.
+        // Split off what may precede the file in the body: the objects that it is derived from, and then (the
+        // `prefix`) policies to try out or the saved plan of a dry run.
         move_inputs_to_query(&mut body, &mut query)?;
         let prefix = split_off_prefix(&mut body, query.policy_bytes.or(query.plan_bytes).unwrap_or(0))?;
 
-        // Convert the file. An edition of a feed has its own way of being published.
+        // Convert the file. An edition of a feed, a list that replaces its last issue, is published separately.
         let (document, mut notes) = self.convert_to_document(body, &mut query).await?;
         if is_imported_edition(&document) {
             let response = self.publish_edition(FeedPublisher::Operator(user), prefix, document, query).await?;
             return Ok(add_warnings(response, notes));
         }
 
+        // Note which stored lists it resembles. Then put the prefix back in front, where `publish` expects it.
         let (similar, mut document) = self
             .run_blocking_with_service(move |service| Ok((find_feed_candidates(service, &document)?, document)))
             .await?;
@@ -126,7 +129,9 @@ impl Publisher {
         self.import_with_layout(file, query).await.map(|(document, notes, _)| (document, notes))
     }
 
-    /// Like [`Publisher::convert_to_document`], and also returns how each column and line of a list was interpreted.
+    /// Converts an uploaded file, such as a CSV list, to a document that can be published, like
+    /// [`Publisher::convert_to_document`]. Returns the document, notes for the publisher, and for a list its
+    /// layout: how each column and line was interpreted. The options that it applies are taken out of `query`.
     pub async fn import_with_layout(
         self: &Arc<Self>,
         file: Vec<u8>,
@@ -144,7 +149,8 @@ impl Publisher {
             (document, layout) = dated.await?;
         }
 
-        // Text that the hub does not understand may restrict the list, so it can be held for review.
+        // Text that the hub does not understand might forbid sharing. If the request, or else the configuration,
+        // asks for it, mark such a list for human review.
         let holds_unread_text =
             query.unread_text.take().or(self.unread_text).is_some_and(UnreadTextAction::needs_review_when_unattended);
         if holds_unread_text && layout.as_ref().is_some_and(|layout| !layout.unread.is_empty()) {
@@ -154,6 +160,8 @@ impl Publisher {
             notes.push(UNREAD_TEXT_HELD.to_owned());
         }
 
+        // Record that the publisher wants the file shared although the hub cannot scan it for labels, as with an
+        // archive.
         if accepts_uninspected {
             document = self
                 .run_blocking_with_service(move |_| Ok(accept_uninspected(&document).map_err(PublishError::Intake)?))

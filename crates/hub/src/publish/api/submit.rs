@@ -30,8 +30,10 @@ use crate::publish::{PublishDocument, Publisher, derived};
 mod tests;
 
 impl Publisher {
-    /// Publishes a document, or explains what would be published. A plan file or trial policies precede the document in
-    /// the body.
+    /// Handles an operator's request to publish a document or, in a dry run, to see which hub would get what. In
+    /// `body`, the document may be preceded by policies to try out, or by a plan saved from an earlier dry run;
+    /// `query` gives their length. Each path first runs intake, which normalises the document and assigns UUIDs and
+    /// versions.
     pub async fn publish(
         self: &Arc<Self>,
         user: Option<u32>,
@@ -40,7 +42,7 @@ impl Publisher {
     ) -> Result<PublishResponse, ServiceError> {
         let options = parse_intake_options(query.label.as_deref(), query.distribution.as_deref())?;
 
-        // A request with trial policies is only explained.
+        // With trial policies, only show what they would decide. Nothing is published.
         if let Some(length) = query.policy_bytes {
             let policies = split_off_trial_policies(&mut body, length, &query)?;
             let (native, parameters) = self.run_intake(body, options, user, self.resolve_parameters(&query)?).await?;
@@ -61,6 +63,7 @@ impl Publisher {
             (native, PublishMode::Order(parameters))
         };
 
+        // Publish it, now or after a waiting time, and update the stored documents that inherit markings from it.
         let request = ReleaseRequest {
             native: native.into(),
             mode,
@@ -240,7 +243,9 @@ fn check_options_for_saved_plan(query: &PublishQuery, options: IntakeOptions) ->
     Err(ServiceError::usage_error(format!("a saved plan cannot be combined with {conflict}")))
 }
 
-/// Plans a document, and reports what publishing it would do. Nothing is released.
+/// Shows what publishing a document (`native`) would do, without sending anything. Each of its objects gets a plan:
+/// policy's decision on which hub gets which parts. With `plan_out`, the response also has these as a file, which
+/// can be approved and published later.
 fn dry_run(
     service: &Publisher,
     native: &[u8],
@@ -249,6 +254,8 @@ fn dry_run(
     query: &PublishQuery,
 ) -> Result<PublishResponse, ServiceError> {
     let mut plans = publish::parse_and_plan(service, native, parameters)?;
+
+    // Flag the objects that would bring back erased or withdrawn content.
     suppressed::flag_suppressed_plans(service, &mut plans, user)?;
 
     // A refusal is an error for a single object, or if the plan is to be saved. Otherwise it is reported with its object.
@@ -264,7 +271,7 @@ fn dry_run(
     let mut forecasts =
         forecast_affected_objects(service, native, &plans, parameters, query.confirm_withdrawals)?.into_iter();
 
-    // Describe each object.
+    // Describe each object, and warn of conflicts with publishes that are still waiting.
     let mut objects = Vec::with_capacity(plans.len());
     for planned in &plans {
         objects.push(describe_dry_run(service, planned, forecasts.next().unwrap_or_default())?);

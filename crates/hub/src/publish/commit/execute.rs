@@ -99,7 +99,9 @@ fn prefetch_batch(service: &Publisher, batch: &[(usize, PlannedPublish)]) -> Pre
         .and(service.store.prefetch_records(plans.map(|planned| planned.plan.object)))
 }
 
-/// Submits a prepared object to the log writer, or records why it needs no append. `position` is its place in the document.
+/// Hands one object's prepared log entries to the log writer, or records why there are none. The outcome ends up in
+/// `pipeline`, under the object's `position` in the document. A grant is an extra entry that gives a new set of
+/// recipients their encryption key; `grant_lock` is held while one is made.
 fn submit_prepared<'a>(
     pipeline: &mut AppendPipeline<'a>,
     position: usize,
@@ -110,17 +112,21 @@ fn submit_prepared<'a>(
 ) {
     let outcome = match prepared {
         Ok(PrepareOutcome::NeedsGrant) => {
-            // This recurses only once, because the second attempt may grant the missing key.
+            // Some recipients have no key yet. Prepare again with grants allowed, so this recurses only once.
             let grants = KeyGrants::Allowed(&mut grant_lock);
             let prepared = prepare_append(pipeline.service, pipeline.writer, &mut planned, parameters, grants);
             return submit_prepared(pipeline, position, planned, prepared, grant_lock, parameters);
         }
+
+        // With a new key, wait for the write: the key may be reused only once its grant is on disk.
         Ok(PrepareOutcome::Append(append)) if grant_lock.is_some() => {
             return append_with_grants(pipeline, position, planned, append);
         }
+
+        // The usual case: queue the entries without waiting.
         Ok(PrepareOutcome::Append(append)) => return pipeline.enqueue_and_submit_if_full(position, planned, append),
 
-        // Do not wait here: a feed of mostly known objects must not cost a flush for each.
+        // It was published before. Do not wait here: a feed of mostly known objects must not cost a flush for each.
         Ok(PrepareOutcome::Repeated(first)) => {
             ExecutionOutcome::Published(Box::new(SubmittedPublish::new_repeat(planned, first)))
         }

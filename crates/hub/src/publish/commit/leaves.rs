@@ -69,7 +69,9 @@ impl ObjectLeaves {
     }
 }
 
-/// Builds and encrypts the leaves of one object without logging them. `has_versions` is true if the store already knows its UUID.
+/// Builds the log entries (leaves) that publish one object, without logging them yet: a RELEASE entry with the
+/// decision on who gets what, and an encrypted view of the object for each group of recipients. This hub's own copy
+/// is attached. `has_versions` is true if the store already knows the UUID.
 pub(in crate::publish) fn build_object_leaves(
     service: &Publisher,
     snapshot: &MembershipSnapshot,
@@ -78,18 +80,20 @@ pub(in crate::publish) fn build_object_leaves(
     has_versions: bool,
 ) -> Result<ObjectLeaves, PublishError> {
     if planned.history.is_some() {
-        // The local copy of the earlier release stays the only one.
+        // An old version is being sent to hubs that joined later, so our own copy exists already.
         let source = build_view_source(service, planned, has_versions)?;
         return build_release_and_views(service, snapshot, maker, planned, &source);
     }
 
+    // A large object is indexed for search on a second thread, while this one encrypts.
     thread::scope(|scope| {
         let object = &planned.parsed.object;
         let finish_index = start_indexing(scope, service, object);
         let source = build_view_source(service, planned, has_versions)?;
         let mut append = build_release_and_views(service, snapshot, maker, planned, &source)?;
 
-        // The local copy is stored together with the RELEASE leaf, which is the first.
+        // Attach our own copy to the RELEASE entry, which is the first. On failure, discard the keys made above,
+        // which their recipients will now never get.
         let own_copy = build_local_copy(service, object, &source, finish_index)
             .inspect_err(|_| append.forget_granted_keys(service))?;
         if let Some(release) = append.leaves.first_mut() {
@@ -332,7 +336,9 @@ fn encode_release_audit(service: &Publisher, planned: &PlannedPublish) -> Result
     Ok(audit)
 }
 
-/// Builds the complete, verifiable and indexed local copy.
+/// Builds the copy that this hub keeps of an object that it publishes. Unlike what recipients get, it is complete,
+/// and it can be verified against the log. `finish_index` returns its search index entries, which may be computed
+/// on another thread.
 fn build_local_copy(
     service: &Publisher,
     object: &CtiObject,
@@ -341,7 +347,8 @@ fn build_local_copy(
 ) -> Result<NewObject, PublishError> {
     let strictest = object.strictest_marking();
 
-    // A local object is stored with all its units, an imported one as the view that this hub accepted.
+    // Choose the content and its publication metadata (`share`). An object made here is kept whole, and noted as
+    // verified. One imported from a partner is kept as far as we accepted it.
     let (share, full_view, units, verified) = match source {
         ViewSource::Tree(tree) => {
             let share = source.build_share(object, strictest.clone());
@@ -357,7 +364,7 @@ fn build_local_copy(
         ),
     };
 
-    // Write the publication metadata, and then the content.
+    // Write the metadata, and then the content. The log position is not known yet, so 0 stands in for it.
     let reference = ObjectRef { uuid: object.uuid, version: object.version, log: service.log.id, index: LeafIndex(0) };
     let full_view = full_view.check_size()?;
     let mut writer = service.store.objects.view_writer(&reference)?;

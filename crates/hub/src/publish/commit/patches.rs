@@ -30,7 +30,9 @@ const PATCHED_BYTES: RangeInclusive<u64> = (16 << 10)..=(48 << 20);
 /// An object's life is divided into periods of this length, and each begins with a whole view. Relays keep it a day longer.
 const CHAIN_SECONDS: u64 = 6 * SECONDS_PER_DAY;
 
-/// The patch to send in place of a view's payload, if one is allowed and at most half as large.
+/// Tries to save bandwidth when an object is updated, by sending only the differences from an earlier version.
+/// `payload` is the full content for one group of recipients (`view`). Returns the patch if one is allowed and at
+/// most half as large. `None`, also after an error, means that the full content is sent.
 pub(in crate::publish) fn build_patch(
     service: &Publisher,
     snapshot: &MembershipSnapshot,
@@ -38,6 +40,7 @@ pub(in crate::publish) fn build_patch(
     view: &PlannedView,
     payload: &impl Payload,
 ) -> Option<Vec<u8>> {
+    // Very small and very large payloads are always sent whole.
     if !may_send_patch(snapshot, planned, view) || !PATCHED_BYTES.contains(&payload.payload_bytes()) {
         return None;
     }

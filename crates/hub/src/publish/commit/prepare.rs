@@ -60,7 +60,9 @@ struct LogChanges {
     notices: Vec<SupersessionNotice>,
 }
 
-/// Checks that a plan may still be executed, and builds its log leaves.
+/// Runs the last checks before an object is published, and builds its encrypted log entries without appending them.
+/// `planned` is policy's earlier decision on which hub gets which parts. `grants` says whether new encryption keys
+/// may be issued; if one is needed but not allowed, the result is `NeedsGrant`.
 pub(in crate::publish) fn prepare_append<'a>(
     service: &'a Publisher,
     writer: WriterState,
@@ -68,6 +70,8 @@ pub(in crate::publish) fn prepare_append<'a>(
     parameters: &PublishParameters,
     grants: KeyGrants<'_, 'a>,
 ) -> Result<PrepareOutcome, PublishError> {
+    // Refuse if the membership has changed since planning, the log is stuck, or the object has erased or withdrawn
+    // content.
     let snapshot = service.membership.snapshot();
     check_membership(service, &snapshot, planned)?;
     if writer == WriterState::Stuck {
@@ -87,7 +91,7 @@ pub(in crate::publish) fn prepare_append<'a>(
         check_quality(service, planned)?;
     }
 
-    // Each group of hubs that shares an announced view needs an audience key.
+    // Each group of recipients needs a shared key. Issuing a missing one takes a lock.
     let maker = service.log.leaf_maker(parameters.urgent);
     if !lock_key_grants_if_needed(service, &snapshot, &maker, planned, &changes, grants) {
         return Ok(PrepareOutcome::NeedsGrant);
@@ -95,7 +99,8 @@ pub(in crate::publish) fn prepare_append<'a>(
 
     let append = build_append(service, &snapshot, &maker, planned, &changes)?;
 
-    // Check again, because the membership may have changed while a large object was encrypted.
+    // Encrypting a large object takes time, so check the membership and the object's sources again. On failure,
+    // discard the new keys, which will never be logged.
     let membership_check = check_membership(service, &service.membership.snapshot(), planned);
     if let Err(error) = membership_check.and_then(|()| derived::record_and_recheck_inputs(service, planned)) {
         append.forget_granted_keys(service);
@@ -127,20 +132,21 @@ fn lock_key_grants_if_needed<'a>(
     }
 }
 
-/// Compares a plan with the stored versions of its object, and fails if it conflicts with them.
-///
-/// Records in the plan who holds earlier versions. For a repeated publish, queues its direct deliveries again.
+/// Works out what a publish must add to the log: the version itself, notices to hubs that are left with an outdated
+/// one, both or nothing. Fails if it conflicts with the stored versions. It also records in `planned` who holds
+/// earlier versions and, for a repeated publish, queues its direct deliveries again.
 fn find_log_changes(
     service: &Publisher,
     planned: &mut PlannedPublish,
     parameters: &PublishParameters,
 ) -> Result<LogChanges, PublishError> {
+    // Has exactly this been published before?
     let mut previous = find_previous_publish(service, planned)?;
     let releases_nothing = planned.plan.releases_nothing();
 
     let (records, has_versions) = load_and_check_own_records(service, planned)?;
 
-    // A file that differs from the stored version only in formatting is a repeat too.
+    // A file that differs only in formatting is a repeat too: take over the stored digest, and look again.
     let is_from_document = planned.foreign.is_none() && planned.history.is_none();
     let may_be_reformatted = has_versions && previous.is_none() && !releases_nothing && is_from_document;
     if may_be_reformatted && adopt_stored_digest(service, &mut planned.parsed.object)? {
@@ -156,10 +162,12 @@ fn find_log_changes(
         planned.remaining_holders = repeat::find_remaining_holders(service, planned)?;
     }
 
-    // Deliver only the newest version again: a restored recipient must not get an outdated one without its successor.
+    // A repeat is delivered again, and needs a new release if its old messages cannot be reused. This is only for
+    // the newest version: a restored recipient must not get an outdated one without its successor.
     let is_newest = records.iter().all(|record| record.object.version <= planned.plan.version);
     let is_released_again = previous.is_some() && is_newest && !redelivery::requeue_planned_views(service, planned)?;
 
+    // A version that goes to nobody is logged only if this hub has to store it.
     let logs_version =
         if releases_nothing { supersession.stores_version } else { previous.is_none() || is_released_again };
     Ok(LogChanges { previous, has_versions, logs_version, is_released_again, notices: supersession.notices })
@@ -199,9 +207,9 @@ fn finish_without_append(
     }
 }
 
-/// Builds the leaves of a version, of its "superseded" notices, and those that end earlier views.
-///
-/// They go into one append, so that a crash cannot separate them.
+/// Builds all log entries (leaves) of one publish, in this order: the new version, notices to hubs that have an
+/// older version but do not get this one, and entries that end earlier releases which it restricts. They go into
+/// one append, so that a crash cannot separate them.
 fn build_append(
     service: &Publisher,
     snapshot: &MembershipSnapshot,
@@ -209,6 +217,7 @@ fn build_append(
     planned: &mut PlannedPublish,
     changes: &LogChanges,
 ) -> Result<ObjectLeaves, PublishError> {
+    // Find the earlier releases that this version restricts. Their entries are built now, and added last.
     if changes.logs_version && changes.has_versions {
         restriction::set_superseded_views(service, planned)?;
     }
@@ -221,7 +230,7 @@ fn build_append(
     if changes.is_released_again
         && let Some(release) = append.leaves.first_mut()
     {
-        // The writer drops an append whose idempotency keys are all known, so give it a new one.
+        // This repeat is deliberate, but the writer would drop it as a duplicate. Give it a new idempotency key.
         release.publish_key = Some(PublishKey(release.entry.leaf.hash().0));
     }
 

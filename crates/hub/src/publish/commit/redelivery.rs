@@ -49,8 +49,9 @@ pub(in crate::publish) fn requeue_stored_views(
     Ok(true)
 }
 
-/// Puts the direct view at a leaf into the outbox for a hub, unless it is there. Returns `false` if its envelope
-/// cannot be used again.
+/// Queues a directly delivered (TLP:RED) message for `recipient` once more, because a hub that has lost it in a
+/// restore cannot fetch it. `log` and `index` name its log entry. Returns `true` if it is in the outbox now, and
+/// `false` if the encrypted message (the envelope) cannot be used again.
 fn requeue_delivery(service: &Publisher, log: &LogId, index: LeafIndex, recipient: HubId) -> Result<bool, StoreError> {
     // Held until the delivery is queued, so that concurrent repeats queue it once.
     let mut indexes = service.outbox_indexes.lock();
@@ -59,12 +60,13 @@ fn requeue_delivery(service: &Publisher, log: &LogId, index: LeafIndex, recipien
         return Ok(true);
     }
 
-    // Find the envelope that was sent the first time.
+    // Find the envelope that was sent the first time. The log entry holds its digest.
     let leaf = service.store.logs.entry(log, index)?.leaf;
     let digest = HeaderDigest(leaf.binding.0);
     let Some(header) = outbox::delivered_header(&service.log, &digest)? else { return Ok(false) };
 
-    // The recipient may have destroyed an earlier key.
+    // It is useless if we no longer have it, or if the recipient has changed keys and may have destroyed the old
+    // one.
     let now = service.log.now();
     if has_key_changed(service, &recipient, leaf.time, now) || !service.store.envelopes.holds_envelope(&digest)? {
         return Ok(false);

@@ -46,8 +46,9 @@ impl Derivation {
 }
 
 impl ValidatedSources {
-    /// Adds one version of an input, with the markings that a derived object must inherit from it. Fails if it is
-    /// withdrawn. `versions` are all stored versions of that input, oldest first.
+    /// Adds one input of a derived object, such as an event on which a report is based, and collects the handling
+    /// rules (markings) that the report must inherit from it. `source` is the version that was used, and `versions`
+    /// are all stored ones, oldest first. Fails if it is withdrawn.
     fn add_source(
         &mut self,
         service: &Publisher,
@@ -59,7 +60,7 @@ impl ValidatedSources {
             return Err(input_error(source.uuid, InputErrorKind::Withdrawn));
         }
 
-        // The owner may have restricted the object since that version.
+        // Inherit from the version used and also from the newest, since the owner may have restricted it meanwhile.
         let newer = versions.last().filter(|record| record.object.version != source.version);
         let used = versions.iter().find(|record| record.object.version == source.version);
         for record in used.into_iter().chain(newer) {
@@ -141,13 +142,15 @@ pub(super) fn attach_inputs(
     }
 }
 
-/// Makes each plan derive from the inputs that the publisher named. Fails if an input is unknown or withdrawn, or
-/// is marked more strictly than one of the objects.
+/// Records that the objects about to be published (`plans`) were made from `inputs`, as a report is made from
+/// events, so that withdrawing an input later withdraws them too. Fails if an input is unknown or withdrawn, or is
+/// marked more strictly than one of the objects.
 fn attach_named_inputs(
     service: &Publisher,
     plans: &mut [PlannedPublish],
     inputs: &DerivationInputs,
 ) -> Result<(), PublishError> {
+    // Every object is linked to every input, so the limit applies to the product.
     if inputs.0.len().saturating_mul(plans.len()) > INPUTS_MAX {
         return Err(PublishError::TooManyInputs { inputs: inputs.0.len(), objects: plans.len() });
     }

@@ -61,7 +61,9 @@ pub struct HeldPublish {
     pub refused: Option<String>,
 }
 
-/// Puts a planned document on hold.
+/// Puts a publish on hold: stores it, to be released after `window_s` seconds unless somebody cancels it. `native`
+/// is the document, and `plan` the decision on which hub gets which parts. Returns its number in the queue and a
+/// summary. Fails if the queue is full.
 pub fn enqueue(
     service: &Publisher,
     native: &[u8],
@@ -72,7 +74,7 @@ pub fn enqueue(
         return Err(PublishError::HoldsFull);
     }
 
-    // Summarise the plan for the list of waiting publishes.
+    // Summarise it for the operator's list: which objects go to which hubs, and when.
     let since = service.log.now();
     let ApprovedPlan { file, publisher, approvers } = plan;
     let due = UnixSeconds(since.0.saturating_add(window_s));
@@ -211,7 +213,8 @@ pub fn release_due(service: &Publisher) -> Result<Option<UnixSeconds>, HoldError
     Ok(next)
 }
 
-/// Releases one publish, and returns the time of a retry if it needs one.
+/// Sends out a held publish, one that was delayed so that it could be cancelled, now that it is due. Returns the
+/// time of the next attempt after a temporary failure, and otherwise `None`.
 fn release_held(service: &Publisher, number: QueueNumber, held: HeldPublish) -> Result<Option<UnixSeconds>, HoldError> {
     // The lock keeps cancellations out from here on, but one may have come since the queue was listed.
     let _release_lock: MutexGuard<'_, ()> = service.holds.release_lock.lock();
@@ -241,6 +244,7 @@ fn release_held(service: &Publisher, number: QueueNumber, held: HeldPublish) -> 
         }
     }
 
+    // It was released or is obsolete, so take it off the queue.
     service.store.queues.remove(Queue::Hold, &[number])?;
     Ok(None)
 }

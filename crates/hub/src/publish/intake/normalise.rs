@@ -88,7 +88,9 @@ pub(in crate::publish) struct ScreenedEdition {
     pub(in crate::publish) withdrawn: BTreeSet<ObjectUuid>,
 }
 
-/// Gives an imported edition its UUIDs. Values that any hub erased are left out, because refusing the list would stop the feed for good.
+/// Turns an imported list into an edition (one issue) of its feed, and gives it its UUIDs. Values that any hub has
+/// erased, such as personal data, are left out: refusing the whole list would stop the feed for good. Also returns
+/// the withdrawn objects because of which values were left out.
 pub(in crate::publish) fn screen_and_identify_edition(
     service: &Publisher,
     document: &[u8],
@@ -102,6 +104,7 @@ pub(in crate::publish) fn screen_and_identify_edition(
     let withdrawn = RefCell::new(BTreeSet::new());
     let failure = Cell::new(None);
     let is_erased = |text: &str| {
+        // Was the value erased at this hub?
         if !erased_values.is_empty() && erased_values.is_in_content(text) {
             return true;
         }
@@ -118,6 +121,7 @@ pub(in crate::publish) fn screen_and_identify_edition(
         true
     };
 
+    // Build the edition. If a lookup failed inside the callback, the result is unreliable, so fail now.
     let edition = ListDocument::parse(document).and_then(|list| list.into_edition(&secret, owner, is_erased));
     if let Some(error) = failure.take() {
         return Err(error.into());
@@ -155,7 +159,9 @@ fn normalise_and_amend(
     Ok((format.amend(normalised.document, &edits)?, amendments))
 }
 
-/// Works out the label, distribution and version to write into one event, and records the change in `amendments`.
+/// Applies the publisher's options to one event of a file, such as a TLP label or MISP distribution given on the
+/// command line. Returns the label, distribution and version to write into the event, and records in `amendments`
+/// what was overridden.
 fn amend_event(
     service: &Publisher,
     event: &IntakeSummary,
@@ -172,7 +178,8 @@ fn amend_event(
     let requested = Overrides { label, distribution: event.distribution.zip(level), ..Overrides::default() };
     let is_overridden = requested != Overrides::default();
 
-    // Versions are immutable, so other overrides may need a later one than the event states.
+    // The event's timestamp is its version. A published version cannot change, so different overrides may need a
+    // later one. Without a timestamp, the hub assigns the version.
     let stated = event.timestamp.map(ObjectVersion);
     let content_digest = event.digest.unwrap_or_default();
     let version = match stated {
@@ -244,8 +251,9 @@ fn choose_version_for_overrides(
     })
 }
 
-/// Versions an event without a timestamp by the time its content was first seen. The result is stored, so that resubmitting the
-/// file is idempotent and a saved plan still matches it.
+/// Chooses a version number for an event without a timestamp: the time at which its content was first seen. The
+/// choice is stored, so that submitting the same file again, for example after a dry run with a saved plan, gives
+/// the same version.
 fn assign_version_by_content(
     service: &Publisher,
     uuid: &ObjectUuid,
@@ -254,11 +262,12 @@ fn assign_version_by_content(
     overrides: &Overrides,
     options: IntakeOptions,
 ) -> Result<ObjectVersion, PublishError> {
+    // Fingerprint the content together with the publisher's overrides: changing either makes a new version.
     let digest = domain::NATIVE.digest(&[&secret[..], &content_digest[..], &codec::encode(overrides)[..]]);
     let last_assigned = load_assigned_version(service, uuid)?;
     let (newest_stored, is_outdated) = newest_version_and_renumber_flag(service, uuid, options)?;
 
-    // The same content keeps its version, if that is not stored yet or is still good.
+    // The same content keeps its number, if that is not published yet, or is the newest and not outdated.
     if let Some((version, assigned_digest)) = &last_assigned {
         let is_current = Some(*version) > newest_stored || (Some(*version) == newest_stored && !is_outdated);
         // A withdrawn version is never released again, so content that an operator has since allowed needs a new version.
@@ -271,6 +280,8 @@ fn assign_version_by_content(
     // Otherwise take the current time, but stay above every earlier version.
     let last = newest_stored.max(last_assigned.map(|(version, _)| version));
     let version = last.map_or(0, |last| last.saturating_add(VERSION_STEP)).max(service.log.now().0);
+
+    // Remember the choice: the version as 8 bytes, followed by the fingerprint.
     service.store.cursors.set_cursor(&assigned_version_key(uuid), &[&version.to_be_bytes()[..], &digest].concat())?;
     Ok(ObjectVersion(version))
 }

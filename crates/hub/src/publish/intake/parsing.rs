@@ -9,9 +9,9 @@ use crate::parallel;
 use crate::publish::{PublishError, Publisher};
 use crate::review::RememberedAnswers;
 
-/// Parses a document and marks its objects by their labels, source defaults, restriction hints in text, and the detectors.
-///
-/// Detectors split units, so unit numbers always refer to the result of this function.
+/// Parses a document (`native`) into objects, and gives each of their parts (units) a marking: the rules for who
+/// may see it. Markings come from labels, source defaults, hints in text such as "do not share", and detectors of
+/// sensitive data. Detectors split units, so unit numbers always refer to the result of this function.
 pub(in crate::publish) fn parse_and_mark(
     service: &Publisher,
     engine: &Engine,

@@ -127,7 +127,9 @@ impl Remedies {
     }
 }
 
-/// Explains how an event's label, MISP distribution and addressing keep it from all hubs. `stated` is the TLP of its tags.
+/// Explains to a publisher why no hub would get their event, and suggests a command that would share it. For
+/// example, a TLP:AMBER event needs `--to HUB`. It looks at the label, the MISP distribution and the recipients in
+/// turn. `stated` is the TLP in the event's own tags.
 fn explain_handling(
     planned: &PlannedPublish,
     event: &IntakeSummary,
@@ -144,7 +146,7 @@ fn explain_handling(
     let mut remedies = Remedies::default();
     let label = remedies.suggest_label(event, needs_label, marking.tlp).or(stated);
 
-    // Would a wider distribution?
+    // Would a wider MISP distribution help? No option overrides a sharing group, so for that just give the reason.
     let blocking_distribution = find_blocking_distribution(event, stated, is_addressed);
     if let Some(level) = blocking_distribution {
         remedies.add_remedy(&describe_misp_distribution(level), "--distribution connected");
@@ -170,6 +172,8 @@ fn explain_handling(
     ReleaseObstacle {
         reason: remedies.reasons.join(", and "),
         command: Some(remedies.format_command(event)),
+
+        // For TLP:RED, the distribution is not reported as something that the operator can override.
         distribution: if is_red { None } else { blocking_distribution },
         stated,
     }

@@ -162,7 +162,8 @@ impl<'a> Planner<'a> {
         Ok(Self { service, engine, roster: snapshot.roster.digest(), recipients, origin })
     }
 
-    /// Lets policy decide which hub gets which units of an object.
+    /// Lets policy decide which hub gets which parts of an object. The result, the plan, is returned together with
+    /// the object and passes through the later steps of publishing. Nothing is sent or stored here.
     pub(in crate::publish) fn plan_object(
         &self,
         mut parsed: ParsedObject,
@@ -172,7 +173,8 @@ impl<'a> Planner<'a> {
         let schema = service.catalog.formats.schema(&parsed.object.media_type);
         let plan = plan_release_in(schema, engine, &parsed.object, recipients, &parameters.addressing, origin)?;
 
-        // Carry over what intake changed in this object, for the response and the audit record.
+        // Carry over what the publisher's options changed, such as an added label, for the response and the audit
+        // record.
         let amended = parameters.amendments.get(&(plan.object, plan.version));
         parsed.warnings.extend(amended.and_then(|amended| amended.warning.clone()));
 

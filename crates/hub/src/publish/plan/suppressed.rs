@@ -30,24 +30,28 @@ pub(in crate::publish) fn flag_suppressed_plans(
 /// Says whether the content of a withdrawn version may be published again.
 pub(crate) type SuppressionExemption<'a> = &'a dyn Fn(&ObjectUuid, ObjectVersion) -> Result<bool, StoreError>;
 
-/// Records in each plan whether its object has erased or withdrawn content. An imported object may repeat the
-/// withdrawn versions that `is_exempt` accepts.
+/// Checks whether objects about to be published (`plans`) would bring back erased personal data or withdrawn
+/// content. A match is only recorded, in the plan's `suppressed` field; a later step refuses it. An object imported
+/// from a partner may repeat the withdrawn versions that `is_exempt` accepts.
 pub(in crate::publish) fn flag_suppressed_unless_exempt(
     service: &Publisher,
     plans: &mut [PlannedPublish],
     user: Option<u32>,
     is_exempt: SuppressionExemption<'_>,
 ) -> Result<(), PublishError> {
+    // Without anything erased or withdrawn, there is nothing to check.
     let Some(mut screening) = service.suppressions.start_screening()? else { return Ok(()) };
 
     for planned in plans {
         let object = &planned.parsed.object;
-        // Megabytes of pseudorandom bytes would have a short erased value by chance.
+        // Skip the hub's internal formats: megabytes of pseudorandom bytes would have a short erased value by
+        // chance.
         if service.catalog.formats.category(&object.media_type) == FormatCategory::Internal {
             continue;
         }
 
-        // These two questions read the store, so the screening asks them only when it needs to.
+        // The check may ask whether the version number comes from the source rather than this hub, and whether a
+        // withdrawn version may return. Both read the store, so they are closures that run only when needed.
         let has_versions = service.catalog.formats.get(&object.media_type).map_or(true, |format| format.has_versions());
         let has_stated_version =
             || Ok(has_versions && !numbering::is_numbered_here(service, &object.uuid, object.version)?);

@@ -113,9 +113,10 @@ fn duplicate_copy(service: &Publisher, source: &ObjectRecord, target: &ObjectRef
     service.store.receive(vec![leaf])
 }
 
-/// Stores a record without content for a version that the log names, but that has not come back after a restore.
+/// Stores a placeholder for a version that our log says we published, but whose content has not come back after a
+/// restore from backup. Other hubs may still have it, and with this record it can still be withdrawn.
 fn record_loss(service: &Publisher, release: &LoggedRelease) -> Result<(), StoreError> {
-    // Take its format from one of its views, or else from another version.
+    // Take its format from the logged metadata of what was sent, or else from another version.
     let format = match release.shares.first() {
         Some(share) => share.media_type.clone(),
         None => match own_versions(&service.catalog, &release.object.uuid)?.pop() {
@@ -125,6 +126,7 @@ fn record_loss(service: &Publisher, release: &LoggedRelease) -> Result<(), Store
         },
     };
 
+    // The record identifies the version, but has no title, parts or decryption key.
     service.store.put_lost_version(ObjectRecord {
         object: release.object,
         origin: service.me,

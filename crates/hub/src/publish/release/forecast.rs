@@ -38,12 +38,15 @@ struct SimulatedChange {
     description: AffectedObject,
 }
 
-/// For each document of a request, the stored ones that would be published again.
+/// Predicts the knock-on effects of publishing STIX documents, without storing anything. Stored documents that
+/// depend on their objects may inherit new restrictions, and would then be published again, affecting others in
+/// turn. Returns those documents, in one list for each of `plans`.
 pub(in crate::publish) fn simulate_propagation(
     service: &Publisher,
     native: &[u8],
     plans: &[PlannedPublish],
 ) -> Result<Vec<Vec<AffectedObject>>, ServiceError> {
+    // Split the request's bytes into one document for each plan.
     let documents = if plans.len() > 1 { graph::documents(native).map_err(PublishError::Parse)? } else { vec![native] };
     let mut affected = vec![Vec::new(); plans.len()];
 

@@ -30,8 +30,10 @@ pub(crate) struct NextVersion {
 }
 
 impl NextVersion {
-    /// Recomputes a document's markings and plans its next version; `None` if it is withdrawn, imported or not this hub's STIX.
-    /// `cause` is the document that triggered this. If it is given, existing restrictions are kept.
+    /// Prepares, without publishing it, the next version of a stored STIX document: the same content with
+    /// recomputed handling rules (markings). If a change in another document (`cause`) triggered this, existing
+    /// restrictions are kept; otherwise it is marked from scratch. `None` if it is withdrawn, imported or not this
+    /// hub's STIX.
     pub(crate) fn plan(
         lookup: &mut StixLookup<'_>,
         uuid: &ObjectUuid,
@@ -43,6 +45,7 @@ impl NextVersion {
             return Ok(None);
         }
 
+        // Load both its graph of objects and references, and its full content.
         let (Some(stored), Some((_, Some(view)))) =
             (open_stored_document(service, &record)?, service.open_local_version(uuid)?)
         else {
@@ -63,6 +66,7 @@ impl NextVersion {
         let parameters = build_next_parameters(service, uuid, (current, version))?;
         let planned = mark_and_plan(lookup, &native, &parameters)?;
 
+        // Note whether it became stricter or wider, and whether a reviewer has decided to keep parts at this hub.
         let change = graph::compare(&stored.units, &planned.parsed.object.units);
         let is_kept = review::is_reviewed(&service.review, uuid, current)?;
         Ok(Some(Self { native, parameters, planned, change, is_kept, stored }))

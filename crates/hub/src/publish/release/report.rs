@@ -70,15 +70,19 @@ fn insert_case_number(service: &Publisher, planned: &PlannedPublish, command: &m
     }
 }
 
-/// Describes what a plan, made with the given policy engine, gives to each hub. The fields that depend on its
-/// execution stay empty.
+/// Turns a plan, policy's decision on which hub gets which parts (units) of an object, into the report that the
+/// publisher sees. `engine` is the policy with which it was made, and supplies the descriptions of rules.
 pub fn describe_plan_with_engine(engine: &Engine, planned: &PlannedPublish) -> PublishedObject {
     let plan = &planned.plan;
+
+    // The plan refers to units, and to each hub's view of the object, by number. These closures look them up.
     let label_unit = |index: u32| match plan.units.get(index as usize) {
         Some(unit) => build_unit_label(index, unit.kind, &unit.type_name, unit.marking.tlp),
         None => empty_unit_label(index),
     };
     let delivery_mode = |hub: &HubPlan| Some(plan.views.get(hub.view?)?.carriage);
+
+    // Say now if it will be refused for erased or withdrawn content, or because of one of its sources.
     let refusal = crate::publish::plan::suppressed::check_content_and_inputs(planned).err();
 
     PublishedObject {
@@ -86,16 +90,22 @@ pub fn describe_plan_with_engine(engine: &Engine, planned: &PlannedPublish) -> P
         version: plan.version.0,
         units: plan.units.len(),
         hubs: describe_hub_releases(&plan.hubs, &delivery_mode, &label_unit),
+
+        // These three are known only once the plan has been carried out.
         queued: Vec::new(),
         views: Vec::new(),
         release: None,
         refused: refusal.map(|error| error.to_string()),
+
+        // What needs a person: parts for review, and rules that demand a second approval.
         unclear: describe_unclear_units(planned),
         second_person: describe_second_person_rules(&plan.audit, engine),
         quality: planned.quality.clone(),
         warnings: collect_warnings(planned),
         overridden: planned.collect_interventions().map(|interventions| interventions.to_string()),
         not_released: describe_obstacle(planned),
+
+        // What becomes of earlier versions at other hubs.
         earlier: describe_earlier_versions(planned),
         superseded_at: list_countries_with_superseded_views(planned),
         affected: Vec::new(),
@@ -162,13 +172,15 @@ fn collect_warnings(planned: &PlannedPublish) -> Vec<String> {
     warnings
 }
 
-/// The response for a saved plan, with the current names of rules and hubs.
+/// Describes one object of a saved plan, the file in which a dry run has recorded which hub gets which parts
+/// (units). This lets a person check it before it is published. The decisions come from the file, while the names
+/// of rules and hubs are today's.
 pub fn describe_saved_plan(service: &Publisher, object: &PlannedObject) -> PublishedObject {
     let engine = service.policy.current_engine();
     let snapshot = service.membership.snapshot();
     let table = &object.table;
 
-    // A saved plan has no content, so each unit is labelled from its name and its marking class.
+    // A saved plan has no content, so each unit is described only by its type and its TLP label.
     let tlps = list_unit_tlps(table);
     let names: Vec<_> = object.unit_names().collect();
     let label_unit = |index: u32| match (names.get(index as usize), tlps.get(index as usize)) {

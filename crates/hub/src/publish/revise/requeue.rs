@@ -15,14 +15,17 @@ use crate::publish::release::dispatch::{self, PublishMode, ReleaseRequest};
 use crate::publish::{PublishError, Publisher, parse_and_plan};
 use crate::review::LocalReviewCase;
 
-/// Puts a document on hold with the options of the publish that it replaces.
+/// Queues a redacted `document` in place of a held publish, one that is still waiting to go out. It gets the
+/// recipients, options and due time of the original, which are recovered from `held` and from `plan`, the saved
+/// decision on who gets what. This does not remove the original.
 pub(crate) fn replace_held_document(
     service: &Publisher,
     held: &HeldPublish,
     plan: &PlanFile,
     document: Vec<u8>,
 ) -> Result<(), ServiceError> {
-    // Recover the original request's addressing and earliest destroy-by time from its saved plan.
+    // Each object's decision table records the request. Take the recipients from the first, and the earliest expiry
+    // time of all.
     let tables = || plan.objects.iter().map(|object| &object.table);
     let parameters =
         tables().next().map(|table| PublishParameters::from_release_audit(table, None)).unwrap_or_default();
@@ -34,6 +37,7 @@ pub(crate) fn replace_held_document(
     let options = IntakeOptions::from_plan(plan);
     let (native, amendments) = normalise::prepare_document(service, format, document, options, held.publisher)?;
 
+    // Carry over what it was derived from, and whether other hubs may query its values.
     let derived_from = DerivationInputs::from_plan(plan).map(Box::new);
     let matchable = options.matchable;
     let parameters = PublishParameters { media_type, destroy_by, derived_from, matchable, amendments, ..parameters };

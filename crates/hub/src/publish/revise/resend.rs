@@ -194,12 +194,15 @@ pub(crate) fn send_notices(service: &Publisher, objects: &BTreeSet<ObjectUuid>) 
     Ok(())
 }
 
-/// Plans a "superseded" notice for each group of hubs that still serves an earlier version, or records that it gets
-/// none.
+/// Prepares "superseded" notices for hubs that have missed an object's newest version and still serve an older one
+/// (the holders). A notice is an empty version that displaces the outdated copy, so it needs a version number of
+/// its own. Hubs for which none can be made are recorded as not notified.
 fn plan_notices(service: &Publisher, behind: &HubsBehind) -> Result<SupersessionPlan, PublishError> {
     let newest = behind.newest.object;
     let format = service.find_format(Some(&behind.newest.format));
 
+    // Some hubs were left out of the newest version, and only an operator may send it to them now. Warn if one of
+    // them could receive it.
     let left_out = behind.find_skipped_holders(&service.policy.current_engine());
     if left_out.iter().any(|hub| service.membership.snapshot().may_receive(hub)) {
         tracing::warn!(object = %newest.uuid.hyphenated(), "a missed version is not sent unattended; publish it again");
@@ -207,7 +210,8 @@ fn plan_notices(service: &Publisher, behind: &HubsBehind) -> Result<Supersession
 
     let mut plan = SupersessionPlan::default();
     for holders in behind.holders.iter().filter(|holders| holders.is_served) {
-        // A notice must not take the number of a version that these hubs may have, or that an operator may still send them.
+        // If no lower number is free, the notice takes the newest version's. Then send none to hubs that may have
+        // that version (its records are lost), or that an operator may still send it to.
         let needs_number = behind.tables.is_empty() || !holders.hubs.is_disjoint(&left_out);
         if needs_number && notice_version(holders.version, newest.version) == newest.version {
             plan.add_unnotified_holders(holders);

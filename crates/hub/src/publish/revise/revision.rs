@@ -91,7 +91,9 @@ struct MinimumMarkings {
     markings: HashMap<u64, Marking>,
 }
 
-/// Applies `edit` to each unit of the current version. Fails if the result would be marked more weakly where nothing changed.
+/// Builds, without publishing it, the next version of one of our objects with some parts (units) changed or
+/// removed, for example to erase personal data. `edit` says what happens to each unit. Fails if an unchanged part
+/// would end up less restricted, as removing a TLP tag could cause.
 pub(crate) fn prepare_revision(
     service: &Publisher,
     uuid: &ObjectUuid,
@@ -101,15 +103,18 @@ pub(crate) fn prepare_revision(
     let format = service.find_format(Some(&object.media_type));
     let version = object.version;
 
+    // Apply the edits, and advance the modification times that have to change with them.
     let is_numbered_here = numbering::is_numbered_here(service, uuid, version)?;
     let next = VersionAdvance { now: service.log.now(), is_numbered_here };
     let edited = apply_edits(format.schema(), &mut object, edit, Some(next))?;
 
-    // The rebuilt document takes its version from the object, so advance that first.
+    // Advance the version, then write the object back in its own format. `floors` are the restrictions that its
+    // fields must keep.
     object.version = ObjectVersion(version.0.saturating_add(VERSION_STEP));
     let (document, floors) = rebuild_document(format, object, &edited)?;
 
-    // Try STIX without inherited markings first. If that fails (say, their report was removed), keep them explicit.
+    // For STIX, first try leaving inherited restrictions to be inherited again. If that fails (say, the report that
+    // they came from was removed), keep them written out.
     if let Some(inheriting) = related::strip_inherited_markings(service, uuid, &document)?
         && let Ok(revised) =
             normalise_and_validate_revision(service, uuid, version, inheriting, parameters.clone(), &floors)
@@ -119,8 +124,9 @@ pub(crate) fn prepare_revision(
     normalise_and_validate_revision(service, uuid, version, document, parameters, &floors)
 }
 
-/// Runs the revision of an object's `version` through intake, and plans it. Fails if it is not newer, is marked
-/// more weakly than `floors`, or needs a second person.
+/// Normalises an automatically edited `document`, and rehearses publishing it as the successor of `version`.
+/// Returns it ready to publish. Fails if it does not come out as a newer version, if a field is less restricted
+/// than its minimum in `floors`, or if policy demands a second person's approval.
 fn normalise_and_validate_revision(
     service: &Publisher,
     uuid: &ObjectUuid,

@@ -61,19 +61,20 @@ pub(crate) fn record_outdated_holders(
     Ok(())
 }
 
-/// Decides what a plan does to earlier versions: whether this hub must store it although it goes to nobody, and
-/// which hubs need a "superseded" notice. Fails if it would change the marking of a stored version.
+/// Works out how a version about to be published displaces the earlier ones. A hub that has an old version but may
+/// not get this one needs a "superseded" notice, an empty version that ends the old one. And this hub may have to
+/// store the version even if it goes to nobody. Fails if it would change the marking of a stored version.
 pub(in crate::publish) fn plan_supersession(
     service: &Publisher,
     planned: &PlannedPublish,
     parameters: &PublishParameters,
 ) -> Result<SupersessionPlan, PublishError> {
-    // A release of history only repeats a version for new members.
+    // Sending an old version to hubs that joined later displaces nothing.
     if planned.history.is_some() {
         return Ok(SupersessionPlan::default());
     }
     if let Some(foreign) = &planned.foreign {
-        // A "superseded" notice is a new version, which only the origin can create.
+        // An import from a partner gets no notices: a notice is a new version, which only the origin can create.
         let keep = planned.plan.releases_nothing() && !foreign.is_stored;
         return Ok(SupersessionPlan { stores_version: keep, ..SupersessionPlan::default() });
     }
@@ -85,7 +86,8 @@ pub(in crate::publish) fn plan_supersession(
         ..SupersessionPlan::default()
     };
 
-    // A first version has nothing to supersede, and a repeated one must not change.
+    // A first version has nothing to displace. A repeated one can neither get a stricter label nor be newly opened
+    // to other hubs' queries (private matching).
     let Some(newest) = records.last() else { return Ok(supersession) };
     if newest.object.version == planned.plan.version {
         refuse_stricter_label(service, planned, &records)?;
@@ -119,9 +121,9 @@ fn refuse_new_matchability(stored: &ObjectRecord, parameters: &PublishParameters
     Ok(())
 }
 
-/// Adds a "superseded" notice for each group of hubs that serves an earlier version, and gets nothing of the planned one.
-///
-/// `records` are the object's local copies, oldest first.
+/// Makes sure that hubs which get nothing of a new version, say because it is now TLP:RED, stop serving the old
+/// one. For each group of them, adds a "superseded" notice to `supersession`: an empty version that displaces
+/// theirs. `records` are our copies of the object, oldest first.
 fn add_notices(
     service: &Publisher,
     planned: &PlannedPublish,
@@ -131,6 +133,8 @@ fn add_notices(
 ) -> Result<(), PublishError> {
     let uuid = planned.plan.object;
     let version = planned.plan.version;
+
+    // Split the hubs into those that get something of this version, and those that may need a notice.
     let (recipients, mut candidates) = partition_hubs(planned);
 
     // If this version was published before, its new recipients may have got a notice then.
@@ -138,10 +142,13 @@ fn add_notices(
         candidates.extend(&recipients);
     }
 
+    // Group them by the newest version that they hold. Only an older one that is still served matters.
     for mut holders in group_by_newest_version(service, records, candidates)? {
         if holders.version == version || !holders.is_served {
             continue;
         }
+
+        // Fail if a recipient already got a notice under this version number: it cannot get content under it too.
         refuse_taken_version(service, planned, &holders, &recipients)?;
 
         // Those that get the new version need no notice.
@@ -224,8 +231,9 @@ impl SupersessionPlan {
         });
     }
 
-    /// Adds a notice, which tells `hubs` that the version they hold is superseded. Records which of them it
-    /// reaches, and queues it unless it was sent before or may not be sent.
+    /// Takes a prepared notice, which tells `hubs` to stop serving an outdated version whose successor they do not
+    /// get, and queues it unless it was sent before or may not be sent. Either way, records which hubs are notified
+    /// and which are not. `tlp` is the label of the version that they hold.
     fn add_planned_notice(
         &mut self,
         service: &Publisher,
@@ -236,8 +244,11 @@ impl SupersessionPlan {
         let plan = &notice.planned.plan;
         let is_sent = was_sent_to_all(service, &notice)?;
 
-        // Notices are sent unattended, so they cannot be approved. An emergency stop blocks them like any release.
+        // Notices go out automatically, so none can be sent that needs a second person's approval. An emergency
+        // stop blocks them too.
         let may_send = !plan.audit.needs_second_person() && service.log.check_may_log_release().is_ok();
+
+        // A hub is reached if the notice goes out, now or earlier, and policy lets that hub have it.
         let is_reached = |hub: &HubId| (is_sent || may_send) && plan.views.iter().any(|view| view.hubs.contains(hub));
         let (reached, missed): (Vec<HubId>, Vec<HubId>) = hubs.into_iter().partition(is_reached);
 

@@ -14,7 +14,9 @@ use crate::publish::derived::{RaisedParts, container_class, dependents, find_mis
 use crate::publish::response::{AffectedObject, RepublishEffect};
 use crate::publish::{PlannedPublish, Publisher};
 
-/// Describes how a planned version affects earlier versions of its object, and objects derived from them.
+/// Tells the publisher what a new version would take back: from which countries earlier versions are withdrawn
+/// because it is stricter, and which derived objects, such as reports based on it, are withdrawn too. Nothing is
+/// changed here. `effect` is the kind of change, and is passed on in the result.
 pub(in crate::publish) fn describe_effects(
     service: &Publisher,
     planned: &PlannedPublish,
@@ -24,13 +26,15 @@ pub(in crate::publish) fn describe_effects(
     let stored = own_versions(&service.catalog, &object.uuid)?;
     let is_new = stored.last().is_some_and(|newest| newest.object.version < object.version);
 
-    // Only a new version withdraws anything: from the hubs that it excludes, and the objects derived from earlier
-    // versions.
+    // A first or repeated version takes nothing back, so it is compared with nothing.
     let earlier = if is_new {
         narrowing::find_earlier_versions(&service.catalog, &object.uuid, object.version)?
     } else {
         Vec::new()
     };
+
+    // Find the hubs that have a part which they may no longer have. If there are any, the earlier versions count as
+    // withdrawn for the derived objects.
     let hubs = narrowing::find_excluded_hubs(&service.catalog, &earlier, &planned.plan.audit, || {
         Ok(Some(object.units.clone()))
     })?;
@@ -49,7 +53,9 @@ pub(in crate::publish) fn describe_effects(
     })
 }
 
-/// The live derived objects to withdraw because an input's earlier versions are withdrawn, or the input is now stricter.
+/// Finds the live objects made from `input`, such as reports that quote it, that must be withdrawn once its new
+/// version is published. That is all of them if its earlier versions are withdrawn (`is_withdrawn`), and otherwise
+/// those that would now be marked too openly. Objects derived from these are included.
 fn find_derived_to_withdraw(
     service: &Publisher,
     input: &PlannedPublish,
@@ -61,6 +67,8 @@ fn find_derived_to_withdraw(
     let input_class = MarkingClass::from(&draft.marking);
 
     let mut raised_by_source = BTreeMap::new();
+
+    // The closure says whether one derived object has to go.
     dependents::find_transitive_dependents(service, &draft.uuid, |dependent| {
         // An object whose publisher named this input must stay at least as strict as the input as a whole.
         let dependent_class = container_class(catalog, &dependent.record)?;
@@ -70,7 +78,8 @@ fn find_derived_to_withdraw(
             return Ok(true);
         }
 
-        // It may also quote a part whose marking is raised. Compare each version of the input only once.
+        // It may also quote a single part that has become stricter (raised). Those parts are worked out once for
+        // each version of the input.
         let raised = match raised_by_source.entry(dependent.source) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => new.insert(RaisedParts::from_draft(catalog, &dependent.source, draft, now)?),

@@ -32,8 +32,9 @@ pub(crate) fn find_earlier_versions(
     Ok(earlier)
 }
 
-/// The hubs that received a unit of the last version in `earlier` whose marking has changed and now excludes them. `load_units` loads
-/// the new version's units in plan order.
+/// Finds the hubs that were sent a part (unit) of an object which its new version marks so that they may not have
+/// it, as when an address goes from TLP:GREEN to TLP:RED. It compares the decision tables, which say who gets what,
+/// of the last version in `earlier` and of the new one. `load_units` loads the new units in the table's order.
 pub(crate) fn find_excluded_hubs(
     catalog: &Catalog,
     earlier: &[ObjectRecord],
@@ -46,15 +47,18 @@ pub(crate) fn find_excluded_hubs(
 
     for old in earlier.iter().filter(|record| Some(record.object.version) == previous) {
         match load_recipients(catalog, old)? {
+            // The normal case: we know exactly what each hub was sent.
             Recipients::Recorded(tables) => {
                 for old_table in tables {
                     excluded.extend(find_excluded_recipients(catalog, old, &old_table, new_table, &load_units)?);
                 }
             }
 
-            // A restore has lost the decision table. If anything is stricter, assume that it affects every known
-            // recipient, or every hub if none is known.
+            // A restore has lost the old table. If nothing is stricter, decide on its known recipients below.
             Recipients::Unknown(known) if !restricts_any_unit(catalog, old, &load_units)? => unrecorded.extend(known),
+
+            // Something is stricter, so assume the worst: it affects every known recipient, or all hubs if none is
+            // known.
             Recipients::Unknown(known) if known.is_empty() => {
                 excluded.extend(new_table.recipients.iter().map(|recipient| recipient.hub))
             }

@@ -121,12 +121,18 @@ impl Journal {
         });
     }
 
-    /// Writes back the journal entries that are newer than the database: these are the changes that a restore has undone.
+    /// Puts back the changes that restoring an old backup has undone, such as a withdrawal. The journal is a second
+    /// copy of such items, kept outside the database. Each change has a revision number, and an entry is written
+    /// back if its number is above the database's. Returns which entries are up to date, and whether anything
+    /// changed.
     fn replay(&self, store: &Store) -> Result<ReplayOutcome, JournalError> {
         let revisions = load_revisions(store)?;
 
-        // After a downgrade, a release without the journal has worked on the database, and the entries from before are outdated.
+        // A database without any revisions was last used by older software without the journal. Entries from before
+        // its newest log entry are then outdated.
         let unjournaled_until = if revisions.is_empty() { newest_leaf_revision(store).unwrap_or(0) } else { 0 };
+
+        // Track the highest revision on either side, so that new changes are numbered above it.
         let mut highest = self.revision.lock();
         *highest = revisions.values().copied().max().unwrap_or(0);
 
@@ -141,7 +147,7 @@ impl Journal {
             current.extend(self.replay_entry(store, entry, stored_revision, &mut rows)?);
         }
 
-        // Each item that is written back has at least the row with its revision.
+        // Even a restored file adds a row, for its revision, so no rows means no change.
         let is_changed = !rows.is_empty();
         if is_changed {
             store.cursors.change_cursors(rows)?;

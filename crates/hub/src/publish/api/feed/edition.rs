@@ -42,8 +42,9 @@ pub enum FeedPublisher {
 }
 
 impl Publisher {
-    /// Publishes a list as the next edition of its feed. `prefix` is the saved plan or the trial policies that the
-    /// query announces.
+    /// Publishes a list, such as today's malicious addresses, as the next edition of its feed, replacing the last
+    /// one. The response says what has changed. `prefix` is empty unless the query announces a saved plan from a
+    /// dry run, or policies to try out.
     pub(in crate::publish) async fn publish_edition(
         self: &Arc<Self>,
         sender: FeedPublisher,
@@ -64,6 +65,8 @@ impl Publisher {
             self.run_blocking_with_service(move |service| load_editions(service, &document, owner)).await?;
         let change = last.count_changes(&edition);
         let mut warnings = check_edition(&edition, &last, change.dropped, &query)?;
+
+        // Warn of rows that were left out because they repeat withdrawn content.
         if !withdrawn.is_empty() {
             warnings.extend(
                 self.run_blocking_with_service(move |service| warn_of_withdrawn_rows(service, sender, &withdrawn))
@@ -71,11 +74,13 @@ impl Publisher {
             );
         }
 
+        // Claim the feed for the sending organisation, and start a new version if the options have become stricter.
         let document = std::mem::take(&mut edition.document);
         let is_dry_run = query.dry_run;
         self.claim_and_maybe_renumber_feed(edition.uuid, owner, &query).await?;
 
-        // Only a plain release is checked for being a repeat.
+        // Dry runs and requests with a prefix take the general path. Only a plain release is checked for being a
+        // repeat.
         let has_prefix = query.plan_bytes.is_some() || query.policy_bytes.is_some();
         let (mut response, unchanged) = if is_dry_run || has_prefix {
             (self.publish(user, [prefix, document].concat(), query).await?, false)
@@ -117,8 +122,9 @@ impl Publisher {
         Ok(())
     }
 
-    /// Releases an edition, unless the same one is published or on hold already. Returns the response, and whether
-    /// it was such a repeat.
+    /// Publishes a feed's list (an edition), unless the same one is already published or waiting to be. Feeds are
+    /// polled, so such repeats are common. `last` is the stored edition. Returns the response, and `true` for a
+    /// repeat.
     async fn release_edition(
         self: &Arc<Self>,
         sender: FeedPublisher,
@@ -127,13 +133,15 @@ impl Publisher {
         last: Option<ObjectRecord>,
         query: &PublishQuery,
     ) -> Result<(PublishResponse, bool), ServiceError> {
-        // Normalise the document, which assigns its version.
+        // Normalise the document. This assigns its UUID and version, which become the key in `amendments`.
         let options = parse_intake_options(query.label.as_deref(), query.distribution.as_deref())?;
         let (native, mut parameters) =
             self.run_intake(document, options, user, self.resolve_parameters(query)?).await?;
         let numbered = parameters.amendments.keys().next().copied();
         let (uuid, version) = numbered.ok_or_else(|| ServiceError::internal("the edition has no version"))?;
 
+        // Reuse the last edition's expiry time while it is close enough. Every row carries it, so a new time would
+        // change them all.
         if let Some(inherited) = find_reusable_destroy_by(self, last.as_ref(), &parameters) {
             parameters.destroy_by = Some(parameters.destroy_by.unwrap_or(inherited).min(inherited));
         }
@@ -148,10 +156,12 @@ impl Publisher {
             return Ok((response, true));
         }
 
+        // Publish it now, or after the waiting time in which it can be cancelled (the hold).
         let mode = PublishMode::Order(parameters);
         let request = ReleaseRequest { native: native.into(), mode, publisher: user, hold_s, store_unreleased: false };
         let response = self.release_or_hold(request).await?;
 
+        // Once it is out, older editions that still wait must not follow it.
         if response.objects.iter().any(|object| object.release.is_some()) {
             self.cancel_outdated_held_editions(uuid, version).await?;
         }
@@ -246,7 +256,8 @@ fn check_edition(
     }
 
     let label = parse_intake_options(query.label.as_deref(), None)?.label;
-    // A plan is checked when it is saved.
+    // Unless confirmed, look for a reason to doubt it, such as losing more than `max_drop` per cent of its values.
+    // A saved plan counts as confirmed, because it passed this check when it was saved.
     let is_confirmed = query.confirm_edition || query.plan_bytes.is_some();
     if !is_confirmed && let Some(doubt) = last.find_reason_to_confirm(edition, dropped, label, max_drop) {
         let name = &edition.header.name;
@@ -262,7 +273,9 @@ fn check_edition(
     Ok(warnings)
 }
 
-/// The response for an edition that is released or on hold already, for the same recipients and under the same policy.
+/// Recognises a feed's list (an edition) that is submitted a second time, for the same recipients and under the
+/// same policy. Returns the response to give if it is already published, or on hold (waiting to be published).
+/// `None` means that it must be published.
 fn response_for_repeated_edition(
     service: &Publisher,
     sender: FeedPublisher,
@@ -275,13 +288,13 @@ fn response_for_repeated_edition(
     let object = PublishedObject { uuid: uuid.hyphenated(), version: version.0, ..PublishedObject::default() };
     let response = PublishResponse { objects: vec![object], plan: None, hold: None };
 
-    // The hub serves this version already.
+    // It is the `last` published edition. If an operator repeats it, its direct deliveries are also queued again.
     if let Some(record) = last.filter(|record| record.object.version == version) {
         let is_repeat = try_reuse_earlier_release(service, &engine, sender, &record, parameters)?;
         return Ok(is_repeat.then_some(response));
     }
 
-    // It may be on hold. That is no repeat if the request asks for a release at once.
+    // Otherwise look among the waiting publishes. They do not count if this request wants no wait (`hold_s` of 0).
     for (number, held) in queue::list(service)? {
         let is_waiting = held.refused.is_none() && held.objects == [(uuid, version)];
         if hold_s == Some(0) || !is_waiting {
@@ -322,14 +335,16 @@ fn try_reuse_earlier_release(
     Ok(!wants_delivery || redelivery::requeue_stored_views(service, record, &entitled)?)
 }
 
-/// The hubs that may still have all that these releases gave them. `None` if repeating the first would give a hub something new.
+/// Checks whether the earlier releases of a version still match what policy would decide today. `tables` record
+/// which hub was given which classes of equally marked parts. Returns the hubs that would get exactly what they
+/// have, or `None` if some hub would now get more, so that a new release is needed.
 fn find_entitled_hubs(service: &Publisher, engine: &Engine, tables: &[ReleaseAudit]) -> Option<BTreeSet<HubId>> {
     let first = tables.first()?;
     let snapshot = service.membership.snapshot();
 
     let mut entitled = BTreeSet::new();
     for hub in snapshot.roster.hubs().iter().filter(|hub| hub.id != service.me && snapshot.may_receive(&hub.id)) {
-        // Ask policy about the hub as it is now, under the addressing of the first release.
+        // Ask policy about the hub with its present sharing groups, but the recipients named in the first release.
         let principal = HubPrincipal {
             named: first.named.contains(&hub.id),
             groups: snapshot.groups_of(hub),

@@ -61,7 +61,9 @@ impl ChangedDocument<'_> {
     }
 }
 
-/// The live local documents whose markings or values a version may change, except those for which `is_done` returns true.
+/// Finds this hub's live STIX documents whose markings or values may have to follow a `changed` one. STIX objects
+/// restrict each other across documents: if one becomes TLP:RED, a document that refers to it may be affected.
+/// Documents for which `is_done` returns true are left out.
 pub(crate) fn find_affected_documents(
     service: &Publisher,
     changed: ChangedDocument<'_>,
@@ -69,7 +71,7 @@ pub(crate) fn find_affected_documents(
 ) -> Result<BTreeSet<ObjectUuid>, StoreError> {
     let mut lookup = StixLookup::new(service)?;
 
-    // Avoid opening a stored document if the catalog still has its graph from indexing it.
+    // Get the document's graph: its objects and their references. Open it only if none is left over from indexing.
     let indexed_graph = changed.take_indexed_graph(service)?;
     let opened = if indexed_graph.is_none() { changed.open(service)? } else { None };
     let graph = match (&indexed_graph, &opened) {
@@ -121,8 +123,9 @@ fn collect_sources<'g>(graph: &'g Graph, comparisons: &[EarlierCopyComparison]) 
     sources
 }
 
-/// Finds the stored STIX documents that may inherit a marking from the `changed` one: those that the index links to
-/// one of its changed objects (`sources`), and that its `owner` may influence.
+/// Asks the index for the stored STIX documents that may inherit a handling rule (marking) from the `changed` one.
+/// `sources` are its changed objects by link, the index key that finds documents which contain or refer to an id.
+/// Only documents that `owner` may influence are returned.
 fn find_candidates(
     lookup: &mut StixLookup<'_>,
     changed: ChangedDocument<'_>,
@@ -131,6 +134,8 @@ fn find_candidates(
     sources: &SourcesByLink<'_>,
 ) -> Result<LinkedDocuments, StoreError> {
     let service = lookup.service;
+
+    // The changed document is opened only if the test below needs it.
     let content = LazyCell::new(|| changed.open(service).ok().flatten());
 
     // Whether an object's marking applies only to this copy. Indicators never count: a later one may revoke an earlier one.
@@ -153,7 +158,8 @@ fn find_candidates(
         if may_influence(owner, holder.owner, link, nodes) {
             add_linked_document(&mut candidates, link, holder);
 
-            // A restriction must reach every document, so only mere references count towards the limit.
+            // An id may be named by very many documents, so the walk is limited. A restriction must reach them all,
+            // however, so only mere references count towards the limit.
             *count += usize::from(is_mere_reference(link, nodes));
         }
 
@@ -236,7 +242,9 @@ fn update_node_comparisons(
     }
 }
 
-/// Compares each node with earlier copies, so that one in every document (a producer's identity) does not trigger a scan of all.
+/// Tells, for each STIX object (node) in a document's `graph`, whether it is new, marked differently, or just a
+/// copy of a known one. The results are in node order. Without this, an object that is in every document, such as
+/// the producer's identity, would make each publish recheck them all.
 fn compare_with_earlier_copies(
     lookup: &mut StixLookup<'_>,
     changed: ChangedDocument<'_>,
@@ -254,7 +262,8 @@ fn compare_with_earlier_copies(
         }
     }
 
-    // An object that is unchanged since the previous version is not propagated, whatever its other copies say.
+    // Collect the index keys of the objects that still look changed. The others are settled, whatever their other
+    // copies say.
     let changed_nodes = graph.nodes().zip(&comparisons).filter(|(_, comparison)| comparison.must_propagate());
     let links = BTreeSet::from_iter(changed_nodes.flat_map(|(node, _)| Link::to_versions(node.uuid)));
 

@@ -70,7 +70,10 @@ struct ContextCollector<'a, 's, 'g> {
     definitions: BTreeSet<ObjectUuid>,
 }
 
-/// Collects the stored STIX objects that affect a document's markings. `cause` is the document that triggered a re-marking.
+/// Collects the stored STIX objects from which a document inherits handling rules (markings), such as a TLP:RED
+/// object that it refers to. `graph` has the document's own objects and references. If it is being marked again,
+/// `cause` is the document whose change triggered that. `is_reassessed` means that an operator wants it marked from
+/// scratch.
 pub(super) fn collect_context<'g>(
     lookup: &mut StixLookup<'_>,
     uuid: ObjectUuid,
@@ -80,6 +83,7 @@ pub(super) fn collect_context<'g>(
 ) -> Result<MarkingContext<'g>, StoreError> {
     let mut context = MarkingContext::new(graph);
     if is_reassessed {
+        // Ignore what other copies have merely inherited, or they would keep each other restricted forever.
         context.reassess();
     }
 
@@ -98,6 +102,7 @@ pub(super) fn collect_context<'g>(
     let mut collector =
         ContextCollector { lookup, uuid, graph, owner, since, cause, is_reassessed, context, definitions };
 
+    // Add the objects that it depends on, and then the STIX marking definitions in use.
     collector.add_dependencies()?;
     collector.add_definitions()?;
     Ok(collector.context)

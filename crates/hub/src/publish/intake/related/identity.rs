@@ -11,7 +11,9 @@ use cresset_protocol::ids::ObjectUuid;
 use super::lookup::open_stored_document;
 use crate::publish::{PublishError, Publisher};
 
-/// If a document reuses the UUID of an unrelated one, assigns it a new UUID derived from its objects' ids.
+/// Keeps unrelated STIX bundles from replacing each other when their producer gives them all the same id. A bundle
+/// that reuses the UUID of an unrelated one gets a new UUID, derived from its objects' ids, so that resending it
+/// gives the same result. Returns the bundles in `native`, rewritten if necessary.
 pub(in crate::publish) fn reassign_reused_uuids(
     service: &Publisher,
     native: Vec<u8>,
@@ -28,7 +30,7 @@ pub(in crate::publish) fn reassign_reused_uuids(
             Entry::Vacant(place) => place.insert(load_stored_ids(service, &uuid)?.unwrap_or_else(|| content.clone())),
         };
 
-        // A bundle with unrelated content gets its own.
+        // Judging by the ids in it, is this a version of that bundle? If not, it gets a UUID of its own.
         if is_version_of(&content, first_content) {
             uuids.push(uuid);
         } else {

@@ -148,7 +148,9 @@ impl<'s> StixLookup<'s> {
         Ok(holder)
     }
 
-    /// Visits the documents, other than `except`, that may have each link. An unknown id costs one index seek.
+    /// Calls `visit` for each STIX document, other than `except`, that may have one of `links`. A link is an index
+    /// key for containing or referring to a STIX id. Documents of the current request come before stored ones, and
+    /// `visit` can end the walk of a link early. An unknown id costs one index seek.
     pub(crate) fn visit_linked_documents(
         &mut self,
         links: &BTreeSet<Link>,
@@ -171,7 +173,10 @@ impl<'s> StixLookup<'s> {
             let visit_link = |holder: &Rc<StixDocumentHandle>| visit(link, holder);
 
             match stored.remove(&link) {
+                // No stored document has this link.
                 None => self.visit_each(unstored, except, visit_link)?,
+
+                // Few have it, and the index has listed them.
                 Some(Some(few)) => self.visit_each(unstored.chain(few.into_iter().map(Ok)), except, visit_link)?,
                 // There are too many to list, so scan them only as far as the visitor wants.
                 Some(None) => {
@@ -234,7 +239,9 @@ impl<'s> StixLookup<'s> {
         Ok(has_live)
     }
 
-    /// Like [`Self::visit_linked_documents`], per variant of a link that has several. `visit` also receives the variant's number.
+    /// Like [`Self::visit_linked_documents`], but walks the documents with a STIX id (`link`) separately for each
+    /// variant, that is, each way in which it is marked. A visitor that stops early thus still meets the one
+    /// TLP:RED copy among thousands of TLP:GREEN ones. `visit` also receives the variant's number.
     pub(crate) fn visit_documents_by_variant(
         &mut self,
         link: Link,
@@ -253,6 +260,7 @@ impl<'s> StixLookup<'s> {
             return Ok(());
         }
 
+        // Each stored variant has an index term that finds its documents.
         for (variant, term) in stored.iter().enumerate() {
             let documents =
                 service.catalog.scan_stix_with_term(*term)?.map(|record| record.map(|record| record.object.uuid));

@@ -84,13 +84,15 @@ pub(in crate::publish) fn parse_and_mark_stix(
     parse_and_mark_with_lookup(&mut lookup, engine, native)
 }
 
-/// Parses the STIX documents in `native`, and marks each in the context of the others and of those that `lookup`
-/// finds.
+/// Parses the STIX documents in `native`, and works out the handling rules (markings) of each. STIX objects inherit
+/// restrictions across documents, so each is marked in the light of the others and of the stored ones that `lookup`
+/// finds. If there are several, they are added to `lookup`.
 pub(in crate::publish) fn parse_and_mark_with_lookup(
     lookup: &mut StixLookup<'_>,
     engine: &Engine,
     native: &[u8],
 ) -> Result<Vec<ParsedObject>, PublishError> {
+    // Get each document both parsed and as raw bytes, in the same order.
     let objects = StixFormat.parse_all(native).map_err(PublishError::Parse)?;
     let has_several = objects.len() > 1;
     let documents = if has_several { graph::documents(native).map_err(PublishError::Parse)? } else { vec![native] };
@@ -119,7 +121,9 @@ fn add_to_lookup(lookup: &mut StixLookup<'_>, document: &[u8], object: &CtiObjec
     Ok(lookup.add_unstored(object.uuid, Arc::new(OpenedStixDocument { graph, units: object.units.clone() }))?)
 }
 
-/// Marks one STIX document by the objects that it depends on, its labels, the reviewers' answers and the detectors.
+/// Works out the handling rules (markings) for each part of one STIX document, given as raw bytes and `parsed`.
+/// They come from the objects in other documents that it depends on, its own labels, reviewers' earlier answers,
+/// and the detectors of sensitive data.
 fn mark_document(
     lookup: &mut StixLookup<'_>,
     engine: &Engine,
@@ -127,9 +131,12 @@ fn mark_document(
     parsed: ParsedObject,
 ) -> Result<Option<ParsedObject>, PublishError> {
     let service = lookup.service;
+
+    // Note, before anything is inherited, whether it allows other hubs to query its values (private matching).
     let is_matchable = matchable::is_marked(&parsed.object);
 
-    // If the hub itself marks a stored document again, `cause` is the document that triggered that.
+    // Inherit from related documents. If the hub itself is marking a stored document again, `cause` is the document
+    // whose change triggered that.
     let cause = graph::restated_for(document);
     let graph = Graph::of(&parsed.object.units).with_label_of(document);
     let context = gather::collect_context(lookup, parsed.object.uuid, &graph, cause, graph::is_reassessed(document))?;
@@ -142,6 +149,8 @@ fn mark_document(
     };
     marking::apply_labels(engine, &StixFormat, &answers, &mut marked)?;
     context.examine(&mut marked, |object| marking::apply_detectors(service, &StixFormat, &answers, object))?;
+
+    // Pass each restriction on to the parts that depend on the restricted one.
     context.restrict_dependents(document, &mut marked).map_err(PublishError::Parse)?;
 
     // A version that may only add restrictions keeps those of the stored one.

@@ -18,7 +18,9 @@ use crate::publish::intake::numbering::is_numbered_here;
 use crate::publish::{PublishError, Publisher};
 use crate::review;
 
-/// Gives each normalised document that is stored already the version under which it can be published again.
+/// Adjusts the version numbers of STIX documents that are submitted again. The same file can get different handling
+/// rules than last time, for example after an upgrade, but a published version cannot change. Returns the documents
+/// in `native`, with new numbers where they need them.
 pub(in crate::publish) fn renumber_resent(
     service: &Publisher,
     native: Vec<u8>,
@@ -36,12 +38,16 @@ pub(in crate::publish) fn renumber_resent(
         };
         *document = Cow::Owned(renumbered);
         has_changed = true;
+
+        // The publisher's overrides are keyed by version, so move them to the new number.
         move_amendment(amendments, uuid, version, new_version);
     }
 
     if !has_changed {
         return Ok(native);
     }
+
+    // Put the documents back together, one per line.
     Ok(documents.join(&b'\n'))
 }
 
@@ -56,8 +62,9 @@ fn move_amendment(amendments: &mut EventAmendments, uuid: ObjectUuid, stated: Ob
     amendments.insert((uuid, new), amendment);
 }
 
-/// Finds the version under which a resubmitted STIX document can be published, and returns it with the rewritten
-/// document. `None` if it stays as it is.
+/// Finds the version under which a resubmitted STIX document can be published. The handling rules (markings) of a
+/// published version cannot change, so the same file may need a new number if it would be marked differently today.
+/// Returns that with the rewritten document, or `None` if it stays as it is.
 fn renumber_document(
     service: &Publisher,
     document: &[u8],
@@ -74,14 +81,17 @@ fn renumber_document(
     let Some(stored) = open_stored_document(service, &record)? else { return Ok(None) };
     let engine = service.policy.current_engine();
 
-    // If it is marked like the stored version, it is a repeat of that.
+    // Mark it afresh under the stored number (`false`: without keeping the stored restrictions). If the markings
+    // come out the same, it is a repeat of that version.
     let plain = graph::renumbered(document, newest, false).map_err(PublishError::Parse)?;
     let units = parse_marked_units(service, &engine, &plain, is_matchable)?;
     if graph::are_marked_alike(&stored.units, &units) {
         return Ok(if version == newest { None } else { Some((newest, plain)) });
     }
 
-    // Bundles are versioned by content, and earlier releases applied the publisher's label to different objects.
+    // The markings differ. It is still the same file if it has the same objects, or if the hub, which numbers
+    // bundles by content, gave it this very version. Older software applied the publisher's label to different
+    // objects.
     let is_same_file = Graph::of(&units).has_objects_of(&stored.graph)
         || (version == newest && is_numbered_here(service, &uuid, version)?);
     // Resubmitting a file must not release content that a reviewer decided to keep at this hub.

@@ -86,13 +86,15 @@ impl<'a> ImportFilter<'a> {
         Ok(Self { service, source, roster: source.chain.effective(), engine, own_country })
     }
 
-    /// Verifies an object from a partner, and returns the part of it that this hub accepts.
+    /// Verifies an object from a partner consortium, and returns the part of it that this hub accepts. Its handling
+    /// rules (markings) are covered by the origin's proof and cannot be tightened here, so parts that would need
+    /// stricter ones are removed instead.
     pub(super) fn filter_object(&self, transferred: TransferredObject) -> Result<ForeignView, ImportRejection> {
         let service = self.service;
         let proof = transferred.origin_proof();
         let TransferredObject { share, view, origin, barred, .. } = transferred;
 
-        // Checking the object's overall marking is enough, because no part of it can be marked more strictly.
+        // May such an object come from this partner at all? Its overall marking tells, because no part is stricter.
         if let Some(denial) = barred.or_else(|| self.source.partner.denial_reason(&share.marking, service.log.now())) {
             return Err(denial_error(denial));
         }
@@ -102,11 +104,14 @@ impl<'a> ImportFilter<'a> {
         let whole =
             ForeignView::read(service, &proof.attach(share).map_err(unusable_error)?, view).map_err(unusable_error)?;
         let object = whole.to_object(service).map_err(unusable_error)?;
+
+        // A bridge, our link to another consortium's hub, carries only ordinary threat intelligence.
         if self.is_bridge() && object.kind != ObjectKind::Intelligence {
             return Err(forbidden_error("telemetry and notifications of victims never cross a bridge"));
         }
 
-        // The origin has committed to its markings, so whatever policy or the detectors object to must be removed.
+        // Remove what our policy rejects or our detectors find too sensitive. The rest must still be a valid
+        // document.
         let admitted = self.decide_admission(format, &object, &origin)?;
         let detected = self.detect_stricter_fields(format, &object)?;
         let accepted = self.remove_rejected_parts(whole, &object, &admitted, &detected)?;
@@ -131,20 +136,23 @@ impl<'a> ImportFilter<'a> {
         }
     }
 
-    /// Whether policy admits each unit. Fails if it rejects the top-level unit.
+    /// Asks our policy which parts (units) of a partner consortium's object may be imported. Returns one flag for
+    /// each unit, in order. Fails if policy rejects the container, the top-level unit without which there is no
+    /// object.
     fn decide_admission(
         &self,
         format: &dyn Format,
         object: &CtiObject,
         origin: &VerifiedOrigin,
     ) -> Result<Vec<bool>, ImportRejection> {
+        // Policy judges the hub that first published it, as the partner's member list describes that hub.
         let Some(hub) = self.roster.hub(&origin.hub) else {
             return Err(unusable_error("the partner's roster does not list the origin hub"));
         };
         let principal = to_hub_principal(hub);
         let situation = self.build_context(object.kind, OriginHub { hub: hub.id, country: hub.country }, origin);
 
-        // Units with the same marking class share one decision.
+        // Equally marked units form a class, and share one decision. No objection means that it is admitted.
         let UnitClassification { classes, container, by_unit } =
             UnitClassification::classify_units(&object.units, format.schema())
                 .ok_or_else(|| unusable_error("the object has no top-level unit"))?;

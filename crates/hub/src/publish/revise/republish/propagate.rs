@@ -166,7 +166,9 @@ fn format_document_list(documents: &BTreeSet<ObjectUuid>) -> String {
     names.join(", ")
 }
 
-/// Propagates a version's markings to the stored documents that depend on it, and returns those that were published again.
+/// Passes the handling rules (markings) of a `new` STIX version on to the stored documents that depend on it. If an
+/// object has become TLP:RED, for example, a document that refers to it may need a stricter version too. Returns
+/// the documents that were published again.
 fn propagate_markings(
     service: &Publisher,
     new: &ObjectRecord,
@@ -175,12 +177,13 @@ fn propagate_markings(
     let uuid = new.object.uuid;
     let index = new.object.index.0;
 
-    // Like received documents, imported ones do not take part in propagation.
+    // Documents imported from a partner, like those from other hubs, pass nothing on.
     if service.catalog.is_imported(&uuid)? {
         return Ok(BTreeSet::new());
     }
 
-    // Both the request and the background task come here. The second gets the result of the first.
+    // Both the publish request and a background task call this for the same version. Whichever comes second waits,
+    // and reuses the result.
     let _propagation_lock = service.related.propagation_locks.lock([uuid].into());
     if let Some(changed) = find_earlier_result(service, &new.object) {
         return Ok(changed);
@@ -249,7 +252,9 @@ fn process_propagation_queue(
     Ok(changed.into_iter().map(|object| object.uuid).collect())
 }
 
-/// Re-marks one document. If it changes, adds the new version to `changed`, and the work that follows to `queue`.
+/// One step in spreading a change of handling rules (markings) through STIX documents that refer to each other.
+/// Recomputes the markings of the task's document, and publishes it again if they differ. The new version is then
+/// added to `changed`, and the follow-up work to `queue`.
 fn update_markings_and_queue_dependents(
     service: &Publisher,
     task: PropagationTask,
@@ -272,7 +277,8 @@ fn update_markings_and_queue_dependents(
     changed.insert(record.object);
     let queued = queue_dependents(service, &record, queue);
 
-    // If only its restrictions were applied, the wider markings need another version.
+    // If some parts became stricter and others more open, only the former may have been applied. Then queue the
+    // document again for the rest.
     if is_partial {
         queue.push_back(PropagationTask { index: record.object.index.0, ..task });
     }
@@ -305,7 +311,9 @@ fn find_outdated_dependents(service: &Publisher, record: &ObjectRecord) -> Resul
     dependents::find_affected_documents(service, ChangedDocument::Stored(record), has_seen)
 }
 
-/// Publishes the next version of a stored document if its markings or values have changed, and returns that once it is stored.
+/// Recomputes the handling rules (markings) of one of our STIX documents after a change in another, `cause`, and
+/// publishes its next version if markings or values differ. Returns that version if it is stored already. `None` if
+/// none was needed, or it is still delayed or waiting to be signed.
 fn republish_if_changed(
     service: &Publisher,
     uuid: &ObjectUuid,
@@ -314,7 +322,8 @@ fn republish_if_changed(
     let Some(record) = service.catalog.current_version(uuid)?.live().filter(is_own_stix) else { return Ok(None) };
     let current = record.object.version;
 
-    // The next version is built from the stored one, so an earlier change must be stored first.
+    // The next version is built from the stored one. So if we have issued a later one that is not stored yet, the
+    // caller must retry.
     let progress = &service.related.progress;
     if progress.lock().issued.get(uuid).is_some_and(|issued| *issued > current) {
         return Err(ServiceError::retryable_error("the previous change is not signed yet"));
@@ -327,7 +336,8 @@ fn republish_if_changed(
     let version = next.planned.plan.version;
     let (response, is_partial) = publish_next_version(service, uuid, next)?;
 
-    // A version that is neither stored nor on hold still waits for its signature.
+    // A version that is neither stored nor deliberately delayed (on hold) still waits for its signature. Remember
+    // it for the check above.
     let stored = service.catalog.current_version(uuid)?.live().filter(|record| record.object.version == version);
     if stored.is_none() && response.hold.is_none() {
         progress.lock().issued.insert(*uuid, version);
@@ -335,7 +345,9 @@ fn republish_if_changed(
     Ok(stored.map(|record| RepublishedVersion { record, is_partial }))
 }
 
-/// Publishes a document with new markings. Returns the response, and whether only its restrictions were applied.
+/// Publishes a stored STIX document again after its handling rules (markings) have changed. Stricter markings go
+/// out at once, whereas wider ones first wait for the hold window, in which an operator can cancel. Returns the
+/// response, and `true` if only the stricter half of a mixed change was applied.
 fn publish_next_version(
     service: &Publisher,
     uuid: &ObjectUuid,
@@ -346,7 +358,8 @@ fn publish_next_version(
     let has_hold_window = !parameters.urgent && service.checks.hold_window_s(std::iter::once(&planned.quality)) > 0;
     drop(planned);
 
-    // Restrictions must apply immediately, but must not release anything that is subject to a hold window or review.
+    // A mixed change goes out at once for its restrictions. Leave out its relaxations if they would bypass the hold
+    // window, or a reviewer's decision to keep parts here (`is_kept`).
     let is_partial = change == MarkingChange::Mixed && (has_hold_window || is_kept);
     if is_partial {
         native = graph::as_tightening(&native).map_err(ServiceError::integrity_error)?;
@@ -360,7 +373,7 @@ fn publish_next_version(
 
     let response = match change {
         MarkingChange::None | MarkingChange::Wider => {
-            // Sharing more is subject to the configured hold window.
+            // `hold_s: None` selects the configured hold window.
             let request = ReleaseRequest::for_revision(Arc::clone(&native).into(), parameters, None);
             dispatch::publish_as_service(service, &ReleaseRequest { hold_s: None, ..request })?
         }

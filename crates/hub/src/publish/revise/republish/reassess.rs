@@ -14,8 +14,9 @@ use crate::publish::release::next_version::{self, NextVersion};
 use crate::publish::response::{AffectedObject, Reassessment};
 
 impl Publisher {
-    /// Re-marks local STIX documents (default: all) from scratch, and republishes the less restricted ones to their recipients.
-    /// Blocks.
+    /// Lets an operator lift restrictions that STIX documents once inherited, and that nothing stored justifies any
+    /// more. Recomputes the handling rules of `documents` (by default all of ours) from scratch, and republishes
+    /// the less restricted ones to their recipients. A dry run only reports them. Blocks the thread.
     pub fn reassess_markings(
         &self,
         user: u32,
@@ -36,6 +37,8 @@ impl Publisher {
             result.examined += 1;
             match self.reassess_and_republish_document(user, &uuid, dry_run) {
                 Ok(object) => result.affected.extend(object),
+
+                // A failure that no retry would cure is reported, and does not stop the others.
                 Err(error) if next_version::is_permanent(&error) => {
                     result.failed.insert(uuid.hyphenated(), error.message);
                 }
@@ -57,8 +60,9 @@ impl Publisher {
         Ok(documents)
     }
 
-    /// Marks one document from scratch, and publishes it again if that lifts a restriction. `None` if it lifts
-    /// none.
+    /// Recomputes one STIX document's handling rules from scratch, and publishes it again if that lifts a
+    /// restriction, for example one inherited from an object that has since been withdrawn. Returns a description
+    /// of the effects, or `None` if nothing is lifted. A dry run only describes them.
     fn reassess_and_republish_document(
         &self,
         user: u32,
@@ -66,6 +70,8 @@ impl Publisher {
         dry_run: bool,
     ) -> Result<Option<AffectedObject>, ServiceError> {
         let _marking_lock = self.related.marking_locks.lock([*uuid].into());
+
+        // Prepare the next version. With `None` as its cause, the old restrictions are not carried over.
         let mut next = NextVersion::plan(&mut StixLookup::new(self)?, uuid, None)?.ok_or_else(|| {
             ServiceError::not_found_with_message("this hub has published no such STIX object, or has withdrawn it")
         })?;

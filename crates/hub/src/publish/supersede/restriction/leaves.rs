@@ -73,13 +73,15 @@ pub(crate) fn build_leaves_for_plan(service: &Publisher, planned: &PlannedPublis
     build_supersession_leaves(service, newest.unwrap_or_default())
 }
 
-/// Journals what an accepted version supersedes, since the disk may be lost before any peer has its leaves.
-/// After a failure, the decision waits in [`Publisher::unjournaled`].
+/// Records that a newly logged version ends earlier, more widely shared ones. The record goes to the journal, a
+/// second copy that survives a restore, since the disk may be lost before any other hub has the log entries
+/// (leaves). After a failure, it waits in [`Publisher::unjournaled`] for a retry.
 pub(crate) fn journal_supersession(
     service: &Publisher,
     planned: &PlannedPublish,
     answer: &AppendResponse,
 ) -> Result<(), StoreError> {
+    // There is nothing to record unless the version ends something, and the log writer has stored it.
     let Some(superseded) = &planned.superseded else { return Ok(()) };
     if !is_durable(answer) {
         return Ok(());
@@ -93,7 +95,8 @@ pub(crate) fn journal_supersession(
         scope.merge_earlier(waiting);
     }
 
-    // Unless all its leaves are signed, the background task must finish the supersession.
+    // The job is done only if the entries are signed, all fitted into the version's own append, and nothing was
+    // left over. Otherwise a background task must finish it.
     let is_complete = matches!(answer, AppendResponse::Signed { .. })
         && superseded.views.len() <= VIEWS_WITH_VERSION_MAX
         && waiting.is_none();
@@ -101,6 +104,7 @@ pub(crate) fn journal_supersession(
 
     let result = journal_scope(service, scope.clone(), leaves);
     if result.is_err() {
+        // Keep it in memory, and wake that task to try again.
         unjournaled.insert(scope.uuid, scope);
         service.superseding.notify_one();
     }

@@ -42,11 +42,14 @@ pub(crate) fn set_superseded_views(service: &Publisher, planned: &mut PlannedPub
     Ok(())
 }
 
-/// Finds the views of earlier versions that must end because the planned version restricts them. `None` if it takes
-/// nothing away.
+/// Finds what other hubs must stop serving because a new version is more restricted than the last, as when an
+/// address goes from TLP:GREEN to TLP:RED. The result lists views: earlier versions as they were sent to each group
+/// of hubs. `None` if the new version takes nothing away.
 fn find_superseded_views(service: &Publisher, planned: &PlannedPublish) -> Result<Option<SupersededViews>, StoreError> {
     let catalog = &service.catalog;
     let object = &planned.parsed.object;
+
+    // Internal objects, imports and old versions sent to new members never end anything.
     if !can_supersede(service, planned) {
         return Ok(None);
     }
@@ -60,7 +63,7 @@ fn find_superseded_views(service: &Publisher, planned: &PlannedPublish) -> Resul
         return Ok(None);
     }
 
-    // Compare it with each release of the previous version.
+    // The previous version may have been released several times. Add up who loses what over all of them.
     let successor = Successor::from_plan(service, planned);
     let mut effect = Effect::default();
     for copy in copies.iter().filter(|copy| copy.object.version == version) {
@@ -73,6 +76,8 @@ fn find_superseded_views(service: &Publisher, planned: &PlannedPublish) -> Resul
     // End the views that went to the hubs which lose something.
     let scope = successor.build_scope(effect, version);
     let views = find_views_to_supersede(service, &scope)?;
+
+    // If no view is left to end and our own copy is hidden already, there is nothing to do.
     if views.is_empty() && previous.standing == ObjectStatus::Withdrawn {
         return Ok(None);
     }
