@@ -38,7 +38,10 @@ pub enum FileKind {
 }
 
 impl FileKind {
-    /// The kind of these bytes, if it is a known one.
+    /// Guesses what kind of file these bytes are, or returns `None` if they look like no known kind.
+    ///
+    /// People exchange many similar files to set up a hub. When somebody passes the wrong one to a command, this
+    /// lets the error message say what the file really is.
     pub fn detect(bytes: &[u8]) -> Option<Self> {
         use FileKind::*;
 
@@ -65,11 +68,17 @@ impl FileKind {
         candidates.into_iter().find(|kind| kind.matches_content(bytes))
     }
 
-    /// Whether the bytes have the form of this kind.
+    /// Whether the bytes have the form of this kind of file.
+    ///
+    /// Standard formats are recognised by their first bytes, and most of our own by trying to decode them within
+    /// their size limit. No signature is verified, so the answer is good for an error message but not for trusting
+    /// the file.
     pub fn matches_content(self, bytes: &[u8]) -> bool {
         match self {
             Self::Certificate => bytes.starts_with(b"-----BEGIN CERTIFICATE-----"),
             Self::RevocationList => bytes.starts_with(b"-----BEGIN X509 CRL-----"),
+
+            // The consortium's member list: signed, proposed for signing, and one detached signature.
             Self::Roster => RosterFile::from_bytes(bytes).is_ok(),
             Self::RosterProposal => decode::<RosterBody>(bytes, ROSTER_BYTES_MAX).is_ok(),
             Self::RosterSignature => decode::<RosterSignature>(bytes, STATEMENT_BYTES_MAX).is_ok(),
@@ -90,6 +99,8 @@ impl FileKind {
             Self::Packet => Packet::has_header(bytes),
             Self::ConsortiumId => str::from_utf8(bytes).is_ok_and(|text| read_consortium_id(text).is_ok()),
             Self::Pdf => bytes.starts_with(b"%PDF-"),
+
+            // Any UTF-8 without control characters, apart from whitespace such as tabs and line breaks.
             Self::Text => {
                 str::from_utf8(bytes).is_ok_and(|text| text.chars().all(|c| !c.is_control() || c.is_whitespace()))
             }

@@ -322,9 +322,12 @@ impl<'a> CborValidator<'a> {
 
     /// Checks that the next CBOR item, with everything nested in it, is canonical and within the limits.
     ///
-    /// If `keep` is set and the caller asked for a copy, the item is also appended to the output.
+    /// Canonical means that each value has only one encoding, which hashes and signatures rely on. The validator
+    /// can also copy its input without the optional extension fields. `keep` is false inside such a field, and
+    /// otherwise the item is appended to that copy.
     fn validate_item(&mut self, depth: usize, keep: bool) -> Result<(), CodecError> {
-        // The depth includes the outermost item and the innermost scalar.
+        // Bound the recursion and the work that hostile input can cause. The depth includes the outermost item and
+        // the innermost scalar.
         if depth >= NESTING_DEPTH_MAX {
             return Err(self.not_canonical_error(CanonicalViolation::Depth));
         }
@@ -342,12 +345,15 @@ impl<'a> CborValidator<'a> {
                 self.copy_input_if_kept(start, keep);
             }
             MAJOR_ARRAY => {
+                // Copy only the array's head. Each member copies itself.
                 self.copy_input_if_kept(start, keep);
                 for _ in 0..argument {
                     self.validate_item(depth + 1, keep)?;
                 }
             }
             MAJOR_MAP => self.validate_map(argument, depth, keep)?,
+
+            // The protocol uses no CBOR tags.
             MAJOR_TAG => return Err(self.not_canonical_error(CanonicalViolation::Tag)),
             // Integers and simple values consist of their head.
             _ => self.copy_input_if_kept(start, keep),
@@ -442,9 +448,12 @@ impl<'a> CborValidator<'a> {
         Ok(u64::from(info))
     }
 
-    /// Reads the integer or length in the head of a CBOR item. `info` is the low five bits of the head's first byte.
+    /// Reads the number (the "argument") in the head of a CBOR item, and advances past the head.
+    ///
+    /// The number is an integer's value, or the length of a string, array or map. `info` is the low five bits of
+    /// the head's first byte, and says where to find it (RFC 8949 section 3).
     fn read_argument(&mut self, info: u8) -> Result<u64, CodecError> {
-        // A small argument is part of the first byte. A larger one follows in 1, 2, 4 or 8 big-endian bytes.
+        // An `info` of up to 23 is the number itself. 24, 25, 26 and 27 mean that it follows in 1, 2, 4 or 8 bytes.
         let width = match info {
             0..=23 => 0,
             24..=27 => 1usize << (info - 24),
@@ -452,6 +461,7 @@ impl<'a> CborValidator<'a> {
             _ => return Err(self.not_canonical_error(CanonicalViolation::Reserved)),
         };
 
+        // Skip the first byte, and read the following ones in big-endian order.
         let start = self.offset + 1;
         let Some(argument_bytes) = self.input.get(start..start + width) else {
             return Err(CodecError::NotCanonical { offset: start, fault: CanonicalViolation::Truncated });

@@ -165,6 +165,8 @@ impl Diagnostic for StoreError {
                 format!("there is no database at `{}`", path.display()),
                 "create one with `cresset init`",
             ),
+
+            // Errors of the database back end all get the same prefix.
             Self::Database { detail } => Problem::hinted(detail, DISK_HINT).context(REFUSED),
             Self::Postgres(error) => error.problem().context(REFUSED),
             Self::Unusable(problem) => problem.clone().context(REFUSED),
@@ -180,6 +182,8 @@ impl Diagnostic for StoreError {
                 "the audit bundle would have too many files to verify",
                 "export shorter periods with --since and --until",
             ),
+
+            // The fence file records what was last signed, so that a restored or second node cannot contradict it.
             Self::FenceConflict { path } => Problem::hinted(
                 format!("the anti-rollback fence `{}` was changed by another log writer", path.display()),
                 "make sure that no second node writes this log",
@@ -189,6 +193,8 @@ impl Diagnostic for StoreError {
                 "restore a backup that holds the data keys, or stop the node and run `cresset log fsck \
                  --repair`",
             ),
+
+            // These have no hint. Their message is their `#[error]` attribute, followed by its causes.
             Self::Io { .. }
             | Self::Gap { .. }
             | Self::Refilled { .. }

@@ -160,8 +160,12 @@ impl Store {
         })
     }
 
-    /// Writes the files of one log, up to its newest checkpoint within the `stored` leaves. Returns the log's entry
-    /// for the manifest, or `None` if it has no such checkpoint.
+    /// Writes the files with which an auditor can verify one log offline, either our own or our copy of another
+    /// hub's.
+    ///
+    /// Only signed entries can be verified, so the export ends at the newest checkpoint (signed Merkle root) within
+    /// the `stored` entries. Returns the log's entry for the export's manifest, or `None` if it has no such
+    /// checkpoint.
     fn export_log(
         &self,
         writer: &mut BundleWriter,
@@ -170,12 +174,15 @@ impl Store {
         scope: &BundleScope,
         selection: &mut RecordSelection<'_>,
     ) -> Result<Option<BundledLog>> {
+        // First the checkpoints, which fix the size, and then the Merkle tree's hashes, in blocks called tiles.
         let Some(size) = self.export_checkpoints(writer, record, stored, scope)? else { return Ok(None) };
         self.export_tiles(writer, record, size)?;
 
-        // Private records are exported only from this hub's own log, and only if the scope asks for them.
+        // Then the entries (leaves). The private records behind them (openings) are exported only from this hub's own
+        // log, and only if the scope asks for them.
         let is_own = record.id == scope.own;
         if is_own && scope.openings == OpeningSelection::Private {
+            // Where `selection` withholds a record, the entry's additional audit data is withheld too.
             let withheld = self.export_leaves(writer, record, size, 0..size.0, Some(selection))?;
             self.export_audit_parts(writer, record, 0..size.0, &withheld)?;
         } else {
@@ -187,6 +194,7 @@ impl Store {
             self.export_kept_backups(writer, record, size)?;
         }
 
+        // Finish with any evidence that the owner has signed two histories.
         self.export_evidence_and_describe_log(writer, record, size, is_own).map(Some)
     }
 
@@ -290,10 +298,12 @@ impl Store {
         Ok(private_filter.map(|filter| filter.withheld).unwrap_or_default())
     }
 
-    /// Exports one tile, a block of up to `TILE_WIDTH` consecutive log entries, for an auditor.
+    /// Exports for an auditor the tile `number` of a log of `size` entries. A tile is a block of up to `TILE_WIDTH`
+    /// consecutive entries.
     ///
-    /// The Merkle leaves go to one file. The headers and the records that the leaves commit to (openings) go to a
-    /// second, the sidecar. Private records are included only if `private_filter` selects them.
+    /// The Merkle leaves, which reveal no content, go to one file. The headers and the records that the leaves
+    /// commit to (openings) go to a second, the sidecar. Private records are included only if `private_filter`
+    /// selects them.
     fn export_leaf_tile(
         &self,
         writer: &mut BundleWriter,
@@ -307,16 +317,18 @@ impl Store {
         // The last tile may be partial.
         let width = (size.0 - start).min(TILE_WIDTH);
 
+        // All leaves are exported, because the auditor needs each of them to recompute the tree.
         let mut entries = self.logs.entries(&record.id, start..start + width)?;
         let leaves: Vec<Leaf> = entries.iter().map(|entry| entry.leaf).collect();
         writer.add_listed_file(&paths.leaves(number, width), &encode_leaves(&leaves))?;
 
-        // So far, the entries have only their public openings.
+        // So far, the entries have only their public records. Load the private ones, and attach the selected.
         if let Some(filter) = private_filter {
             let openings = self.logs.openings(&record.id, LeafIndex(start), leaves.len())?;
             filter.attach_openings(start, &mut entries, openings.into_iter().collect())?;
         }
 
+        // A tile with neither headers nor records needs no sidecar.
         let sidecar = build_sidecar(entries);
         if !sidecar.items.is_empty() {
             writer.add_listed_file(&paths.sidecar(number, width), &sidecar.to_bytes())?;
@@ -381,10 +393,12 @@ struct PrivateRecordFilter<'s, 'f> {
 }
 
 impl PrivateRecordFilter<'_, '_> {
-    /// Gives each of `entries`, which begin at index `start`, its private record (opening) if the export selects
-    /// it.
+    /// Decides which private records an auditor gets, and attaches those to `entries`, which begin at log index
+    /// `start`.
     ///
-    /// Adds to `self.withheld` the entries whose further audit data must be left out of the export.
+    /// A log entry shows only a hash of its record. The data that reveals the record is its opening, and `openings`
+    /// has the stored ones. An entry can also have extra data for auditors (its audit part), which is exported
+    /// later unless we add the entry to `self.withheld`.
     fn attach_openings(
         &mut self,
         start: u64,
@@ -392,17 +406,20 @@ impl PrivateRecordFilter<'_, '_> {
         mut openings: BTreeMap<LeafIndex, Opening>,
     ) -> Result<()> {
         for (index, entry) in (start..).zip(entries) {
-            // No verifier needs these audit parts, and an idle log has many of them.
+            // `Heads` entries periodically confirm other hubs' logs, so even an idle log has many. Past the start of
+            // the log, no verifier needs their audit parts.
             if entry.leaf.kind == LeafKind::Heads && index >= HEADS_AUDIT_PARTS_END {
                 self.withheld.insert(index);
             }
 
+            // There is nothing to decide if the record is public, and so already attached, or if we do not have it.
             let is_public = entry.opening.is_some();
             if is_public {
                 continue;
             }
             let Some(opening) = openings.remove(&LeafIndex(index)) else { continue };
 
+            // Reveal the record, or else keep back its audit part too.
             if self.is_selected(index, &entry.leaf, &opening)? {
                 entry.opening = Some(opening);
             } else {

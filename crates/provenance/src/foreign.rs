@@ -108,11 +108,16 @@ impl Store {
         }
     }
 
-    /// Destroys or keeps each object as decided, and queues the receipts for the log. Returns the number destroyed.
+    /// Destroys or keeps each object of other hubs as decided, when this hub leaves the consortium. Returns the
+    /// number destroyed.
+    ///
+    /// A decision comes with a receipt, our statement of what we did with the object. Receipts are queued for our
+    /// log.
     fn apply_dispositions(&self, decisions: Vec<ObjectDecision>) -> Result<u64> {
         let _commit = self.db.lock_commit();
 
-        // The keys go first, so that no receipt claims the destruction of an object that can still be read.
+        // Each object is encrypted under its own data key. The keys go first, so that even after a crash no receipt
+        // claims the destruction of an object that can still be read.
         self.destroy_data_keys(&decisions)?;
 
         let mut batch = self.db.new_batch();
@@ -126,11 +131,14 @@ impl Store {
                     receipt
                 }
                 ObjectDisposition::Kept(receipt) => receipt,
+
+                // Its receipt was given earlier, so there is nothing left to do.
                 ObjectDisposition::Stated => continue,
             };
             receipts.push(receipt);
         }
 
+        // Deletions and receipts are committed together.
         statements::enqueue_statements(&mut batch, receipts)?;
         batch.commit()?;
         Ok(destroyed)

@@ -131,8 +131,9 @@ impl Logs {
 
     /// Appends verified entries, from index `first` on, to our copy of another hub's log. Returns its new size.
     ///
-    /// One synced batch stores the entries with their tree and indexes, the signed `head` that proves them, if any, and an
-    /// inbox entry for each leaf in `awaited`, whose content is still to be received.
+    /// One synced batch stores the entries with their Merkle tree and indexes, and the `head` (signed size and root
+    /// hash) that proves them, if any. An entry's content travels separately, so those in `awaited` are also put in the
+    /// inbox, the list of content that is still to be received.
     ///
     /// # Errors
     /// [`StoreError::NotContiguous`]; [`StoreError::RootMismatch`] if `head` has the resulting size and another root;
@@ -145,15 +146,18 @@ impl Logs {
         head: Option<&StoredHead>,
         awaited: &[LeafIndex],
     ) -> Result<TreeSize> {
+        // Stage the entries. Nothing is written before the commit, so a failed check below leaves no trace. `edges`
+        // is the right edge of the extended tree, which gives its size and root.
         let _commit = self.db.lock_commit();
         let number = self.log_number(id)?;
         let mut batch = self.db.new_batch();
         let rows: Vec<&Entry> = entries.iter().collect();
         let edges = self.put_entries(&mut batch, number, first, &rows)?;
 
+        // An owner ends a log for good with a CLOSE entry.
         self.check_nothing_follows_close(id, entries)?;
 
-        // The head may be ahead of the leaves. Its root can be checked only if the sizes are equal.
+        // While we catch up, the head may be ahead of our entries. Its root can be checked only at the same size.
         if let Some(head) = head {
             if head.head.size == edges.size() && head.head.root != edges.frontier()?.root() {
                 return Err(StoreError::RootMismatch { size: head.head.size });

@@ -204,10 +204,11 @@ impl Store {
         Ok(StoredLogState { frontier, signed, pending })
     }
 
-    /// Appends a batch of entries (leaves) to this hub's log from index `first` on, in one atomic commit.
+    /// Appends a batch of entries (leaves) to this hub's log from index `first` on, in one atomic commit. Such a
+    /// batch is called a flush, and is stored before it is signed, so that a crash never loses what we have signed.
     ///
-    /// `head` is the resulting size and root hash, which will be signed next. `intakes` are the rows of the durable
-    /// queue from which the leaves came.
+    /// `head` is the resulting size and root hash, which will be signed next. `intakes` are the rows of the on-disk
+    /// queue in which the leaves have waited.
     pub(crate) fn persist_flush(
         &self,
         log: &LogId,
@@ -220,23 +221,27 @@ impl Store {
         let number = self.logs.log_number(log)?;
         let mut batch = self.db.new_batch();
 
-        // The stored tree must be exactly the one that is about to be signed.
+        // Extend the Merkle tree. Its right edge gives its size and root, which must be exactly what will be signed.
         let entries: Vec<&Entry> = leaves.iter().map(|leaf| &leaf.entry).collect();
         let edges = self.logs.put_entries(&mut batch, number, first, &entries)?;
         if edges.size() != head.size || edges.frontier()?.root() != head.root {
             return Err(StoreError::RootMismatch { size: head.size });
         }
+
+        // Store what the leaves stand for, such as their records and documents.
         put_leaf_contents(&mut batch, number, first, leaves)?;
 
-        // What is now in the log leaves its queue in the same commit, so that it is never appended twice.
+        // What is now in the log leaves its queue in the same commit, so that it is never appended twice. Statements,
+        // such as receipts for other hubs, have a queue of their own.
         statements::remove(&mut batch, &leaves.iter().flat_map(|leaf| &leaf.statements).copied().collect())?;
         for intake in intakes {
             batch.delete(Cf::Intake, Key::from_number(*intake));
         }
 
-        // Until the head is signed, a recovery may have to undo this flush.
+        // Mark the head as not yet signed, along with what a recovery would need to undo this flush.
         batch.put_row(Cf::Head, pending_key(number), &PendingRow::for_flush(head, first, leaves));
 
+        // Update the cached edge of the tree only once the commit has succeeded.
         batch.commit()?;
         self.logs.set_edges(number, edges);
         Ok(())
@@ -332,16 +337,18 @@ fn put_leaf_contents(
     Ok(())
 }
 
-/// Stores what belongs to one entry (leaf) of this hub's log: its private record (opening), audit data, encrypted
-/// content (envelope), pending deliveries and idempotency key.
+/// Stores the data that accompanies the entry (leaf) at `index` of this hub's log. The leaf itself reveals no content,
+/// and each of these parts is optional.
 ///
-/// The caller stores the leaf's object, and removes its statements from their queue.
+/// The caller stores the published document (the leaf's object), and removes the statements that the leaf covers
+/// from their queue.
 pub(crate) fn put_leaf_data(
     batch: &mut Batch<'_>,
     number: LogNumber,
     index: LeafIndex,
     leaf: &PreparedLeaf,
 ) -> Result<()> {
+    // The private record behind the leaf (its opening), and further data for auditors, are stored by position.
     let key = Key::from_leaf(number, index);
     if let Some(opening) = &leaf.opening {
         batch.put_row(Cf::Opening, &key, opening);
@@ -349,15 +356,19 @@ pub(crate) fn put_leaf_data(
     if let Some(audit) = &leaf.audit {
         batch.put_row(Cf::Audit, &key, audit);
     }
+
+    // The encrypted message for other hubs is stored by its header's digest, which is the leaf's `binding`.
     if let Some(envelope) = &leaf.envelope {
         Envelopes::put_own_envelope(batch, leaf.entry.leaf.binding, envelope)?;
     }
 
-    // Deliveries and the idempotency key were prepared before the leaf had an index.
+    // Queue the direct deliveries to single hubs. They were prepared before the leaf had an index, so fill it in.
     for (row, delivery) in (0u64..).zip(&leaf.deliveries) {
         let delivery = Delivery { index: Some(index), ..delivery.clone() };
         batch.put_row(Cf::Outbox, outbox_key(&delivery.to, delivery_number(number, index, row)), &delivery);
     }
+
+    // Point the idempotency key at the leaf, so that a retried publish finds it instead of appending another.
     if let Some(publish_key) = &leaf.publish_key {
         batch.put_row(Cf::PublishKey, publish_key.0, &PublishState::from_leaf(number, index));
     }

@@ -104,8 +104,11 @@ struct PublishCanceller {
 }
 
 impl PublishCanceller {
-    /// Removes each policy decision that is no longer valid from a queue row, together with the leaves that it
-    /// permitted. Returns the leaves that stay queued.
+    /// Cancels the queued publishes that `is_valid` no longer allows, for example because the sharing policy has
+    /// changed while they waited. Returns the log entries (leaves) that stay queued.
+    ///
+    /// In `leaves`, a publish is one entry with the policy's decision, followed by the entries that this decision
+    /// permitted. They are cancelled together.
     fn cancel_invalid_publishes(
         &mut self,
         batch: &mut Batch<'_>,
@@ -113,18 +116,21 @@ impl PublishCanceller {
         is_valid: &mut dyn FnMut(&Entry, Option<&AuditPart>) -> bool,
     ) -> Vec<PreparedLeaf> {
         let mut remaining = Vec::with_capacity(leaves.len());
-        // The leaves that a decision permitted follow it, so its verdict applies until the next decision.
+        // The verdict on the latest decision, which applies to all leaves up to the next one.
         let mut is_cancelled = false;
         for leaf in leaves {
+            // A decision either carries the published document, or releases earlier ones.
             let is_decision = leaf.object.is_some() || is_history_release(&leaf);
             if is_decision {
                 is_cancelled = !is_valid(&leaf.entry, leaf.audit.as_ref());
             } else if leaf.entry.opening.is_some() {
-                // The caller also sees public leaves, such as a change of policy. They get no verdict of their own.
+                // Show the callback the public leaves too, such as a change of policy, which can affect its later
+                // verdicts. Its answer for these is ignored.
                 is_valid(&leaf.entry, leaf.audit.as_ref());
             }
 
             if is_cancelled {
+                // `cancel_leaf` hands back a leaf that belongs to no single publish, and so stays queued.
                 remaining.extend(self.cancel_leaf(batch, leaf));
             } else {
                 remaining.push(leaf);
@@ -159,15 +165,17 @@ fn is_history_release(leaf: &PreparedLeaf) -> bool {
 }
 
 impl Store {
-    /// Ends a generation of this hub's log at `size`, discarding later leaves and the durable queue. Each discarded publish is kept
-    /// as a [`ClosedPublish`], and its idempotency key is freed.
+    /// Ends this hub's log at `size`, before the hub continues in a new log (the next generation), as it must after
+    /// signing two conflicting histories. Discards the later entries, whose number it returns, and the durable queue.
     ///
-    /// The writer must be stopped. Idempotent.
+    /// Each discarded publish is kept as a [`ClosedPublish`] and its idempotency key is freed, so that it can be
+    /// published again. The writer must be stopped. Idempotent.
     ///
     /// # Errors
     /// [`crate::StoreError::UnknownLog`], [`crate::StoreError::Inconsistent`] for damaged rows.
     pub fn close_generation(&self, log: &LogId, size: TreeSize) -> Result<u64> {
-        // Read what is to be discarded: the log entries (leaves) `first..end`, and the appends that still wait.
+        // Read what is to be discarded: the log entries (leaves) `first..end`, and the appends that still wait. An undo
+        // record names the document and the idempotency key that were stored with a leaf.
         let number = self.logs.log_number(log)?;
         let end = self.logs.log_size(log)?;
         let first = size.min(end);
@@ -191,7 +199,7 @@ impl Store {
         }
         discard_leaves(&mut batch, leaves)?;
 
-        // Cut back the signed heads and, if any leaves were removed, the tree.
+        // Drop the signed root hashes (heads) beyond the new end. If any leaves were removed, cut the Merkle tree too.
         self.logs.truncate_heads(&mut batch, number, first)?;
         if first < end {
             self.commit_truncation(batch, number, first, end)?;
@@ -242,10 +250,11 @@ impl Store {
         Ok(self.logs.log_size(log)? != signed && self.read_pending_head(self.logs.log_number(log)?)?.is_none())
     }
 
-    /// Moves unsigned leaves from this hub's log to the front of the durable queue, with their idempotency keys, in one synced
-    /// batch. Deletes the pending head, so that it can never be signed. Returns the number of leaves removed.
+    /// Moves the stored but unsigned entries (leaves) of this hub's log back to the front of the durable queue, with
+    /// their idempotency keys, in one synced batch. Returns the number of leaves removed.
     ///
-    /// The writer must be stopped.
+    /// After a restore from a backup, peers may hold other, signed entries at the same positions. This makes room for
+    /// those, and deletes our pending head (root hash), so that it can never be signed. The writer must be stopped.
     ///
     /// # Errors
     /// [`crate::StoreError::UnknownLog`], [`crate::StoreError::Inconsistent`] for damaged rows.
@@ -258,6 +267,8 @@ impl Store {
         let entries = self.logs.entries(log, first.0..end.0)?;
         let queued = self.load_queued_appends()?;
 
+        // Take their deliveries to peers out of the outbox. The undo records name the document and the idempotency
+        // key that were stored with each leaf.
         let _commit = self.db.lock_commit();
         let mut batch = self.db.new_batch();
         let mut deliveries_by_leaf = self.take_deliveries(&mut batch, number, first)?;
@@ -279,6 +290,8 @@ impl Store {
         if !leaves.is_empty() {
             prepend_to_queue(&mut batch, leaves, queued)?;
         }
+
+        // Cut the log back to its signed part, and commit everything at once.
         self.commit_truncation(batch, number, TreeSize(first.0), end)?;
         Ok(end.0 - first.0)
     }
@@ -291,8 +304,11 @@ impl Store {
         batch.commit().map(|()| self.logs.set_edges(log, edges))
     }
 
-    /// Reconciles the durable queue with the recovered log. Queued leaves that the log already has are dequeued, and their
-    /// openings, objects and keys are stored at their index. Queued genesis leaves are dropped if the log is not empty.
+    /// Reconciles the queue of entries (leaves) that wait for this hub's log with that log, once it is recovered.
+    ///
+    /// A restored backup may still queue leaves that were appended after it was made. They are dequeued, and their
+    /// private records, objects and keys are stored at their index. Queued genesis leaves, which start a log, are
+    /// dropped if the log is not empty. Returns how many queue rows lost leaves, and how many still wait.
     ///
     /// # Errors
     /// [`crate::StoreError::UnknownLog`].
@@ -306,7 +322,7 @@ impl Store {
             let repeats_genesis = has_genesis && first.entry.leaf.kind == LeafKind::Genesis;
             let queued_count = append.leaves.len();
 
-            // A requeued row combines several appends, and another node may have written only some of them.
+            // Decide leaf by leaf: a row can combine several appends, of which only some have reached the log.
             let _commit = self.db.lock_commit();
             let mut batch = self.db.new_batch();
             let waiting = self.dequeue_logged_leaves(&mut batch, log, number, append.leaves, repeats_genesis)?;
@@ -315,7 +331,7 @@ impl Store {
                 outcome.waiting += 1;
             }
 
-            // Rewrite the row only if some of its leaves have left it.
+            // Rewrite the row only if some of its leaves have left it. If none remain, this deletes it.
             if waiting.len() < queued_count {
                 outcome.found += 1;
                 put_or_delete_queue_row(&mut batch, row, append.urgent, waiting);
@@ -325,9 +341,11 @@ impl Store {
         Ok(outcome)
     }
 
-    /// Stores the data of the queued `leaves` that the log already has, and returns those that must still be appended.
+    /// Sorts out queued log entries (`leaves`) after this hub's log was recovered from its peers. Stores the data
+    /// of those that the log already has, and returns those that must still be appended.
     ///
-    /// With `repeats_genesis`, the leaves would start the log a second time, so the public ones are dropped.
+    /// `repeats_genesis` says that the leaves begin with a log's first entry, although the log has one. They would
+    /// start it a second time, so the public ones are dropped.
     fn dequeue_logged_leaves(
         &self,
         batch: &mut Batch<'_>,
@@ -345,7 +363,7 @@ impl Store {
                 put_recovered_leaf(batch, number, index, &leaf)?;
                 logged_statements.extend(leaf.statements);
             } else if repeats_genesis && leaf.entry.leaf.kind.opening_is_public() {
-                // The log already has a genesis, so report a retry of this leaf as a duplicate.
+                // Drop the leaf. Point its idempotency key at the existing first entry, so that a retry counts as done.
                 if let Some(key) = leaf.publish_key {
                     batch.put_row(Cf::PublishKey, key.0, &PublishState::from_leaf(number, LeafIndex(0)));
                 }
@@ -354,6 +372,7 @@ impl Store {
             }
         }
 
+        // Statements, such as receipts, wait in their own queue until a leaf covers them. These are now covered.
         statements::remove(batch, &logged_statements)?;
         Ok(waiting)
     }
@@ -396,14 +415,17 @@ impl Store {
         entry: Entry,
         undo_record: Option<LeafUndoRecord>,
     ) -> Result<PreparedLeaf> {
+        // Read and delete what is stored under the leaf's position: the record behind it (its opening), the data
+        // for auditors, and its index rows.
         let key = Key::from_leaf(number, index);
-        // A public opening is already part of the entry.
+        // A public record is already part of the entry, so only a private one needs saving.
         let opening = if entry.opening.is_some() { None } else { self.db.get_row(Cf::Opening, &key)? };
         let audit = self.db.get_row(Cf::Audit, &key)?;
         batch.delete(Cf::Opening, &key);
         batch.delete(Cf::Audit, &key);
         Logs::delete_indexes(batch, number, index, &entry.leaf);
 
+        // The caller deals with the leaf's pending deliveries.
         let mut leaf = PreparedLeaf {
             entry,
             opening,
@@ -414,9 +436,12 @@ impl Store {
             publish_key: None,
             statements: Vec::new(),
         };
+
+        // There is an undo record only if a document (object) or an idempotency key was stored with the leaf.
         let Some(undo_record) = undo_record else { return Ok(leaf) };
 
-        // The idempotency key and the object were stored with the leaf's index, which it no longer has.
+        // Both refer to the leaf's index, which it no longer has. Mark the key as queued, so that a retry is still
+        // recognised, and move the object from the store back into the leaf.
         if let Some(publish_key) = undo_record.publish_key {
             batch.put_row(Cf::PublishKey, publish_key.0, &PublishState::QUEUED);
             leaf.publish_key = Some(publish_key);

@@ -83,9 +83,11 @@ pub struct Sightings {
 }
 
 impl Sightings {
-    /// Stores sightings (reports that an indicator was observed), and returns the names of those that were added.
+    /// Stores sightings, and returns the names of those that were added. A sighting is a report that an indicator
+    /// of some event, such as an attacker's IP address, was observed.
     ///
-    /// Duplicates are skipped. The others are due for sharing until [`Sightings::settle_sightings`].
+    /// Duplicates are skipped. The others are due for sharing with other hubs until
+    /// [`Sightings::settle_sightings`].
     pub fn add_sightings(&self, new: &[NewSighting]) -> Result<BTreeSet<SightingName>> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.new_batch();
@@ -93,16 +95,19 @@ impl Sightings {
         let mut keys_by_reporter = BTreeMap::<_, BTreeSet<SightingRowKey>>::new();
 
         for sighting in new {
+            // A duplicate may be earlier in this call, and so not yet committed, or already in the database.
             let name = &sighting.name;
             if added.contains_key(&name.uuid) || self.db.contains(Cf::Sighting, sighting.lookup_key())? {
                 continue;
             }
 
-            // Each reporter has a quota per event, so load what it has reported before.
+            // Each reporter has a quota per event. Load the keys of its earlier sightings, once for each call.
             let row_keys = match keys_by_reporter.entry((name.event, sighting.reporter)) {
                 Entry::Occupied(entry) => entry.into_mut(),
                 Entry::Vacant(entry) => entry.insert(self.load_row_keys(&name.event, &sighting.reporter)?),
             };
+
+            // Beyond the quota the oldest sighting is dropped, which may be the new one itself.
             if put_and_evict_over_quota(&mut batch, sighting, row_keys) {
                 added.insert(name.uuid, *name);
             }

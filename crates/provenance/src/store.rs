@@ -59,9 +59,14 @@ pub struct Store {
 const PROBE_BYTES: usize = 4_096;
 
 impl Store {
-    /// Builds the parts of a store around an open database. No data keys are attached yet.
+    /// Builds the parts of a store around an open database. All share the database, and each holds the other parts
+    /// that it uses, so they are built in order of dependency.
+    ///
+    /// The data keys, which decrypt the stored objects, are not attached yet.
     pub(crate) fn from_db(db: Db) -> Result<Self> {
         let db = Arc::new(db);
+
+        // These two depend on no other part. Rows refer to a log by a short number, so load that mapping.
         let logs = Arc::new(Logs { db: db.clone(), numbers: load_numbers(&db)?.into(), edges: Mutex::default() });
         let keys = Arc::new(Keys {
             db: db.clone(),
@@ -70,12 +75,14 @@ impl Store {
             unreadable: Mutex::default(),
         });
 
+        // The search catalog, then the objects that it lists, and then the queues that hold objects.
         let catalog =
             Arc::new(Catalog { db: db.clone(), logs: logs.clone(), keys: keys.clone(), catalog_rows: 0.into() });
         let objects =
             Arc::new(Objects { db: db.clone(), logs: logs.clone(), keys: keys.clone(), catalog: catalog.clone() });
         let queues = Queues { db: db.clone(), logs: logs.clone(), keys: keys.clone(), objects: objects.clone() };
 
+        // No other part uses the remaining ones.
         Ok(Self {
             envelopes: Arc::new(Envelopes { db: db.clone(), logs: logs.clone(), keys: keys.clone() }),
             cursors: Arc::new(Cursors { db: db.clone(), keys: keys.clone(), observer: OnceLock::new() }),

@@ -254,7 +254,11 @@ fn verify_copy(
     Ok(done)
 }
 
-/// Checks that one part of a migrated store has the same rows as its source, and adds them to the totals in `done`.
+/// Reads back one part of a store that was copied between RocksDB and PostgreSQL, and fails at the first row that
+/// differs from the source.
+///
+/// This runs before the source is retired, so a bad copy loses nothing. The rows are added to `done`, the running
+/// totals of all parts.
 fn verify_part(
     source: &MigrationSide<'_>,
     target: &MigrationSide<'_>,
@@ -267,7 +271,7 @@ fn verify_part(
     let mut reported_bytes = done.bytes;
 
     loop {
-        // Both sides are sorted, and must also end together.
+        // Both sides are sorted, so compare them in step. If one ends early, its `None` differs from the other's row.
         let original = originals.next().transpose()?;
         if original != copies.next().transpose()? {
             return Err(MigrateError::Differs { part: part.name() });

@@ -77,21 +77,24 @@ impl Store {
         self.find_unreadable_in_passes(should_continue, || {})
     }
 
-    /// Counts the stored items that can no longer be decrypted, as [`Store::find_unreadable`] does.
+    /// Counts the stored items that can no longer be decrypted, as [`Store::find_unreadable`] does. Each item has a
+    /// key of its own, and disk damage or a restore can lose either that key or the content.
     ///
-    /// Checks their keys first, then calls `keys_checked`, and then runs the much slower check of the payloads.
-    /// Stops early if `should_continue` returns false.
+    /// Checks the keys first, then calls `keys_checked`, and then runs the much slower check of the content. Stops
+    /// early, with the counts so far, if `should_continue` returns false.
     pub fn find_unreadable_in_passes(
         &self,
         should_continue: impl Fn() -> bool,
         keys_checked: impl FnOnce(),
     ) -> Result<UnreadableCounts> {
-        // A marker that the current keys can decrypt shows that an earlier check found everything readable.
+        // A check that finds everything readable leaves an encrypted marker. If we can decrypt (`unwrap`) it, that
+        // check was made with the keys that we have now.
         let keys = self.keys.data_keys()?;
         let marker = self.cursors.cursor(VERIFIED)?;
         let was_verified = marker.is_some_and(|marker| keys.unwrap(VERIFIED.as_bytes(), &marker).is_ok());
 
-        // After one successful check, an intact key proves that its item can be decrypted. Until then, try each item.
+        // After such a check, it is enough that an item's key is undamaged. Otherwise try to decrypt the item. Failures
+        // are recorded in the store, where `self.unreadable()` counts them.
         let mut slots = IntactSlotCache { keys, by_segment: HashMap::new() };
         for entry in self.scan_object_key_ids().chain(self.scan_document_key_ids()) {
             if !should_continue() {
@@ -111,7 +114,7 @@ impl Store {
             self.check_payloads_exist(should_continue)?;
         }
 
-        // Update the marker for the next check.
+        // Set the marker for the next check if all counts are zero, and clear it otherwise.
         let counts = self.unreadable();
         let is_verified = counts == UnreadableCounts::default();
         if is_verified != was_verified {

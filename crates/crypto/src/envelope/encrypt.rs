@@ -172,9 +172,11 @@ fn encrypt_direct_stanzas(
     }
 }
 
-/// Encrypts `draft` under a key derived from `key`, writes the envelope body, and returns the header.
+/// Encrypts a message for other hubs (an envelope), writes the ciphertext to `body`, and returns its header.
 ///
-/// The body holds the stanzas (per-recipient encrypted keys) from `make_stanzas`, and then the encrypted segments.
+/// Each envelope has a key of its own, derived from the shared secret `key` and the fresh bytes in `random`. The
+/// body starts with the stanzas from `make_stanzas`, each a key encrypted for one recipient. The content of `draft`
+/// follows, encrypted in fixed-size segments.
 pub(super) fn encrypt(
     draft: &EnvelopeDraft<'_>,
     addressing: Addressing,
@@ -198,14 +200,16 @@ pub(super) fn encrypt(
     let layout = params.layout();
     let mut cipher = SegmentCipher::new(&keys.key, prefix, layout.segments()).ok_or(EncryptError::Cipher)?;
 
+    // Write the stanzas first. Every piece of the body is also hashed for the header, but only after a successful
+    // write, so that no header is produced for an incomplete body.
     let mut digester = layout.digester();
-    // Hash only after a successful write, so that no header is produced for an incomplete body.
     let mut write = |piece: &[u8]| body.write_all(piece).map(|()| digester.update(piece));
     for stanza in make_stanzas(&params)? {
         write(stanza.as_bytes())?;
     }
 
-    // The second pass encrypts the content.
+    // The second pass encrypts the content, and fails if it differs from what the first pass hashed. Content of a
+    // single segment is still in the buffer, and need not be read again.
     let mut write_segment = |segment: &mut [u8]| {
         cipher.encrypt(segment).ok_or_else(|| io::Error::other(EncryptError::Cipher))?;
         write(segment)

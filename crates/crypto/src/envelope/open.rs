@@ -67,9 +67,11 @@ pub fn open_for_audience<R: Read + Seek>(
     }
 }
 
-/// Opens a key grant, the envelope that delivers a new audience key, with the key pair of hub `me`.
+/// Decrypts a key grant with the key pair of hub `me`, and returns the key that it delivers.
 ///
-/// `hubs` are the active hubs, in ascending id, of the roster version that the header names.
+/// Hubs that receive the same content (an audience) share one symmetric key. The sender hands it out in a grant,
+/// which has an encrypted copy (a stanza) for each of them. `hubs` gives the order of the stanzas: the active hubs,
+/// in ascending id, of the version of the member list that the header names.
 ///
 /// # Errors
 /// [`OpenError::NotAddressed`] for a hub outside the audience; other variants if the grant is invalid.
@@ -106,6 +108,7 @@ pub fn open_grant<R: Read + Seek>(
         return Err(OpenError::GrantPayload);
     }
 
+    // That record describes the grant, and must agree with the unencrypted header.
     let share = decode_grant_share(&opened.opening, header, me)?;
     Ok(OpenedGrant { audience, share, opening: opened.opening })
 }

@@ -65,6 +65,8 @@ impl<'a> Plaintext<'a> {
     /// Returns the digest of the record and payload.
     pub(super) fn write_segments(&mut self, on_segment: &mut SegmentCallback<'_>) -> Result<Digest, EncryptError> {
         let PlaintextPrefix { length, content, padded_bytes } = &self.prefix;
+
+        // The writer collects bytes in a buffer of one segment, so that a large payload need not fit in memory.
         let mut writer = SegmentWriter {
             segment: &mut self.segment,
             filled: 0,
@@ -75,6 +77,7 @@ impl<'a> Plaintext<'a> {
             on_segment,
         };
 
+        // First the length prefix and the record (`content`), then the payload.
         writer.write_all(length)?;
         writer.write_all(content)?;
 
@@ -89,6 +92,7 @@ impl<'a> Plaintext<'a> {
         writer.digest_pending_bytes();
         let digest = writer.digest.clone().finish();
 
+        // Fill up with zeros to hide the exact length, and remember how much of the last segment is in use.
         io::copy(&mut io::repeat(0).take(writer.remaining_bytes), &mut writer)?;
         self.filled = writer.filled;
         Ok(digest)

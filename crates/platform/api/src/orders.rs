@@ -126,8 +126,8 @@ impl OperatorActionLog {
         Self { store: hub.store.clone(), log: hub.log.clone(), missed: hub.missed.clone() }
     }
 
-    /// Carries out an operator's emergency request: blocks or unblocks one peer hub, or stops or resumes all
-    /// sharing.
+    /// Carries out an operator's emergency request, as when a peer hub may be compromised: blocks or unblocks that
+    /// one peer, or stops or resumes all sharing.
     ///
     /// Returns the restrictions that are then in force and, if one was lifted, the updates that peers have missed.
     pub fn apply_emergency_request(
@@ -135,6 +135,7 @@ impl OperatorActionLog {
         caller: Caller,
         request: EmergencyStopRequest,
     ) -> Result<EmergencyStopResponse, ServiceError> {
+        // The action is recorded under the operator's Unix user id, so a caller without one is refused.
         let uid = caller.require_uid()?;
         let at = self.log.now();
 
@@ -158,6 +159,7 @@ impl OperatorActionLog {
             by: OperatorAttribution { uid, reason, at: at.0 },
         });
 
+        // The list was made while the restriction still applied, so bring the state of each entry up to date.
         self.missed.refresh_states(&mut missed);
         Ok(self.describe_restrictions(missed))
     }

@@ -32,13 +32,19 @@ pub fn build_openapi_description(gateways: impl IntoIterator<Item = OpenApi>) ->
     openapi::merge_documents([routes::public_routes().into_openapi()].into_iter().chain(gateways).chain([built_in]))
 }
 
-/// Builds the router of the HTTPS API from the built-in routes and those of each feature in `gateways`.
+/// Builds the router of the HTTPS API from the built-in routes and those of each feature in `gateways`, such as the
+/// MISP API or the TAXII server.
+///
+/// Public routes need no account, and all others sit behind authentication. `tokens` verifies OpenID Connect bearer
+/// tokens, if an identity provider is configured.
 pub fn build_api_router(
     context: &GatewayContext,
     tokens: Option<TokenVerifier>,
     gateways: &[Arc<dyn HubFeature>],
 ) -> Router {
     let GatewayContext { hub, access, accounts, .. } = context;
+
+    // A feature can have its own error format, because its clients expect the errors of their protocol.
     let errors = ErrorFormats(gateways.iter().filter_map(|gateway| gateway.error_format()).collect());
 
     // Each feature brings public and protected routes, with their OpenAPI descriptions.
@@ -54,19 +60,23 @@ pub fn build_api_router(
 
     let anonymous = merge_anonymous_routes(public, &errors);
 
-    // Everything else needs an account, even a route that does not exist.
+    // Everything else needs an account, even a route that does not exist. The layer added last runs first, so
+    // authentication precedes the other two.
     let state = Arc::new(BuiltInRouteState::new(context, gateways.to_vec(), description));
     let authenticated = merge_protected_routes(protected, state)
         .layer(from_fn_with_state(errors.clone(), render_errors))
         .layer(from_fn_with_state(access.clone(), routes::flag_or_fail_incomplete_response))
         .layer(from_fn_with_state(Arc::new(authenticator), authenticate));
 
-    // Callers without an account may not keep their connection open.
+    // Callers without an account may not keep their connection open. A layer only wraps the routes added before it,
+    // so the authenticated routes are merged afterwards.
     let routes = Router::from(routes::public_routes())
         .with_state(access.clone())
         .merge(anonymous)
         .layer(map_response(with_connection_close))
         .merge(authenticated);
+
+    // Finally add what all routes share, such as compression and the timeout.
     add_transport_layers(routes, errors)
 }
 

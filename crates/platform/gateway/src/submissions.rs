@@ -249,10 +249,11 @@ impl SubmissionQueue {
         self.publish_submission(operator, number, query, plan).await
     }
 
-    /// Publishes the queued document `number` for an operator. Also returns the object's id if it has left the
-    /// queue.
+    /// Publishes the queued document `number` for an operator. Documents wait in this queue if their author may
+    /// contribute, but not publish. Returns the outcome, and the object's id if it has left the queue.
     ///
-    /// `plan` is the content of a plan file, or empty; the publisher expects it in front of the document.
+    /// `plan` is the content of a plan file (a saved preview of which hub gets what), or empty. The publisher
+    /// expects it in front of the document.
     async fn publish_submission(
         &self,
         operator: Option<u32>,
@@ -264,15 +265,19 @@ impl SubmissionQueue {
         let _deciding = self.deciding.lock().await;
         let submission = self.get_required(number)?;
         let document = cresset_tasks::block_in_place(|| self.document(number))?;
+
+        // Make the author's organisation the object's owner, unless this is only a preview.
         if !query.dry_run {
             cresset_tasks::block_in_place(|| self.claim_ownership(number, &submission, &document))?;
         }
 
+        // Publish the document in the format in which it was submitted, whatever `query` says.
         let is_stix = self.publisher.stores_unreleased(&submission.media_type);
         let query = PublishQuery { media_type: Some(submission.media_type.clone()), ..query };
         let response = self.publisher.publish(operator, [plan, document].concat(), query).await?;
 
-        // STIX is stored even if no other hub receives it. Keep it queued, so that the operator can add a label or recipients.
+        // Nothing was sent or scheduled for sending. That includes STIX that was merely stored here because no other
+        // hub may receive it. Keep the document queued, so that the operator can add a label or recipients.
         if is_neither_held_nor_released(&response, is_stix) {
             return Ok((response, None));
         }

@@ -174,7 +174,10 @@ impl HeaderParams {
         }
     }
 
-    /// Builds the header's CBOR map, with the fields that belong to `form`.
+    /// Builds the CBOR map for the header of an encrypted message, in one of three forms.
+    ///
+    /// `Full` has every field. `Wire` is the shorter form that is sent to other hubs. `Prefix` has only what is
+    /// known before encrypting, and goes into the key derivation.
     fn to_map(&self, form: HeaderForm<'_>) -> HeaderMap {
         // The wire form omits these ids, because the log that carries the header implies them.
         let (consortium, log) = match form {
@@ -188,6 +191,8 @@ impl HeaderParams {
             HeaderForm::Prefix => (None, None),
         };
 
+        // Stanzas are copies of a key, each encrypted for one recipient. A message under a key that the recipients
+        // already share has none, and leaves out the four fields that describe them.
         let stanzas = self.addressing.stanzas();
         HeaderMap {
             consortium,
@@ -196,6 +201,8 @@ impl HeaderParams {
             suite: self.suite,
             relay: self.relay as u8,
             audience: self.addressing.audience().copied(),
+
+            // Only a grant, the message that hands out a new shared key, has a serial number.
             serial: match self.addressing {
                 Addressing::Grant { serial, .. } => Some(serial),
                 _ => None,

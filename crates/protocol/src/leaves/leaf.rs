@@ -225,7 +225,10 @@ impl Leaf {
         out.try_into().expect("the fields above add up to LEAF_BYTES")
     }
 
-    /// Parses a leaf: the fixed-size record that stands for one entry in a log's Merkle tree.
+    /// Parses a leaf: the 80 bytes that stand for one entry in the Merkle tree of a hub's log.
+    ///
+    /// Every hub can read a leaf, so it shows only the entry's kind, flags and time. The content is represented by
+    /// a hash, the commitment. The binding can tie it to other data, such as a header. Neither is checked here.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, LeafError> {
         let wrong_length = LeafError::Length(bytes.len());
         ensure(bytes.len() == LEAF_BYTES, wrong_length)?;
@@ -237,9 +240,11 @@ impl Leaf {
         let (time, rest) = rest.split_first_chunk::<8>().ok_or(wrong_length)?;
         let (commitment, binding) = rest.split_first_chunk::<32>().ok_or(wrong_length)?;
 
+        // The magic bytes identify this format, in which the reserved byte is always zero.
         ensure(*magic == LEAF_MAGIC, LeafError::Magic)?;
         ensure(reserved == 0, LeafError::Reserved(reserved))?;
 
+        // Which flags are allowed depends on the kind, so the two are checked together.
         let bits = u16::from_be_bytes(*flag_bytes);
         let flags = LeafFlags::from_bits(bits);
         let kind = parse_kind(code, bits)?;

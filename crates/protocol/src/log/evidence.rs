@@ -98,19 +98,24 @@ impl EvidenceShare {
         keys: &LogKeys,
         verifier: &dyn SignatureVerifier,
     ) -> Result<ProvenFork, EvidenceError> {
+        // The transcript is a Merkle consistency proof. Refuse an oversized one before any costly work.
         if self.transcript.len() > PROOF_HASHES_MAX {
             return Err(MerkleError::ProofLength.into());
         }
 
+        // Parse both checkpoints, and verify that they are signed and belong to the log named `origin`.
         let older = SignedCheckpoint::open(&self.older, origin, keys, verifier)?;
         let newer = SignedCheckpoint::open(&self.newer, origin, keys, verifier)?;
 
         // The contradiction is shown by a fork point or by a consistency proof, never by both.
         let common = match &self.fork {
+            // A fork point is the first entry at which the histories differ, so it also gives their common part.
             Some(fork) if self.transcript.is_empty() => {
                 Some(fork.verify_first_divergence(&older.checkpoint, &newer.checkpoint)?)
             }
             Some(_) => return Err(MerkleError::ProofLength.into()),
+
+            // The proof shows that the newer tree does not extend the older one, but not where they diverge.
             None => {
                 self.verify_transcript(&older.checkpoint, &newer.checkpoint)?;
                 None

@@ -98,10 +98,11 @@ impl Package {
         Ok(package)
     }
 
-    /// Verifies a batch of entries from another hub's log.
+    /// Verifies a batch of entries from another hub's append-only log, before we add them to our copy of it.
     ///
-    /// `frontier` summarises the Merkle tree of the entries that we already hold. With this batch added, the tree must be
-    /// a prefix of the one in `checkpoint`, whose signature the caller has verified.
+    /// `frontier` summarises the Merkle tree of the entries that we already hold. With this batch added, the tree must
+    /// be a prefix of the one in `checkpoint`, a size and root hash whose signature the caller has verified. Returns
+    /// the entries and the new frontier.
     ///
     /// # Errors
     /// A [`PackageError`] for the first failed check. The whole package must then be discarded.
@@ -119,14 +120,15 @@ impl Package {
         let end = self.start.0.saturating_add(self.entries.len() as u64);
         ensure(end <= checkpoint.size.0, PackageError::BeyondCheckpoint { end, size: checkpoint.size.0 })?;
 
-        // Verify the leaves first, so that headers and openings are only parsed for authentic leaves.
+        // Add each entry's Merkle leaf to a copy of our tree, and prove the result against the signed root. This
+        // comes first, so that content is only parsed for authentic leaves.
         let mut extended = frontier.clone();
         for entry in &self.entries {
             extended.append(entry.leaf.hash());
         }
         verify_subtree_consistency(0..end, &extended.root(), checkpoint.size, &checkpoint.root, &self.proof)?;
 
-        // Each entry's content must match its leaf.
+        // A leaf holds only hashes of its entry's content, so check that the content matches them.
         let mut entries = Vec::new();
         for (offset, entry) in (0..).zip(self.entries) {
             let index = LeafIndex(self.start.0 + offset);

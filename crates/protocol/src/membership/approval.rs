@@ -179,8 +179,11 @@ pub(super) struct QuorumApproval {
     pub(super) vet_again: UnixSeconds,
 }
 
-/// Checks that enough officers (the people who govern membership) have approved a request, and that none has
-/// rejected it. The `roster` lists the officers, and says how many are needed.
+/// Checks that enough officers (the people who govern membership) have approved a request to join, and that none
+/// has rejected it. The `roster` lists the officers, and says how many are needed.
+///
+/// `request_digest` and `created` are the request's hash and date. Returns who approved, and when the new member
+/// must next be vetted.
 pub(super) fn verify_quorum_approval(
     request_digest: &[u8; 32],
     created: UnixSeconds,
@@ -189,11 +192,11 @@ pub(super) fn verify_quorum_approval(
     now: UnixSeconds,
     verifier: &dyn SignatureVerifier,
 ) -> Result<QuorumApproval, ApprovalError> {
-    // A set, so that an officer who approved twice counts once.
+    // An officer is identified by their role. This is a set, so that one who approved twice counts once.
     let mut roles = BTreeSet::new();
     let mut vet_again = UnixSeconds(u64::MAX);
     for approval in approvals {
-        // A decision must be signed, name this request, and not be older than it.
+        // A decision must be signed, name this request, and not be older than it, allowing for clock skew.
         let body = approval.verify(roster, now, verifier)?;
         let predates_request = body.issued.0.saturating_add(CLOCK_SKEW_SECONDS_MAX) < created.0;
         if body.request != *request_digest || predates_request {
@@ -212,6 +215,7 @@ pub(super) fn verify_quorum_approval(
         roles.insert(body.role);
     }
 
+    // All decisions are valid approvals. It remains to count them.
     let needed = roster.body().quorum as usize;
     ensure(roles.len() >= needed, ApprovalError::Quorum { count: roles.len(), needed })?;
     Ok(QuorumApproval { approved_by: roles.into_iter().collect(), vet_again })

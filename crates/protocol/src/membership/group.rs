@@ -53,7 +53,10 @@ pub struct StanzaPlan {
     pub entitled: bool,
 }
 
-/// Lists, in order, the roster's hubs and officers, each of which gets a stanza (encrypted key) in a group document.
+/// Lists, in order, for whom to encrypt the key of a sharing group's document, and with which public key.
+///
+/// The document names the group's members and is confidential, but travels in the roster (`body`), which every hub
+/// reads. Each hub and officer gets one encrypted slot, a stanza. Only the `entitled` ones find the real key in it.
 ///
 /// # Errors
 /// [`GroupDocumentError::NoKey`] if a hub has no active encryption key at `at`; [`GroupDocumentError::UnknownMember`] if a member is not in the
@@ -72,7 +75,7 @@ pub fn plan_stanzas(
     }
     document.check_members(body)?;
 
-    // Hubs outside the group get a stanza too, so that the document does not reveal its members.
+    // Hubs outside the group get a stanza too, which will hold zeros, so that nobody can tell them from members.
     let mut plan = Vec::new();
     for hub in current_hubs {
         let key = hub.encryption_key_at(at).ok_or(GroupDocumentError::NoKey(hub.id))?;
@@ -80,7 +83,7 @@ pub fn plan_stanzas(
         plan.push(StanzaPlan { recipient: StanzaRecipient::Hub(hub.id), key: key.key.clone(), entitled });
     }
 
-    // Officers may read the document of every group.
+    // Officers, who sign the roster, may read the document of every group.
     for officer in &body.officers {
         let recipient = StanzaRecipient::Officer(officer.role.clone());
         plan.push(StanzaPlan { recipient, key: officer.encryption.clone(), entitled: true });

@@ -96,8 +96,11 @@ impl ProposalMessage {
         codec::encode(self)
     }
 
-    /// Builds the reply to `other`. It lists the digests of all our parts and rosters, and carries those that
-    /// `other` lacks, up to the size limit. The rest follows in the next message.
+    /// Builds the reply to `other` in the exchange by which two parties synchronise pending membership changes.
+    ///
+    /// `parts` are our pending documents, such as join requests, proposals and signatures, and `chain` has our
+    /// signed member lists (rosters). The reply lists the digests of both, and carries what `other` lacks, up to
+    /// the size limit. The rest follows in the next message.
     pub fn reply_to<'a>(
         other: &Self,
         parts: impl IntoIterator<Item = (PartDigest, &'a PacketPart)>,
@@ -106,14 +109,19 @@ impl ProposalMessage {
         let mut message = Self::default();
         let mut budget = ContentBudget::default();
 
+        // Rosters get the first share of the size budget.
         if let Some(chain) = chain {
             message.add_rosters(chain, &other.known_rosters, &mut budget);
         }
 
+        // Only some kinds of document travel by this exchange.
         let mut parts: Vec<_> = parts.into_iter().filter(|(_, part)| CARRIED_KINDS.contains(&part.kind)).collect();
-        // Small parts first, so that no proposal arrives without the signature for which it is kept.
+
+        // Send small parts first. A proposal is only kept along with a signature, so the small signature must not
+        // arrive later than the large proposal.
         parts.sort_by_key(|(_, part)| part.bytes.len());
         for (digest, part) in parts {
+            // Announce every part, even one that we do not send, so that the other side does not send it to us.
             message.known_parts.insert(digest);
             let is_missing = !other.known_parts.contains(&digest);
             if is_missing && budget.try_spend(part.bytes.len()) {

@@ -188,16 +188,22 @@ impl RenewalRequest {
         Ok(CheckedRenewal { body })
     }
 
-    /// Checks that the request is signed by the hub's current keys, and by each new key that it lists.
+    /// Checks that a hub's request to renew its keys is signed by its current keys, and by each new key that it
+    /// lists.
+    ///
+    /// The current keys prove who is asking. The new ones prove that the hub holds their private halves, so that it
+    /// cannot register somebody else's key. `hub` is its present entry in the roster, the consortium's member list.
     fn verify_key_possession(
         &self,
         hub: &HubEntry,
         body: &RenewalBody,
         verifier: &dyn SignatureVerifier,
     ) -> Result<(), RenewalError> {
+        // Every key signs the same message, and `possession` holds the signatures.
         let message = signing_bytes(&self.body);
         let possession = &self.possession;
 
+        // The current TLS key must always sign.
         let tls = verifier.verify_p384(&body.tls_key, &message, &possession.tls);
 
         // New keys are optional, but each one that is listed needs its signature.
@@ -209,11 +215,13 @@ impl RenewalRequest {
                 verifier.verify_ml_dsa_65(key, &message, proof)
             });
 
-        // Once the roster lists the next authentication key, the proof of that key is sufficient.
+        // The current authentication key must sign too. If the roster has already switched to the new one, that is
+        // the current key, and its signature was checked above.
         let is_next_listed = body.next_authentication_key.as_ref() == Some(&hub.authentication_key);
         let authentication =
             is_next_listed || verifier.verify_ml_dsa_65(&hub.authentication_key, &message, &possession.authentication);
 
+        // New keys for signing the hub's log are optional as well.
         let log =
             is_absent_or_proven(&body.log, &possession.log, |next, proof| next.keys.verify(verifier, &message, proof));
 

@@ -30,6 +30,9 @@ pub fn rescue_signing_bytes(consortium: &ConsortiumId, version: RosterVersion, d
 impl RescueProof {
     /// Verifies that the root key and more than half of the active hubs accept the roster with this `version` and
     /// `digest` as the successor of `before`.
+    ///
+    /// A roster, the consortium's member list, is normally signed by a quorum of officers. This proof takes the
+    /// place of that quorum when too many of their keys are lost.
     pub(super) fn verify(
         &self,
         before: &VerifiedRoster,
@@ -37,9 +40,11 @@ impl RescueProof {
         digest: &RosterDigest,
         verifier: &dyn SignatureVerifier,
     ) -> Result<(), RescueError> {
+        // First, the signature of the consortium's root key.
         self.endorsement.verify(before, version, digest, verifier)?;
 
-        // Strictly ascending order ensures that no log is counted twice.
+        // Then the hubs' votes, each an entry in that hub's signed log. Strictly ascending order ensures that no log
+        // is counted twice.
         let mut previous_log = None;
         for consent in &self.consents {
             if previous_log.is_some_and(|previous| previous >= consent.log) {
@@ -49,7 +54,8 @@ impl RescueProof {
             consent.agrees_to(before, digest, verifier)?;
         }
 
-        // Each hub has one current log, so distinct logs mean distinct hubs.
+        // Each hub has one current log, so distinct logs mean distinct hubs. They must be a strict majority, in a
+        // consortium of at least the minimum size.
         let agreeing = self.consents.len();
         let active = before.active_hubs().count();
         ensure(active >= RESCUE_HUBS_MIN, RescueError::FewHubs(active))?;
@@ -109,14 +115,16 @@ impl ProvenLeaf {
             return Err(ProvenLeafError::NotAnActiveLog);
         }
 
-        // Accept only the newest keys, because retired keys could sign a backdated checkpoint.
+        // Verify the log's signature over the entry; `keys_at` picks the keys for the time that it claims. Accept
+        // only the newest keys, because retired ones could backdate a signature, and no time before the roster that
+        // is being replaced.
         let keys_at = |time: UnixSeconds| match log.keys.last() {
             Some(newest) if newest.covers(time) && time >= before.body().issued => Some(&newest.keys),
             _ => None,
         };
         let leaf = self.verify_and_decode(&before.consortium(), log, keys_at, verifier)?;
 
-        // The entry must name exactly this change of roster.
+        // The entry's content (its `share`) must name exactly this change, so that a vote cannot be reused for another.
         let PublicShare::Roster(consent) = leaf.share else {
             return Err(ProvenLeafError::OtherVersion);
         };

@@ -57,7 +57,11 @@ impl SuccessionRequest {
         Ok(codec::decode(bytes, STATEMENT_BYTES_MAX)?)
     }
 
-    /// Checks a member hub's request to replace its log with a new one: the manifest, its age and its signatures.
+    /// Checks a member hub's request to replace its signed log with a new one: the manifest, its age and its
+    /// signatures.
+    ///
+    /// A hub needs a new log when it has lost the old one, or has signed two conflicting histories in it. Passing
+    /// this check activates nothing: the new log is valid once the roster, the consortium's member list, names it.
     pub fn check(
         &self,
         roster: &VerifiedRoster,
@@ -77,6 +81,8 @@ impl SuccessionRequest {
             _ => return Err(SuccessionError::UnknownHub(log.hub)),
         };
         let before = check_continues_current_log(log, hub)?;
+
+        // Refuse a request that is stale or dated in the future.
         check_age(log.created, now).map_err(|_| SuccessionError::Age)?;
 
         // The key from the roster proves who asks. The new log's keys prove that the hub holds them.

@@ -255,7 +255,10 @@ fn is_period_continued(old: &LogKeyPeriod, new: &LogKeyPeriod, earliest_end: Uni
     new.from == old.from && new.keys == old.keys && is_end_valid
 }
 
-/// Requires valid signatures from at least `needed` distinct officers. Any unknown signer or bad signature rejects the roster.
+/// Requires valid signatures over `message` from at least `needed` distinct `officers`.
+///
+/// Officers are the people who sign the roster, the consortium's member list, and each is identified by a role. Any
+/// unknown signer or bad signature rejects the roster, even if enough good ones remain.
 fn check_quorum(
     signed: &SignedRoster,
     message: &[u8],
@@ -263,6 +266,7 @@ fn check_quorum(
     needed: usize,
     verifier: &dyn SignatureVerifier,
 ) -> Result<(), RosterError> {
+    // Counting first is enough, because every signature must pass below. The upper limit bounds the work.
     let count = signed.signatures.len();
     if count < needed || count > OFFICERS_MAX {
         return Err(RosterError::Quorum { count, needed });
@@ -276,6 +280,7 @@ fn check_quorum(
         }
         previous_role = Some(&signature.role);
 
+        // Verify with the keys that `officers` lists for this role.
         let Some(officer) = officers.iter().find(|officer| officer.role == signature.role) else {
             return Err(RosterError::UnknownOfficer(signature.role.clone()));
         };

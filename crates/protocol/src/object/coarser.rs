@@ -76,15 +76,18 @@ pub fn address_of(value: &str) -> Option<IpAddr> {
     strip_port(&text).parse().ok().map(|address: IpAddr| address.to_canonical())
 }
 
-/// Whether the generalised values among a unit's attributes are valid.
+/// Whether the generalised values among the attributes of a unit (one part of a shared document) are valid.
 ///
-/// An exact value, such as an IP address, may be followed by coarser forms of it, such as its /24 network. Each
-/// form must fit the exact value, and they must come in `CoarserForm` order.
+/// An exact value, such as an IP address, may be followed by coarser forms of it, such as its /24 network, for
+/// readers who may not see the value itself. Each form must fit the exact value, and they must come in
+/// `CoarserForm` order.
 pub(crate) fn are_generalised_values_valid(unit: &Unit, value_needed: ValueNeeded) -> bool {
+    // The latest exact value, and the latest coarser form seen since then.
     let mut original: Option<&Attribute> = None;
     let mut previous: Option<(&[PathStep], CoarserForm)> = None;
 
     for attribute in &unit.attributes {
+        // A coarser form has the path of its exact value plus one special step, which is invalid anywhere else.
         if has_misplaced_coarser_step(&attribute.path) {
             return false;
         }
@@ -96,12 +99,14 @@ pub(crate) fn are_generalised_values_valid(unit: &Unit, value_needed: ValueNeede
             continue;
         };
 
-        // The forms of one value must strictly ascend.
+        // The forms of one value must strictly ascend, which also rules out duplicates.
         if previous.is_some_and(|(previous_path, previous_form)| previous_path == path && previous_form >= form) {
             return false;
         }
         previous = Some((path, form));
 
+        // Compare the form with its exact value. A redacted copy may lack that value, and `value_needed` says
+        // whether this is acceptable.
         let exact = original.filter(|original| original.path == path);
         if !is_valid_generalisation(attribute, form, exact, value_needed) {
             return false;

@@ -122,10 +122,13 @@ impl HandlingRules {
         Self { held: Some(reason), ..Self::new(Tlp::Red) }
     }
 
-    /// Combines two sets of rules, taking the stricter value of each field.
+    /// Combines two sets of handling rules, taking the stricter value of each field. An indicator inside an event,
+    /// for example, must obey both its own rules and the event's.
     ///
-    /// Lists that allow are intersected, and lists that forbid or oblige are united. Labels ascend by strictness.
+    /// Lists that allow are intersected, and lists that forbid or oblige are united. Labels such as TLP (who may
+    /// see it) and PAP (what they may do with it) ascend by strictness, so `max` picks the stricter.
     fn merge_strictest(&self, other: &Self) -> Self {
+        // This flag says that the TLP level was assumed, not written by the author. It follows the level that wins.
         let tlp_is_default = match self.tlp.cmp(&other.tlp) {
             Ordering::Greater => self.tlp_is_default,
             Ordering::Less => other.tlp_is_default,
@@ -144,6 +147,8 @@ impl HandlingRules {
             lawful_bases: &self.lawful_bases | &other.lawful_bases,
             classifications: &self.classifications | &other.classifications,
             exercise: self.exercise || other.exercise,
+
+            // The later embargo and the earlier deadline win. `Option::min` would let "no deadline" win instead.
             not_before: self.not_before.max(other.not_before),
             destroy_by: self.destroy_by.into_iter().chain(other.destroy_by).min(),
             licences: &self.licences | &other.licences,
@@ -151,6 +156,8 @@ impl HandlingRules {
             languages: &self.languages | &other.languages,
             identifier_role: self.identifier_role.max(other.identifier_role),
             tlp_is_default,
+
+            // If either side must wait for a person's review, so must the result.
             held: self.held.max(other.held),
             releasable_to_hubs: intersect(&self.releasable_to_hubs, &other.releasable_to_hubs),
         }
@@ -232,6 +239,7 @@ impl Marking {
     ///
     /// Merging two valid markings can exceed the limits. The error names the first field that does.
     pub fn check_limits(&self) -> Result<(), MarkingError> {
+        // Pair each list with its field name, for the error.
         let text_lists = [
             ("purposes", &self.purposes),
             ("lawful_bases", &self.lawful_bases),
@@ -239,6 +247,8 @@ impl Marking {
             ("licences", &self.licences),
             ("languages", &self.languages),
         ];
+
+        // An allow list of `None` means "no restriction", and has no members.
         let recipient_counts = [
             ("releasable_to", self.releasable_to.as_ref().map_or(0, BTreeSet::len)),
             ("not_releasable_to", self.not_releasable_to.len()),
@@ -247,6 +257,7 @@ impl Marking {
             ("groups", self.groups.as_ref().map_or(0, BTreeSet::len)),
         ];
 
+        // All lists have the same limit on their number of members.
         let text_counts = text_lists.map(|(field, list)| (field, list.len()));
         for (field, len) in recipient_counts.into_iter().chain(text_counts) {
             if len > MARKING_LIST_MAX {
@@ -254,6 +265,7 @@ impl Marking {
             }
         }
 
+        // Recipients are ids of a fixed size, so only free text needs a limit on its length.
         for (field, list) in text_lists {
             if list.iter().any(|text| text.len() > MARKING_TEXT_BYTES_MAX) {
                 return Err(MarkingError::TooLong { field });

@@ -112,8 +112,11 @@ impl Patch {
         Some(Self { base, target, head: new.head.to_vec().into(), steps, tail: new.tail.to_vec().into() })
     }
 
-    /// Applies the patch to `base_payload`. Returns `None` unless the result has the length and digest that the
-    /// patch states. The result must still be verified like any other payload.
+    /// Rebuilds a new version of a document from the earlier one in `base_payload` and this patch, which is sent
+    /// instead of the whole document. A document is a sequence of records, called units.
+    ///
+    /// Returns `None` unless the result has the length and digest that the patch states. The result must still be
+    /// verified like any other payload.
     pub fn expand(&self, base_payload: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
         // A unit is taken out of its slot when it is copied, so that none can be copied twice.
         let mut base_units: Vec<_> = SplitPayload::new(base_payload)?.units.into_iter().map(Some).collect();
@@ -122,14 +125,17 @@ impl Patch {
         let target_len = usize::try_from(self.target.bytes).ok()?;
         let mut payload = Zeroizing::new(Vec::with_capacity(target_len.min(base_payload.len() + PATCH_BYTES_MAX)));
 
-        // Between a literal head and tail, each step inserts new bytes or copies a run of units (records) from the
-        // base.
+        // Units refer to their handling rules (markings) by number, and the numbers can differ between versions. This
+        // maps the old numbers to the new ones.
         let mut new_marking_numbers: HashMap<u32, u32> = HashMap::new();
+
+        // Between a literal head and tail, each step inserts new bytes or copies a run of units from the base.
         payload.extend_from_slice(self.head.as_slice());
         for step in &self.steps {
             match step {
                 PatchStep::Insert(units) => payload.extend_from_slice(units.as_slice()),
                 PatchStep::Copy { start, count, marking } => {
+                    // A run that reaches outside the base makes the patch invalid.
                     let units = base_units.get_mut(*start as usize..)?.get_mut(..*count as usize)?;
                     move_units_into_payload(units, *marking, &mut new_marking_numbers, &mut payload)?;
                 }

@@ -47,10 +47,11 @@ impl VerifiedViewCache {
         self.read_recorded(open, share, || None)
     }
 
-    /// Decodes the payload that `open` yields, and verifies it against `share` unless the same bytes were verified before.
+    /// Decodes the document that `open` yields, and verifies it against `share`, its publisher's log record. That
+    /// means hashing every field separately, so it is skipped if the same bytes were verified before.
     ///
-    /// On a cache miss, `recorded` must return the digest from [`VerifiedViewCache::read_new_digested`] or
-    /// [`VerifiedViewCache::note_digested`], loaded from authenticated storage.
+    /// On a miss in the in-memory cache, `recorded` must return the digest from
+    /// [`VerifiedViewCache::read_new_digested`] or [`VerifiedViewCache::note_digested`], from authenticated storage.
     pub fn read_recorded<R: Read>(
         &self,
         open: impl Fn() -> io::Result<R>,
@@ -64,6 +65,7 @@ impl VerifiedViewCache {
         let mut payload = PayloadHasher::new(source()?, share);
         match read_without_verifying(&mut payload, share) {
             Ok(view) => {
+                // Look in memory first, and only then in storage.
                 let digest = payload.digest();
                 let is_remembered = self.lock().known.contains(&digest);
                 if is_remembered || recorded() == Some(digest) {
@@ -71,6 +73,8 @@ impl VerifiedViewCache {
                     return Ok(view);
                 }
             }
+
+            // An I/O error is final. Malformed content is left for the full verification to report.
             Err(error @ ReadError::Source(_)) => return Err(error),
             Err(ReadError::View(_)) => {}
         }

@@ -52,8 +52,11 @@ pub fn with_explicit_salts<'p>(
     Ok(payload)
 }
 
-/// Verifies `payload` against `share`, and encodes a copy with only the units and attributes that `keep` selects.
-/// The copy verifies under the same Merkle root.
+/// Verifies the document in `payload` against `share`, its publisher's log record, and encodes a copy with only the
+/// units (records) and attributes that `keep` selects.
+///
+/// Removed parts are replaced by their hashes, so the copy verifies under the same Merkle root. `seed_tree` says
+/// whether its reader understands the compact form, in which one seed yields the salts of a whole subtree.
 fn verify_and_redact(
     payload: &[u8],
     share: &PublishShare,
@@ -65,15 +68,17 @@ fn verify_and_redact(
     // Each leaf of the tree is salted, so that hidden values cannot be guessed. Copies differ in how they carry the
     // salts.
     match &view.proof {
+        // Nothing is hidden yet, and one seed yields all salts.
         ProofPart::Full(full) => redact_full_copy(&view, full, seed_tree, keep),
         ProofPart::Explicit(part) => {
-            // Each disclosed leaf already has its own salt, so none has to be supplied.
+            // Already redacted, and each disclosed leaf has its own salt. The callback that supplies salts therefore
+            // does nothing. `rest` has the hashes of what was hidden before.
             let redacted = redact_further(payload, share, &part.rest, &mut |_| Ok(()), keep)?;
             Ok(encode(&redacted))
         }
         ProofPart::Seeded(part) => {
-            // A seed would also reveal the salts of removed leaves. Expand the seeds to one salt per leaf, redact,
-            // and then derive seeds that cover only what remains.
+            // Already redacted, in the compact form. Its seeds would also reveal the salts of the leaves that we
+            // remove. Expand them to one salt per leaf, redact, and then derive seeds that cover only what remains.
             let leaves = view.locate_seeded_leaves(part, share)?;
             let mut redacted = redact_seeded(payload, share, &part.rest, &leaves, keep)?;
             if seed_tree == SeedTreeUse::Allowed {

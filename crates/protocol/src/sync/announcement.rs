@@ -100,8 +100,10 @@ impl Announcement {
         LogId::try_from(decoder.bytes().ok()?).ok()
     }
 
-    /// Decodes a gossip message with new entries of a log, and verifies them against its signed checkpoint. Needs
-    /// no local copy of the log.
+    /// Decodes and verifies a gossip message in which a hub announces new entries of its append-only log.
+    ///
+    /// The message carries a checkpoint, the log's signed size and Merkle root, and enough hashes to recompute that
+    /// root. It can therefore be verified without a local copy of the log. `directory` supplies the log's keys.
     ///
     /// # Errors
     /// Use [`AnnouncementError::is_invalid_for_anybody`] to distinguish invalid messages from a roster mismatch.
@@ -110,13 +112,14 @@ impl Announcement {
         directory: &LogDirectory,
         verifier: &dyn SignatureVerifier,
     ) -> Result<VerifiedAnnouncement, AnnouncementError> {
+        // Cheap checks first. The note is the checkpoint in text form, and is only parsed here.
         let message: Self = codec::decode(bytes, FRAME_BYTES_MAX)?;
         let known_log = directory.log(&message.log).ok_or(AnnouncementError::UnknownLog(message.log))?;
         message.check_counts()?;
         let note = known_log.parse_note(&message.note)?;
 
-        // The frontier stands for all earlier leaves. With the new ones appended, it must give the checkpoint's
-        // root.
+        // The frontier is a few subtree hashes that stand for all earlier entries. With the new ones appended, it must
+        // give the checkpoint's size and root.
         let frontier = Frontier::from_parts(TreeSize(message.first.0), message.frontier)
             .map_err(|_| AnnouncementError::Frontier)?;
         let mut after = frontier.clone();
@@ -144,9 +147,10 @@ impl Announcement {
 }
 
 /// Chooses the envelopes (encrypted contents) to send along with an announcement of log entries, which saves peers
-/// a fetch. Only urgent entries qualify, in index order and up to the size limits.
+/// a fetch. Only urgent entries, such as alerts, qualify, in index order and up to the size limits.
 ///
-/// `envelope` returns an entry's bytes, or `None` if the relay rule forbids gossip.
+/// `first` is the log index of the first entry. `envelope` returns an entry's bytes, or `None` if they must not be
+/// relayed by gossip.
 pub fn choose_inline(
     first: LeafIndex,
     entries: &[Entry],
@@ -156,15 +160,17 @@ pub fn choose_inline(
     let mut total_bytes = 0;
 
     for (index, entry) in (first.0..).map(LeafIndex).zip(entries) {
+        // An entry without a header has no envelope.
         if !entry.leaf.flags.urgent || entry.header.is_none() {
             continue;
         }
 
-        // An envelope that is too large is skipped, but a full message ends the selection.
+        // Skip an envelope that is too large by itself. Peers fetch it as usual.
         let Some(bytes) = envelope(index, entry).filter(|bytes| bytes.len() <= INLINE_ENVELOPE_BYTES_MAX) else {
             continue;
         };
 
+        // Stop at the first one that no longer fits into the message.
         if total_bytes + bytes.len() > INLINE_TOTAL_BYTES_MAX {
             break;
         }

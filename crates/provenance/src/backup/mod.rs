@@ -57,9 +57,11 @@ pub struct BackupOutcome {
 }
 
 impl Store {
-    /// Writes a backup named `name` into `directory`. `beside` lists extra directories of small files with their names in the
-    /// backup; missing ones are skipped. Uses the attached data keys, or else `erase/` next to the database. On PostgreSQL, the
-    /// data keys and the directories `roster`, `keys` and `national` are read from the server.
+    /// Writes an incremental backup of the running database, named `name`, into `directory`.
+    ///
+    /// `beside` lists extra directories of small files with their names in the backup; missing ones are skipped. The
+    /// data keys, which encrypt the stored objects, are the attached ones, or else those in `erase/` next to the
+    /// database. On PostgreSQL, they and the directories `roster`, `keys` and `national` are read from the server.
     ///
     /// # Errors
     /// I/O errors. An interrupted backup has no manifest and cannot be restored.
@@ -72,18 +74,22 @@ impl Store {
     ) -> Result<BackupOutcome> {
         // Backups share a pool of immutable files, so only one may run at a time.
         let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+
+        // Note whose database this is, and how far its own log has come.
         let identity = self.identity()?.ok_or(StoreError::Inconsistent { what: "identity" })?;
         let head = self.logs.head(&identity.log)?.map(|head| head.head);
 
+        // Immutable files go into the shared pool, and the others into this backup's own folder.
         let mut writer = BackupWriter { directory, folder: directory.join(name), files: Vec::new(), new_bytes: 0 };
         create_private_folder(&directory.join(POOL))?;
         create_private_folder(&writer.folder)?;
 
+        // Copy the data and make it durable. `layout` says whether it is RocksDB files or exported PostgreSQL rows.
         let layout = self.back_up_database_and_keys(&mut writer, name)?;
         sync_folder(&directory.join(POOL))?;
         writer.add_extra_folders(beside, layout)?;
 
-        // The manifest comes last, because it marks the backup as complete.
+        // The manifest, which lists the files, comes last, because it marks the backup as complete.
         let manifest = BackupManifest { layout, schema: SCHEMA_VERSION, identity, head, created, files: writer.files };
         manifest.write(&writer.folder)?;
         sync_folder(directory)?;

@@ -199,7 +199,10 @@ impl StagedRestore {
         self.staging.join(name)
     }
 
-    /// Installs the backup. Newer files in the data directory are kept.
+    /// Moves a backup that was already copied and verified from its staging folder into the hub's data directory.
+    ///
+    /// Files that survived there may be newer than the backup, so they are kept. The outcome lists them for the
+    /// operator.
     ///
     /// # Errors
     /// I/O errors; the database comes last, so that the restore can be repeated.
@@ -212,6 +215,7 @@ impl StagedRestore {
             faulty_key_files: Vec::new(),
         };
 
+        // The member lists and the hub's keys are each completed only if no surviving file differs from the backup.
         for name in ["roster", "keys"] {
             // If the directory has changed since the backup, a missing file was removed on purpose.
             if self.list_differing_files(name)?.is_empty() {
@@ -221,11 +225,11 @@ impl StagedRestore {
             }
         }
 
-        // This directory is merged file by file: changed files stay, and missing ones are restored.
+        // The national policy's directory is merged file by file: changed files stay, and missing ones are restored.
         outcome.kept.extend(self.list_differing_files("national")?.into_iter().map(|file| format!("national/{file}")));
         self.add_missing_files("national")?;
 
-        // The keys must be on disk before the database that needs them appears.
+        // The data keys decrypt the stored objects, so they must be on disk before the database appears.
         self.install_data_keys(&mut outcome)?;
         sync_folder(&self.data_dir)?;
         self.install_folder("db")?;

@@ -20,22 +20,29 @@ const FILE_BYTES_MEAN: usize = 2 << 20;
 /// Size threshold: a new file is started after the row that exceeds it.
 const FILE_BYTES_MAX: usize = 16 << 20;
 
-/// Serialises the snapshot's rows into backup files, and calls `write_file` with each file's name and content.
+/// Serialises the rows of a PostgreSQL snapshot into backup files, and calls `write_file` with each file's name and
+/// content.
+///
+/// The rows themselves decide where a file ends, not a fixed size. An unchanged range of rows thus gives the same
+/// file in every backup, and is stored only once.
 pub(super) fn export_rows_to_files(
     snapshot: &Snapshot<'_>,
     mut write_file: impl FnMut(String, &[u8]) -> Result<()>,
 ) -> Result<()> {
+    // Each table (column family) gets its own numbered series of files.
     for cf in Cf::ALL {
         let mut rows = snapshot.rows(*cf).peekable();
         let mut content = Vec::new();
         let mut number = 0_u64;
         while let Some((key, value)) = rows.next().transpose()? {
+            // A row is its key and then its value, each preceded by its length in four bytes.
             for part in [&key, &value] {
                 let length = u32::try_from(part.len()).map_err(|_| StoreError::Inconsistent { what: cf.name() })?;
                 content.extend(length.to_be_bytes());
                 content.extend(part);
             }
 
+            // End the file after the table's last row, at the size limit, or where the hash of the key says so.
             if rows.peek().is_none()
                 || content.len() >= FILE_BYTES_MAX
                 || is_file_boundary(&key, key.len() + value.len())

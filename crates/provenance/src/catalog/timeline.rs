@@ -193,8 +193,13 @@ impl TimeScan<'_> {
         Ok(positions)
     }
 
-    /// Returns up to `limit` further positions of objects that may match; `None` at the end of the scan.
+    /// Continues a search in order of storage time. Returns up to `limit` further positions (time and uuid) of
+    /// objects that may match, which the caller still has to load and test.
+    ///
+    /// `None` is the end of the scan. An empty list only means that this call found nothing.
     fn next_positions(&mut self, limit: usize) -> Result<Option<Vec<TimePosition>>> {
+        // The candidates are the objects that the search terms still allow. Until they are known, any object may
+        // match.
         let is_candidate = |position: &TimePosition| may_match(self.candidates.as_deref(), position);
 
         // If the candidates were few enough to be sorted in memory, take the next ones from that list.
@@ -206,18 +211,19 @@ impl TimeScan<'_> {
             }
         };
 
-        // Walk a bounded part of the time index, so that the caller can cancel between calls.
+        // Otherwise walk the index of all objects by time. Each call reads a bounded part of it, so that the caller
+        // can cancel in between.
         let mut positions = Vec::new();
         let mut keys_read = 0;
         while positions.len() < limit && keys_read < KEYS_AT_ONCE {
             let Some(position) = read_next_position(rows, &self.query)? else {
-                // An empty plan makes the next call report the end.
+                // The index is exhausted. Leave an empty list as the plan, so that the next call ends the scan.
                 self.plan = ScanPlan::Sorted(Vec::new().into_iter());
                 break;
             };
             keys_read += 1;
 
-            // Versions of one object can share a second.
+            // Two versions of an object that were stored in the same second have the same position. Report it once.
             if !self.direction.is_after(position, self.last) {
                 continue;
             }
@@ -227,6 +233,7 @@ impl TimeScan<'_> {
             }
         }
 
+        // Track the cost of the walk, which decides when sorting the candidates becomes cheaper.
         self.catalog.count_catalog_rows(keys_read);
         self.keys_walked += keys_read;
         Ok(Some(positions))

@@ -44,19 +44,22 @@ pub(crate) struct ViewSurvey {
 }
 
 impl ViewSurvey {
-    /// The first of two passes that store a large document in chunks: summarises each unit (record), and groups the
-    /// units into elements, which are never split between chunks.
+    /// The first of two passes that store a large document in chunks, so that its versions can share unchanged
+    /// ones.
     ///
-    /// `stored` yields the encoded document, and `decoded` holds the same units. Returns `None` if it cannot be
-    /// stored in chunks.
+    /// This pass writes nothing. It summarises each unit (record), and groups the units into elements, which are
+    /// never split between chunks. `stored` yields the encoded document, and `decoded` holds the same units.
+    /// Returns `None` if the document cannot be stored in chunks.
     pub(crate) fn summarise_and_group_units(mut stored: impl Read, decoded: &Units) -> Result<Option<Self>> {
-        // The publication metadata comes first. What was read beyond it is put back in front of the payload.
+        // The publication metadata (the front) comes first. Its length is unknown, so read the most that it can be,
+        // and put the excess back in front of the payload.
         let mut front = Vec::new();
         stored.by_ref().take(FRONT_BYTES_MAX as u64).read_to_end(&mut front).map_err(StoreError::of_stream)?;
         let Some((_, start, payload_bytes)) = parse_front(&front) else { return Ok(None) };
         let payload = io::Cursor::new(front.split_off(start)).chain(stored);
 
-        // Walk the encoded and the decoded units in step. `split` returns what remains: the proof.
+        // Walk the encoded and the decoded units in step. Units of the same shape contribute to a template of what
+        // they have in common. `split` returns what remains of the payload: its Merkle proof.
         let mut units = Vec::with_capacity(decoded.len());
         let mut grouper = ElementGrouper::default();
         let mut templates = TemplateBuilder::default();
@@ -80,6 +83,7 @@ impl ViewSurvey {
             return Ok(None);
         }
 
+        // Keep what the second pass needs. A copy is "full" if nothing was redacted from it.
         let len = start as u64 + payload_bytes;
         let is_full = proof.is_full();
         Ok(Some(Self { front, len, proof: Zeroizing::new(proof.to_bytes()), is_full, units, elements, templates }))
@@ -98,10 +102,13 @@ impl ViewSurvey {
         cipher: PieceCipher,
         stored: impl Read,
     ) -> Result<PiecesRef> {
-        // A base that is damaged, or erased at this moment, only means that the version is written whole.
+        // Plan which records (units) can be reused from the base, and assign the others to new chunks. A base that is
+        // damaged, or erased at this moment, only means an empty plan: the version is written whole.
         let plan = base.and_then(|base| Plan::from_base(&base, &self.units, &self.elements).ok());
         let mut plan = plan.unwrap_or_default();
         let new_units = plan.place_new_elements(&self.units, &self.elements)?;
+
+        // The manifest is this version's table of contents, from which a reader puts the document together again.
         let mut manifest = Manifest {
             front: self.front.clone(),
             proof_bytes: self.proof.len(),
@@ -109,7 +116,7 @@ impl ViewSurvey {
             ..plan.manifest
         };
 
-        // Register the chunks first, so that erasing the base cannot delete the shared ones.
+        // Before writing, register which chunks we use, so that erasing the base cannot delete the shared ones.
         let usage = list_chunk_usage(&manifest);
         let reference = PiecesRef::for_chunks(db, uuid, self.len)?;
         let id = ChunkedId { uuid, id: reference.id };
@@ -118,13 +125,13 @@ impl ViewSurvey {
             return self.store_in_chunks(db, uuid, None, cipher, stored);
         }
 
-        // Write the new content, and then the manifest that lists all chunks of this version.
+        // Write the new content, and then the document's Merkle proof and the manifest.
         let mut batch = db.new_batch();
         self.write_units(&mut batch, id, &mut manifest, &new_units, stored)?;
         self.write_proof_and_manifest(&mut batch, id, &manifest, cipher)?;
         batch.commit_unsynced()?;
 
-        // Free the memory of a large write before the index terms need it.
+        // After a large write, flush the database's write buffer, because indexing the document needs memory next.
         if new_units.iter().flatten().count() >= FLUSHED_UNITS_MIN {
             db.flush_memtable(Cf::Chunk)?;
         }
@@ -153,7 +160,11 @@ impl ViewSurvey {
         Ok(())
     }
 
-    /// Reads the view once more, and writes the units that are not shared with an earlier version.
+    /// The second pass of storing a large document in chunks: reads it again from `stored`, and writes the units
+    /// (records) that it does not share with an earlier version.
+    ///
+    /// `new_units` has one entry for each unit: where to put it, or `None` if it is shared. `manifest` is this
+    /// version's table of contents.
     fn write_units(
         &self,
         batch: &mut Batch<'_>,
@@ -165,6 +176,8 @@ impl ViewSurvey {
         // Skip the publication metadata, which is stored in the manifest.
         io::copy(&mut stored.by_ref().take(self.front.len() as u64), &mut io::sink()).map_err(StoreError::of_stream)?;
 
+        // The writer holds units back until their chunk is complete. It saves space with templates, which hold what
+        // units of the same shape have in common.
         let mut writer = UnitWriter {
             id,
             manifest,

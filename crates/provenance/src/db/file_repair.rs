@@ -65,9 +65,11 @@ pub(crate) fn repair_db_files(path: &Path, options: &StoreOptions) -> Result<Fil
     Ok(outcome)
 }
 
-/// Corrects single damaged bytes in the database's files, and reports the key ranges that stay unreadable.
+/// Corrects single damaged bytes in the files of a RocksDB database, as a failing disk leaves them, and reports the
+/// key ranges that stay unreadable (holes).
 ///
-/// One correction can reveal more damage, so this repeats until a round corrects nothing.
+/// The files are changed in place. One correction can reveal more damage, so this repeats until a round corrects
+/// nothing.
 fn correct_bytes(path: &Path, options: &StoreOptions) -> Result<FileRepairOutcome> {
     let mut outcome = FileRepairOutcome::default();
     let mut manifest_rebuilt = false;
@@ -76,10 +78,13 @@ fn correct_bytes(path: &Path, options: &StoreOptions) -> Result<FileRepairOutcom
         let mut corrected = rot::correct_startup_files(path)?;
         match DamagedDb::open(path, options) {
             Ok(db) => outcome.holes = db.find_unreadable_ranges()?,
+
+            // These are not damage, so no repair would help.
             Err(error @ (StoreError::Locked { .. } | StoreError::DiskFull { .. })) => return Err(error),
-            // This round made progress, so the next one may succeed.
+            // It does not open yet, but this round made progress, so the next one may succeed.
             Err(_) if !corrected.is_empty() => {}
-            // RocksDB's own repair may lose rows, so it is the last resort.
+            // RocksDB's own repair rebuilds its list of files (the manifest). That may lose rows, so it is the last
+            // resort, and is tried only once.
             Err(_) if !manifest_rebuilt => {
                 manifest_rebuilt = true;
                 DB::repair(&options::tolerant_options(options), path).map_err(|e| classify_error(&e, path))?;
@@ -96,6 +101,7 @@ fn correct_bytes(path: &Path, options: &StoreOptions) -> Result<FileRepairOutcom
         outcome.corrected.append(&mut corrected);
     }
 
+    // Warn the caller that after RocksDB's repair, rows may be missing anywhere and not only in the holes.
     outcome.skipped = manifest_rebuilt;
     Ok(outcome)
 }
@@ -169,12 +175,17 @@ impl DamagedDb {
         target.flush()
     }
 
-    /// Calls `visit` for each readable row of a column family, and returns the unreadable ranges.
+    /// Calls `visit` for each readable row of a column family in a damaged database, and returns the unreadable
+    /// ranges.
+    ///
+    /// A normal scan ends at the first corrupt block. This one resumes behind it, so that a repair can save the
+    /// rest.
     fn visit_readable_rows(
         &self,
         cf: Cf,
         mut visit: impl FnMut(&[u8], &[u8]) -> Result<()>,
     ) -> Result<Vec<UnreadableRange>> {
+        // A missing family has no rows. Each row is read only once, so do not fill the block cache.
         let Some(family) = self.inner.cf_handle(cf.name()) else { return Ok(Vec::new()) };
         let mut read_options = ReadOptions::default();
         read_options.fill_cache(false);
@@ -184,6 +195,7 @@ impl DamagedDb {
         let mut last_key: Option<Vec<u8>> = None;
         rows.seek_to_first();
         loop {
+            // Read as far as possible, remembering the last good key.
             while let Some((key, value)) = rows.item() {
                 visit(key, value)?;
                 key.clone_into(last_key.get_or_insert_default());
@@ -193,7 +205,7 @@ impl DamagedDb {
             // The iterator stops both at the end and at damage. Only its status tells them apart.
             let Err(error) = rows.status() else { return Ok(holes) };
 
-            // Skip the damage, and record the readable keys on both sides of it.
+            // Skip the damage. The hole lies `after` the last good key and `before` the next readable one, if any.
             let detail = error.into_string();
             seek_past_damage(&mut rows, last_key.as_deref());
             let before = rows.key().map(<[u8]>::to_vec);

@@ -78,6 +78,7 @@ impl Batch<'_> {
     /// Stores `value` under `key`, replacing any previous one. A small value is one row of the column family `cf`.
     /// A large one is already stored in pieces, so only a reference to them is written.
     pub(crate) fn put_stored_bytes(&mut self, cf: Cf, key: impl AsRef<[u8]>, value: &StoredBytes) -> Result<()> {
+        // References have their own column family, `Large`. Look there for pieces that this key used before.
         let reference_key = large_value_key(cf, &key)?;
         let former = self.load_former_pieces(&reference_key)?;
 
@@ -92,13 +93,15 @@ impl Batch<'_> {
             StoredBytes::Pieces(pieces) => {
                 self.delete(cf, &key);
                 self.put_row(Cf::Large, reference_key, pieces);
+
+                // Pieces that no committed batch has claimed are deleted again, so claim these.
                 self.retain_pieces(pieces);
             }
         }
 
         // Free the pieces of the value that was replaced.
         if let Some(former) = former {
-            // A retried flush stores the same pieces again.
+            // A retried write replaces the pieces with themselves. Deleting them would destroy the new value.
             let is_same = matches!(value, StoredBytes::Pieces(pieces) if pieces.id == former.id);
             if !is_same {
                 self.delete_large_value(&former);

@@ -99,6 +99,8 @@ impl Diagnostic for PostgresError {
                 format!("PostgreSQL is unavailable: {detail}"),
                 "check the servers; during a failover this is temporary",
             ),
+
+            // For these two, the check that failed supplies its own remedy.
             Self::Misconfigured { detail, remedy } => {
                 Problem::hinted(format!("PostgreSQL cannot be used as configured: {detail}"), remedy)
             }
@@ -109,6 +111,8 @@ impl Diagnostic for PostgresError {
                 format!("PostgreSQL rejected a statement: {detail}"),
                 "the server's log has the details",
             ),
+
+            // Several processes can share the database, but only one at a time, the writer, may change it.
             Self::Lost { reason } => Problem::hinted(
                 format!("this process is no longer the writer: {reason}"),
                 "try again shortly; nothing acknowledged is lost",
@@ -122,6 +126,9 @@ impl Diagnostic for PostgresError {
                 format!("the PostgreSQL tables have layout version {found}, which this program does not support"),
                 "install the newer `cresset`",
             ),
+
+            // The keys that encrypt stored objects can be in a separate database. A marker row records that they
+            // exist.
             Self::KeysMissing { schema } => Problem::hinted(
                 "the data keys of this store are not in the configured database",
                 format!(
@@ -133,6 +140,8 @@ impl Diagnostic for PostgresError {
                 format!("{what} needs the embedded store"),
                 "with PostgreSQL, rely on its checksums and standbys, or restore a backup",
             ),
+
+            // PostgreSQL cannot remove deleted rows while some snapshot may still read them.
             Self::ErasedRowsKept { table } => Problem::hinted(
                 format!("an older transaction or a lagging standby keeps erased rows in `{table}`"),
                 "let it finish, or end it; `backend_xmin` in pg_stat_activity and pg_stat_replication shows \
@@ -142,6 +151,8 @@ impl Diagnostic for PostgresError {
                 format!("`{name}` is too large for the database"),
                 "a name may have 512 bytes and a file 64 MiB",
             ),
+
+            // This one has its whole message in its `#[error]` attribute.
             Self::Settings { .. } => Problem::new(self),
         }
     }

@@ -15,10 +15,11 @@ use crate::logs::{LogRecord, StoredHead};
 use crate::store::Store;
 
 impl Store {
-    /// Exports for an auditor the log entries (leaves) that are new since the last export.
+    /// Exports the log entries (leaves) that are new since the last export, for an auditor who follows the logs.
     ///
-    /// `exported` holds the size up to which each log was exported, and is advanced. Each log ends at the first checkpoint
-    /// after `leaves_max` new leaves. The backups that this hub keeps for others are never included.
+    /// `exported` holds the size up to which each log was exported, and is advanced. Each log ends at the first
+    /// checkpoint (signed size and root hash) after `leaves_max` new leaves. The backups that this hub keeps for others
+    /// are never included.
     ///
     /// # Errors
     /// As [`Store::write_bundle`]. Discard `exported` after an error.
@@ -29,16 +30,20 @@ impl Store {
         exported: &mut BTreeMap<LogId, u64>,
         leaves_max: u64,
     ) -> Result<UnfinishedBundle> {
-        // These archives show who received what, and stay for days in a directory that others may be able to read.
+        // Only owner and group may read the archive: it shows who received what, and stays for days in a directory
+        // that others may be able to read.
         let mut writer = BundleWriter::create(destination, scope.created, 0o640)?;
 
-        // All sizes are fixed first, so that the logs and the rosters are of the same moment.
+        // For each log, get where the last export ended and the newest checkpoint. All are fixed first, so that the
+        // logs and the member lists are of the same moment.
         let heads = self.list_selected_heads(scope, exported)?;
 
         let mut logs = Vec::new();
         for (record, from, newest) in heads {
             let size = newest.head.size;
             let is_own = record.id == scope.own;
+
+            // The newest checkpoint is always included, as signed text (its note), even if nothing is new.
             writer.add_listed_file(&LogPaths(record.id).checkpoint(), newest.note.as_bytes())?;
 
             // A long backlog is spread over several increments, each of which ends at a signed checkpoint.
@@ -49,10 +54,12 @@ impl Store {
                 self.export_new_leaves(&mut writer, &record, size, from..end.0, scope)?;
             }
 
+            // Remember where to continue, and describe the log for the archive's manifest.
             exported.insert(record.id, end.0);
             logs.push(self.export_evidence_and_describe_log(&mut writer, &record, size, is_own)?);
         }
 
+        // Finish with what belongs to no single log, such as the member lists.
         self.export_common_files(writer, scope, logs)
     }
 

@@ -199,10 +199,14 @@ fn lacks_catalog_entry(store: &Store, key: &[u8]) -> bool {
     rebuild::lacks_complete_entry(&store.db, &Key::from_bytes(key)).unwrap_or(false) && is_live()
 }
 
-/// Checks that every object that was not erased has a catalog entry and a readable payload.
+/// The part of the database check that covers stored documents (objects). Each one that was not erased must have
+/// readable content, and an entry in the catalog, the index through which it is found.
+///
+/// Damage is added to `report`, and nothing is repaired here.
 fn check_objects(store: &Store, options: &FsckOptions<'_>, report: &mut FsckReport) {
     let mut is_catalog_sound = true;
     for row in store.db.scan(Cf::Object, &[], None) {
+        // An unreadable row is reported as damage to the whole table, and ends this part of the check.
         let decoded = row.and_then(|(key, value)| Ok((key, decode_row::<ObjectRecord>(Cf::Object, &value)?)));
         let (key, record) = match decoded {
             Ok(decoded) => decoded,
@@ -213,7 +217,9 @@ fn check_objects(store: &Store, options: &FsckOptions<'_>, report: &mut FsckRepo
         report.objects += 1;
         (options.progress)(FsckProgress { part: "objects", done: report.objects, total: None });
 
+        // An object is erased by destroying the key that encrypts it. Without that key, there is nothing to check.
         let Some(id) = record.data_key else { continue };
+
         // A repair rebuilds the whole catalog, so one finding is enough.
         if is_catalog_sound && lacks_catalog_entry(store, &key) {
             is_catalog_sound = false;

@@ -23,8 +23,11 @@ use crate::store::Store;
 /// Attempts to read a consistent state of this hub's log. The reads are not atomic, so they can race with the writer.
 const STATE_READS: u8 = 8;
 
-/// Checks one log by rebuilding its Merkle tree from the stored leaves. Adds damage to `report`, and the index rows
-/// that the leaves imply to `expected`.
+/// Checks one log for disk damage, by rebuilding its Merkle tree from the stored entries (leaves) and comparing it
+/// with the stored hashes and signed roots. Adds any damage to `report`.
+///
+/// The indexes span all logs, and are checked afterwards. For that, the index rows that these leaves imply are
+/// added to `expected`.
 pub(super) fn check_log(
     store: &Store,
     options: &FsckOptions<'_>,
@@ -32,6 +35,7 @@ pub(super) fn check_log(
     report: &mut FsckReport,
     expected: &mut ExpectedIndexes,
 ) {
+    // The rebuilt tree (`frontier` and `edges`) starts empty.
     let number = LogNumber(record.number);
     let mut checker = LogChecker {
         store,
@@ -46,9 +50,12 @@ pub(super) fn check_log(
         report,
         expected,
     };
+
+    // Load the signed roots (heads). Each is compared when the rebuilt tree reaches its size.
     checker.read_heads();
 
-    // Read the log's size and the right edge of its tree under one lock, so that they agree. Later leaves are not checked.
+    // The hub may be appending meanwhile. Read the log's size and its newest hashes (the tree's right edge) under one
+    // lock, so that they agree. Later leaves are not checked.
     let commit = store.db.lock_commit();
     let extent = apparent_log_size(store, number);
     let edges = EdgeTiles::load(&store.db, number);

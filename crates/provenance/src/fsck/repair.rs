@@ -75,27 +75,27 @@ impl Store {
         Self::repair_with(path, options, plan, None)
     }
 
-    /// Repairs the closed database at `path`, and returns it open, with a report of what was found and what is
-    /// left.
+    /// Repairs the closed database at `path` after disk damage, and returns it open, with a report of what was
+    /// found and what is left. `plan` holds the options of the consistency check.
     ///
-    /// Unlike [`Store::repair`], it can use `keys` to find objects whose data key is lost, and receives them again
-    /// where possible.
+    /// Each stored object is encrypted under its own data key. Unlike [`Store::repair`], this can use `keys` to
+    /// find objects whose key is lost, and receives them again where possible.
     pub fn repair_with(
         path: &Path,
         options: &StoreOptions,
         plan: &FsckOptions<'_>,
         keys: Option<KeyAccess>,
     ) -> Result<(Self, RepairOutcome)> {
-        // Held from before the first byte is changed until the repaired store is closed.
+        // Keep other processes out, from before the first byte is changed until the repaired store is closed.
         let lock = StoreLock::acquire(path)?;
 
         // First make the files readable. `holes` are the key ranges that this gave up; with `skipped`, any row may
-        // be missing.
+        // be missing. From here on, `lost` collects what no repair can bring back.
         let FileRepairOutcome { corrected, mut holes, skipped, set_aside } = db::repair_db_files(path, options)?;
         let dropped = holes.iter().map(|hole| hole.family.name()).collect();
         let mut lost = list_irreplaceable_losses(&holes);
 
-        // Restore what the check itself depends on.
+        // Open the database, and restore the metadata that the check itself depends on.
         let mut store = Self::open_with_lock(path, options, lock)?;
         if let Some(keys) = keys {
             store.attach_key_access(keys);
@@ -109,12 +109,13 @@ impl Store {
             record_skipped_writes(&mut lost, &mut holes);
         }
         if !holes.is_empty() || !found.findings.is_empty() {
-            // Extracts may be lost, or may have lost the record through which an erasure finds them.
+            // Extracts are cached data derived from objects. Drop them all: some may be lost, or may have lost the
+            // record through which erasing their object would find them.
             store.db.write(crate::catalog::extracts::delete_all_extracts)?;
         }
         lost.extend(store.apply_remedies(plan, &found.findings, &holes)?);
 
-        // One repair can uncover further damage, so check again.
+        // One repair can uncover further damage, so check again. Then report what remains, along with the losses.
         let mut left = store.repair_until_stable(plan, &found, &mut lost)?;
         left.findings.append(&mut lost);
         Ok((store, RepairOutcome { corrected, dropped, set_aside, found, left }))
@@ -164,12 +165,14 @@ impl Store {
         findings: &[StoreFinding],
         holes: &[UnreadableRange],
     ) -> Result<Vec<StoreFinding>> {
+        // `round` collects the follow-up work, so that it is done once. It starts with the log entries (leaves)
+        // whose content may have been in a hole.
         let mut round = RepairRound {
             leaves_to_receive: self.find_leaves_to_receive_again(plan, holes)?,
             ..RepairRound::default()
         };
 
-        // Truncate first, because truncated leaves need no other remedy.
+        // Cut logs short first (`false` sorts before `true`), because entries that are cut off need no other remedy.
         let mut ordered: Vec<&StoreFinding> = findings.iter().collect();
         ordered.sort_by_key(|finding| !matches!(finding.remedy, RepairAction::CutBack(_)));
         for finding in ordered {
@@ -211,13 +214,17 @@ impl Store {
         Ok(())
     }
 
-    /// Applies the remedy of one finding about a log, and records in `round` what has to follow.
+    /// Repairs one piece of damage that the database check has found in a log, using the remedy that the finding
+    /// names.
+    ///
+    /// The repair runs offline, so whatever must come from other hubs is only marked here. Work that several
+    /// findings share, such as rebuilding the log's Merkle tree, is noted in `round` for the caller.
     fn apply_remedy(&self, plan: &FsckOptions<'_>, finding: &StoreFinding, round: &mut RepairRound) -> Result<()> {
         let Some(log_id) = finding.log else { return Ok(()) };
         let log = self.logs.log_number(&log_id)?;
         let is_own = log_id == plan.own;
 
-        // An earlier remedy may have truncated the log.
+        // The damaged entries. An earlier remedy may have truncated the log, so leave out those that are gone.
         let mut range = finding.range.clone().unwrap_or_default();
         range.end = range.end.min(self.stored_leaf_count(log)?);
 
@@ -233,17 +240,22 @@ impl Store {
                 round.changed_logs.insert(log);
             }
 
+            // Nothing beyond `size` can be verified, so drop the rest of the log.
             RepairAction::CutBack(size) => {
                 round.lost.extend(self.truncate_and_report_loss(plan, log, size, is_own)?);
                 round.changed_logs.insert(log);
             }
 
-            // The node recovers its own envelopes (see `RepairOutcome::lost_something`), and decrypts those that lack an opening.
+            // The entries are intact, but content that we published is damaged. The running node recovers the encrypted
+            // messages (see `RepairOutcome::lost_something`), and decrypts those whose record (opening) is missing.
+            // Deleting the damaged records makes it do so.
             RepairAction::Receive if is_own => {
                 if finding.part == StorePart::Openings {
                     self.delete_openings(log, range)?;
                 }
             }
+
+            // Another hub's content is queued, to be received as if it were new.
             RepairAction::Receive => round.leaves_to_receive.extend(range.map(|index| (log, LeafIndex(index)))),
 
             // Only the operator can restore a backup.

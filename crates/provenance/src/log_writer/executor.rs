@@ -68,7 +68,10 @@ struct InFlightAppend {
 const NAP_MAX: Duration = Duration::from_secs(1);
 
 impl WriterLoop {
-    /// Starts the writer's state machine from the state on disk, and gives it the appends that are durably queued.
+    /// Sets up the loop that appends to this hub's signed log, continuing from the state on disk.
+    ///
+    /// A state machine, `Writer`, decides what to store and sign, and this loop carries out its commands. `fence`
+    /// records what was last signed, outside the backups, so that a database restored to an older state is noticed.
     pub(crate) fn new(
         store: Arc<Store>,
         fence: Fence,
@@ -77,10 +80,12 @@ impl WriterLoop {
         events: Arc<dyn Fn(WriterEvent) + Send + Sync>,
         status: Arc<Mutex<WriterStatus>>,
     ) -> Result<Self> {
+        // Find out when we last signed, and where the previous run stopped.
         let newest = store.logs.head(&config.log)?.map(|head| head.timestamp);
         let resume = load_resume_state(&store, &config.log, &fence)?;
 
-        // Queued confirmations of other logs would conflict with newer ones.
+        // Load the appends that were queued on disk but have not reached the log (intakes). First drop those that
+        // confirm the state of other hubs' logs, because they would conflict with newer confirmations.
         store.delete_queued_heads()?;
         let intakes = store.load_queued_appends()?;
 
@@ -89,11 +94,15 @@ impl WriterLoop {
         let writer_config = WriterConfig {
             origin: config.origin,
             keys: to_key_periods(&config.keys),
+
+            // A random id tells this run apart from any other.
             boot: BootId(random_bytes().map_err(|_| StoreError::Inconsistent { what: "random source" })?),
             active_hubs: config.active_hubs,
             pace: config.pace,
             verifier: Arc::new(cresset_crypto::Verifier),
         };
+
+        // `millis` is monotonic time, counted from `started`.
         let now = WriterTime { wall: (config.clock)(), millis: 0 };
         let (writer, first_outputs) = Writer::start(writer_config, resume, now);
 
@@ -142,27 +151,42 @@ impl WriterLoop {
         }
     }
 
-    /// Passes a message from a caller or from a signing thread to the state machine.
+    /// Handles one message to the thread that writes this hub's signed log, from a caller or from a signing thread.
+    ///
+    /// Most messages become an input of the state machine that decides what to store and sign. Its commands collect
+    /// in `pending_outputs`, and are executed afterwards.
     fn handle_message(&mut self, message: WriterMessage) {
         match message {
+            // New log entries (leaves), with their priority (lane).
             WriterMessage::Append { appends, lane } => {
                 for (leaves, reply) in appends {
                     self.append_unless_duplicate(leaves, lane, reply);
                 }
             }
+
+            // Sign what is waiting, instead of collecting a larger batch.
             WriterMessage::FlushSoon => {
                 let now = self.now();
                 self.pending_outputs.extend(self.writer.flush_soon(now));
             }
+
+            // At start-up, peers report how much of our log they hold. We only sign once our copy is known to be
+            // current.
             WriterMessage::PeerHead { hub, view } => self.step_state_machine(LogWriterInput::PeerHead { hub, view }),
             WriterMessage::PeersAsked => self.step_state_machine(LogWriterInput::PeersAsked),
+
+            // A new member list can change our signing keys and the number of peers.
             WriterMessage::RosterChanged { keys, active_hubs } => {
                 self.writer.roster_changed(to_key_periods(&keys), active_hubs);
                 self.keys = keys;
             }
+
+            // Operators have chosen to skip that start-up check.
             WriterMessage::Override => self.step_state_machine(LogWriterInput::Override),
+
+            // Our log is proven to have two histories, so the writer halts.
             WriterMessage::Convicted => self.step_state_machine(LogWriterInput::Convicted),
-            // One of a checkpoint's two signatures. There is an outcome once both have arrived.
+            // The log is signed with two algorithms, and this is one signature. There is an outcome once both arrive.
             WriterMessage::Half(half) => {
                 if let Some(outcome) = self.signers.record_signature(half) {
                     self.handle_signing_outcome(outcome);
@@ -172,17 +196,21 @@ impl WriterLoop {
             WriterMessage::Pause | WriterMessage::Stop => {}
         }
 
-        // A busy channel must not starve deadlines.
+        // Ticks normally come when waiting for a message times out. On a busy channel it never does, so check here.
         if self.writer.next_wakeup().is_some_and(|at| at <= self.elapsed_millis()) {
             self.step_state_machine(LogWriterInput::Tick);
         }
     }
 
-    /// Submits leaves to the state machine, unless their idempotency keys show that they repeat an earlier append.
+    /// Submits new entries (leaves) for this hub's log with the priority `lane`, unless they repeat an earlier
+    /// append.
+    ///
+    /// A caller may retry a publish whose answer it never saw, and that must not be logged twice. Such a retry is
+    /// recognised by the leaves' idempotency keys. In every case `reply` gets the outcome, now or later.
     fn append_unless_duplicate(&mut self, leaves: Vec<PreparedLeaf>, lane: Lane, reply: AppendCallback) {
         let keys: Vec<PublishKey> = leaves.iter().filter_map(|leaf| leaf.publish_key).collect();
         if let Some(original) = self.find_identical_append(&keys) {
-            // Each caller gets one response, so a duplicate gets the same one as the original.
+            // The original is still in progress. Repeat its response, or wait along with it if it has none yet.
             return match &original.sent_response {
                 Some(response) => reply(response.clone()),
                 None => original.replies.push(reply),
@@ -196,10 +224,12 @@ impl WriterLoop {
             Err(error) => return reply(AppendResponse::Refused(Arc::new(error))),
         }
 
-        // The append is new. Remember its keys, so that a retry finds it.
+        // The append is new. Remember its keys under its ticket (its id while in progress), so that a retry finds it.
         let ticket = self.issue_ticket();
         self.tickets_by_key.extend(keys.into_iter().map(|key| (key, ticket)));
         let is_heads = leaves.iter().any(|leaf| leaf.entry.leaf.kind == LeafKind::Heads);
+
+        // So far it exists only in memory: it is volatile, and has no number in the queue on disk (`intake`).
         let append = InFlightAppend { leaves, lane, replies: vec![reply], sent_response: None, intake: None };
         self.submit_append(ticket, append, Durability::Volatile);
 

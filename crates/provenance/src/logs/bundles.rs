@@ -13,8 +13,11 @@ use crate::logs::Logs;
 use crate::schema::{Cf, Key, LogNumber, parse_trailing_number};
 
 impl Logs {
-    /// Appends log entries (leaves) from index `first` on. To save rows, each complete bundle of 256 leaves is
-    /// stored as one. The leaves after the last complete bundle, the tail, have one row each.
+    /// Appends entries (leaves) to the log `number`, from index `first` on.
+    ///
+    /// To save database rows, each complete bundle of 256 leaves is stored as one. The leaves after the last
+    /// complete bundle, the tail, have one row each. A log of 600 leaves thus has two bundles and a tail of 88
+    /// rows.
     pub(crate) fn put_bundles(
         &self,
         batch: &mut Batch<'_>,
@@ -22,6 +25,7 @@ impl Logs {
         first: u64,
         entries: &[&Entry],
     ) -> Result<()> {
+        // Round down to the start of the bundle that is still open.
         let bundle_start = first - first % BUNDLE_LEAVES;
         let end = first + entries.len() as u64;
         let rows = entries.iter().map(|entry| encode_leaf_row(&entry.leaf, entry.header.as_deref()));
@@ -32,10 +36,12 @@ impl Logs {
             return Ok(());
         }
 
-        // Otherwise the stored tail becomes the start of that bundle.
+        // Otherwise remove the tail's rows, and start the bundle with them.
         let mut bundle = self.take_tail(batch, number, bundle_start..first)?;
         for (index, row) in (first..).zip(rows) {
             bundle.push(row);
+
+            // This leaf completes a bundle: write it, and begin the next.
             if (index + 1) % BUNDLE_LEAVES == 0 {
                 let key = Key::from_log(number).append_number(index / BUNDLE_LEAVES);
                 batch.put(Cf::Bundle, key, encode_bundle(&bundle));
@@ -83,8 +89,13 @@ impl Logs {
         Ok(())
     }
 
-    /// Reads a range of leaves with their envelope headers. The range must lie within one 256-leaf bundle.
+    /// Reads a range of entries (leaves) of the log `number`, each with the header of its encrypted content, if
+    /// any.
+    ///
+    /// Leaves are stored in bundles of 256 to a database row, and the range must lie within one bundle. Returns all
+    /// of the range or an error, never a part.
     pub(crate) fn read_leaf_rows(&self, number: LogNumber, range: Range<u64>) -> Result<Vec<StoredRow>> {
+        // The quotient selects the bundle, and the remainder is the position within it.
         let key = Key::from_log(number).append_number(range.start / BUNDLE_LEAVES);
         let count = usize::try_from(range.end - range.start).unwrap_or(usize::MAX);
         let parse_bundle = |bundle: &[u8]| decode_bundle(bundle, range.start % BUNDLE_LEAVES, count);
@@ -98,7 +109,7 @@ impl Logs {
         if rows.len() < count
             && let Some(bundle) = self.db.get(Cf::Bundle, &key)?
         {
-            // The bundle became full between the two reads.
+            // A concurrent append filled the bundle and deleted the tail between our two reads.
             rows = parse_bundle(&bundle)?;
         }
 
@@ -106,7 +117,7 @@ impl Logs {
             return Ok(rows);
         }
 
-        // A repair marks the bundles that are being fetched again.
+        // Leaves are missing. Either a repair has marked the bundle as being fetched again, or this is new damage.
         if self.db.contains(Cf::Gap, &key)? {
             return Err(StoreError::Gap { first: LeafIndex(range.start), end: LeafIndex(range.end) });
         }

@@ -114,11 +114,17 @@ pub(crate) fn bitmap_key(log: LogNumber, index: LeafIndex) -> Key {
     Key::from_log(log).append_byte(BITMAPS).append_number(index.0 / BUNDLE_LEAVES)
 }
 
+/// Marks the log entries `leaves` as waiting to be processed if `value` is true, and removes the mark otherwise.
+///
+/// The inbox lists the entries of other hubs' logs that we have copied but not yet processed. To keep a large
+/// backlog cheap, a new entry is only one bit in a bitmap.
 fn set_or_clear_bits(
     batch: &mut Batch<'_>,
     leaves: impl Iterator<Item = (LogNumber, LeafIndex)>,
     value: bool,
 ) -> Result<()> {
+    // Each bitmap row covers 256 consecutive entries of one log. Collect the bits to change in one mask for each
+    // row, keyed by its first entry, so that the row is read and written only once.
     let mut masks = BTreeMap::<(LogNumber, u64), Bitmap>::new();
     for (log, index) in leaves {
         let (byte, bit) = bit_position(index);
@@ -128,11 +134,14 @@ fn set_or_clear_bits(
         }
     }
 
+    // Apply each mask to the stored bitmap, setting or clearing its bits.
     for ((log, first), mask) in masks {
         let key = bitmap_key(log, LeafIndex(first));
         let before = read_bitmap(batch.db(), &key)?;
         let mut after = before;
         after.iter_mut().zip(mask).for_each(|(byte, mask)| *byte = if value { *byte | mask } else { *byte & !mask });
+
+        // Write only what has changed. A missing row reads as all zeros, so an empty bitmap is deleted.
         match after {
             _ if after == before => {}
             _ if after == Bitmap::default() => batch.delete(Cf::Inbox, key),

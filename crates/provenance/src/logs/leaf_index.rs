@@ -84,8 +84,10 @@ impl Logs {
     }
 }
 
-/// Migrates the two indexes of log entries from schema 1, whose keys held whole digests, to keys with a digest
-/// prefix. It is safe to run again after an interruption.
+/// Upgrades the two indexes that find a log entry by its hash and by its header's hash, from schema version 1.
+///
+/// The old keys held whole digests. The new ones hold only a prefix, which saves space. It is safe to run this
+/// again after an interruption.
 pub(crate) fn shorten_index_keys(db: &Db) -> Result<()> {
     let inconsistent = || StoreError::Inconsistent { what: "index of schema version 1" };
     let mut batch = db.new_batch();
@@ -94,11 +96,12 @@ pub(crate) fn shorten_index_keys(db: &Db) -> Result<()> {
         for row in db.scan(cf, &[], None) {
             let (key, value) = row?;
 
-            // An interrupted migration has already converted some keys.
+            // A key of the new length was already converted, by a run that was interrupted.
             if key.len() == INDEX_KEY_BYTES {
                 continue;
             }
 
+            // Replace the row within one batch. The new key includes the entry's position, so its value is empty.
             let short_key = convert_old_index_row(cf, &key, &value).ok_or_else(inconsistent)?;
             batch.delete(cf, &key);
             batch.put(cf, short_key, []);

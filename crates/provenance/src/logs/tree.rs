@@ -83,13 +83,17 @@ impl EdgeTiles {
         Frontier::from_parts(self.size(), hashes).map_err(|_| StoreError::Inconsistent { what: "edge" })
     }
 
-    /// Cuts a stored Merkle tree back to `size` leaves, and returns its new edges.
+    /// Cuts a log's stored Merkle tree back to `size` leaves, as a repair or recovery needs, and returns its new
+    /// edges.
     ///
-    /// Each stored level of the tree consists of full tiles of 256 hashes, followed by one partial tile, the edge.
+    /// Every eighth level of the tree is stored, as full tiles of 256 hashes followed by one partial tile, the
+    /// edge. With 600 leaves, the lowest level has two full tiles and an edge of 88 hashes, and the next an edge of
+    /// two.
     pub(crate) fn truncate(&self, db: &Db, batch: &mut Batch<'_>, log: LogNumber, size: TreeSize) -> Result<Self> {
         let mut truncated = Self { levels: Vec::with_capacity(self.levels.len()), size: size.0 };
         for (level, edge) in (0u8..).zip(&self.levels) {
-            // Each hash on this level covers 2^height leaves.
+            // Each hash on this level covers 2^height leaves. Work out how many hashes remain, how many full tiles
+            // there are now, and which tile the cut falls into.
             let height = u32::from(level) * u32::from(TILE_HEIGHT);
             let remaining_hashes = size.0 >> height;
             let full_tiles = self.size >> (height + u32::from(TILE_HEIGHT));

@@ -198,32 +198,39 @@ impl Objects {
         reader
     }
 
-    /// Decrypts many payloads with three reads in total. `admit` selects them by position and details, and should select only short
-    /// ones. Erased, damaged and multi-piece payloads are skipped; use [`Self::read_payload`] for those.
+    /// Decrypts the payloads of many stored objects with three reads in total, instead of several reads for each.
+    ///
+    /// `admit` gets each record's position and details. It selects the payload by returning a value, which comes
+    /// back paired with the plaintext, and should select only short ones. Erased, damaged and multi-piece payloads
+    /// are skipped; use [`Self::read_payload`] for those.
     pub fn open_many<T>(
         &self,
         records: &[&ObjectRecord],
         mut admit: impl FnMut(usize, &VersionDetails) -> Option<T>,
     ) -> Result<Vec<(T, Zeroizing<Vec<u8>>)>> {
-        // Unlock each record's details and key, and let the caller choose.
+        // Each object has its own key. Load the keys, decrypt each record's details, and let the caller choose.
         let unlocked_records = self.catalog.decrypt_details_many(records)?;
         let mut admitted = Vec::new();
         let mut row_keys = Vec::new();
         for (number, (record, unlocked)) in records.iter().zip(unlocked_records).enumerate() {
             let Some((details, key)) = unlocked else { continue };
             let Some(token) = admit(number, &details) else { continue };
+
+            // The cipher is bound to this object, so another object's ciphertext would not decrypt.
             let cipher = self.keys.data_keys()?.create_piece_cipher(&key, &payload_context(&record.object))?;
             row_keys.push(self.logs.object_key(&record.object)?);
             admitted.push((token, record.object, cipher));
         }
 
-        // Fetch all chosen ciphertexts in one read, and return each plaintext with the value that `admit` gave.
+        // Fetch all chosen ciphertexts in one read. They come back in the order of `admitted`.
         let rows = self.db.get_many(Cf::Payload, &row_keys)?;
         let mut payloads = Vec::new();
         for ((token, object, cipher), row) in admitted.into_iter().zip(rows) {
-            // A payload that is stored in pieces has no row here.
+            // A large payload is stored in pieces and has no row here. A damaged one fails to decrypt.
             let Some(ciphertext) = row else { continue };
             let Ok(plaintext) = cipher.open_whole(ciphertext) else { continue };
+
+            // If the object was counted as unreadable, it no longer is.
             self.keys.record_read_outcome(EncryptedItem::Object(object), &Ok(()));
             payloads.push((token, plaintext));
         }

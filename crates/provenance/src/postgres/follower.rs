@@ -79,12 +79,17 @@ struct ServerPoll {
 }
 
 impl ReplicaPoller {
-    /// Starts one polling thread for each server, and waits for the first results.
+    /// Starts one polling thread for each PostgreSQL server, and waits for the first results.
+    ///
+    /// A read-only process can read from the primary or from a standby, which may lag behind. The polls measure
+    /// that lag and choose the server to read from. `preference` says which kind to favour.
     pub(super) fn start(servers: &Arc<PgServers>, preference: ReadFrom) -> Result<Arc<Self>, PostgresError> {
+        // One slot for each server's latest result, empty until it has been polled.
         let polls = (0..servers.server_count()).map(|_| None).collect();
         let current = CommitCounters::default();
         let state = ReplicationState { polls, history: VecDeque::new(), current, requested_at: Instant::now() };
         let follower = Arc::new(Self {
+            // Reads go to server 0 until the polls choose one. `None`: we are not the writer, so have no epoch.
             pool: Pool::new(servers, 0, None),
             refused_writes: AtomicU64::new(0),
             preference,
@@ -102,6 +107,7 @@ impl ReplicaPoller {
             thread.spawn(move || run_poll_loop(&follower, &servers, server)).map_err(PgSessionError::from)?;
         }
 
+        // Without a result we would not know which server is fit to read from.
         follower.wait_for_first_polls(servers)?;
         Ok(follower)
     }

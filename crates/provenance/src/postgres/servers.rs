@@ -87,11 +87,16 @@ impl PgServers {
         format!("cresset {purpose} {}", self.schema)
     }
 
-    /// Opens a connection to one server, with TLS if a CA is configured and the address is not a socket.
+    /// Opens a connection to the PostgreSQL server with index `server`, which may be the primary or a standby.
+    ///
+    /// It uses TLS if a CA is configured and the address is not a Unix socket. `purpose` becomes part of the
+    /// session's application name, by which a new writer process finds and ends the sessions of its predecessor.
     pub(super) fn connect(&self, server: usize, purpose: ConnectionPurpose) -> Result<Connection, PgSessionError> {
         let Server { address, threads, .. } =
             self.servers.get(server).ok_or_else(|| PgSessionError::new("unknown server"))?;
-        // Each connection's thread holds a clone of `threads`, and stays blocked while the server hangs.
+
+        // Each connection has a thread, which stays blocked while the server hangs. Each holds a clone of `threads`,
+        // so the reference count tells us when to stop piling up more.
         if Arc::strong_count(threads) > THREADS_MAX {
             return Err(PgSessionError::new("too many connections to this server are hanging"));
         }
@@ -106,6 +111,7 @@ impl PgServers {
             .options(&format!("{SESSION_OPTIONS} -c search_path=\"{}\"", self.schema))
             .ssl_mode(if self.has_ca && !address.is_socket() { SslMode::Require } else { SslMode::Disable })
             .connect_timeout(CONNECT_TIMEOUT)
+            // Notice a server that vanishes: probe an idle connection several times within the allowed silence.
             .tcp_user_timeout(SILENCE_MAX)
             .keepalives_idle(SILENCE_MAX / 4)
             .keepalives_interval(SILENCE_MAX / 4);

@@ -66,15 +66,20 @@ impl LeaseLoss {
 }
 
 impl PgWriter {
-    /// Becomes the writer of a database, and starts the thread that keeps its lock alive. Returns `None` if another
-    /// process holds the lock.
+    /// Tries to make this process the only writer of a PostgreSQL database that several processes of a hub share.
+    /// Returns `None` if another one holds the writer's lock.
+    ///
+    /// Each new writer raises a counter, the epoch, which every commit checks. That shuts out a former writer that
+    /// has not yet noticed its replacement. If we lose the lock later, this is reported through `loss`.
     pub(super) fn try_acquire(
         servers: &Arc<PgServers>,
         loss: &Arc<LeaseLoss>,
     ) -> Result<Option<Arc<Self>>, PostgresError> {
-        // Take the lock on the primary. Raising the epoch, which every commit checks, shuts out any former writer.
+        // Find the primary, and check that it is configured safely enough to hold the hub's log.
         let session = servers.connect_to_primary()?;
         let status = check_primary(servers, &session)?;
+
+        // Commits must be durable, so use at least `on`. Keep the server's setting only if it is stricter.
         let synchronous_commit = if status.synchronous_commit == "remote_apply" { "remote_apply" } else { "on" };
         let Some(epoch) = lock_and_raise_epoch(servers, &session, synchronous_commit)? else { return Ok(None) };
         let renewed = Arc::new(Mutex::new(Instant::now()));
@@ -84,6 +89,7 @@ impl PgWriter {
         let connection = pool.connect(session.server, ConnectionPurpose::Write)?;
         let commits = Mutex::new((connection, CommitCounters::new(epoch.unsigned_abs())));
 
+        // The server ends an idle session, which frees the lock. A thread keeps it active, and updates `renewed`.
         let renewal = spawn_lock_renewal(session, epoch, Arc::clone(loss), Arc::clone(&renewed))?;
 
         Ok(Some(Arc::new(Self {
@@ -207,13 +213,16 @@ fn lock_and_raise_epoch(
     })?)
 }
 
-/// Takes the database's writer lock and creates missing tables. Returns their layout version, or `None` if another
-/// process holds the lock.
+/// Takes the PostgreSQL advisory lock that elects one process as the database's writer, and creates missing tables.
+///
+/// Returns the version of the tables' layout, or `None` if another process holds the lock. The lock lasts as long
+/// as the session of `connection`. `level` is the `synchronous_commit` setting for that session.
 fn lock_and_create_tables(
     servers: &PgServers,
     connection: &Connection,
     level: &'static str,
 ) -> Result<Option<i32>, PgSessionError> {
+    // The job runs on the connection's own thread, so it needs owned values.
     let lock_key = derive_lock_key(servers);
     let schema = servers.schema.clone();
     let writer_application = servers.application_name(ConnectionPurpose::Write);
@@ -224,15 +233,18 @@ fn lock_and_create_tables(
         let settings = format!("SET idle_session_timeout = {silence}; SET synchronous_commit = {level}");
         session.client.batch_execute(&settings)?;
 
+        // This does not wait: if the lock is taken, another process is the writer.
         let has_lock: bool = session.query_one("SELECT pg_try_advisory_lock($1)", &[&lock_key])?.try_get(0)?;
         if !has_lock {
             return Ok(None);
         }
 
-        // A former writer that stopped in mid-transaction would block the new epoch.
+        // A former writer that stalled in mid-transaction would block our takeover. End its sessions, which we
+        // recognise by their application name.
         let sql = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity
             WHERE application_name = $1 AND datname = current_database() AND usename = current_user";
         session.query(sql, &[&writer_application])?;
+
         layout::create_missing_tables(session, &schema).map(Some)
     })
 }

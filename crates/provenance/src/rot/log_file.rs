@@ -38,15 +38,20 @@ enum Record {
     Unreadable,
 }
 
-/// Checks the log record at the start of `block` against its checksum, and looks for one wrong byte if it differs.
+/// Checks the record at the start of `block`, a part of a RocksDB write-ahead log or manifest, for disk damage.
+///
+/// If its checksum fails, looks for the change of one byte that makes it match. The result says whether the record
+/// is intact, can be fixed in this way, or is unreadable. Nothing is changed here.
 fn check_record(block: &[u8]) -> Record {
+    // Layout in bytes: checksum (4), length (2), type (1), data. The checksum covers the type and the data.
     let Some(checksum) = read_u32_at(block, 0) else { return Record::Unreadable };
     let Some(&[low, high]) = block.get(LENGTH_AT..COVERED_AT) else { return Record::Unreadable };
-    // Blocks are padded with zeroes.
+    // Blocks are padded with zeroes, so this is padding and not a record.
     if checksum == 0 {
         return Record::Unreadable;
     }
 
+    // `length` counts only the data, and `len` the whole record.
     let length = u16::from_le_bytes([low, high]);
     let len = HEADER_BYTES + usize::from(length);
     if checksum_matches(block, length, checksum) {
@@ -58,7 +63,7 @@ fn check_record(block: &[u8]) -> Record {
         return corrected;
     }
 
-    // Otherwise the wrong byte is in the data or in the checksum itself.
+    // Otherwise the wrong byte is in the covered bytes, which start at `COVERED_AT`, or in the checksum at offset 0.
     let Some(data) = block.get(COVERED_AT..len) else { return Record::Unreadable };
     match find_correction(data, checksum).and_then(|change| correction_to_fix(change, data, COVERED_AT, checksum, 0)) {
         Some(fix) => Record::Wrong { fix, len },

@@ -73,14 +73,17 @@ struct PendingCalls {
 
 impl SignerProcess {
     /// Starts the signer, a child process that talks to the hardware token so that a faulty driver cannot crash the
-    /// hub, and has it log in with `pin`.
+    /// hub, and has it log in with `pin`. Returns the signer and what it reports about the token.
+    ///
+    /// `last_login` says whether the previous signer was lost during a login. That matters because a few wrong PINs
+    /// lock the token.
     pub(super) fn spawn_and_log_in(
         config: &Pkcs11Config,
         pin: &Pin,
         last_login: LastLogin,
         command: fn() -> Command,
     ) -> Result<(Self, OpenTokenResponse), SignerStartError> {
-        // Killed signers linger while their device hangs. Do not pile up more of them.
+        // `ENDING` counts the killed signers that linger because their device hangs. Do not pile up more of them.
         if ENDING.load(Ordering::Relaxed) >= ENDING_MAX {
             return Err(SignerStartError::Lost);
         }
@@ -92,20 +95,26 @@ impl SignerProcess {
         let calls =
             Arc::new(PendingCalls { process: Mutex::new(Some(process)), waiting: Mutex::new(Some(BTreeMap::new())) });
 
-        // Dropping a `Child` leaves it running, so each failure from here on has to kill it.
+        // Log in, and then start the thread that hands each response to its caller. Dropping a `Child` leaves it
+        // running, so each failure from here on has to kill it.
         let response = open_token(&mut socket, config, pin, last_login).inspect_err(|_| calls.kill_process())?;
         if let Err(error) = spawn_response_reader(&socket, &calls) {
             calls.kill_process();
             return Err(spawn_failure_to_error(error));
         }
 
+        // The signer has told us how many calls it can serve at once.
         let permits = Permits::new(response.calls);
         Ok((Self { socket: Mutex::new(socket), permits, calls, next_request_number: AtomicU64::new(1) }, response))
     }
 
-    /// Sends a request and waits for its response. The outer error is a lost process, the inner one a failed
-    /// operation.
+    /// Sends a request to the signer, the child process that talks to the hardware token, and waits for its
+    /// response.
+    ///
+    /// The outer error means that the process is lost, and a new one must be started. The inner error means that
+    /// only this operation failed.
     pub(super) fn call(&self, request: SignerRequest<'_>) -> Result<Result<Frame, KeyStoreError>, SignerLost> {
+        // Many threads share one socket, so each request has a number, which its response repeats.
         let number = self.next_request_number.fetch_add(1, Ordering::Relaxed);
         let frame = match encode(&SignerRequest { number, ..request }) {
             Ok(frame) => frame,
@@ -118,10 +127,12 @@ impl SignerProcess {
             Err(error) => return Ok(Err(error)),
         };
 
-        // Register before sending, so that the reader thread knows where the response goes.
+        // Register before sending, so that the reader thread knows where the response goes. The map of waiting callers
+        // is gone if the process has ended.
         let (sender, receiver) = sync_channel(1);
         self.calls.lock_waiting_callers().as_mut().ok_or(SignerLost)?.insert(number, sender);
 
+        // Lock the socket only for the write, so that others can send while we wait.
         let written = write_frame(&mut *self.socket.lock().unwrap_or_else(PoisonError::into_inner), &frame);
         if written.is_ok()
             && let Ok(response) = receiver.recv_timeout(ANSWER_DEADLINE)
@@ -129,7 +140,7 @@ impl SignerProcess {
             return Ok(decode_response(&response));
         }
 
-        // The signer crashed or timed out.
+        // The signer crashed or hangs. Kill it, which also fails all other waiting calls.
         self.calls.kill_process();
         Err(SignerLost)
     }

@@ -128,19 +128,25 @@ impl SignerServer {
         Ok(write_frame(&mut *self.answers.lock().unwrap_or_else(PoisonError::into_inner), &answer)?)
     }
 
-    /// Performs one operation on the token. Returns the key, signature or secret, or no bytes if the operation has
-    /// no result.
+    /// Performs one operation that the hub has requested on the hardware token, with the key that the request
+    /// names.
+    ///
+    /// Returns the public key, signature, ciphertext or secret, or no bytes if the operation has no result. The
+    /// buffer is wiped when it is dropped.
     fn execute_request(&self, request: &SignerRequest<'_>) -> Result<Zeroizing<Vec<u8>>, KeyStoreError> {
         let store = &self.store;
         let name = &KeyName::new(request.name)?;
         let content = request.content;
 
         let bytes = match request.action {
+            // A new key stays on the token, and only its public half is returned. A wrapping key is symmetric, so
+            // has none.
             KeyOperation::Generate(KeyKind::P384) => store.generate_p384(name)?.as_bytes().to_vec(),
             KeyOperation::Generate(KeyKind::MlDsa65) => store.generate_ml_dsa_65(name)?.as_bytes().to_vec(),
             KeyOperation::Generate(KeyKind::MlDsa87) => store.generate_ml_dsa_87(name)?.as_bytes().to_vec(),
             KeyOperation::Generate(KeyKind::Wrapping) => store.generate_wrapping(name).map(|()| Vec::new())?,
 
+            // Look up the public half of an existing key.
             KeyOperation::Public(KeyKind::P384) => store.p384(name)?.as_bytes().to_vec(),
             KeyOperation::Public(KeyKind::MlDsa65) => store.ml_dsa_65(name)?.as_bytes().to_vec(),
             KeyOperation::Public(KeyKind::MlDsa87) => store.ml_dsa_87(name)?.as_bytes().to_vec(),
@@ -152,6 +158,7 @@ impl SignerServer {
                 return Err(KeyStoreError::Unsupported { what: "public key or signing for a wrapping key" });
             }
 
+            // Encrypt or decrypt a secret with a wrapping key. A decrypted secret is already in a wiped buffer.
             KeyOperation::Wrap => store.wrap(name, request.context, content)?,
             KeyOperation::Unwrap => return store.unwrap(name, request.context, content),
             KeyOperation::Destroy => store.destroy(name).map(|()| Vec::new())?,

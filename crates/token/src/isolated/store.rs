@@ -118,8 +118,11 @@ impl IsolatedKeyStore {
         Err(KeyStoreError::Unavailable { retry_after: self.lock_state().backoff.start_pause(Instant::now()) })
     }
 
-    /// Returns the signer, the child process that talks to the hardware token, and restarts it if it has ended.
-    /// Concurrent callers wait.
+    /// Returns the signer, the child process that talks to the hardware token, and restarts it if it has ended, for
+    /// example because the vendor's driver crashed.
+    ///
+    /// The state stays locked throughout, so concurrent callers wait for one restart instead of each starting a
+    /// process.
     fn get_or_start_signer(&self) -> Result<Arc<SignerProcess>, KeyStoreError> {
         let mut state = self.lock_state();
 
@@ -128,11 +131,14 @@ impl IsolatedKeyStore {
             return Err(KeyStoreError::PinRefused);
         }
 
+        // The usual case: the signer is still running.
         if let Some(signer) = state.signer.as_ref().filter(|signer| !signer.has_ended()) {
             return Ok(signer.clone());
         }
+
         if state.signer.take().is_some() {
-            // The module may have been logging in again when it was lost.
+            // It has ended, possibly in the middle of a login whose outcome we never saw. The next start must know that
+            // a try of the PIN may have been used up.
             state.last_login = LastLogin::Unanswered;
         }
 
@@ -143,10 +149,13 @@ impl IsolatedKeyStore {
 
         match SignerProcess::spawn_and_log_in(&self.config, &self.pin, state.last_login, self.command) {
             Ok((signer, _)) => {
+                // The PIN was accepted, so the doubts about it are cleared.
                 state.last_login = LastLogin::Answered;
                 state.is_pin_withheld = false;
                 Ok(state.signer.insert(Arc::new(signer)).clone())
             }
+
+            // Remember the failure, which decides whether and when we try again.
             Err(fault) => Err(state.record_start_failure(&fault)),
         }
     }
@@ -190,12 +199,19 @@ impl SignerState {
         self.is_pin_refused |= matches!(answer, Err(KeyStoreError::PinRefused));
     }
 
-    /// Decides when a signer may be started again after `fault`, and returns the error for the caller.
+    /// Records that the signer, the child process that talks to the hardware token, failed to start. Decides when
+    /// it may be tried again, and returns the error for the caller.
+    ///
+    /// A token locks itself after a few failed logins. What matters is therefore whether the PIN had already been
+    /// sent, which the `WithPin` variants of `fault` say.
     fn record_start_failure(&mut self, fault: &SignerStartError) -> KeyStoreError {
         // Log only the first failure of a series.
         if !self.backoff.last_attempt_failed() {
             tracing::error!(?fault, "the token's module cannot be started again; trying every few seconds");
         }
+
+        // Note if we chose not to send the PIN because an earlier login went unanswered, so that the error can say
+        // so.
         self.is_pin_withheld = matches!(fault, SignerStartError::Refused(KeyStoreError::LoginUnanswered));
 
         let retry_after = match fault {
@@ -212,10 +228,14 @@ impl SignerState {
                 );
                 self.backoff.pause_for(Instant::now(), LOGIN_PAUSE)
             }
+
+            // The first unanswered login: remember it, and take the usual short pause.
             SignerStartError::LostWithPin => {
                 self.last_login = LastLogin::Unanswered;
                 self.backoff.start_pause(Instant::now())
             }
+
+            // Nothing suggests that a try of the PIN was used up.
             _ => self.backoff.start_pause(Instant::now()),
         };
 

@@ -147,7 +147,11 @@ impl From<OpenTokenRequest> for Pkcs11Config {
 }
 
 impl From<&KeyStoreError> for WireKeyStoreError {
-    /// Keeps the variants that callers tell apart. Any other error crosses the socket as its message.
+    /// Converts an error of the child process that talks to the hardware token into a form that it can send to the
+    /// hub.
+    ///
+    /// Keeps the variants that callers tell apart, such as a refused PIN, which must not be retried. Any other
+    /// error crosses the socket as its message.
     fn from(error: &KeyStoreError) -> Self {
         match error {
             KeyStoreError::NotFound { name } => Self::NotFound(name.clone()),

@@ -65,8 +65,10 @@ impl WrappingSecret {
         Ok((point, key))
     }
 
-    /// Recomputes a wrapping key by ECDH between the token's `private_key` and `point`, the public key that was
-    /// stored with the wrapped data. Returns `None` if the point is not on the curve.
+    /// Recomputes the AES key under which a secret was encrypted (wrapped), for a hardware token that lacks AES.
+    ///
+    /// The key comes from ECDH between the token's `private_key` and `point`, a public key that was stored with the
+    /// wrapped data. Returns `None` if the point is not on the curve.
     pub(crate) fn recover_key(
         &self,
         session: &Session,
@@ -74,13 +76,13 @@ impl WrappingSecret {
         token_public_key: &P384PublicKey,
         point: &[u8],
     ) -> AttemptResult<Option<SoftwareKey>> {
-        // A card that multiplies an invalid point can leak its private key.
+        // Validate the point ourselves: a card that multiplies an invalid point can leak its private key.
         if ParsedPublicKey::try_from(UnparsedPublicKey::new(&ECDH_P384, point)).is_err() {
             return Ok(None);
         }
 
-        // The shared secret is combined with ours outside the token, so it is a readable object of this session
-        // only.
+        // PKCS#11 returns the ECDH result as a key object. We need its bytes, so ask for a readable one that lasts
+        // only for this session.
         let template = [
             Attribute::Class(ObjectClass::SECRET_KEY),
             Attribute::KeyType(KeyType::GENERIC_SECRET),
@@ -96,6 +98,7 @@ impl WrappingSecret {
         let shared_secret = Zeroizing::new(read_attribute_bytes(session, object, AttributeType::Value)?);
         session.destroy_object(object)?;
 
+        // Mix in our own secret (`self`), which is kept out of backups, so that breaking ECDH alone is not enough.
         Ok(Some(self.derive_wrapping_key(&shared_secret, point, token_public_key)?))
     }
 

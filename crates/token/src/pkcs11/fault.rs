@@ -100,7 +100,10 @@ pub(crate) fn module_error_name(error: &Error) -> String {
     }
 }
 
-/// The mildest recovery step that can help, or `None` if the request itself is invalid.
+/// Chooses how to recover from a hardware token's PKCS#11 error code before the operation is retried.
+///
+/// From mild to drastic, the steps are a new session, a new login, and initialising the vendor's library (the
+/// module) again. Returns the mildest that can help, or `None` if the request itself is invalid.
 pub(super) fn mildest_recovery_step(code: RvError) -> Option<RecoveryStep> {
     match code {
         // The session, or a handle in it, is no longer usable.
@@ -123,7 +126,8 @@ pub(super) fn mildest_recovery_step(code: RvError) -> Option<RecoveryStep> {
         | RvError::DeviceRemoved
         | RvError::SlotIdInvalid => Some(RecoveryStep::Initialise),
 
-        // Unspecific codes: kryoptic reports a logout this way, and SoftHSM lost storage. Try every step in turn.
+        // These can mean anything: the software token kryoptic reports a logout this way, and SoftHSM lost storage.
+        // Start with the mildest step, from which the caller escalates.
         RvError::GeneralError
         | RvError::FunctionFailed
         | RvError::DeviceError
@@ -132,6 +136,7 @@ pub(super) fn mildest_recovery_step(code: RvError) -> Option<RecoveryStep> {
         | RvError::VendorDefined(_)
         | RvError::UnknownErrorCode(_) => Some(RecoveryStep::NewSession),
 
+        // A bad argument or an unsupported algorithm, for example, would only fail again.
         _ => None,
     }
 }

@@ -137,9 +137,13 @@ impl TokenCall<'_> {
         Ok(!find_key_objects(self, name)?.is_empty())
     }
 
-    /// Generates a key on the token, unless the name is taken. Destroys it again if it fails the checks of a
-    /// lookup.
+    /// Generates a key called `name` on the hardware token, unless the name is taken.
+    ///
+    /// A token may ignore the attributes that we ask for, and for example make the key extractable. The new key is
+    /// therefore checked like any other, and destroyed again if it fails. `profile` has the settings for this
+    /// device.
     pub(crate) fn generate(&self, name: &KeyName, kind: KeyKind, profile: &DeviceProfile) -> AttemptResult<()> {
+        // PKCS#11 allows several keys with one name, so we have to prevent that ourselves.
         if self.has_key_object(name)? {
             return Err(AttemptError::Final(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() }));
         }
@@ -155,7 +159,7 @@ impl TokenCall<'_> {
 
         self.generate_objects(name, kind, profile)?;
 
-        // Read the key back to check that the token honoured the template.
+        // Looking the key up runs those checks. Destroy it only after a `Final` error, one that no retry can cure.
         match self.find_key(name, kind) {
             Err(AttemptError::Final(error)) => {
                 self.destroy_key_objects(name)?;

@@ -62,32 +62,39 @@ impl Login {
         Self { selector, pin, state: Mutex::new(LoginTracker { logins: 0, state: LoginState::Out }) }
     }
 
-    /// Logs in to the PKCS#11 token, unless a login since the module was last initialised still holds.
+    /// Logs in to the PKCS#11 token, unless an earlier login still holds. All sessions of a process share one
+    /// login.
     ///
-    /// Returns the token's slot, and an epoch that identifies the login so that stale handles can be recognised.
+    /// Returns the token's slot, and an epoch that identifies the login, so that callers can recognise handles from
+    /// an earlier one as stale.
     pub(crate) fn ensure_logged_in(&self, module: &ModuleGuard<'_>) -> AttemptResult<(Slot, LoginEpoch)> {
         let mut tracker = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         match &tracker.state {
             // A refused PIN is never sent again, because that could lock the token.
             LoginState::Refused => return Err(AttemptError::Final(KeyStoreError::PinRefused)),
+
+            // Initialising the vendor's library (the module) again ends the login, and raises its generation.
             LoginState::In { epoch, slot, .. } if epoch.generation == module.generation() => {
                 return Ok((*slot, *epoch));
             }
             _ => {}
         }
 
+        // We need a new login. First clean up what is left of the previous one.
         tracker.close_stale_session(module);
 
-        // The anchor is an idle session that keeps the login alive.
+        // A token logs us out when our last session closes. We therefore log in on a session that stays open and
+        // idle, the anchor. `record_outcome` remembers a refused PIN for the check above.
         let slot = find_token_slot(module, &self.selector)?;
         let anchor = module.pkcs11().open_rw_session_no_drop(slot)?;
         let login = self.log_in(module, slot, &anchor).and_then(|outcome| tracker.record_outcome(outcome));
         if let Err(fault) = login {
-            // Otherwise each failed login would leak a session.
+            // This session does not close when it is dropped, so each failed login would otherwise leak one.
             let _ = anchor.close();
             return Err(fault);
         }
 
+        // Start a new epoch.
         tracker.logins += 1;
         let epoch = LoginEpoch { generation: module.generation(), login: tracker.logins };
         tracker.state = LoginState::In { epoch, slot, anchor };
@@ -143,13 +150,17 @@ impl LoginTracker {
     }
 }
 
-/// Classifies the result of C_Login. Tokens report a wrong PIN with many codes, so retry only if the PIN cannot have been checked:
-/// four recovery attempts would lock a token that allows three.
+/// Classifies the result of a PKCS#11 login (C_Login): it succeeded, it may be retried, or it must never be
+/// repeated.
+///
+/// Tokens report a wrong PIN with many codes, so retry only if the PIN cannot have been checked: our four recovery
+/// attempts would lock a token that allows three.
 fn classify_login_result(result: Result<(), Error>) -> LoginOutcome {
     match result {
+        // All sessions of a process share one login, so an existing one is as good as a new one.
         Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => LoginOutcome::LoggedIn,
 
-        // The call failed before it reached the token.
+        // The call failed before it reached the token, so it cost no try of the PIN.
         Err(
             error @ Error::Pkcs11(
                 RvError::SessionClosed
@@ -162,6 +173,8 @@ fn classify_login_result(result: Result<(), Error>) -> LoginOutcome {
         ) => LoginOutcome::NotAsked(error),
 
         Err(Error::Pkcs11(RvError::PinLocked, _)) => LoginOutcome::Refused(KeyStoreError::PinLocked),
+
+        // Treat anything else as a wrong PIN. Log the real code, which the returned error does not carry.
         Err(error) => {
             tracing::error!(
                 code = module_error_name(&error),

@@ -69,12 +69,15 @@ pub(crate) enum FailedTries {
 }
 
 impl Pkcs11KeyStore {
-    /// Loads the module, finds the token and logs in once.
+    /// Opens the hardware token that holds the hub's keys: loads the vendor's PKCS#11 library (the module), finds the
+    /// token and logs in once.
     ///
     /// # Errors
     /// [`KeyStoreError::Module`], [`KeyStoreError::NoToken`], [`KeyStoreError::PinRefused`], or any error of the token.
     pub fn open(config: &Pkcs11Config, pin: Pin) -> Result<Self, KeyStoreError> {
         let module = Module::load(&config.module, config.profile.as_deref())?;
+
+        // Devices differ. Choose the profile with the settings for this one, and ask which algorithms it has.
         let (profile, abilities) =
             detect_profile_and_capabilities(&module.lock_shared(), config).map_err(AttemptError::into_error)?;
         if !profile.tested {
@@ -84,7 +87,10 @@ impl Pkcs11KeyStore {
             );
         }
 
+        // A token without AES encrypts secrets by ECDH instead, which needs this additional secret.
         let ecdh_secret = WrappingSecret::read(config, &profile)?;
+
+        // Set up the login and the pool of sessions. The PIN is not sent yet.
         let login = Login::new(config.token.clone(), pin);
         let sessions = config.sessions.unwrap_or(profile.sessions);
         let token = Token::new(module, login, sessions, KeyCache::new(&profile));
@@ -92,7 +98,8 @@ impl Pkcs11KeyStore {
         // An empty operation forces the login, so that a wrong PIN is reported now.
         token.run_once(|_| Ok(()))?;
 
-        // ML-DSA keys live in wrapped files if the token lacks ML-DSA, or lacked it when they were generated.
+        // If the token lacks the post-quantum algorithm ML-DSA, those keys live in files that a token key encrypts
+        // (wraps). Such files stay in use even if the token has gained ML-DSA since.
         let wrapped_keys = match &config.software_keys {
             Some(directory) if !abilities.ml_dsa || has_wrapped_keys(&token, directory)? => {
                 Some(KeyFiles::open(directory)?)

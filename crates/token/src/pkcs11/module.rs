@@ -32,7 +32,11 @@ pub(crate) struct ModuleGuard<'a> {
 }
 
 impl Module {
-    /// Loads and initialises the module, or returns it if the process has it already.
+    /// Loads and initialises the PKCS#11 module at `path`, the vendor's shared library that drives a hardware
+    /// token. If this process has loaded it before, returns that instance.
+    ///
+    /// `profile` names the settings for the device, which can include parameters that the library needs to
+    /// initialise.
     pub(crate) fn load(path: &Path, profile: Option<&str>) -> Result<Arc<Self>, KeyStoreError> {
         let parameters = match profile {
             Some(name) => DeviceProfile::load(name)?.init_parameters,
@@ -44,6 +48,8 @@ impl Module {
         if !path.is_absolute() {
             return Err(module_error("the path is not absolute"));
         }
+
+        // Resolve links, so that two paths to one library find the same instance.
         let path = path.canonicalize().map_err(|_| module_error("no such file"))?;
 
         // A process initialises a library only once, so all its users must agree on the parameters.
@@ -55,11 +61,13 @@ impl Module {
             return Ok(Arc::clone(module));
         }
 
+        // First use. We still hold the lock, so no other thread loads it at the same time.
         let pkcs11 = Pkcs11::new(&path).map_err(|_| module_error("not a PKCS#11 module"))?;
         // Leaked, because the module may keep the pointer.
         let parameters = parameters.map(|text| &*Box::leak(text.into_boxed_c_str()));
         initialise(&pkcs11, parameters).map_err(|error| module_error(explain_init_failure(&error, parameters)))?;
 
+        // The generation counts initialisations, so that sessions from an earlier one can be recognised as stale.
         let module = Arc::new(Self { pkcs11, parameters, generation: RwLock::new(1) });
         loaded.insert(path, Arc::clone(&module));
         Ok(module)

@@ -199,7 +199,10 @@ impl Account {
         Principal { account: self.id, organisation: self.organisation.uuid, client, assets: self.assets.clone() }
     }
 
-    /// Whether this account's permissions are a subset of `other`'s, so that the owner of `other` may safely hold its key.
+    /// Whether this account's permissions are a subset of `other`'s.
+    ///
+    /// An organisation's administrator learns the API key of every account that they create or rekey. With the
+    /// administrator as `other`, this check ensures that holding such a key gains them nothing.
     pub(super) fn has_no_more_rights_than(&self, other: &Self) -> bool {
         // Destructure exhaustively, so that a new permission cannot be forgotten here.
         let Self {
@@ -226,6 +229,8 @@ impl Account {
             assets: _,
         } = self;
 
+        // These attributes have no "more" or "less": another value gives access to other things. They must be
+        // equal.
         let is_same_organisation = *uuid == other.organisation.uuid
             && *sector == other.organisation.sector
             && *public_body == other.organisation.public_body;
@@ -238,7 +243,8 @@ impl Account {
             && *contributes <= other.may_write()
             && *administers <= other.administers
             && self.handles_alerts() <= other.handles_alerts();
-        // Being an assistant takes rights away, so this comparison is reversed.
+
+        // An AI assistant's account may only read. That flag takes rights away, so this comparison is reversed.
         let is_as_restricted = *assistant >= other.assistant;
 
         is_same_organisation && is_same_kind && reads_no_more && does_no_more && is_as_restricted

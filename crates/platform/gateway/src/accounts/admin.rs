@@ -66,11 +66,14 @@ impl AccountAdmin {
                 read_only,
                 days,
             } => {
+                // Every account starts with one API key: `key` is the secret for the user, and `entry` is what we
+                // store. Officers, who sign the consortium's member list, may have longer-lived keys.
                 let officer = kind == AccountKind::Officer;
                 let expires = compute_expiry(now, days, key_days_max(officer))?;
                 let (key, entry) = generate_key(now, expires, to_key_scope(read_only))?;
                 let organisation = resolve_organisation(organisation, kind, &accounts.snapshot())?;
 
+                // Start from an account without rights, and add the requested ones.
                 let account = Account {
                     cleared,
                     need_to_know,
@@ -88,6 +91,8 @@ impl AccountAdmin {
                 };
                 ("added", accounts.add(account)?, Some(key))
             }
+
+            // Rotate the key. The old keys stay valid for a grace period, unless `at_once` is set.
             AccountRequest::Key { account, days, at_once, read_only } => {
                 let (changed, key) = self.issue_key(&account, now, days, to_key_scope(read_only), at_once)?;
                 ("given a new key", changed, Some(key))
@@ -164,6 +169,9 @@ impl AccountAdmin {
 }
 
 /// Refuses a request to add an account with rights that its kind may not have. All other requests pass.
+///
+/// An operator chooses the kind and each right separately, so they can contradict each other: an auditor who may
+/// publish, for example. The first contradiction is returned as the error.
 fn check_requested_rights(request: &AccountRequest) -> Result<()> {
     let AccountRequest::Add {
         kind,
@@ -189,7 +197,8 @@ fn check_requested_rights(request: &AccountRequest) -> Result<()> {
         ));
     }
 
-    // Officers and auditors oversee the exchange, and take no part in it.
+    // Officers (who sign the member list) and auditors oversee the exchange. They neither write content, nor get the
+    // rights that unlock restricted content: clearance, need to know, and sharing groups.
     let has_content_rights = publishes || contributes || cleared || need_to_know || !groups.is_empty();
     if kind == AccountKind::Officer && (has_content_rights || read_only) {
         return Err(AccountError::invalid(
@@ -207,6 +216,7 @@ fn check_requested_rights(request: &AccountRequest) -> Result<()> {
         return Err(AccountError::ConstituentPublishes);
     }
 
+    // An AI assistant reads on behalf of an organisation. It must not write, administer or hold a clearance.
     let is_system = matches!(kind, AccountKind::Organisation | AccountKind::Constituent);
     if assistant && (!is_system || cleared || publishes || contributes || administers || alerts) {
         return Err(AccountError::invalid(
@@ -214,6 +224,7 @@ fn check_requested_rights(request: &AccountRequest) -> Result<()> {
         ));
     }
 
+    // Not every kind of account may handle the alerts that hubs send each other.
     if alerts {
         check_alert_role(to_client_kind(kind))?;
     }
@@ -329,7 +340,10 @@ pub(super) fn account_kind(account: &Account) -> AccountKind {
     }
 }
 
-/// Describes an account for API responses, without its credentials.
+/// Converts a stored account into the form that API responses show.
+///
+/// Credentials are left out: the summary only says when each API key expires, and whether there is a client
+/// certificate. `snapshot` supplies the names of the sharing groups, which the account stores by id.
 pub(super) fn summarise_account(account: &Account, snapshot: &MembershipSnapshot) -> AccountSummary {
     // A group that the hub has left has no name here, so it is shown by id.
     let group_name = |id: &GroupId| match snapshot.groups.get(id) {
@@ -361,6 +375,8 @@ pub(super) fn summarise_account(account: &Account, snapshot: &MembershipSnapshot
         subject: account.subject.clone(),
         disabled: account.disabled.map(|since| since.0),
         email: account.email.clone(),
+
+        // Only the number of the organisation's registered networks, domains and products.
         assets: account.assets.as_ref().map(|assets| assets.entries().len()),
     }
 }

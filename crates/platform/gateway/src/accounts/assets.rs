@@ -84,17 +84,20 @@ fn apply_asset_change(
     let existing = old.map(Assets::entries).unwrap_or_default().iter().cloned();
 
     let assets: Assets = match change {
+        // Clearing takes no list, and every other change needs one.
         AssetChange::Clear if given.is_empty() => return Ok(Assets::default()),
         AssetChange::Clear => return Err(AccountError::invalid("a request to clear the assets must not list any")),
         _ if given.is_empty() => return Err(AccountError::invalid("no network, domain or product is given")),
         AssetChange::Add => existing.chain(given).collect(),
         AssetChange::Replace => given.into_iter().collect(),
         AssetChange::Remove => {
+            // Fail on an asset that is not registered, so that a typing error does not pass for a removal.
             check_registered(old, &given)?;
             existing.filter(|asset| !given.contains(asset)).collect()
         }
     };
 
+    // Removing the last asset would widen the organisation's access instead of narrowing it.
     if assets.is_empty() {
         return Err(AccountError::invalid(
             "without assets the organisation would see every victim: if you want that, use --clear",

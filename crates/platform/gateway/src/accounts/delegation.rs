@@ -43,8 +43,10 @@ impl AccountAdmin {
         })
     }
 
-    /// Lets an organisation's administrator add an account to that organisation, with no more rights than their
-    /// own. Returns the account with its first API key.
+    /// Adds an account to the organisation of `administrator`, and returns it with its first API key.
+    ///
+    /// This lets an organisation that the hub serves manage its own staff without asking the hub's operators. The
+    /// new account may have no more rights than the administrator.
     pub(crate) fn add_colleague(
         &self,
         administrator: &Account,
@@ -53,11 +55,15 @@ impl AccountAdmin {
         let now = self.hub.now();
         self.check_colleague_limit(administrator)?;
 
-        // The organisation and the kind of account come from the administrator, never from the request.
+        // `key` is the secret for the user, and `entry` is the digest and expiry that we store.
         let (key, entry) = generate_key_with_lifetime(now, request.days, to_key_scope(request.read_only))?;
+
+        // The organisation and the kind of account come from the administrator, never from the request.
         let organisation = administrator.organisation.clone();
         let account = Account {
             need_to_know: request.need_to_know,
+
+            // An unknown name leaves the set empty, which the check below notices.
             groups: self.resolve_group_ids(&request.groups).unwrap_or_default(),
             keys: vec![entry],
             contributes: request.contributes,
@@ -71,6 +77,7 @@ impl AccountAdmin {
             return Err(AccountError::invalid("an account cannot get more rights than yours: ask the hub's operators"));
         }
 
+        // Store the account. The response is the only place where its key can ever be read.
         let account = self.accounts.add(account)?;
         Ok(self.log_and_report_change(administrator, &account, "added", Some(key.expose_plaintext().to_owned())))
     }
@@ -85,14 +92,15 @@ impl AccountAdmin {
         Ok(())
     }
 
-    /// Gives an account of the administrator's organisation a new key. The administrator learns the key, so the
-    /// account must have no rights beyond the administrator's.
+    /// Lets an organisation's administrator replace the API key of the colleague with account `id`, for example
+    /// after it was lost or leaked. Returns the account with its new key.
     pub(crate) fn rekey_colleague(
         &self,
         administrator: &Account,
         id: &str,
         request: &KeyRequest,
     ) -> Result<AccountList> {
+        // The administrator learns the new key, so it must not give them rights that they lack.
         let colleague = find_colleague(&self.accounts, administrator, id)?;
         if !colleague.has_no_more_rights_than(administrator) || !colleague.is_enabled() {
             return Err(AccountError::invalid(
@@ -100,18 +108,21 @@ impl AccountAdmin {
             ));
         }
 
-        // Otherwise a leaked key that is about to expire could create a two-year key and revoke the owner's.
+        // No administrator may be rekeyed here, not even the caller. Otherwise a thief could use a leaked key that is
+        // about to expire to create a two-year key, and revoke the owner's.
         if colleague.administers {
             return Err(AccountError::invalid(
                 "this account is an administrator: only the hub's operators can give it a key",
             ));
         }
 
+        // Store the new key's digest. The old keys stay valid for a grace period, unless `at_once` is set.
         let now = self.hub.now();
         let (key, entry) = generate_key_with_lifetime(now, request.days, to_key_scope(request.read_only))?;
         let changed = self
             .accounts
             .change(&colleague.id, |account| add_key_and_expire_old(account, entry, now, request.at_once))?;
+
         Ok(self.log_and_report_change(
             administrator,
             &changed,

@@ -133,13 +133,18 @@ impl Authenticator {
         HttpError::unauthenticated()
     }
 
-    /// Checks that the caller's kind of account and the scope of its key allow this route.
+    /// Checks that an authenticated caller may use this route, and fails with status 403 if not.
+    ///
+    /// Two special kinds of account are confined to routes of their own. For all others, the answer depends on the
+    /// kind of account and on the scope of its key, which is either full or read-only.
     fn check_route_access(&self, identity: &Identity, method: &Method, route: &str) -> Result<(), HttpError> {
+        // An AI assistant is confined to the Model Context Protocol endpoint.
         if identity.is_assistant && !self.scopes.allows_assistant(method, route) {
             return Err(HttpError::forbidden("This is an assistant's account or token: it may only post to /mcp."));
         }
 
-        // Only officers may use the officers' routes, and they may use no others.
+        // Officers sign the consortium's member list. Only they may use the routes that exchange proposals for it,
+        // and they may use no others.
         if self.scopes.is_for_officers(method, route) {
             if identity.account.officer && identity.scope == KeyScope::Full {
                 return Ok(());
@@ -152,6 +157,7 @@ impl Authenticator {
             return Err(HttpError::forbidden("This is an officer's account: it may only exchange proposals."));
         }
 
+        // The ordinary case. This refuses, for example, a read-only key on a route that writes.
         if !self.scopes.allows(method, route, identity.account.kind, identity.scope) {
             return Err(HttpError::forbidden(
                 "This account or key may not do that. Ask whoever created the key for one with more permissions.",

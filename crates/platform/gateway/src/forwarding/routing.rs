@@ -90,8 +90,11 @@ impl ForwardingState {
         Ok(response)
     }
 
-    /// Serves a read from this process's read-only view. If the handler tries to write, for example to the access
-    /// log, repeats the request at the writer process.
+    /// Answers a read request in this process if it can, and otherwise forwards it to the writer.
+    ///
+    /// In a high-availability setup only one process, the writer, may change the database; this one has a read-only
+    /// view. Some reads do write, for example to the access log, and we only find out by running the handler. If it
+    /// tried to write, the request is repeated at the writer.
     async fn serve_read_or_forward(&self, request: Request, next: Next) -> Result<Response, HttpError> {
         // The body is buffered so that the request can be repeated. A large one goes straight to the writer.
         let may_be_large = request.body().size_hint().upper().is_none_or(|bytes| bytes > READ_BODY_BYTES_MAX as u64);
@@ -107,9 +110,9 @@ impl ForwardingState {
         let refused_before = self.view.refused_writes();
         let local = next.run(copy_request()).await;
 
-        // A streaming response may still need to write later.
-        let is_streaming = local.extensions().get::<StreamingBodyMarker>().is_some();
+        // The local response is final if no write was refused, and it is not a stream, which may still write later.
         // The count includes concurrent requests, so we may forward unnecessarily, which only costs time.
+        let is_streaming = local.extensions().get::<StreamingBodyMarker>().is_some();
         if !is_streaming && self.view.refused_writes() == refused_before {
             return Ok(local);
         }
@@ -120,7 +123,8 @@ impl ForwardingState {
             return self.writer.send(copy_request()).await;
         }
 
-        // The handler succeeded without its write, so the local response is a valid fallback. TLP:RED reads never succeed that way.
+        // The handler succeeded without its write. Prefer the writer, so that the write happens, but fall back on the
+        // local response. Reads of the most sensitive data (TLP:RED) never succeed without their write.
         Ok(self.try_forward_to_writer(copy_request()).await.unwrap_or(local))
     }
 

@@ -11,6 +11,9 @@ use crate::body::is_large_upload_path;
 use crate::error::{ErrorFormats, HttpError};
 
 /// Middleware that responds with status 503 if the handler takes longer than `timeout`.
+///
+/// Only the time until the response begins counts, so a long download is not cut off. `errors` renders the failure
+/// in the format that clients of the requested path expect.
 pub(crate) async fn enforce_handler_timeout(
     State((timeout, errors)): State<(Duration, ErrorFormats)>,
     request: Request,
@@ -21,8 +24,9 @@ pub(crate) async fn enforce_handler_timeout(
         return next.run(request).await;
     }
 
+    // The handler consumes the request, so save what we need to report a timeout. The log gets only the route's
+    // pattern, because the real path can contain a value that somebody searched for.
     let uri = request.uri().clone();
-    // The log gets the route's pattern, because a path can contain a searched value.
     let route = request.extensions().get::<MatchedPath>().cloned();
     if let Ok(response) = tokio::time::timeout(timeout, next.run(request)).await {
         return response;
@@ -31,7 +35,7 @@ pub(crate) async fn enforce_handler_timeout(
     let seconds = timeout.as_secs();
     tracing::warn!(route = route.as_ref().map(MatchedPath::as_str), seconds, "an HTTPS request timed out");
 
-    // Work on a blocking thread continues after its handler is dropped.
+    // Work on a blocking thread continues after its handler is dropped, so warn the client against a blind retry.
     let message = format!(
         "The request timed out after {seconds} seconds. Try again later, or with less data. A change may still \
          take effect, so check for it before you send it again."

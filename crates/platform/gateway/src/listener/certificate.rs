@@ -31,6 +31,9 @@ impl ServerTlsIdentity {
     }
 
     /// Loads the server's self-signed TLS certificate and its key from `folder`, and generates them on first use.
+    ///
+    /// This lets a new hub serve HTTPS before it has a certificate from an authority. `folder` is either a
+    /// directory on disk or, when several processes share it, kept in PostgreSQL.
     pub(super) fn load_or_generate(
         folder: &StateDirectory,
         domain: &str,
@@ -41,10 +44,14 @@ impl ServerTlsIdentity {
         // The certificate is written last: if it exists, so does the key.
         let key = match (folder.has_file(CERTIFICATE)?, folder.read_secret(KEY, PEM_BYTES_MAX)?) {
             (true, Some(key)) => key,
+
+            // On disk, a certificate without its key therefore means that a file was lost.
             (true, None) if !folder.is_in_postgres() => {
                 return Err(DataDirError::Missing { path: folder.path(KEY) }.into());
             }
-            // On PostgreSQL, losing the data keys also loses this key for good, so generate a new one.
+
+            // Either this is the first start, or the key was in PostgreSQL and is lost for good along with the keys
+            // that encrypted it. Generate a new pair.
             _ => {
                 let key = store_new_certificate(folder, domain, now)?;
                 tracing::info!(path = %client_copy.display(), "generated a self-signed HTTPS certificate");
@@ -57,6 +64,7 @@ impl ServerTlsIdentity {
         if folder.is_in_postgres() {
             write_certificate_if_absent(&client_copy, &certificate)?;
         }
+
         Self::parse((&folder.path(CERTIFICATE), &certificate), (&folder.path(KEY), &key))
     }
 

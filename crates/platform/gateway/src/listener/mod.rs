@@ -128,21 +128,25 @@ impl Listener {
             .http1_only();
         server.http_builder().http1().header_read_timeout(HEADERS_TIMEOUT);
 
+        // Add the optional middleware that was set with `with_router_wrapper`.
         if let Some(wrap) = self.wrap {
             routes = wrap(routes);
         }
-        // Outermost, so that the client address from a gateway process takes precedence.
+
+        // Behind a reverse proxy, take the client's address from the proxy's header. This layer is outermost and runs
+        // first, so that an address forwarded by another process of this hub takes precedence.
         if let Some(proxy) = self.reverse_proxy {
             routes = proxy.wrap(routes);
         }
         let service = routes.into_make_service_with_connect_info::<SocketAddr>();
 
-        // The connection limit applies with and without TLS, and before any handshake.
+        // Without TLS, serve plain HTTP. Either way `self.connections` limits the open connections, before any
+        // handshake.
         let Some((tls, presented)) = self.tls else { return server.acceptor(self.connections).serve(service).await };
         let acceptor = RustlsAcceptor::new(RustlsConfig::from_config(tls)).handshake_timeout(HANDSHAKE_TIMEOUT);
         let serving = server.acceptor(acceptor.acceptor(self.connections)).serve(service);
 
-        // Watch for a renewed certificate for as long as the server runs.
+        // Watch for a renewed certificate for as long as the server runs. The watcher itself never returns.
         tokio::select! {
             served = serving => served,
             never = presented.watch_for_renewal() => match never {},

@@ -54,7 +54,8 @@ impl JwtVerificationKey {
     }
 }
 
-/// Returns the signature algorithms that a key may be used with, given its type and the algorithm that it states.
+/// Returns the JWT signature algorithms that we accept with one of the identity provider's keys, given its type and
+/// the algorithm that it states. `None` means that the key is unusable.
 ///
 /// Asymmetric algorithms only: a shared secret would let this hub forge tokens, and would allow algorithm
 /// confusion.
@@ -69,6 +70,8 @@ fn allowed_algorithms(key: &AlgorithmParameters, stated: Option<KeyAlgorithm>) -
             Algorithm::PS384,
             Algorithm::PS512,
         ]),
+
+        // An RSA key that states its algorithm is held to it.
         (AlgorithmParameters::RSA(_), Some(KeyAlgorithm::RS256)) => Some(&[Algorithm::RS256]),
         (AlgorithmParameters::RSA(_), Some(KeyAlgorithm::RS384)) => Some(&[Algorithm::RS384]),
         (AlgorithmParameters::RSA(_), Some(KeyAlgorithm::RS512)) => Some(&[Algorithm::RS512]),
@@ -76,12 +79,15 @@ fn allowed_algorithms(key: &AlgorithmParameters, stated: Option<KeyAlgorithm>) -
         (AlgorithmParameters::RSA(_), Some(KeyAlgorithm::PS384)) => Some(&[Algorithm::PS384]),
         (AlgorithmParameters::RSA(_), Some(KeyAlgorithm::PS512)) => Some(&[Algorithm::PS512]),
 
+        // A curve has exactly one algorithm, and a stated one must agree with it.
         (AlgorithmParameters::EllipticCurve(key), stated) => match (&key.curve, stated) {
             (EllipticCurve::P256, None | Some(KeyAlgorithm::ES256)) => Some(&[Algorithm::ES256]),
             (EllipticCurve::P384, None | Some(KeyAlgorithm::ES384)) => Some(&[Algorithm::ES384]),
             _ => None,
         },
         (AlgorithmParameters::OctetKeyPair(_), None | Some(KeyAlgorithm::EdDSA)) => Some(&[Algorithm::EdDSA]),
+
+        // Shared secrets, and keys whose stated algorithm is not a signature algorithm of their type.
         _ => None,
     }
 }

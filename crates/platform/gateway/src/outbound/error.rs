@@ -61,9 +61,12 @@ pub enum OutboundError {
 }
 
 impl Diagnostic for OutboundError {
-    /// Describes the error, with a hint where a setting can fix it.
+    /// Explains to the operator why a request from the hub to another server failed.
+    ///
+    /// Where a setting of that connection can fix the failure, the message comes with a hint that names it.
     fn problem(&self) -> Problem {
         match self {
+            // Private addresses are refused unless the operator has allowed their network.
             Self::Blocked(host) => Problem::hinted(
                 format!("`{host}` is not on the public internet"),
                 "if that is right, name its network in `networks` of this connection",

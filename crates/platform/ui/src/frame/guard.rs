@@ -56,16 +56,22 @@ pub fn build_guarded_router(site: &Arc<ConsoleSite>, pages: Router, public: Rout
         .layer(map_response(add_security_headers))
 }
 
-/// Middleware that lets only signed-in people through, and adds their [`Viewer`] to the request. Logs each request.
+/// Middleware of the web console that lets only signed-in people through, and sends others to the sign-in page.
+///
+/// It adds the [`Viewer`], the person behind the session cookie, to the request. It also logs each such request,
+/// and turns a handler's error into an error page.
 async fn require_session(State(site): State<Arc<ConsoleSite>>, request: Request, next: Next) -> Response {
     let started = Instant::now();
     let Some(session) = site.read_session_cookie(request.headers()) else { return redirect_to_sign_in(&request) };
     let viewer = match Viewer::from_session(site, session).await {
         Ok(Some(viewer)) => viewer,
+
+        // There is a cookie, but it no longer signs anybody in.
         Ok(None) => return redirect_to_sign_in(&request),
         Err(error) => return error.into_response(),
     };
 
+    // The handler consumes the request, so save what the log line needs. It only runs if the viewer is authorised.
     let method = request.method().clone();
     let route = request.extensions().get::<MatchedPath>().cloned();
     let response = run_if_authorised(&viewer, request, next).await;

@@ -62,6 +62,9 @@ pub fn prove_inclusion(nodes: &dyn NodeSource, index: LeafIndex, size: TreeSize)
 
 /// Builds the Merkle proof that the leaf at `index` is in `subtree`, a range of leaves.
 ///
+/// The proof is the sibling hash at each level, read from `nodes`. With these and the leaf, a verifier can recompute
+/// the subtree's hash without seeing the other leaves.
+///
 /// # Errors
 /// Not a subtree, an index outside it, or a missing node.
 pub fn prove_subtree_inclusion(
@@ -71,6 +74,8 @@ pub fn prove_subtree_inclusion(
 ) -> Result<Vec<NodeHash>, ProveError> {
     let mut start = subtree.start;
     let mut end = subtree.end;
+
+    // Not every range of leaves forms a subtree, and the leaf must lie inside it.
     ensure(end <= TREE_SIZE_MAX && is_subtree(start, end), MerkleError::NoSubtree { start, end, size: end })?;
     ensure(subtree.contains(&index.0), MerkleError::IndexOutside { index: index.0, start, end })?;
 
@@ -79,9 +84,11 @@ pub fn prove_subtree_inclusion(
     while end - start > 1 {
         let middle = start + left_subtree_size(end - start);
         if index.0 < middle {
+            // The leaf is on the left: record the right child, and descend to the left.
             proof.push(range_hash(nodes, middle, end)?);
             end = middle;
         } else {
+            // The leaf is on the right: the other way round.
             proof.push(range_hash(nodes, start, middle)?);
             start = middle;
         }
@@ -164,10 +171,11 @@ enum StartHashPlace {
     InProof,
 }
 
-/// Builds the proof that the leaves `subtree` are part of the Merkle tree of `size` leaves (RFC 9162 section
-/// 2.1.4).
+/// Builds the proof that the leaves `subtree` are part of the Merkle tree of `size` leaves (RFC 9162
+/// section 2.1.4). For a range from zero, this shows that a log has only grown since it had that many entries.
 ///
-/// `start_hash` says whether the proof includes the hash of its deepest node even if the verifier already has it.
+/// The verifier hashes upwards from the node where our walk ends. `start_hash` says whether the proof includes that
+/// node's hash even if the verifier already has it.
 fn build_consistency_proof(
     nodes: &dyn NodeSource,
     subtree: std::ops::Range<u64>,
@@ -184,6 +192,7 @@ fn build_consistency_proof(
     while (low, high) != (start, end) {
         let middle = low + left_subtree_size(high - low);
         if end <= middle {
+            // The subtree lies within the left child, so the right one is the sibling.
             proof.push(range_hash(nodes, middle, high)?);
             high = middle;
         } else {
@@ -192,11 +201,14 @@ fn build_consistency_proof(
                 start_hash = StartHashPlace::InProof;
                 start = middle;
             }
+
+            // The subtree ends in the right child, so the left one is the sibling.
             proof.push(range_hash(nodes, low, middle)?);
             low = middle;
         }
     }
 
+    // Add the node that we arrived at, from which the verifier starts.
     if start_hash == StartHashPlace::InProof {
         proof.push(range_hash(nodes, low, high)?);
     }

@@ -31,7 +31,8 @@ pub fn root_from_inclusion(
 
 /// Extracts the frontier of the leaves before `index` from the left siblings in that leaf's inclusion proof.
 ///
-/// A frontier is the list of roots of the complete subtrees that cover those leaves.
+/// A frontier is the list of roots of the complete Merkle subtrees that cover those leaves. For index 6, these are
+/// the roots of the leaves `0..4` and `4..6`. Two logs with the same frontier agree on everything before `index`.
 ///
 /// # Errors
 /// The index, size or number of hashes is invalid. The hashes are not verified; use [`root_from_inclusion`] for that.
@@ -50,14 +51,17 @@ pub fn frontier_before(index: LeafIndex, size: TreeSize, proof: &[NodeHash]) -> 
         let sibling = from_root.next().ok_or(MerkleError::ProofLength)?;
         let left_width = left_subtree_size(width);
         if position < left_width {
+            // The leaf is in the left child. The sibling covers later leaves, so skip it.
             width = left_width;
         } else {
+            // The leaf is in the right child. The sibling covers earlier leaves, so it is part of the frontier.
             left_siblings.push(*sibling);
             position -= left_width;
             width -= left_width;
         }
     }
 
+    // A proof has exactly one hash for each level, so none may be left over.
     if from_root.next().is_some() {
         return Err(MerkleError::ProofLength);
     }
@@ -167,8 +171,11 @@ enum ProofStartHash {
     InProof,
 }
 
-/// Computes two hashes from a consistency proof: that of the subtree `start..end`, and the root of the whole tree
-/// of `size` leaves. Each level of recursion descends to one child, and uses up the last hash of the proof.
+/// Computes two hashes from a Merkle consistency proof: that of the subtree with the leaves `start..end`, and the
+/// root of the whole tree of `size` leaves.
+///
+/// If both match the hashes that the caller trusts, the tree contains those leaves unchanged. Each level of
+/// recursion descends to one child, and uses up the last hash of the proof.
 fn compute_consistency_roots(
     start: u64,
     end: u64,
@@ -176,7 +183,8 @@ fn compute_consistency_roots(
     start_hash: ProofStartHash,
     proof: &[NodeHash],
 ) -> Result<(NodeHash, NodeHash), MerkleError> {
-    // The deepest node is the subtree itself, so both hashes are the same.
+    // Base case: this node is the subtree itself, so both hashes are the same. Either the caller knows that hash
+    // and the proof is used up, or it is the only one left in the proof.
     if start == 0 && end == size {
         return match (start_hash, proof) {
             (ProofStartHash::Known(hash), []) => Ok((hash, hash)),
@@ -185,6 +193,7 @@ fn compute_consistency_roots(
         };
     }
 
+    // `sibling` is the hash of the child that we do not descend into.
     let (sibling, rest) = proof.split_last().ok_or(MerkleError::ProofLength)?;
     let left_width = left_subtree_size(size);
     if end <= left_width {
@@ -192,12 +201,13 @@ fn compute_consistency_roots(
         let (subtree_hash, child_hash) = compute_consistency_roots(start, end, left_width, start_hash, rest)?;
         Ok((subtree_hash, node_hash(&child_hash, sibling)))
     } else if left_width <= start {
-        // The subtree lies within the right child.
+        // The subtree lies within the right child, whose leaves are numbered from zero again.
         let (subtree_hash, child_hash) =
             compute_consistency_roots(start - left_width, end - left_width, size - left_width, start_hash, rest)?;
         Ok((subtree_hash, node_hash(sibling, &child_hash)))
     } else {
-        // The subtree contains the whole left child, so it starts at 0 and its own hash is not a node of the tree.
+        // The subtree is the whole left child plus the start of the right one. The caller does not know the hash of
+        // that second part, so it comes from the proof, and the left child is hashed into both results.
         let (subtree_hash, child_hash) =
             compute_consistency_roots(0, end - left_width, size - left_width, ProofStartHash::InProof, rest)?;
         Ok((node_hash(sibling, &subtree_hash), node_hash(sibling, &child_hash)))

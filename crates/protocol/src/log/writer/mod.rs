@@ -95,10 +95,13 @@ impl Writer {
     ///
     /// The writer does no I/O itself, so it also returns the first commands for the caller to execute.
     pub fn start(config: WriterConfig, resume: WriterResumeState, now: WriterTime) -> (Self, Vec<LogWriterOutput>) {
+        // The gate blocks signing until we know that our database is current. After a restore from an old backup,
+        // we could otherwise sign a history that contradicts what other hubs already hold.
         let gate = StartupGate::new(&config, &resume, now);
 
-        // A head that was persisted before a crash may already have been signed. Resume with exactly that head, so
-        // that the log never has two roots for one size.
+        // A head (the log's size and root hash) that was stored before a crash may already have been signed. Resume
+        // with exactly that head, so that the log never has two roots for one size. Its next stage is "fencing":
+        // recording it in a place that backups leave out.
         let stage = match resume.pending {
             Some(pending) => FlushStage::Fencing(InFlightFlush::from_unsigned_head(pending, resume.frontier.clone())),
             None => FlushStage::Idle,
@@ -117,7 +120,8 @@ impl Writer {
             config,
         };
 
-        // Before it signs, a hub asks its peers whether they hold more of its log than its own database does.
+        // The gate starts open only if there is no other hub to ask. Otherwise ask the peers whether they hold more
+        // of our log than our own database does.
         let mut out = Vec::new();
         if writer.gate.is_open() {
             out.push(LogWriterOutput::GateOpened(GateOpenReason::OnlyHub));
@@ -128,7 +132,11 @@ impl Writer {
         (writer, out)
     }
 
-    /// Advances the log writer by one event, and returns the I/O commands that the caller must execute, in order.
+    /// Advances the writer of this hub's signed log by one event, and returns the I/O commands that the caller must
+    /// execute, in order. Their results come back as further events.
+    ///
+    /// Entries are written in batches, called flushes, one at a time. Each is stored, fenced (its root hash is
+    /// recorded where backups do not reach) and signed, and then the signature (the note) is stored too.
     pub fn step(&mut self, now: WriterTime, input: LogWriterInput) -> Vec<LogWriterOutput> {
         let mut out = Vec::new();
         let is_append = matches!(input, LogWriterInput::Append { .. });
@@ -138,6 +146,8 @@ impl Writer {
             LogWriterInput::Append { ticket, lane, leaves, announced_bytes, durability } => {
                 self.enqueue_append(now, QueuedAppend { ticket, lane, leaves, announced_bytes }, durability, &mut out);
             }
+
+            // The entries were stored in the queue. `true` reports success.
             LogWriterInput::Queued(ticket) => self.report_queueing_result(ticket, true, &mut out),
 
             // Progress of the batch that is being stored and signed (the flush).
@@ -154,8 +164,11 @@ impl Writer {
                     self.open_gate_and_start_signing(now, reason, &mut out);
                 }
             }
+
+            // Two operators have decided to sign without waiting for the peers.
             LogWriterInput::Override => self.open_gate_and_start_signing(now, GateOpenReason::Override, &mut out),
 
+            // Our log is proven to have two histories, so nothing more may be signed.
             LogWriterInput::Convicted => self.halt(&mut out),
             LogWriterInput::Tick => self.handle_tick(now, &mut out),
         }
@@ -163,7 +176,8 @@ impl Writer {
         // Any event may have queued leaves, opened the gate or finished the previous flush.
         self.start_flush_if_due(now, &mut out);
 
-        // `append` keeps this cache up to date itself, which spares the frequent case a scan.
+        // Recompute since when the oldest caller has waited for an answer. An append keeps this time up to date
+        // itself, which spares the most frequent event a scan.
         if !is_append {
             let unanswered = self.waiting.values().filter(|append| !append.answered);
             self.unanswered_since = unanswered.map(|append| append.since).min();

@@ -16,12 +16,13 @@ const WRAPPER: &str = "Event";
 const PROPOSAL: &str = "ShadowAttribute";
 
 impl Schema for MispSchema {
-    /// Classifies one field of a MISP document for the sharing policy, for example as free text or as public.
+    /// Classifies one field of a MISP document, for example as free text or as public.
     ///
-    /// Roles are flags. Each rule adds some, from the JSON keys on the field's path or the type of the record
-    /// (unit) that holds it.
+    /// The sharing policy speaks of such roles instead of field names, so that a rule like "remove free text" works
+    /// for every format. Roles are flags. Each step below adds some, from the JSON keys on the field's path or the
+    /// type of the record (`unit`) that holds it.
     fn roles(&self, unit: &Unit, field: &Attribute) -> FieldRoles {
-        // A generalised value has the roles of its original.
+        // A generalised value, such as the network of an IP address, has the roles of its original.
         let path = match field.coarser_of() {
             Some((original_path, _)) => original_path,
             None => field.path.as_slice(),
@@ -37,7 +38,7 @@ impl Schema for MispSchema {
             is_under_meta |= key == "meta";
         }
 
-        // The remaining rules look at the field itself.
+        // The remaining rules look at the field itself. `when` gives the flag only if its condition holds.
         let ends_with_key = matches!(path.last(), Some(PathStep::Key(_)));
         let is_text_type = matches!(unit.type_name.as_str(), "comment" | "text" | "other" | "email-body");
         roles
@@ -45,8 +46,10 @@ impl Schema for MispSchema {
             | roles_of_last_key(unit, last_key)
             | roles_of_event_field(path, last_key)
             | FieldRoles::STRUCTURE.when(ends_with_key && is_structure(last_key))
+            // Neither free-form `meta` data nor text that a person types comes from a fixed vocabulary.
             | FieldRoles::VOCABULARY.when(!is_under_meta && !is_entered_by_hand(unit, last_key))
             | FieldRoles::FREE_TEXT.when(is_text_type)
+            // Galaxies are MISP's reference catalogues, for example of threat actors.
             | FieldRoles::PUBLIC.when(unit.type_name.starts_with("Galaxy"))
     }
 
@@ -222,6 +225,9 @@ fn holds_value(unit: &Unit) -> bool {
 }
 
 /// Maps a MISP attribute type to the kind of value that it holds.
+///
+/// Many types hold the same thing: `ip-src` and `ip-dst` are both IP addresses. The kind lets callers treat them
+/// alike, whatever the document's format.
 fn classify_attribute_type(type_name: &str) -> ValueKind {
     match type_name {
         "ip-src" | "ip-dst" => ValueKind::IpAddress,
@@ -230,9 +236,13 @@ fn classify_attribute_type(type_name: &str) -> ValueKind {
         "email" | "email-src" | "email-dst" | "email-reply-to" | "whois-registrant-email" | "dns-soa-email" => {
             ValueKind::Mailbox
         }
+
+        // MISP's `target-` types describe the victim of an attack.
         "target-email" => ValueKind::TargetMailbox,
         "target-location" => ValueKind::TargetCountry,
         "phone-number" => ValueKind::Telephone,
+
+        // Bank details, card numbers, premium-rate telephone numbers (`prtn`) and cryptocurrency addresses.
         "iban" | "bic" | "cc-number" | "bank-account-nr" | "aba-rtn" | "prtn" | "btc" | "xmr" | "dash" => {
             ValueKind::Payment
         }

@@ -144,9 +144,11 @@ impl<M: AsRef<[Marking]>> UnitPageIter<M> {
     }
 }
 
-/// Turns an attribute of the previous unit into the one at the same position of the next unit.
+/// Reads one difference from `decoder`, and applies it to `attribute`, a field's path and value.
 ///
-/// All paths of that unit begin with `prefix`, whose first `unchanged_steps` are the same as in the previous unit.
+/// To save memory, each record (unit) of a document is stored as its difference from the previous one. `attribute`
+/// comes in as the previous unit's field, and leaves as the next unit's. All paths of the next unit begin with
+/// `prefix`, whose first `unchanged_steps` are the same as before.
 fn apply_attribute_delta(
     attribute: &mut Attribute,
     decoder: &mut Decoder<'_>,
@@ -157,17 +159,20 @@ fn apply_attribute_delta(
     let tag = decoder.u8()?;
 
     if tag == DIFFERENT_PATH {
+        // Another field altogether. Only the steps after the prefix are stored.
         attribute.path.clone_from(prefix);
         for step in decoder.array_iter::<PathStep>()? {
             attribute.path.push(step?);
         }
     } else {
-        // The path differs at most in its prefix.
+        // The same field of the next record, as in `Attribute[3].value` to `Attribute[4].value`. Overwrite only the
+        // steps of the prefix that have changed.
         for (step, new_step) in attribute.path.iter_mut().zip(prefix).skip(unchanged_steps) {
             step.clone_from(new_step);
         }
     }
 
+    // A new value follows, unless the previous one is repeated.
     if tag != SAME_PATH_AND_VALUE {
         decoder.str()?.clone_into(&mut attribute.value);
     }

@@ -205,19 +205,23 @@ pub struct JoinedView<I> {
 }
 
 impl<I> JoinedView<I> {
-    /// Produces the next bytes of a payload that is being put together from its separately stored units (records)
-    /// and proof. `unit` is the next stored unit, or `None` after the last.
+    /// Fills the read buffer with the next piece of a document that is being reassembled from storage.
+    ///
+    /// A document's records (units) are stored apart from its Merkle proof, so that versions can share them.
+    /// Joining them restores the original payload byte for byte. `unit` is the next stored unit, or `None` after
+    /// the last.
     fn refill_buffer(&mut self, unit: Option<&[u8]>) -> Result<(), ViewError> {
         // There must be exactly as many units as the proof states.
         let expects_unit = self.next < self.proof.units;
         ensure(unit.is_some() == expects_unit, ViewError::UnitCount)?;
 
+        // The reader has consumed the previous piece, so reuse its buffer.
         self.buffer.set_position(0);
         let buffer = self.buffer.get_mut();
         buffer.clear();
 
         let Some(unit) = unit else {
-            // The entries of the proof follow the last unit.
+            // The payload is a CBOR map, which ends with the entries of the proof. Their values are already encoded.
             for (key, value) in &self.proof.entries {
                 buffer.extend(encode(key));
                 buffer.extend_from_slice(value);
@@ -226,10 +230,12 @@ impl<I> JoinedView<I> {
             return Ok(());
         };
 
-        // In a payload, a unit refers to its marking by its number in the marking table.
+        // A stored unit spells out its handling rules (its marking). In a payload, it has their number in a table.
         let unit = UnitBytes::parse(unit)?;
         let marking_number = self.numbers.get(unit.marking()).ok_or(ViewError::MarkingTable)?;
         unit.write_with_marking(marking_number, buffer);
+
+        // If the unit had salts for its Merkle leaves, they were stored with the proof. Put them back.
         self.restore_salts()?;
 
         self.next += 1;

@@ -226,10 +226,11 @@ fn read_markings(payload: &mut CborItemReader<impl Read>) -> Result<Vec<Marking>
     (0..number).map(|_| payload.decode_item()).collect()
 }
 
-/// Reads a payload's units (the records of a document) within the size limits, and calls `visit` with each.
+/// Reads the units (records) of a received document within the size limits, and calls `visit` with each. Returns
+/// the units, and for each the two numbers that verification needs later (its shape).
 ///
-/// A unit refers to its handling rules by an index into `markings`. That table must be canonical: its entries are
-/// distinct, all used, and in order of first use.
+/// A unit refers to its handling rules by an index into `markings`. So that a document has only one encoding, the
+/// entries of that table must be distinct, all used, and in order of first use.
 fn read_units(
     payload: &mut CborItemReader<impl Read>,
     markings: &[Marking],
@@ -244,23 +245,26 @@ fn read_units(
     for _ in 0..payload.read_array_len()? {
         let unit: ViewUnit = payload.decode_item()?;
 
-        // Enforce the limits before the unit's paths are expanded in memory.
+        // Field paths are sent abbreviated, so a small payload could expand to a huge one. Add up the expanded sizes,
+        // and enforce the limits before anything is expanded.
         check_limits(&unit, &units)?;
         let marking_bytes = *marking_sizes.get(unit.marking as usize).ok_or(ViewError::MarkingTable)?;
         budget
             .add_within_limits(unit.leaves.len(), unit.expanded_paths_size(), marking_bytes)
             .map_err(ViewError::from)?;
 
-        // A unit may have a marking that was used before, or the first unused one.
+        // Order of first use: after markings 0 and 1, a unit may have 0, 1 or 2, but not 3.
         ensure(unit.marking <= markings_used, ViewError::MarkingTable)?;
         markings_used = markings_used.max(unit.marking + 1);
         let marking = markings.get(unit.marking as usize).ok_or(ViewError::MarkingTable)?.clone();
 
+        // The visitor sees the unit as it was sent. Only then is it expanded.
         visit(&unit, markings)?;
         shapes.push(UnitShape { marking_number: unit.marking, disclosed_attributes: unit.leaves.len() as u32 });
         units.push(unit.into_unit(marking));
     }
 
+    // A document needs at least one unit, and its table must have no unused or repeated marking.
     ensure(!units.is_empty(), ViewError::Empty)?;
     check_marking_table(markings, markings_used)?;
     Ok((units, shapes))
@@ -273,7 +277,11 @@ fn check_marking_table(markings: &[Marking], markings_used: u32) -> Result<(), V
     ensure(distinct.len() == markings.len(), ViewError::MarkingTable)
 }
 
-/// Reads the last `entries` entries of a payload's map. Exactly one must be a proof, and all others extensions.
+/// Reads the end of a received document, and returns its proof: what the reader needs, besides the content, to
+/// recompute the document's Merkle root.
+///
+/// The document is a CBOR map that has been read up to its content (key `UNITS`), with `entries` entries left.
+/// Exactly one of them must be a proof, and all others extensions.
 fn read_proof(mut payload: CborItemReader<impl Read>, entries: u64) -> Result<ProofPart, ReadError> {
     let mut proofs = Vec::new();
     let mut previous_key = UNITS;
@@ -284,18 +292,22 @@ fn read_proof(mut payload: CborItemReader<impl Read>, entries: u64) -> Result<Pr
         ensure(key > previous_key, ViewError::Codec(CodecError::UnknownContent))?;
         previous_key = key;
 
-        // The key says which form of proof follows. Extensions of later versions are skipped.
+        // The key says whether the copy is complete (`FULL`, `TREE_FULL`) or has hidden parts (`REDACTED`,
+        // `SEEDED`). In the second of each pair, the salts of the Merkle leaves derive from a tree of seeds.
         match key {
             FULL => proofs.push(ProofPart::Full(payload.decode_item()?)),
             REDACTED => proofs.push(ProofPart::Explicit(payload.decode_item()?)),
             TREE_FULL => proofs.push(ProofPart::Full(payload.decode_item::<FullPart>()?.with_seed_tree())),
             SEEDED => proofs.push(ProofPart::Seeded(payload.decode_item()?)),
+
+            // Later versions may add optional entries in this range. Any other unknown key is an error.
             EXTENSION_KEY_MIN.. => payload.skip_item()?,
             _ => return Err(ViewError::Codec(CodecError::UnknownContent).into()),
         }
     }
     payload.expect_end()?;
 
+    // Refuse a document with no proof, or with several.
     match proofs.pop() {
         Some(proof) if proofs.is_empty() => Ok(proof),
         _ => Err(ViewError::Form.into()),
@@ -339,9 +351,10 @@ impl DisclosedLeafHasher {
     }
 
     /// Computes the Merkle leaf hashes of a unit (one record of a document) and of its disclosed attributes, and
-    /// calls `put` with the index and hash of each.
+    /// calls `put` with the index and hash of each. From these, the reader of a redacted copy recomputes the root.
     ///
-    /// This needs the unit's opening: its position and salt. A unit without one is skipped.
+    /// This needs the unit's opening: its position, salt and original number of attributes. A unit without one is
+    /// skipped.
     pub(in crate::object) fn hash_unit(
         &mut self,
         unit: &ViewUnit,
@@ -358,6 +371,8 @@ impl DisclosedLeafHasher {
             return Err(ViewError::Index);
         }
 
+        // Every leaf's hash covers the unit's handling rules (its marking), so that nobody can swap them. Units
+        // share markings, so each is encoded once and cached.
         self.encode_markings_up_to(unit.marking, markings);
         let marking = self.encoded_markings.get(unit.marking as usize).ok_or(ViewError::MarkingTable)?;
 
@@ -367,6 +382,7 @@ impl DisclosedLeafHasher {
         put(opening.index, self.hasher.hash(&opening.salt, opening.index, &own));
         hash_disclosed_attributes(&mut self.hasher, unit, marking, opening.index + 1..end, put)?;
 
+        // The next unit must start after this one, including the leaves of its hidden attributes.
         self.next_leaf = end;
         self.hashed_units += 1;
         Ok(())

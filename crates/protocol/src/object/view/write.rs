@@ -137,19 +137,23 @@ impl<'t> View<'t> {
         seed_tree: SeedTreeUse,
         keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool,
     ) -> Result<Self, ViewError> {
+        // Ask `keep` about each unit and attribute. The result has one flag for each, which is true if it is
+        // disclosed.
         let mut selection = Selection::new(tree, keep);
         if selection.units.is_empty() {
             return Err(ViewError::Empty);
         }
 
-        // A full copy carries the seed of all salts instead of a proof, so the reader must know that kind of seed.
+        // If nothing is hidden, send a full copy (`None`: no redaction). That carries the one seed of all salts
+        // instead of a proof, so it only works if the recipient understands this document's kind of seed.
         let allows_seed_tree = seed_tree == SeedTreeUse::Allowed;
         let hides_nothing = !selection.flags.contains(&false);
         if hides_nothing && (allows_seed_tree || !tree.seed.is_tree()) {
             return Ok(Self::new(tree, None));
         }
 
-        // Hidden parts are replaced by their hashes, so that the recipient can still compute the root.
+        // Hidden parts are replaced by their hashes, so that the recipient can still compute the root. The salts of
+        // the disclosed parts travel as seeds if recipient and document both allow it, and otherwise one by one.
         let hidden_hashes = tree.hash_hidden_subtrees(&selection.flags);
         let proof = if allows_seed_tree && tree.seed.is_tree() {
             RedactionProof::Seeded(selection.build_seeded_proof(tree, hidden_hashes)?)
@@ -157,6 +161,7 @@ impl<'t> View<'t> {
             RedactionProof::Explicit(RedactedPart { rest: hidden_hashes })
         };
 
+        // A region is the subtree of all units with the same handling rules. Note which of them the copy touches.
         let regions = selection.list_disclosed_regions(tree);
         let redaction = Redaction { flags: selection.flags, unit_count: selection.units.len(), regions, proof };
         Ok(Self::new(tree, Some(redaction)))
@@ -282,11 +287,11 @@ impl<'t> View<'t> {
         self.visit_disclosed_units(redaction, &[*last], smaller.len() as u32, &mut |_, encoded| out.write_all(encoded))
     }
 
-    /// Encodes each unit (record) that a redacted copy discloses, in document order, and calls `visit` with its
-    /// first Merkle leaf and its bytes.
+    /// Encodes each unit (record) that a redacted copy of a document discloses, in document order, and calls
+    /// `visit` with the index of its first Merkle leaf and its bytes.
     ///
-    /// Only units in `regions` are visited. A region is the subtree of all units with one marking, and
-    /// `first_marking` is the number of the first region's marking in the payload.
+    /// The Merkle tree groups units by their handling rules (their marking), one subtree or "region" for each. Only
+    /// units in `regions` are visited. The copy numbers their markings consecutively from `first_marking`.
     fn visit_disclosed_units(
         &self,
         redaction: &Redaction,
@@ -298,7 +303,8 @@ impl<'t> View<'t> {
         let marking_numbers = number_regions(regions, first_marking, layout.regions.len());
         let mut explicit_salts = self.explicit_salts(redaction);
 
-        // Units fill their region from its start, so track the next leaf of each.
+        // Document order jumps between regions, and each fills from its start. To know where a unit sits in the tree,
+        // track the next free leaf of every region.
         let mut next_leaves: Vec<u64> = layout.regions.iter().map(|region| region.start).collect();
         let mut remaining_flags = redaction.flags.as_slice();
         let mut encoded = Vec::new();
@@ -308,14 +314,17 @@ impl<'t> View<'t> {
             let (flags, later_flags) = remaining_flags.split_at_checked(leaf_count).unwrap_or_default();
             remaining_flags = later_flags;
 
+            // Advance before skipping anything, because hidden units keep their place in the tree.
             let Some(next_leaf) = next_leaves.get_mut(region as usize) else { continue };
             let first_leaf = *next_leaf;
             *next_leaf += leaf_count as u64;
 
-            // Skip the units of other regions, and the hidden ones.
+            // Skip the unit if its region was not asked for, and so has no number, or if its own flag (the first) says
+            // that it is hidden.
             let Some(&Some(marking)) = marking_numbers.get(region as usize) else { continue };
             let Some((true, attribute_flags)) = flags.split_first() else { continue };
 
+            // Encode it with only its disclosed attributes, reusing one buffer.
             let view_unit = build_redacted_unit(&unit, marking, first_leaf, attribute_flags, explicit_salts.as_mut());
             encode_unit_into(&mut encoded, &view_unit);
             visit(first_leaf, &encoded)?;
@@ -344,9 +353,11 @@ fn number_regions(regions: &[u32], first: u32, region_count: usize) -> Vec<Optio
     numbers
 }
 
-/// Builds the wire form of a unit, with only the attributes whose flag is set.
+/// Builds the form in which one record (unit) of a document is sent, with only the attributes whose flag is set.
 ///
-/// With `explicit_salts`, each disclosed leaf carries its position and salt, so that the recipient can hash it.
+/// The unit and each attribute are salted leaves of a Merkle tree, starting at `first_leaf`. With `explicit_salts`,
+/// each disclosed leaf carries its position and salt, so that the recipient can hash it; otherwise the proof
+/// supplies them. `marking` is the number of the unit's handling rules in the payload.
 fn build_redacted_unit<'u>(
     unit: &'u Unit,
     marking: u32,
@@ -354,6 +365,7 @@ fn build_redacted_unit<'u>(
     attribute_flags: &[bool],
     mut explicit_salts: Option<&mut Salts>,
 ) -> ViewUnitRef<'u> {
+    // The opening is what the recipient needs to hash the unit's own leaf. Its count includes hidden attributes.
     let opening = explicit_salts.as_mut().map(|salts| UnitOpening {
         index: first_leaf,
         salt: salts.derive_salt(first_leaf).into(),
@@ -362,6 +374,7 @@ fn build_redacted_unit<'u>(
     let mut view_unit = ViewUnitRef::without_attributes(unit, marking, opening);
 
     for (offset, attribute) in (0u32..).zip(&unit.attributes) {
+        // A hidden attribute is left out along with its salt, so that its value cannot be guessed from a hash.
         if attribute_flags.get(offset as usize) != Some(&true) {
             continue;
         }

@@ -10,8 +10,12 @@ use crate::log::package::{Package, VerifiedPackage};
 
 impl SyncEngine {
     /// Verifies a package (a batch of entries) of `log` that peer `from` sent at our request, and appends it to the
-    /// mirror, our copy of that log.
+    /// mirror, our copy of that log. This is how a hub catches up after it has missed entries.
+    ///
+    /// Nothing is written here: commands to store the entries or to report the peer are pushed to `step.out`.
     pub(super) fn handle_package(&mut self, step: &mut StepContext<'_>, from: HubId, log: LogId, bytes: &[u8]) {
+        // If a log's owner has signed two histories (a fork), the log is frozen: we copy it only up to a fixed
+        // size.
         let end = self.mirror_size_limit(&log);
 
         // Only the peer that was asked may send entries.
@@ -22,7 +26,7 @@ impl SyncEngine {
             return step.out.push(SyncEngineOutput::Misbehaviour { peer: from, what: ProtocolViolation::Unsolicited });
         };
 
-        // The entries must continue our copy, and lead to the checkpoint that we are fetching.
+        // The entries must continue our copy, and lead to the checkpoint (signed Merkle root) that we are fetching.
         let checkpoint = fetch.head.clone();
         let verified = Package::decode(bytes)
             .and_then(|package| package.verify(self.directory.consortium(), &log, &mirror.frontier, &fetch.target));
@@ -31,7 +35,8 @@ impl SyncEngine {
         };
 
         if frontier.size() > end {
-            // The log was frozen at a smaller size meanwhile. What is still missing is asked for again.
+            // The log was frozen at a smaller size while the request was under way. Drop the package without blaming
+            // the peer. What is still missing is asked for again.
             mirror.fetch = None;
             return;
         }
@@ -40,6 +45,7 @@ impl SyncEngine {
         fetch.last_progress = step.now;
         fetch.delivered = true;
 
+        // Advance our copy in memory. Its old size is the index of the first new entry.
         let first = LeafIndex(mirror.frontier.size().0);
         mirror.advance_to(frontier.clone(), &checkpoint);
         self.reset_fetch_backoff(&log);

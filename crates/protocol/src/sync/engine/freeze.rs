@@ -50,14 +50,17 @@ impl SyncEngine {
         self.mirrors.get(log).is_some_and(|mirror| mirror.refused || (size > end && mirror.frontier.size() >= end))
     }
 
-    /// Verifies evidence that a log's owner has signed two different histories, and if so stops following that log.
+    /// Verifies evidence (`share`) that a log's owner has signed two different histories, and if so stops following
+    /// that log. Such a fork can mean a stolen key, or a hub that was restored from an old disk.
     ///
-    /// The result says whether to try again with a newer roster (the list of hubs and their keys).
+    /// Returns `AwaitsRoster` if the caller should try again with a newer roster (the list of hubs and their keys),
+    /// and `Final` if the evidence is dealt with, whether it was valid or not.
     pub(super) fn verify_and_apply_evidence(
         &mut self,
         step: &mut StepContext<'_>,
         share: &EvidenceShare,
     ) -> EvidenceOutcome {
+        // An unknown log or unknown keys may only mean that our roster is out of date. Other errors are permanent.
         let directory = self.directory.clone();
         let Some(known) = directory.log(&share.log) else { return EvidenceOutcome::AwaitsRoster };
         let (fork, period) = match known.verify_evidence(share, self.verifier.as_ref()) {
@@ -66,12 +69,14 @@ impl SyncEngine {
             Err(_) => return EvidenceOutcome::Final,
         };
 
-        // Ignore forks signed with retired keys, because a leaked old key could forge them.
+        // `period` says when the signing keys were valid. Ignore the fork if they are retired by now, because a
+        // leaked old key could forge it.
         if period.until.is_some_and(|until| until <= step.wall) {
             return EvidenceOutcome::Final;
         }
 
-        // Normalise the notes, so that extra signature lines cannot multiply one piece of evidence.
+        // Re-encode the two signed checkpoints (notes) with only the owner's signatures. Otherwise extra signature
+        // lines could make one piece of evidence look like many.
         let [older, newer] = [&fork.older, &fork.newer].map(|note| note.to_note(&period.keys));
         let share = EvidenceShare { older, newer, ..share.clone() };
 
@@ -98,17 +103,22 @@ impl SyncEngine {
         self.frozen_at(&share.log).is_none_or(|frozen| share.freezes_at() < frozen)
     }
 
-    /// Records that a log has provably forked, and stops mirroring it beyond the size that the evidence gives.
+    /// Records that a log's owner has provably signed two histories (a fork), and stops copying the log beyond the
+    /// size that the evidence gives.
+    ///
+    /// `share` is the evidence as hubs exchange it, and `fork` the result of verifying it. A log can be frozen
+    /// again when better evidence turns up, and the new state then replaces the old.
     fn freeze_log(&mut self, share: EvidenceShare, fork: ProvenFork) {
         let log = share.log;
         let at = share.freezes_at();
         let is_own_log = self.directory.log(&log).is_some_and(|known| known.hub == self.me);
 
-        // If the fork point is known, the history before it is undisputed.
+        // If we know where the histories diverge, keep the size and root hash of the undisputed part before it.
         let origin = fork.older.checkpoint.origin.clone();
         let common = fork.common.map(|common| Checkpoint { origin, size: common.size(), root: common.root() });
 
-        // The back-offs outlast an earlier freeze, so that repeated forks cannot reset them.
+        // Carry over the delays between searches and between reports, so that the owner cannot keep us busy by
+        // forking again and again.
         let previous = self.frozen.get(&log);
         let state = FrozenLogState {
             at,
@@ -119,11 +129,12 @@ impl SyncEngine {
             fetch_backoff: ForkBackoff::default(),
             search_backoff: previous.map(|frozen| frozen.search_backoff).unwrap_or_default(),
             logging_backoff: previous.map(|frozen| frozen.logging_backoff).unwrap_or_default(),
-            // If the hub's own log forked, it can no longer record the evidence.
+            // The evidence waits here to be published in our own log, unless that is the very log that forked.
             unlogged_evidence: if is_own_log { None } else { Some(Box::new(share)) },
         };
         self.frozen.insert(log, state);
 
+        // Apply the limit to our copy of the log, if we have one.
         if let Some(mirror) = self.mirrors.get_mut(&log) {
             mirror.freeze_at(at);
         }
@@ -152,12 +163,15 @@ impl SyncEngine {
         }
     }
 
-    /// Starts fetches for frozen logs: those whose owner has signed two histories, and which are therefore copied
-    /// only up to a fixed size.
+    /// Requests the entries that we still lack of frozen logs.
+    ///
+    /// A log is frozen when its owner has signed two histories. We accept nothing beyond the size `frozen.at`, but
+    /// still complete our copy up to there.
     pub(super) fn fetch_frozen_logs(&mut self, step: &mut StepContext<'_>) {
         let peers: Vec<HubId> = self.peers.keys().copied().collect();
 
         for (log, frozen) in &mut self.frozen {
+            // We only keep copies of other hubs' logs.
             let is_foreign_log = self.directory.log(log).is_some_and(|known| known.hub != self.me);
             if !is_foreign_log {
                 continue;
@@ -171,11 +185,15 @@ impl SyncEngine {
                 continue;
             }
 
+            // Peers may hold either history, so they are tried in turn. There is no next peer while we are backing
+            // off.
             if peers.is_empty() {
                 return;
             }
             let Some(peer) = choose_next_peer(frozen, &peers, step) else { continue };
 
+            // Pick the root hash that the entries must lead to, and queue the request. Marking the log as busy lets
+            // the timer notice if the fetch stalls.
             let (signed_head, target) = frozen.choose_fetch_target();
             let fetch = ActiveLogFetch::with_target(peer, signed_head, target, step.now);
             step.out.push(fetch.build_request(*log, local_size, frozen.at));

@@ -66,7 +66,10 @@ impl SyncEngine {
         }
     }
 
-    /// Applies a valid announcement of new log entries from peer `from`, and tells gossip whether to forward it.
+    /// Applies a verified announcement of new log entries from peer `from`, and tells the gossip layer what to do
+    /// with message `id`: `Accept` forwards it to other peers, and `Ignore` drops it without blaming anybody.
+    ///
+    /// The peer may only be a relay. The entries belong to the log's owner, and `mirror` is our copy of that log.
     fn handle_valid_announcement(
         &mut self,
         step: &mut StepContext<'_>,
@@ -76,27 +79,33 @@ impl SyncEngine {
     ) {
         let report = |verdict| SyncEngineOutput::Report { id, from, verdict };
 
-        // Charge the origin's rate limit only after verification, so that forged messages cannot exhaust it.
+        // Charge the log owner's rate limit only after verification, so that forged messages cannot exhaust it.
         let mirror = self.mirrors.entry(verified.log).or_insert_with(Mirror::empty);
         if !mirror.bucket.try_take_token(step.now) {
             return step.out.push(report(GossipVerdict::Ignore));
         }
 
-        // Forward no duplicates, and no bytes that this version could not check: newer hubs would blame it for those.
+        // Forward only what goes beyond earlier announcements. Never forward attached content that this software
+        // version could not check: if it is invalid, newer hubs would blame us.
         let size = verified.checkpoint.checkpoint.size;
         let should_forward = size > mirror.announced && !verified.has_unchecked_inline();
         let verdict = if should_forward { GossipVerdict::Accept } else { GossipVerdict::Ignore };
         mirror.announced = mirror.announced.max(size);
         step.out.push(report(verdict));
 
+        // Forwarded or not, remember that this peer has these entries, and add them to our copy.
         self.record_peer_size(from, verified.log, size);
         self.apply_announcement(step, from, verified);
     }
 
-    /// Appends a verified announcement to the local mirror of its log. Fetches first if entries are missing before
-    /// it, and searches for a fork if it contradicts the mirror.
+    /// Appends the entries of a verified announcement to the mirror, our copy of another hub's log.
+    ///
+    /// Gossip can lose, repeat and reorder messages, so the entries do not always fit. We fetch first if some are
+    /// missing before them, and search for a fork (two signed histories) if they contradict our copy.
     fn apply_announcement(&mut self, step: &mut StepContext<'_>, from: HubId, announcement: VerifiedAnnouncement) {
         let log = announcement.log;
+
+        // Once a log has moved on to new keys, the old ones may not extend it.
         if self.extends_with_superseded_keys(&log, &announcement.checkpoint) {
             return;
         }
@@ -104,6 +113,7 @@ impl SyncEngine {
         let Some(mirror) = self.mirrors.get_mut(&log) else { return };
         match mirror.append_announcement(announcement) {
             MirrorJoinOutcome::Commit(commit) => {
+                // The entries fit. Act on what they say about other logs, then have the caller store them.
                 self.process_evidence_and_heads(step, &commit);
                 step.out.push(SyncEngineOutput::Commit(commit));
 
@@ -116,9 +126,14 @@ impl SyncEngine {
                 queue_announcement(mirror, from, *announcement);
                 self.start_fetch(step, log);
             }
+
+            // A duplicate.
             MirrorJoinOutcome::Known => {}
+
+            // Our copy is already longer, but the announced root hash must still match it at that size.
             MirrorJoinOutcome::Older(checkpoint) => self.reconcile_checkpoint(step, from, log, checkpoint),
             MirrorJoinOutcome::Contradiction(checkpoint) => {
+                // Ask the sender where the histories diverge. `None`: nobody is blamed if they turn out not to.
                 self.start_fork_search(step, log, checkpoint, from, None);
             }
         }

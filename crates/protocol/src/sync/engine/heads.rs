@@ -45,7 +45,11 @@ impl SyncEngine {
         }
     }
 
-    /// Verifies a signed checkpoint (a note) of `log` that peer `from` sent, and compares it with the local copy.
+    /// Verifies a note that peer `from` sent, and compares it with our copy of `log`. A note is the text form of a
+    /// checkpoint or "head": the log's size and Merkle root, signed by its owner.
+    ///
+    /// Hubs exchange these to find out whether they lack entries, or were shown different histories. An error means
+    /// that the peer sent a malformed or forged note.
     fn handle_note(
         &mut self,
         step: &mut StepContext<'_>,
@@ -53,7 +57,7 @@ impl SyncEngine {
         log: LogId,
         note: &str,
     ) -> Result<(), ProtocolViolation> {
-        // Unknown logs and keys are no violation, because the peer may have a newer roster.
+        // Unknown logs and keys are no violation, because the peer may have a newer member list.
         let directory = self.directory.clone();
         let Some(known) = directory.log(&log) else { return Ok(()) };
         let unverified = match known.parse_note(note) {
@@ -69,7 +73,8 @@ impl SyncEngine {
             return Ok(());
         }
 
-        // Skip the signature check for a head that matches the local copy.
+        // If our copy has the same root at that size, we only learn how much the peer holds. Skip the costly
+        // signature check.
         if !is_own_log && step.history.root(&log, size) == Some(unverified.checkpoint.root) {
             self.record_peer_size(from, log, size);
             return Ok(());
@@ -80,9 +85,10 @@ impl SyncEngine {
         self.record_peer_size(from, log, size);
 
         if is_own_log {
-            // The log writer uses it to detect that its database was restored from a backup.
+            // Tell the writer of our log. If a peer holds more than we do, our database was restored from a backup.
             step.out.push(SyncEngineOutput::OwnHead { from, log, head: Box::new(head) });
         } else {
+            // Fetch what we lack, or investigate a contradiction.
             self.reconcile_checkpoint(step, from, log, Arc::new(head));
         }
         Ok(())
@@ -97,7 +103,11 @@ impl SyncEngine {
         extends_log && !LogKeyPeriod::may_extend(known.key_periods(), newest.timestamp, head.timestamp)
     }
 
-    /// Compares a verified checkpoint with the local copy. Fetches new entries, or starts a fork search on a mismatch.
+    /// Compares `head`, a verified checkpoint (the signed size and Merkle root) of another hub's log, with our copy
+    /// of that log. `informer` is the peer that showed it to us.
+    ///
+    /// If it is ahead of our copy, we fetch the new entries. If it contradicts our copy, we search for the fork:
+    /// the entry at which the two histories diverge.
     pub(super) fn reconcile_checkpoint(
         &mut self,
         step: &mut StepContext<'_>,
@@ -108,12 +118,13 @@ impl SyncEngine {
         // If our copy has reached this size, the roots must agree. Otherwise the log has two histories.
         if let Some(local_root) = step.history.root(&log, head.checkpoint.size) {
             if local_root != head.checkpoint.root {
+                // `None`: no peer is blamed if the search finds no fork.
                 self.start_fork_search(step, log, head, informer, None);
             }
             return;
         }
 
-        // The checkpoint is ahead of the local copy. Do not follow it if superseded keys signed it.
+        // The checkpoint is ahead of our copy. Do not follow it if the log has since moved on to newer keys.
         if self.extends_with_superseded_keys(&log, &head) {
             return;
         }

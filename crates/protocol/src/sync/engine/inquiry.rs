@@ -43,10 +43,12 @@ fn create_fork_search(
 }
 
 impl SyncEngine {
-    /// Starts a binary search for the first leaf in which checkpoint `other` differs from the local copy of `log`.
-    /// Returns false if it cannot start yet.
+    /// Starts a binary search for the first entry in which our copy of `log` differs from the history behind
+    /// `other`, a signed size and Merkle root (checkpoint). That entry would prove that the owner has forked the
+    /// log.
     ///
-    /// The peer `informer` is asked first. The peer `accused` is blamed if there turns out to be no fork.
+    /// The peer `informer` is asked first, and the peer `accused` is blamed if there turns out to be no fork.
+    /// Returns false if the search cannot start yet.
     pub(super) fn start_fork_search(
         &mut self,
         step: &mut StepContext<'_>,
@@ -55,15 +57,16 @@ impl SyncEngine {
         informer: HubId,
         accused: Option<HubId>,
     ) -> bool {
-        // Only one search runs for each log.
+        // Only one search runs for each log. One that is already under way counts as started.
         let Some(mirror) = self.mirrors.get_mut(&log) else { return false };
         if mirror.fork_search.is_some() {
             return true;
         }
 
+        // Proving a fork takes a signed checkpoint of our own copy too.
         let other_size = other.checkpoint.size;
         let Some(local_head) = mirror.find_comparable_checkpoint(other_size) else {
-            // During a fetch there is no complete local checkpoint to compare with, so retry afterwards.
+            // In the middle of a fetch we may have none. Park `other` as the contender, to be retried afterwards.
             mirror.contender = Some((other, informer));
             return false;
         };
@@ -73,7 +76,7 @@ impl SyncEngine {
             return false;
         }
 
-        // Register the search, and send its first request.
+        // Register the search. Index 0 is a placeholder: `continue_fork_search` picks the entry and sends the request.
         let request = PendingProofRequest { to: informer, at: step.now, index: LeafIndex(0) };
         let search = create_fork_search(local_head, other, request, accused);
         let Some(mirror) = self.mirrors.get_mut(&log) else { return false };
@@ -128,9 +131,12 @@ impl SyncEngine {
         }
     }
 
-    /// Takes the next step in the search for the point at which `log` forked: asks a peer for another inclusion
-    /// proof, or ends the search with its result.
+    /// Takes the next step in the binary search for the entry at which two signed histories of `log` diverge.
+    ///
+    /// We hold only one history, and probe the other by asking peers for Merkle inclusion proofs. Each call either
+    /// asks for another proof, or ends the search with its result.
     fn continue_fork_search(&mut self, step: &mut StepContext<'_>, log: LogId) {
+        // Take the search out of our state. It ends here, unless an arm below puts it back.
         let Some(mirror) = self.mirrors.get_mut(&log) else { return };
         let Some(mut search) = mirror.fork_search.take() else { return };
 
@@ -142,14 +148,19 @@ impl SyncEngine {
                     return self.prove_fork_locally(step, log, &search);
                 };
 
+                // Send the request, and keep the search until the answer arrives.
                 request_inclusion_proof(step, &mut search, to, log, index);
                 mirror.fork_search = Some(search);
             }
+
+            // The first differing entry is found. With its proof in both histories, the evidence needs no
+            // consistency proof, hence the empty list.
             ForkSearchStep::Found(index, other) => match search.build_fork_point(step.history, &log, index, other) {
                 Some(fork) => self.build_evidence_and_freeze_log(step, log, &search, Vec::new(), Some(fork)),
                 None => self.prove_fork_locally(step, log, &search),
             },
             ForkSearchStep::NoFork => {
+                // The histories agree after all. Report the suspected peer, if there is one, and resume copying.
                 report_accused_peer(step, &search);
                 self.start_fetch(step, log);
             }
@@ -170,7 +181,11 @@ impl SyncEngine {
         }
     }
 
-    /// Builds evidence from a finished fork search, and freezes the log if that evidence is new and valid.
+    /// Turns a finished search into evidence that the owner of `log` has signed two histories. If the evidence is
+    /// new and valid, freezes the log, which means that we stop following it.
+    ///
+    /// The contradiction is shown either by `fork`, the first entry that differs, or by `transcript`, a Merkle
+    /// consistency proof that leads to another root than the signed one.
     fn build_evidence_and_freeze_log(
         &mut self,
         step: &mut StepContext<'_>,
@@ -182,7 +197,8 @@ impl SyncEngine {
         let directory = self.directory.clone();
         let Some(known) = directory.log(&log) else { return };
 
-        // Evidence holds the two conflicting checkpoints as signed text (notes), the older one first.
+        // Evidence holds the two conflicting checkpoints (size and root hash) as signed text, the shorter history
+        // first. Writing that text needs the keys that the log had at the time of each.
         let (older, newer) =
             if search.is_local_shorter() { (&search.local, &search.other) } else { (&search.other, &search.local) };
         let Some(older_keys) = known.keys_at(older.timestamp) else { return };
@@ -190,7 +206,8 @@ impl SyncEngine {
         let older = older.to_note(older_keys);
         let newer = newer.to_note(newer_keys);
 
-        // Our own evidence passes the same verification as a peer's.
+        // Only act if the log is not yet frozen, or this evidence narrows the freeze. Our own evidence then passes the
+        // same verification as a peer's.
         let share = EvidenceShare { kind: KindTag, suite: Suite::Hybrid2026, log, older, newer, transcript, fork };
         if self.would_start_or_tighten_freeze(&share) {
             self.verify_and_apply_evidence(step, &share);

@@ -111,7 +111,9 @@ impl Mirror {
     }
 
     /// Appends the entries that another hub announced to this copy of its log, if they continue it. Otherwise
-    /// reports how the two differ.
+    /// changes nothing, and reports how the two differ.
+    ///
+    /// Histories are compared by their frontier: the few Merkle hashes that summarise all entries up to some size.
     pub(super) fn append_announcement(&mut self, announcement: VerifiedAnnouncement) -> MirrorJoinOutcome {
         // The announcement covers the entries `first..end`, which must touch the end of our copy.
         let local_size = self.frontier.size();
@@ -124,7 +126,8 @@ impl Mirror {
             return MirrorJoinOutcome::Older(announcement.checkpoint);
         }
 
-        // Overlapping leaves must produce the same frontier. Otherwise the log has forked.
+        // We may already hold the first few entries. Replaying those on the announcement's frontier must give exactly
+        // ours. Otherwise the owner has signed two different histories.
         let overlap = usize::try_from(local_size.0 - first.0).unwrap_or(usize::MAX);
         let mut replayed = announcement.frontier.clone();
         for entry in announcement.entries.iter().take(overlap) {
@@ -133,10 +136,13 @@ impl Mirror {
         if replayed != self.frontier {
             return MirrorJoinOutcome::Contradiction(announcement.checkpoint);
         }
+
+        // The histories agree, but there is nothing new.
         if end == local_size {
             return MirrorJoinOutcome::Known;
         }
 
+        // Advance in memory, and return the new entries for the caller to store.
         MirrorJoinOutcome::Commit(Box::new(self.append_new_entries(announcement, overlap)))
     }
 

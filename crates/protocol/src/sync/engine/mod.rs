@@ -115,36 +115,41 @@ impl SyncEngine {
 
     /// Processes one peer message or timer tick, and returns the commands that the caller must carry out in order.
     ///
-    /// `history` must reflect all earlier outputs.
+    /// The engine keeps our copies of the other hubs' signed logs up to date, but does no I/O itself. It reads the
+    /// stored copies through `history`, which must reflect all earlier outputs.
     pub fn step(
         &mut self,
         now: UnixSeconds,
         input: SyncEngineInput,
         history: &dyn StoredLogTrees,
     ) -> Vec<SyncEngineOutput> {
+        // Timeouts use a steady clock, and key validity the wall clock. The handlers collect their commands in
+        // `out`.
         let mut step = StepContext { now: self.clock.read(now), wall: now, history, out: Vec::new() };
 
         match input {
             // Changes of membership and connections.
             SyncEngineInput::Directory(directory) => {
                 self.directory = directory;
-                // The new roster may list the logs and keys that pending fork evidence needs.
+                // Evidence against a log may be waiting for keys that only the new member list has.
                 self.unblock_pending_evidence();
                 self.verify_all_pending_evidence(&mut step);
             }
             SyncEngineInput::PeerUp(hub) => {
+                // Ask a new peer at once how far its copy of each log reaches.
                 self.peers.insert(hub, SyncPeerState { heads_asked: step.now, reports: IndexMap::default() });
                 step.out.push(SyncEngineOutput::AskHeads(hub));
             }
             SyncEngineInput::PeerDown(hub) => self.handle_peer_down(&mut step, hub),
 
-            // New log entries that arrive by gossip.
+            // New log entries that arrive by gossip, either as raw bytes or already checked outside the engine.
             SyncEngineInput::Announcement { from, id, bytes } => self.handle_announcement(&mut step, from, id, &bytes),
             SyncEngineInput::Examined { from, id, examined } => {
                 self.handle_checked_announcement(&mut step, from, id, *examined)
             }
 
-            // What peers report about their copies of the logs.
+            // What peers report about their copies of the logs: sizes and root hashes (heads), the same with the
+            // owner's signature (notes), and Merkle proofs that help to locate a contradiction (paths).
             SyncEngineInput::Heads { from, heads } => self.handle_peer_heads(&mut step, from, &heads),
             SyncEngineInput::Notes { from, notes } => self.handle_notes(&mut step, from, notes),
             SyncEngineInput::Path { from, log, index, path } => {

@@ -26,30 +26,33 @@ struct Table<'k> {
     rows: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
-/// Adds one version of an object to its term table, which records the search terms of each unit (record). The
-/// caller holds the commit lock.
+/// Makes one version of a large object searchable, by adding the search terms of its units (records) to the
+/// object's term table. The caller holds the commit lock.
 ///
-/// Returns `false`, and writes nothing, if the table would grow too large.
+/// All versions share that table, so that a small edit costs a small write. Each unit has a numbered slot in it,
+/// and the table stores (term, slot) pairs. Returns `false`, and writes nothing, if it would grow too large.
 pub(crate) fn try_insert_version(batch: &mut Batch<'_>, object: &Key, terms: &UnitTerms) -> Result<bool> {
+    // Load the table, with any changes from this batch. Each stored version has a map of the slots that it uses.
     let mut table = Table::take_from_batch(batch, object)?;
     let maps = table.decode_slot_maps()?;
     let stored = table.decode_pairs()?;
 
-    // The table stores (term, slot) pairs. A unit that keeps its slot from the previous version adds none.
+    // Unchanged units keep their slots from the previous version where possible. Only the others add pairs.
     let used = used_slots(&maps);
     let slots = assign_slots(terms, maps.last(), &stored, &used);
     let added = list_new_pairs(terms, &slots, &used);
 
+    // The size counts the pairs, and the maps' runs of consecutive slots (stretches).
     let stretches: usize = maps.iter().map(|map| map.stretches.len()).sum();
     if stored.len() + stretches + added.len() > batch.db().term_table_size_max {
         table.return_to_batch(batch);
         return Ok(false);
     }
 
-    // Only terms that are new to the table need a row in the index.
+    // The global index leads from a term to the table, so only terms that are new to the table need a row there.
     let new_terms = list_new_terms(&added, &stored);
 
-    // The segment comes first, so that its pairs are freed before the postings fill the batch.
+    // Write the new pairs (one segment) first, so that their memory is freed before the index rows fill the batch.
     table.add_segment(batch, added)?;
     for term in new_terms {
         batch.put(Cf::Index, posting_key(term, object.as_ref()), []);

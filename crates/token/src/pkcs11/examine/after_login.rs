@@ -143,15 +143,21 @@ fn generate_and_time_p384(store: &mut Pkcs11KeyStore, name: &KeyName) -> Result<
     Ok((encoding, rate))
 }
 
-/// Generates a wrapping key, and wraps and unwraps a secret with it. Reports it if the token needs a different
-/// profile.
+/// Tests for `token doctor` whether a hardware token can protect secrets: generates the wrapping key `name`, and
+/// encrypts and decrypts a secret with it.
+///
+/// Tokens have quirks, which a profile describes. The test changes `store.profile` until the token accepts it, and
+/// warns if the operator has to configure such a change.
 fn test_wrapping_keys(store: &mut Pkcs11KeyStore, name: &KeyName) -> TokenCheck {
     match generate_wrapping_with_retry(store, name) {
         Ok(()) => {}
+
+        // Some tokens cannot generate such keys. Test those made with the vendor's tool instead.
         Err(error @ KeyStoreError::Unsupported { .. }) => return test_vendor_keys(store, &error),
         Err(error) => return TokenCheck::fail(WRAPPING_KEYS, error.to_string(), suggest_remedy(&error)),
     }
 
+    // Tokens differ in who supplies the AES-GCM nonce. Try the modes until a round trip works.
     let configured_nonce = store.profile.gcm_nonce;
     let finding = match find_working_nonce_mode(store, name) {
         Ok(method) => format!("generated, not extractable; wrapping uses {method}"),

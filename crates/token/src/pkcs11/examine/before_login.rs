@@ -13,7 +13,10 @@ use crate::pkcs11::profile::DeviceProfile;
 /// Size of a P-384 key as mechanisms count it.
 const P384_BITS: usize = 384;
 
-/// Checks what the module reports about itself, the token in `slot` and its mechanisms. Needs no login.
+/// Checks whether the hardware token in `slot` suits a hub, from what its PKCS#11 library (the module) reports.
+/// Returns one finding for each check, for `token doctor` to show.
+///
+/// This needs no login, so it cannot use up a try of the PIN. `profile` has our settings for this kind of device.
 pub(super) fn run_checks(
     guard: &ModuleGuard<'_>,
     slot: Slot,
@@ -31,14 +34,15 @@ pub(super) fn run_checks(
             ]);
         }
         Ok(token) => {
-            // Some modules list no mechanisms for an uninitialised token.
+            // Stop here: some modules list no algorithms for an uninitialised token, so further findings would mislead.
             checks.push(describe_token_identity(slot, &token));
             return Ok(checks);
         }
         Err(error) => checks.push(failed_call_to_check("token", "C_GetTokenInfo", slot, &error)),
     }
 
-    // Mechanisms are the algorithms that the token offers.
+    // Mechanisms are the algorithms that the token offers. We look for classical signatures (P-384), encryption of
+    // secrets (wrapping), and post-quantum signatures (ML-DSA).
     match guard.pkcs11().get_mechanism_list(slot) {
         Ok(mechanisms) => checks.extend([
             check_p384_support(guard, slot, &mechanisms)

@@ -113,8 +113,11 @@ impl<'a> AccountImporter<'a> {
         Ok(secret)
     }
 
-    /// Writes a row's cells into `account`, and returns the assets that the row lists. `first_line` is the line of an
-    /// earlier row for the same account, if there is one.
+    /// Writes one row of an imported spreadsheet into `account`, and returns the assets (networks, domains and
+    /// products) that the row lists.
+    ///
+    /// An account may span several rows, for example one for each of its networks. `first_line` is the line of an
+    /// earlier row for the same account, or `None` if this row is its first.
     fn apply_cells_and_collect_assets(
         &self,
         account: &mut Account,
@@ -127,12 +130,15 @@ impl<'a> AccountImporter<'a> {
             if first_line.is_some() && cell.text.is_empty() {
                 continue;
             }
+
+            // Assets add up across rows, so they go to the caller instead of into a field.
             if let CsvColumn::Assets(kind) = cell.column {
                 assets.extend(Asset::read_list(kind, cell.text).map_err(|error| cell.row_error(error))?);
                 continue;
             }
 
-            // A later row may repeat a value, but not change it.
+            // A later row may repeat a value, but not change it. To find out, keep a copy of the account, set the
+            // field, and compare.
             let earlier = first_line.map(|line| (line, account.clone()));
             self.set_field(account, cell).map_err(|error| cell.row_error(error))?;
             if let Some((line, before)) = earlier
@@ -205,6 +211,9 @@ impl<'a> AccountImporter<'a> {
     }
 
     /// Parses one cell of an imported spreadsheet, and sets the field of `account` that its column stands for.
+    ///
+    /// The account may exist already, because operators also import a table to update accounts. An empty cell then
+    /// clears the field or means "no", with the exceptions below.
     fn set_field(&self, account: &mut Account, cell: AccountImportCell<'_>) -> Result<(), AccountError> {
         let text = cell.text;
         let non_empty = if text.is_empty() { None } else { Some(text) };
@@ -230,6 +239,7 @@ impl<'a> AccountImporter<'a> {
                 ));
             }
 
+            // Accept a sector as people write it: `Drinking Water` becomes `drinking-water`.
             CsvColumn::Sector => {
                 let name = non_empty.map(|name| name.to_lowercase().replace([' ', '_'], "-"));
                 account.organisation.sector = name.as_deref().map(parse_sector).transpose()?;
@@ -293,10 +303,16 @@ impl<'a> AccountImporter<'a> {
         retained.chain(&listed.assets).cloned().collect()
     }
 
-    /// Reports what the import changes, by comparing each listed account with its state before.
+    /// Tells the operator what a spreadsheet import changes: how many accounts are created, updated and unchanged,
+    /// with details of the first two sorts.
+    ///
+    /// Each account that the spreadsheet lists is compared between `self.before` and `after`, the accounts without
+    /// and with the import.
     fn build_report(&self, after: &AccountIndex) -> ImportReport {
         let dry_run = self.options.dry_run;
         let mut report = ImportReport { dry_run, ..ImportReport::default() };
+
+        // The names of products that the import newly registers, and how often each occurs.
         let mut new_products = BTreeMap::<&str, usize>::new();
 
         for (id, listed) in &self.listed {
@@ -317,6 +333,7 @@ impl<'a> AccountImporter<'a> {
             report.accounts.push(self.describe_account(account, listed));
         }
 
+        // We went through the accounts by id. Show them in the order of the spreadsheet.
         report.accounts.sort_unstable_by_key(|account| account.line);
         report.products = rank_products(new_products);
         report

@@ -86,6 +86,7 @@ impl AccountImportTable {
 ///
 /// Rejects unknown columns, because ignoring a misspelt `networks` would create accounts that see every victim.
 fn parse_header(header: &Row, rows: &[Row], ignored: &str) -> Result<Vec<Option<CsvColumn>>, AccountError> {
+    // Headings are compared in a normalised form, so that small differences in spelling do not matter.
     let ignored: Vec<String> = ignored.split(',').map(heading_key).filter(|key| !key.is_empty()).collect();
     let mut columns = Vec::new();
     let mut errors = Vec::new();
@@ -95,13 +96,17 @@ fn parse_header(header: &Row, rows: &[Row], ignored: &str) -> Result<Vec<Option<
         let column = if is_ignored { None } else { CsvColumn::from_heading(heading) };
 
         let problem = match column {
-            // Assets of one kind may be spread over several columns.
+            // Lists, such as networks, may be spread over several columns. Any other field may appear only once.
             Some(CsvColumn::Assets(_)) => None,
             Some(_) if columns.contains(&column) => Some(format!("duplicate column `{}`", heading.escape_debug())),
             Some(_) => None,
+
+            // An unknown column is harmless if the operator asked to skip it, or if it holds no data.
             None if is_ignored || is_column_empty(rows, index) => None,
             None => Some(describe_unknown_column(heading)),
         };
+
+        // People count columns from one.
         if let Some(reason) = problem {
             errors.push(RowError { line: header.line, column: Some(index + 1), reason });
         }
