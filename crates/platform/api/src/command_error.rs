@@ -72,7 +72,7 @@ pub enum CommandError {
         source: Box<toml::de::Error>,
     },
     /// A file of another kind than the command needs.
-    #[error("`{}` is {}, not {}", path.display(), found.name(), wanted.name())]
+    #[error("`{}` is {}, not {}", path.display(), found.name_with_article(), wanted.name_with_article())]
     WrongFile {
         /// The file.
         path: PathBuf,
